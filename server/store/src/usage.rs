@@ -226,7 +226,8 @@ impl Usage {
             return;
         }
         let old = table.take(hash);
-        let Some(object) = object.filter(|object| object.has_content()) else {
+        let is_shown = |object: &&Object| object.shows_after(object.hidden_upto(now));
+        let Some(object) = object.filter(is_shown) else {
             return;
         };
         let mut key = old.unwrap_or(KeyUse {

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use tandem_proto::reply::{Protocol, Reply};
 
-/// Shard channel in which instances tell each other which keys were used. Releases without eviction deliver these
+/// Shard channel in which instances tell each other which keys were used. An empty message says that the sender keeps
+/// its data despite a policy. Releases without eviction deliver these
 /// messages to nobody.
 pub(crate) const USES_CHANNEL: &[u8] = b"\0tandem:uses";
 

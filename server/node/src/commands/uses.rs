@@ -39,8 +39,14 @@ fn is_use(session: &Session, spec: &CommandSpec) -> bool {
     use CommandId as Id;
     match spec.id {
         Id::Touch => true,
-        Id::Type | Id::Exists | Id::Object | Id::Memory => false,
-        Id::Ttl | Id::PTtl | Id::ExpireTime | Id::PExpireTime => false,
+        Id::Type
+        | Id::Exists
+        | Id::Object
+        | Id::Memory
+        | Id::Ttl
+        | Id::PTtl
+        | Id::ExpireTime
+        | Id::PExpireTime => false,
         id => {
             let is_on_data =
                 tandem_execute::is_data_command(id) || spec.flags.contains(Flags::BLOCKING);

@@ -279,6 +279,18 @@ impl Instance {
         Ok(())
     }
 
+    /// Stops `maxmemory` from bounding the data, because another instance has had it without a bound.
+    pub(crate) fn keep_data(&self) {
+        let eviction = self.config.read().eviction;
+        if eviction.policy.order().is_some()
+            && eviction.maxdata == 0
+            && let Err(error) = self.update(|meta| meta.may_evict = false)
+        {
+            let error = &error as &dyn std::error::Error;
+            tracing::debug!(error, "failed to store that no key may be evicted");
+        }
+    }
+
     /// Updates the copies of the identity that are read without its lock.
     pub(super) fn mirror_meta(&self) {
         let meta = self.meta.read();

@@ -21,6 +21,7 @@ use std::time::{Duration, Instant};
 use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
 use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
+use tandem_proto::status::LinkState;
 use tandem_store::usage::{Counting, KeyUse, Totals};
 use tandem_store::{Database, StoreError};
 
@@ -32,6 +33,8 @@ const BATCH_KEYS: usize = 64;
 const BUDGET_PER_KEY: u64 = 128;
 /// Time for which a master leaves an excess to the first one.
 const PATIENCE: Duration = Duration::from_secs(1);
+/// Longest time for which the backlog of a link delays eviction.
+const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 /// Interval at which other instances are told which keys were used.
 const PERIOD_SHARE: Duration = Duration::from_millis(100);
 /// Interval at which large collections are measured.
@@ -101,6 +104,10 @@ pub(super) struct Cache<'s> {
     server: &'s Server,
     /// Since when the data exceeds its bound.
     over_since: Option<Instant>,
+    /// Number of times that links have connected, as of the last round.
+    connections: u64,
+    /// Since when a link applies its backlog.
+    behind_since: Option<Instant>,
     shared: Instant,
     measured: Instant,
     /// Whether the log says that the policy is not applied.
@@ -113,6 +120,8 @@ impl<'s> Cache<'s> {
         Self {
             server,
             over_since: None,
+            connections: 0,
+            behind_since: None,
             shared: Instant::now(),
             measured: Instant::now(),
             has_warned: false,
@@ -137,6 +146,7 @@ impl<'s> Cache<'s> {
             return Round::default();
         };
         self.share_uses();
+        self.watch_links();
         let has_work = self.work(&limits).unwrap_or_else(|error| {
             if let Some(omitted) = self.failures.admit() {
                 let error = &error as &dyn std::error::Error;
@@ -154,7 +164,11 @@ impl<'s> Cache<'s> {
         Round {
             index_bytes: all.index_bytes,
             has_work,
-            lag: if can_evict { lag } else { 0.0 },
+            lag: if can_evict && self.may_evict() {
+                lag
+            } else {
+                0.0
+            },
         }
     }
 
@@ -180,6 +194,10 @@ impl<'s> Cache<'s> {
                     "`maxmemory-policy` is not applied, because this data was stored without a bound; set `maxdata` \
                      to the size that should be kept"
                 );
+            }
+            // Replicas and peers that started empty must not evict this data either.
+            if let Some(links) = self.server.links() {
+                links.publish(0, Topic::ShardChannel, (USES_CHANNEL, &[]));
             }
             return None;
         }
@@ -237,10 +255,35 @@ impl<'s> Cache<'s> {
         Ok(false)
     }
 
+    /// Notes whether a link that has just connected still applies its backlog. Until then, the data can be larger than it
+    /// will be, and keys can have an expiry that was removed long ago.
+    fn watch_links(&mut self) {
+        let links = self
+            .server
+            .links()
+            .map(|links| links.status().0)
+            .unwrap_or_default();
+        let connections = links
+            .iter()
+            .map(|link| link.full_resyncs + link.partial_resyncs)
+            .sum();
+        let is_new = std::mem::replace(&mut self.connections, connections) != connections;
+        if is_new || links.iter().any(|link| link.state == LinkState::FullResync) {
+            self.behind_since.get_or_insert_with(Instant::now);
+        }
+        let is_behind = links.iter().any(|link| match link.state {
+            LinkState::Streaming => link.lag_records > 0,
+            state => state == LinkState::FullResync,
+        });
+        let longest = if is_behind { CATCH_UP_MAX } else { PATIENCE };
+        self.behind_since.take_if(|since| since.elapsed() > longest);
+    }
+
     /// Whether this instance may remove keys now.
     fn may_evict(&self) -> bool {
         let (server, instance) = (self.server, &self.server.instance);
         server.accepts_writes().is_ok()
+            && self.behind_since.is_none()
             && server.paused().is_none()
             && instance.gate() == Gate::Open
             && !instance.tenure.has_lapsed(uptime_ms())

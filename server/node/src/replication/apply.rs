@@ -184,6 +184,8 @@ impl Applier {
         if (topic, message.0) != (Topic::ShardChannel, USES_CHANNEL) {
             let pubsub = &self.shared.frontend.pubsub;
             pubsub.publish(topic, message.0, message.1);
+        } else if message.1.is_empty() {
+            self.shared.instance.keep_data();
         } else if let Some(used) = self.store().get(database) {
             let now = self.shared.instance.clock.now();
             used.cells.usage.add_uses(message.1, now);

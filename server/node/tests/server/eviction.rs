@@ -224,8 +224,75 @@ fn data_of_a_release_without_eviction_is_kept_until_maxdata_is_set() {
     std::fs::write(&file, identity.to_string()).unwrap();
     site.configure(&["--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"]);
     site.begin();
-    site.client().ok(&["DEBUG", "SLEEP", "0.5"]);
+    let mut replica = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"]);
+    replica
+        .client()
+        .ok(&["REPLICAOF", "127.0.0.1", &site.port_text()]);
+    let file = replica
+        .directory()
+        .join(tandem_config::deployment::IDENTITY_FILE);
+    until("an instance that started empty keeps the data, too", || {
+        let identity: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        identity["may_evict"] == false
+    });
+    replica.end();
     assert_eq!(site.client().integer(&["DBSIZE"]), 3_000);
     site.client().ok(&["CONFIG", "SET", "maxdata", "1mb"]);
     wait_for_bound(&site);
+}
+
+#[test]
+fn one_large_element_does_not_inflate_a_collection() {
+    let mut site = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxdata", "10mb"]);
+    let mut client = site.client();
+    client.integer(&["RPUSH", "list", &"v".repeat(100_000)]);
+    for _ in 0..30 {
+        client.integer(&[&["RPUSH", "list"], &["small"; 1_000][..]].concat());
+    }
+    let whole = client.integer(&["MEMORY", "USAGE", "list"]);
+    client.ok(&["DEBUG", "CHECKPOINT"]);
+    site.restart();
+    let estimate = site.client().integer(&["MEMORY", "USAGE", "list"]);
+    assert!(
+        (whole / 2..whole * 2).contains(&estimate),
+        "{estimate} of {whole}"
+    );
+    wait_for_index(&site, estimate as u64 / 2);
+    assert_eq!(site.client().integer(&["LLEN", "list"]), 30_001);
+}
+
+#[test]
+fn expired_keys_that_wait_for_a_master_do_not_count() {
+    let (one, mut two) = pair(&policy("allkeys-lru"));
+    let mut client = one.client();
+    fill(&mut client, "k", 0..500, &[]);
+    converged(&one, &two);
+    wait_for_index(&one, 500_000);
+    two.end();
+    for n in 0..500 {
+        client.integer(&["PEXPIRE", &format!("k{n}"), "50"]);
+    }
+    until("nothing counts", || {
+        number(&one, "memory", "used_data") == 0
+    });
+}
+
+#[test]
+fn a_returning_master_catches_up_before_it_evicts() {
+    let (mut one, two) = pair(&policy("allkeys-lru"));
+    let mut client = two.client();
+    client.ok(&["SELECT", "1"]);
+    fill(&mut client, "old", 0..900, &[]);
+    converged(&one, &two);
+    one.end();
+    for _ in 0..15 {
+        fill(&mut client, "old", 0..900, &[]);
+    }
+    client.ok(&["FLUSHDB"]);
+    client.ok(&["SELECT", "0"]);
+    fill(&mut client, "new", 0..900, &[]);
+    one.begin();
+    converged(&one, &two);
+    assert_eq!(client.integer(&["DBSIZE"]), 900);
 }

@@ -143,6 +143,7 @@ impl Found {
                 shard.note_leftovers(hash);
             } else {
                 shard.note_ended(hash);
+                cells.usage.forget(hash);
             }
         }
     }

@@ -48,6 +48,34 @@ impl Rows {
         });
     }
 
+    /// Estimates the bytes of memory with all leaves loaded, by reading a few. A leaf with one element can have any size,
+    /// so those are sampled apart, and the median keeps a single large one from standing for many.
+    pub(crate) fn loaded_bytes(&self) -> usize {
+        const SAMPLES: usize = 5;
+        let Some(pages) = &self.pages else {
+            return self.heap_bytes();
+        };
+        let mut classes = [Vec::new(), Vec::new()];
+        self.root.for_each_leaf(&mut |child| {
+            if let Node::Page(page) = &child.node {
+                classes[usize::from(child.len == 1)].push(page.clone());
+            }
+        });
+        let estimate = |class: &Vec<Page>| {
+            let count = class.len().min(SAMPLES);
+            let size = |at: usize| {
+                class[at * class.len() / count]
+                    .peek(pages)
+                    .map_or(0, |leaf| leaf.len())
+            };
+            let mut sizes: Vec<usize> = (0..count).map(size).collect();
+            sizes.sort_unstable();
+            let median = sizes.get(count / 2).copied().unwrap_or(0);
+            sizes.iter().sum::<usize>() + median * (class.len() - count)
+        };
+        self.heap_bytes() + classes.iter().map(estimate).sum::<usize>()
+    }
+
     /// Appends the list of leaves. `write` allocates a page for each leaf that is not on disk yet.
     pub(crate) fn encode_leaves(
         &self,

@@ -44,23 +44,7 @@ impl Table {
 
     /// Estimates the bytes of memory that it would take with all leaves loaded.
     pub(crate) fn loaded_bytes(&self) -> usize {
-        const SAMPLES: usize = 8;
-        /// Key, end, lengths and dot of an element.
-        const ROW_OVERHEAD: usize = 16;
-        let estimate = |rows: &Rows| {
-            if !rows.has_pages() {
-                return rows.heap_bytes();
-            }
-            let mut bytes = 0;
-            for at in (0..SAMPLES).map(|sample| rows.len() * sample / SAMPLES) {
-                rows.visit(at..at + 1, Side::Left, &mut |row| {
-                    bytes += ROW_OVERHEAD + row.name.len() + row.bytes();
-                    true
-                });
-            }
-            bytes * rows.len() / SAMPLES
-        };
-        self.trees().map(estimate).sum()
+        self.trees().map(Rows::loaded_bytes).sum()
     }
 
     /// Calls `each` with the pages of its leaves.
