@@ -7,15 +7,15 @@ use super::table::{CommandSpec, TABLE};
 
 /// Longest name in the hash table.
 const NAME_BYTES_MAX: usize = 16;
-const SLOT_BITS: u32 = 9;
+const SLOT_BITS: u32 = 10;
 const SLOT_COUNT: usize = 1 << SLOT_BITS;
 /// A slot without a command.
-const EMPTY: u8 = u8::MAX;
+const EMPTY: u16 = u16::MAX;
 /// The bit that makes a lower-case letter, in each byte.
 const CASE_BITS: u128 = u128::from_ne_bytes([0x20; NAME_BYTES_MAX]);
 
 /// Row of the command in each slot, or [`EMPTY`]. Collisions are resolved by linear probing.
-static SLOTS: [u8; SLOT_COUNT] = fill_slots();
+static SLOTS: [u16; SLOT_COUNT] = fill_slots();
 /// Name of each row, packed.
 static PACKED: [u128; TABLE.len()] = pack_names();
 
@@ -117,11 +117,8 @@ const fn pack_names() -> [u128; TABLE.len()] {
     packed
 }
 
-const fn fill_slots() -> [u8; SLOT_COUNT] {
-    assert!(
-        TABLE.len() <= SLOT_COUNT / 2 && TABLE.len() < EMPTY as usize,
-        "too many commands"
-    );
+const fn fill_slots() -> [u16; SLOT_COUNT] {
+    assert!(TABLE.len() <= SLOT_COUNT / 2, "too many commands");
     let mut slots = [EMPTY; SLOT_COUNT];
     let mut row = 0;
     while row < TABLE.len() {
@@ -131,7 +128,7 @@ const fn fill_slots() -> [u8; SLOT_COUNT] {
             while slots[slot] != EMPTY {
                 slot = (slot + 1) % SLOT_COUNT;
             }
-            slots[slot] = row as u8;
+            slots[slot] = row as u16;
         }
         row += 1;
     }
