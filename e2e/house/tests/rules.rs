@@ -171,6 +171,7 @@ const PURE_MAY_USE: &[&str] = &[
     "smallvec",
     "thiserror",
     "tracing",
+    "xxhash-rust",
 ];
 
 /// Paths that pure code must not name. Clippy bans the clocks there.

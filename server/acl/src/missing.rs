@@ -6,11 +6,10 @@ const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset \
     arnext arop arring arscan arseek arset client|import-source cluster|cancelslotmigrations \
     cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
-    cluster|slot-stats cluster|syncslots clusterscan commandlog delex delifeq digest hgetdel hgetex \
-    host: hotkeys increx module|load module|loadex module|unload msetex pfselftest post psync \
-    replconf restore-asking sentinel sflush stralgo sync trimslots vadd vcard vdim vemb \
-    vgetattr vinfo vismember vlinks vrandmember vrange vrem vsetattr vsim xackdel xcfgset xdelex \
-    xidmprecord xnack \
+    cluster|slot-stats cluster|syncslots clusterscan commandlog host: hotkeys module|load \
+    module|loadex module|unload pfselftest post psync replconf restore-asking sentinel sflush \
+    stralgo sync trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
+    vrem vsetattr vsim xcfgset xidmprecord xnack \
     expiremember expirememberat pexpirememberat replping rreplay \
     clearcache clearreplicationid compact compactrange dbslaveof delbackup delvx diskrecovery hscanx \
     padding pkcluster pkhrscanrange pkhscanrange pkpatternmatchdel pkrscanrange pkscanrange pksetexat \

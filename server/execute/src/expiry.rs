@@ -2,8 +2,9 @@
 //! the wall clock, so those are translated in both directions.
 
 pub(crate) mod conditions;
+pub(crate) mod fields;
 
-use crate::argument::integer;
+use crate::argument::{integer, is};
 use crate::refusal::Refusal;
 use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
 
@@ -98,6 +99,20 @@ impl TimeForm {
             present.moment_ms(value)
         }
     }
+}
+
+/// Parses EX, PX, EXAT or PXAT.
+pub(crate) fn time_form(option: &[u8]) -> Option<TimeForm> {
+    let forms = [
+        ("ex", TimeForm::Seconds),
+        ("px", TimeForm::Milliseconds),
+        ("exat", TimeForm::UnixSeconds),
+        ("pxat", TimeForm::UnixMilliseconds),
+    ];
+    forms
+        .into_iter()
+        .find(|(name, _)| is(option, name))
+        .map(|(_, form)| form)
 }
 
 /// Whether a time has been reached, so that setting it as the expiry deletes the key.

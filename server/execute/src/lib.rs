@@ -42,11 +42,13 @@ pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};
 pub use dump::piece::Piece;
 pub use env::Env;
+pub use expiry::fields::count_named_fields;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
 pub use rdb::reader::RdbError;
 pub use stream::{StreamId, StreamPiece, has_consumer, is_entry};
+pub use string::set::{has_expiry_time, remove_conditions};
 pub use time_limit::{may_wait, time_limit, waiting_args};
 
 use tandem_merge::Draft;

@@ -101,7 +101,7 @@ pub(crate) enum Refusal {
     /// A key count below 1.
     #[error("ERR at least 1 input key is needed for '{0}' command")]
     NoInputKey(&'static str),
-    /// A message followed by the name of the command.
+    /// A message in two parts, such as a text and the name of the command.
     #[error("ERR {0} {1}")]
     For(&'static str, &'static str),
     /// A longitude or latitude outside the indexable range.

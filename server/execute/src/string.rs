@@ -1,12 +1,14 @@
-//! Strings. SET and GETEX with their options are in `string/set.rs`, counters in `string/counter.rs`, and LCS in
-//! `string/lcs.rs`.
+//! Strings. SET and GETEX with their options are in `string/set.rs`, conditions on the value in `string/compare.rs`,
+//! counters in `string/counter.rs` and `string/bounded.rs`, and LCS in `string/lcs.rs`.
 
 #![expect(
     clippy::unnecessary_wraps,
     reason = "all command functions have the same return type"
 )]
 
+mod bounded;
 pub(crate) mod commands;
+mod compare;
 pub(crate) mod counter;
 pub(crate) mod fast;
 pub(crate) mod lcs;

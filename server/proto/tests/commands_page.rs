@@ -8,8 +8,8 @@ use tandem_proto::command::{CommandSpec, all, lookup};
 const REDIS: &[(&str, &str)] = &[
     (
         "Strings and counters",
-        "append decr decrby get getdel getex getrange getset incr incrby incrbyfloat lcs mget mset \
-         msetnx psetex set setex setnx setrange strlen substr",
+        "append decr decrby delex delifeq digest get getdel getex getrange getset incr incrby \
+         incrbyfloat increx lcs mget mset msetex msetnx psetex set setex setnx setrange strlen substr",
     ),
     (
         "Bitmaps",
@@ -18,8 +18,8 @@ const REDIS: &[(&str, &str)] = &[
     ("HyperLogLog", "pfadd pfcount pfdebug pfmerge"),
     (
         "Hashes",
-        "hdel hexists hget hgetall hincrby hincrbyfloat hkeys hlen hmget hmset hrandfield hscan hset \
-         hsetnx hstrlen hvals",
+        "hdel hexists hget hgetall hgetdel hincrby hincrbyfloat hkeys hlen hmget hmset hrandfield \
+         hscan hset hsetnx hstrlen hvals",
     ),
     (
         "Expiry of hash fields (Redis 7.4 and later)",

@@ -13,6 +13,14 @@ enum BitOperation {
     Or,
     Xor,
     Not,
+    /// Bits of the first string that no other has.
+    Diff,
+    /// Bits of the other strings that the first lacks.
+    Diff1,
+    /// Bits of the first string that another has too.
+    AndOr,
+    /// Bits that exactly one string has.
+    One,
 }
 
 impl BitOperation {
@@ -22,46 +30,74 @@ impl BitOperation {
             ("or", Self::Or),
             ("xor", Self::Xor),
             ("not", Self::Not),
+            ("diff", Self::Diff),
+            ("diff1", Self::Diff1),
+            ("andor", Self::AndOr),
+            ("one", Self::One),
         ];
         let found = words.into_iter().find(|(name, _)| is(word, name));
         found.map(|(_, one)| one).ok_or(Refusal::Syntax)
     }
 
+    /// Fails unless the operation takes `count` strings.
+    fn admit(self, count: usize) -> Done {
+        let too_few = |name| Refusal::For(name, "must be called with at least two source keys.");
+        match (self, count) {
+            (Self::Not, 2..) => Err(Refusal::Message(
+                "BITOP NOT must be called with a single source key.",
+            )),
+            (Self::Diff, 1) => Err(too_few("BITOP DIFF")),
+            (Self::Diff1, 1) => Err(too_few("BITOP DIFF1")),
+            (Self::AndOr, 1) => Err(too_few("BITOP ANDOR")),
+            _ => Ok(()),
+        }
+    }
+
     /// Combines strings, of which the longest has `length` bytes.
     fn combine(self, strings: &[Cow<'_, [u8]>], length: usize) -> Vec<u8> {
-        let mut result = Vec::with_capacity(length);
-        result.extend_from_slice(&strings[0]);
-        result.resize(length, 0);
-        for other in &strings[1..] {
-            let (shared, rest) = result.split_at_mut(other.len());
-            let pairs = shared.iter_mut().zip(other.iter());
-            match self {
-                Self::And => {
-                    pairs.for_each(|(one, other)| *one &= other);
-                    rest.fill(0);
+        let (first, others) = strings.split_at(1);
+        let any = |strings| fold(vec![0; length], strings, |one, other| one | other);
+        match self {
+            Self::And => fold(any(first), others, |one, other| one & other),
+            Self::Or => any(strings),
+            Self::Xor => fold(any(first), others, |one, other| one ^ other),
+            Self::Not => first[0].iter().map(|byte| !byte).collect(),
+            Self::Diff => fold(any(first), others, |first, other| first & !other),
+            Self::Diff1 => fold(any(others), first, |others, first| others & !first),
+            Self::AndOr => fold(any(others), first, |others, first| others & first),
+            Self::One => {
+                let (mut once, mut seen) = (vec![0; length], vec![0; length]);
+                for string in strings {
+                    for ((once, seen), byte) in once.iter_mut().zip(&mut seen).zip(string.iter()) {
+                        *once = (*once & !byte) | (byte & !*seen);
+                        *seen |= byte;
+                    }
                 }
-                Self::Or => pairs.for_each(|(one, other)| *one |= other),
-                Self::Xor | Self::Not => pairs.for_each(|(one, other)| *one ^= other),
+                once
             }
         }
-        if self == Self::Not {
-            for byte in &mut result {
-                *byte = !*byte;
-            }
-        }
-        result
     }
 }
 
-/// `BITOP AND | OR | XOR | NOT destkey key [key ...]`
+/// Joins each byte of `result` with that of each string in turn. No string is longer than `result`.
+fn fold(mut result: Vec<u8>, strings: &[Cow<'_, [u8]>], join: impl Fn(u8, u8) -> u8) -> Vec<u8> {
+    for string in strings {
+        let (shared, rest) = result.split_at_mut(string.len());
+        for (one, other) in shared.iter_mut().zip(string.iter()) {
+            *one = join(*one, *other);
+        }
+        for one in rest {
+            *one = join(*one, 0);
+        }
+    }
+    result
+}
+
+/// `BITOP AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE destkey key [key ...]`
 pub(super) fn bitop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (target, sources) = (args[2], &args[3..]);
     let operation = BitOperation::parse(args[1])?;
-    if operation == BitOperation::Not && sources.len() > 1 {
-        return Err(Refusal::Message(
-            "BITOP NOT must be called with a single source key.",
-        ));
-    }
+    operation.admit(sources.len())?;
     let strings = sources.iter().map(|key| string_at(draft, key));
     let strings = strings.map(|found| found.map(Option::unwrap_or_default));
     let strings = strings.collect::<Result<Vec<_>, _>>()?;

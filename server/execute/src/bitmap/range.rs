@@ -65,7 +65,7 @@ impl BitSpan {
     }
 }
 
-/// `BITCOUNT key [start end [BYTE | BIT]]`
+/// `BITCOUNT key [start [end [BYTE | BIT]]]`; the form without an end is from Valkey.
 pub(super) fn bitcount(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let Some(string) = string_at(draft, args[1])? else {
         reply.integer(0);
@@ -73,6 +73,7 @@ pub(super) fn bitcount(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>)
     };
     let span = match &args[2..] {
         [] => BitSpan::between(0, -1, Unit::Byte, &string),
+        [start] => BitSpan::between(integer(start)?, -1, Unit::Byte, &string),
         [start, end, unit @ ..] if unit.len() < 2 => {
             let (start, end) = (integer(start)?, integer(end)?);
             if start < 0 && end < 0 && start > end {

@@ -4,7 +4,7 @@ use crate::argument::is;
 use crate::refusal::Refusal;
 
 /// Conditions under which a new expiry is set.
-#[derive(Debug, Clone, Copy, Default)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[expect(clippy::struct_excessive_bools, reason = "four independent options")]
 pub(crate) struct Conditions {
     /// NX: there is no expiry yet.

@@ -50,6 +50,8 @@ pub(crate) fn run(
         CommandId::HPExpireTime => ttl(TimeLeft::UnixMilliseconds, draft, reply),
         CommandId::HPersist => expiry::hpersist(args, draft, reply),
         CommandId::HSetEx => expiry::hsetex(args, draft, present, reply),
+        CommandId::HGetEx => expiry::hgetex(args, draft, present, reply),
+        CommandId::HGetDel => expiry::hgetdel(args, draft, reply),
         _ => return None,
     })
 }

@@ -1,11 +1,10 @@
-//! The expiry of fields: the families of HEXPIRE and HTTL, HPERSIST and HSETEX.
+//! The expiry of fields: the families of HEXPIRE and HTTL, HPERSIST, HSETEX and HGETEX. HGETDEL shares their syntax.
 
 use crate::argument::{integer, integer_from, is};
 use crate::collection::holds;
-use crate::expiry::conditions::Conditions;
+use crate::expiry::fields::{ExpiryOption, Owner, Request};
 use crate::expiry::{Present, TimeForm, TimeLeft, is_due, ttl_reply};
 use crate::refusal::{Done, Refusal};
-use crate::string::set::time_form;
 use tandem_merge::stamp::{deadline_of_ms, ms_of};
 use tandem_merge::{Draft, Kind, NEVER};
 use tandem_proto::Reply;
@@ -20,16 +19,12 @@ const UNCHANGED: i64 = 0;
 const CHANGED: i64 = 1;
 const DELETED: i64 = 2;
 
-const INVALID_COUNT: &str = "Number of fields must be a positive integer";
-
 /// Reads `FIELDS numfields field...`.
-fn parse_fields<'r, 'a>(
-    args: &'r [&'a [u8]],
-    invalid_count: &'static str,
-) -> Result<&'r [&'a [u8]], Refusal> {
+fn parse_fields<'r, 'a>(args: &'r [&'a [u8]]) -> Result<&'r [&'a [u8]], Refusal> {
     let text = match args {
         [word, count, fields @ ..] if is(word, "fields") => {
-            if integer_from(1, count, invalid_count)? == fields.len() {
+            let invalid = "Number of fields must be a positive integer";
+            if integer_from(1, count, invalid)? == fields.len() {
                 return Ok(fields);
             }
             "The `numfields` parameter must match the number of arguments"
@@ -53,6 +48,18 @@ fn parse_time(
     is_valid
         .then_some(end_ms)
         .ok_or(Refusal::ExpireTime(command))
+}
+
+/// Returns the time that an option of HSETEX or HGETEX gives.
+fn time_of(
+    request: &Request<'_, '_>,
+    present: Present,
+    command: &'static str,
+) -> Result<Option<i64>, Refusal> {
+    match request.expiry {
+        Some(ExpiryOption::At(form, text)) => parse_time(text, form, present, command).map(Some),
+        _ => Ok(None),
+    }
 }
 
 /// Writes a reply code for each field. `answer` is called for the existing fields, with their expiry.
@@ -94,18 +101,22 @@ pub(super) fn hexpire(
     let key = args[1];
     holds(draft, key, Kind::Hash)?;
     let end_ms = parse_time(args[2], form, present, command)?;
-    let (conditions, rest) = match Conditions::parse(&args[3..4]) {
-        Ok(conditions) => (conditions?, &args[4..]),
-        Err(_) => (Conditions::default(), &args[3..]),
+    let request = match Request::parse(args, Owner::Expire) {
+        Ok(request) => request,
+        Err(invalid) => return invalid.refuse(reply),
     };
-    let fields = parse_fields(rest, "Parameter `numFields` should be greater than 0")?;
-    for_each((key, fields), draft, reply, |draft, field, old_ms| {
-        if conditions.hold(old_ms, end_ms) {
-            expire_at(draft, key, field, end_ms)
-        } else {
-            UNCHANGED
-        }
-    });
+    for_each(
+        (key, request.fields),
+        draft,
+        reply,
+        |draft, field, old_ms| {
+            if request.conditions.hold(old_ms, end_ms) {
+                expire_at(draft, key, field, end_ms)
+            } else {
+                UNCHANGED
+            }
+        },
+    );
     Ok(())
 }
 
@@ -118,7 +129,7 @@ pub(super) fn httl(
     reply: &mut Reply<'_>,
 ) -> Done {
     holds(draft, args[1], Kind::Hash)?;
-    let fields = parse_fields(&args[2..], INVALID_COUNT)?;
+    let fields = parse_fields(&args[2..])?;
     // Unlike TTL, these commands round seconds up.
     let rounding = match form {
         TimeLeft::Seconds | TimeLeft::UnixSeconds => 499,
@@ -133,7 +144,7 @@ pub(super) fn httl(
 /// `HPERSIST key FIELDS numfields field...`
 pub(super) fn hpersist(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     holds(draft, args[1], Kind::Hash)?;
-    let fields = parse_fields(&args[2..], INVALID_COUNT)?;
+    let fields = parse_fields(&args[2..])?;
     for_each((args[1], fields), draft, reply, |draft, field, end_ms| {
         if end_ms.is_none() {
             return NO_EXPIRY;
@@ -144,7 +155,8 @@ pub(super) fn hpersist(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<
     Ok(())
 }
 
-/// `HSETEX key [FNX | FXX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL] FIELDS numfields (field value)...`
+/// `HSETEX key [NX | XX] [FNX | FXX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]
+/// FIELDS numfields (field value)...`
 ///
 /// Redis 8 replicates HINCRBYFLOAT as this command.
 pub(super) fn hsetex(
@@ -153,38 +165,21 @@ pub(super) fn hsetex(
     present: Present,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let (key, mut rest) = (args[1], &args[2..]);
-    let (mut must_exist, mut end_ms, mut keeps) = (None, None, false);
-    let pairs = loop {
-        let has_expiry = keeps || end_ms.is_some();
-        rest = match rest {
-            [word, count, texts @ ..] if is(word, "fields") => {
-                let count = integer_from(1, count, "invalid number of fields")?;
-                match texts.as_chunks::<2>() {
-                    (pairs, []) if pairs.len() == count => break pairs,
-                    _ => return Err(Refusal::Arity("hsetex")),
-                }
-            }
-            [word, tail @ ..] if must_exist.is_none() && (is(word, "fnx") || is(word, "fxx")) => {
-                must_exist = Some(is(word, "fxx"));
-                tail
-            }
-            [word, tail @ ..] if !has_expiry && is(word, "keepttl") => {
-                keeps = true;
-                tail
-            }
-            [word, time, tail @ ..] if !has_expiry && let Some(form) = time_form(word) => {
-                end_ms = Some(parse_time(time, form, present, "hsetex")?);
-                tail
-            }
-            _ => return Err(Refusal::Syntax),
-        };
+    let request = match Request::parse(args, Owner::SetEx) {
+        Ok(request) => request,
+        Err(invalid) => return invalid.refuse(reply),
     };
-    holds(draft, key, Kind::Hash)?;
+    let (key, (pairs, _)) = (args[1], request.fields.as_chunks::<2>());
+    let end_ms = time_of(&request, present, "hsetex")?;
+    let keeps = request.expiry == Some(ExpiryOption::Keep);
+    let has_key = holds(draft, key, Kind::Hash)?;
     let mut existing = pairs
         .iter()
         .map(|[field, _]| draft.element(key, Kind::Hash, field).is_some());
-    let may_write = must_exist.is_none_or(|wanted| existing.all(|exists| exists == wanted));
+    let may_write = request
+        .key_must_exist
+        .is_none_or(|wanted| has_key == wanted)
+        && (request.fields_must_exist).is_none_or(|wanted| existing.all(|exists| exists == wanted));
     for [field, value] in pairs.iter().filter(|_| may_write) {
         let kept = draft.field_deadline(key, field).filter(|_| keeps);
         draft.put(key, Kind::Hash, field, value);
@@ -195,5 +190,58 @@ pub(super) fn hsetex(
         }
     }
     reply.integer(may_write.into());
+    Ok(())
+}
+
+/// Writes the value of each field, and calls `change` for those that exist.
+fn answer_values(
+    (key, fields): (&[u8], &[&[u8]]),
+    draft: &mut Draft<'_>,
+    reply: &mut Reply<'_>,
+    change: impl Fn(&mut Draft<'_>, &[u8]),
+) {
+    reply.array(fields.len());
+    for field in fields {
+        let Some(value) = draft.element(key, Kind::Hash, field) else {
+            reply.null();
+            continue;
+        };
+        reply.bulk(&value);
+        change(draft, field);
+    }
+}
+
+/// `HGETEX key [EX s | PX ms | EXAT s | PXAT ms | PERSIST] FIELDS numfields field...`
+pub(super) fn hgetex(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    present: Present,
+    reply: &mut Reply<'_>,
+) -> Done {
+    let key = args[1];
+    holds(draft, key, Kind::Hash)?;
+    let request = match Request::parse(args, Owner::GetEx) {
+        Ok(request) => request,
+        Err(invalid) => return invalid.refuse(reply),
+    };
+    let end_ms = time_of(&request, present, "hgetex")?;
+    let persists = request.expiry == Some(ExpiryOption::Persist);
+    answer_values((key, request.fields), draft, reply, |draft, field| {
+        if let Some(end_ms) = end_ms {
+            expire_at(draft, key, field, end_ms);
+        } else if persists && draft.field_deadline(key, field).is_some() {
+            draft.expire_field(key, field, NEVER);
+        }
+    });
+    Ok(())
+}
+
+/// `HGETDEL key FIELDS numfields field...`
+pub(super) fn hgetdel(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
+    holds(draft, args[1], Kind::Hash)?;
+    let fields = parse_fields(&args[2..])?;
+    answer_values((args[1], fields), draft, reply, |draft, field| {
+        draft.remove(args[1], Kind::Hash, field);
+    });
     Ok(())
 }

@@ -1,7 +1,6 @@
 //! Dispatch table of the commands on strings and counters.
 
-use super::counter;
-use super::{lcs, set};
+use super::{bounded, compare, counter, lcs, set};
 use crate::env::Env;
 use crate::expiry::TimeForm;
 use crate::refusal::Done;
@@ -24,12 +23,16 @@ pub(crate) fn run(
         CommandId::GetSet => super::getset(args, draft, reply),
         CommandId::GetDel => super::getdel(args, draft, reply),
         CommandId::GetEx => set::getex(args, draft, present, reply),
+        CommandId::DelEx => compare::delex(args, draft, reply),
+        CommandId::DelIfEq => compare::delifeq(args, draft, reply),
+        CommandId::Digest => compare::digest(args, draft, reply),
         CommandId::SetNx => super::setnx(args, draft, reply),
         CommandId::SetEx => set::setex(args, TimeForm::Seconds, name, draft, present, reply),
         CommandId::PSetEx => set::setex(args, TimeForm::Milliseconds, name, draft, present, reply),
         CommandId::MSet => super::mset(args, draft, reply),
         CommandId::MGet => super::mget(args, draft, reply),
         CommandId::MSetNx => super::msetnx(args, draft, reply),
+        CommandId::MSetEx => set::msetex(args, draft, present, reply),
         CommandId::Append => super::append(args, draft, reply),
         CommandId::StrLen => super::strlen(args, draft, reply),
         CommandId::GetRange | CommandId::SubStr => super::getrange(args, draft, reply),
@@ -40,6 +43,7 @@ pub(crate) fn run(
         CommandId::IncrBy => counter::incrby(args, draft, reply),
         CommandId::DecrBy => counter::decrby(args, draft, reply),
         CommandId::IncrByFloat => counter::incrbyfloat(args, draft, reply),
+        CommandId::IncrEx => bounded::increx(args, draft, present, reply),
         _ => return None,
     })
 }

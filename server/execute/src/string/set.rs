@@ -1,20 +1,43 @@
-//! SET, SETEX, PSETEX and GETEX, with their expiry options and conditions.
+//! SET, SETEX, PSETEX, MSETEX and GETEX, with their expiry options and conditions.
 
+use super::compare::Comparison;
 use super::string_at;
-use crate::argument::is;
-use crate::expiry::{Present, TimeForm, is_due};
+use crate::argument::{integer_between, is};
+use crate::expiry::{Present, TimeForm, is_due, time_form};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{Draft, Kind, NEVER};
-use tandem_proto::Reply;
+use tandem_proto::{CommandId, Reply};
 
 /// Condition under which SET writes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Condition {
+enum Condition<'a> {
     /// NX: the key does not exist.
     Free,
     /// XX: the key exists.
     Exists,
+    /// IFEQ, IFNE, IFDEQ, IFDNE with their argument.
+    Value(Comparison, &'a [u8]),
+}
+
+impl Condition<'_> {
+    fn holds(self, key: &[u8], draft: &Draft<'_>) -> Result<bool, Refusal> {
+        match self {
+            Self::Free => Ok(draft.kind(key).is_none()),
+            Self::Exists => Ok(draft.kind(key).is_some()),
+            Self::Value(comparison, argument) => {
+                comparison.holds(string_at(draft, key)?.as_deref(), argument)
+            }
+        }
+    }
+
+    /// Whether another condition may follow this one, which requires the same option.
+    fn may_become(self, other: Self) -> bool {
+        match (self, other) {
+            (Self::Value(one, _), Self::Value(other, _)) => one == other,
+            (one, other) => one == other,
+        }
+    }
 }
 
 /// Change to the key's expiry.
@@ -30,10 +53,10 @@ enum ExpiryOption<'a> {
     At(TimeForm, &'a [u8]),
 }
 
-/// The options of SET and of GETEX.
+/// The options of SET, MSETEX and GETEX.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct SetOptions<'a> {
-    condition: Option<Condition>,
+    condition: Option<Condition<'a>>,
     returns_old: bool,
     end: ExpiryOption<'a>,
 }
@@ -42,6 +65,7 @@ struct SetOptions<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Owner {
     Set,
+    MSetEx,
     GetEx,
 }
 
@@ -56,12 +80,29 @@ impl<'a> SetOptions<'a> {
         };
         let mut rest = options.iter();
         while let Some(option) = rest.next() {
-            if owner == Owner::Set && parsed.take_condition(option)? {
+            if owner == Owner::Set && is(option, "get") {
+                parsed.returns_old = true;
+                continue;
+            }
+            let condition = match Comparison::parse(option) {
+                Some(comparison) if owner == Owner::Set => Some(Condition::Value(
+                    comparison,
+                    rest.next().ok_or(Refusal::Syntax)?,
+                )),
+                _ if owner == Owner::GetEx => None,
+                _ if is(option, "nx") => Some(Condition::Free),
+                _ => is(option, "xx").then_some(Condition::Exists),
+            };
+            if let Some(condition) = condition {
+                let earlier = parsed.condition.replace(condition);
+                if earlier.is_some_and(|earlier| !earlier.may_become(condition)) {
+                    return Err(Refusal::Syntax);
+                }
                 continue;
             }
             let end = match time_form(option) {
                 Some(form) => ExpiryOption::At(form, rest.next().ok_or(Refusal::Syntax)?),
-                None if owner == Owner::Set && is(option, "keepttl") => ExpiryOption::Keep,
+                None if owner != Owner::GetEx && is(option, "keepttl") => ExpiryOption::Keep,
                 None if owner == Owner::GetEx && is(option, "persist") => ExpiryOption::Persist,
                 None => return Err(Refusal::Syntax),
             };
@@ -72,26 +113,17 @@ impl<'a> SetOptions<'a> {
         }
         Ok(parsed)
     }
-
-    /// Parses NX, XX or GET. Returns whether the option was one of them.
-    fn take_condition(&mut self, option: &[u8]) -> Result<bool, Refusal> {
-        let condition = if is(option, "nx") {
-            Condition::Free
-        } else if is(option, "xx") {
-            Condition::Exists
-        } else {
-            self.returns_old |= is(option, "get");
-            return Ok(is(option, "get"));
-        };
-        if self.condition.is_some_and(|other| other != condition) {
-            return Err(Refusal::Syntax);
-        }
-        self.condition = Some(condition);
-        Ok(true)
-    }
 }
 
 impl ExpiryOption<'_> {
+    /// Returns the time that the option gives, on the clock of the instance.
+    fn end_ms(self, present: Present, command: &'static str) -> Result<Option<i64>, Refusal> {
+        match self {
+            Self::At(form, text) => form.positive_moment_ms(text, present, command).map(Some),
+            Self::Absent | Self::Keep | Self::Persist => Ok(None),
+        }
+    }
+
     /// Whether another expiry option may follow this one, which requires the same form.
     fn may_become(self, other: Self) -> bool {
         match (self, other) {
@@ -102,20 +134,8 @@ impl ExpiryOption<'_> {
     }
 }
 
-pub(crate) fn time_form(option: &[u8]) -> Option<TimeForm> {
-    let forms = [
-        ("ex", TimeForm::Seconds),
-        ("px", TimeForm::Milliseconds),
-        ("exat", TimeForm::UnixSeconds),
-        ("pxat", TimeForm::UnixMilliseconds),
-    ];
-    forms
-        .into_iter()
-        .find(|(name, _)| is(option, name))
-        .map(|(_, form)| form)
-}
-
-/// `SET key value [NX | XX] [GET] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
+/// `SET key value [NX | XX | IFEQ value | IFNE value | IFDEQ digest | IFDNE digest] [GET]
+/// [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`
 pub(crate) fn set(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
@@ -124,35 +144,103 @@ pub(crate) fn set(
 ) -> Done {
     let (key, value) = (args[1], args[2]);
     let options = SetOptions::parse(&args[3..], Owner::Set)?;
-    let end_ms = match options.end {
-        ExpiryOption::At(form, text) => Some(form.positive_moment_ms(text, present, "set")?),
-        ExpiryOption::Absent | ExpiryOption::Keep | ExpiryOption::Persist => None,
-    };
-    let kind = draft.kind(key);
+    let end_ms = options.end.end_ms(present, "set")?;
+    let condition = options.condition;
+    let holds = condition.map_or(Ok(true), |condition| condition.holds(key, draft))?;
     if options.returns_old {
         match string_at(draft, key)? {
             Some(old) => reply.bulk(&old),
             None => reply.null(),
         }
     }
-    let holds = match options.condition {
-        None => true,
-        Some(Condition::Free) => kind.is_none(),
-        Some(Condition::Exists) => kind.is_some(),
-    };
     if holds {
-        match end_ms {
-            Some(end_ms) => set_until(key, value, end_ms, draft),
-            None if options.end == ExpiryOption::Keep => {
-                set_keeping_expiry(key, value, kind, draft);
-            }
-            None => draft.set(key, value, NEVER),
-        }
+        write(key, value, options.end, end_ms, draft);
     }
     if !options.returns_old {
         if holds { reply.ok() } else { reply.null() }
     }
     Ok(())
+}
+
+/// Returns the index of the first option of MSETEX.
+fn after_pairs(args: &[&[u8]]) -> Result<usize, Refusal> {
+    let count = integer_between(args[1], 1, i32::MAX.into())
+        .map_err(|_| Refusal::Message("invalid numkeys value"))?;
+    let end = 2 + 2 * count as usize;
+    (end <= args.len())
+        .then_some(end)
+        .ok_or(Refusal::Message("wrong number of key-value pairs"))
+}
+
+/// `MSETEX numkeys (key value)... [NX | XX] [EX s | PX ms | EXAT s | PXAT ms | KEEPTTL]`: all or none.
+pub(crate) fn msetex(
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    present: Present,
+    reply: &mut Reply<'_>,
+) -> Done {
+    let (head, options) = args.split_at(after_pairs(args)?);
+    let (pairs, _) = head[2..].as_chunks::<2>();
+    let options = SetOptions::parse(options, Owner::MSetEx)?;
+    let end_ms = options.end.end_ms(present, "msetex")?;
+    if let Some(condition) = options.condition {
+        for [key, _] in pairs {
+            if !condition.holds(key, draft)? {
+                reply.integer(0);
+                return Ok(());
+            }
+        }
+    }
+    for [key, value] in pairs {
+        write(key, value, options.end, end_ms, draft);
+    }
+    reply.integer(1);
+    Ok(())
+}
+
+/// Returns the index of the first option of a SET or MSETEX, or `None` for any other command.
+fn first_option(id: CommandId, args: &[&[u8]]) -> Option<usize> {
+    match id {
+        CommandId::Set => Some(3),
+        CommandId::MSetEx => after_pairs(args).ok(),
+        _ => None,
+    }
+}
+
+/// Whether a command is a valid SET or MSETEX with an expiry time.
+pub fn has_expiry_time(id: CommandId, args: &[&[u8]]) -> bool {
+    let options = first_option(id, args).and_then(|at| args.get(at..));
+    let options = options.and_then(|options| SetOptions::parse(options, Owner::Set).ok());
+    options.is_some_and(|options| matches!(options.end, ExpiryOption::At(..)))
+}
+
+/// Removes the conditions from a SET or MSETEX. Any other command stays as it is.
+pub fn remove_conditions(id: CommandId, args: &mut Vec<&[u8]>) {
+    let mut at = first_option(id, args).unwrap_or(args.len());
+    while let Some(option) = args.get(at) {
+        if is(option, "nx") || is(option, "xx") {
+            args.remove(at);
+        } else if Comparison::parse(option).is_some() && at + 1 < args.len() {
+            args.drain(at..at + 2);
+        } else {
+            at += 1;
+        }
+    }
+}
+
+/// Sets a string as its expiry option says. `end_ms` is the time of that option.
+fn write(
+    key: &[u8],
+    value: &[u8],
+    end: ExpiryOption<'_>,
+    end_ms: Option<i64>,
+    draft: &mut Draft<'_>,
+) {
+    match end_ms {
+        Some(end_ms) => set_until(key, value, end_ms, draft),
+        None if end == ExpiryOption::Keep => set_keeping_expiry(key, value, draft),
+        None => draft.set(key, value, NEVER),
+    }
 }
 
 /// Sets a string with an expiry. An expiry in the past leaves no key.
@@ -166,8 +254,8 @@ fn set_until(key: &[u8], value: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
     }
 }
 
-fn set_keeping_expiry(key: &[u8], value: &[u8], kind: Option<Kind>, draft: &mut Draft<'_>) {
-    if kind == Some(Kind::String) {
+fn set_keeping_expiry(key: &[u8], value: &[u8], draft: &mut Draft<'_>) {
+    if draft.kind(key) == Some(Kind::String) {
         draft.replace(key, value);
     } else {
         let deadline = draft.deadline(key).unwrap_or(NEVER);
@@ -203,23 +291,22 @@ pub(crate) fn getex(
         reply.null();
         return Ok(());
     };
-    let end_ms = match options.end {
-        ExpiryOption::At(form, text) => Some(form.positive_moment_ms(text, present, "getex")?),
-        ExpiryOption::Absent | ExpiryOption::Keep | ExpiryOption::Persist => None,
-    };
+    let end_ms = options.end.end_ms(present, "getex")?;
     reply.bulk(&value);
     drop(value);
-    match end_ms {
-        Some(end_ms) if is_due(end_ms, draft.now()) => {
-            draft.delete(key);
-        }
-        Some(end_ms) => {
-            draft.expire(key, deadline_of_ms(end_ms as u64));
-        }
-        None if options.end == ExpiryOption::Persist => {
-            draft.persist(key);
-        }
-        None => {}
+    if let Some(end_ms) = end_ms {
+        expire_at(key, end_ms, draft);
+    } else if options.end == ExpiryOption::Persist {
+        draft.persist(key);
     }
     Ok(())
+}
+
+/// Sets the expiry of a key. A time that has been reached deletes the key.
+pub(super) fn expire_at(key: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
+    if is_due(end_ms, draft.now()) {
+        draft.delete(key);
+    } else {
+        draft.expire(key, deadline_of_ms(end_ms as u64));
+    }
 }

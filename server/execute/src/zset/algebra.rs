@@ -13,12 +13,14 @@ enum Aggregate {
     Sum,
     Min,
     Max,
+    /// The sum of the weights of the sets that have the member.
+    Count,
 }
 
 impl Aggregate {
     fn join(self, one: f64, other: f64) -> f64 {
         match self {
-            Self::Sum => number_or_zero(one + other),
+            Self::Sum | Self::Count => number_or_zero(one + other),
             Self::Min => one.min(other),
             Self::Max => one.max(other),
         }
@@ -37,6 +39,8 @@ struct Source<'a> {
     /// `None`: the key does not exist.
     kind: Option<Kind>,
     weight: f64,
+    /// Whether every member counts as 1, whatever its score.
+    ignores_scores: bool,
 }
 
 impl Source<'_> {
@@ -53,7 +57,11 @@ impl Source<'_> {
 
     /// Applies the weight. Members of a plain set have an empty value, which counts as 1.
     fn weigh(&self, value: &[u8]) -> f64 {
-        let score = if value.is_empty() { 1.0 } else { score(value) };
+        let score = if self.ignores_scores || value.is_empty() {
+            1.0
+        } else {
+            score(value)
+        };
         score * self.weight
     }
 
@@ -101,6 +109,7 @@ impl<'a> AlgebraRequest<'a> {
                     ("sum", Aggregate::Sum),
                     ("min", Aggregate::Min),
                     ("max", Aggregate::Max),
+                    ("count", Aggregate::Count),
                 ];
                 let mut known = aggregates.into_iter();
                 let found = known.find(|(name, _)| is(word, name));
@@ -115,6 +124,9 @@ impl<'a> AlgebraRequest<'a> {
             } else {
                 return Err(Refusal::Syntax);
             };
+        }
+        for source in &mut request.sources {
+            source.ignores_scores = request.aggregate == Aggregate::Count;
         }
         Ok(request)
     }
@@ -188,6 +200,7 @@ fn sources<'a>(keys: &[&'a [u8]], draft: &Draft<'_>) -> Result<Vec<Source<'a>>, 
             key,
             kind,
             weight: 1.0,
+            ignores_scores: false,
         }),
         Some(_) => Err(Refusal::WrongType),
     };
@@ -195,7 +208,7 @@ fn sources<'a>(keys: &[&'a [u8]], draft: &Draft<'_>) -> Result<Vec<Source<'a>>, 
 }
 
 /// `ZUNION | ZINTER | ZDIFF numkeys key [key ...] [WEIGHTS weight [weight ...]]
-/// [AGGREGATE SUM | MIN | MAX] [WITHSCORES]`
+/// [AGGREGATE SUM | MIN | MAX | COUNT] [WITHSCORES]`
 pub(crate) fn answer(
     id: CommandId,
     args: &[&[u8]],

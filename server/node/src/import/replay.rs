@@ -8,7 +8,9 @@ use crate::base::version::REDIS_VERSION;
 use crate::state::functions;
 use crate::state::interpreter::{Interpreter, Limit};
 use std::time::{Duration, Instant};
-use tandem_execute::{CopyRequest, copy_across, execute, is_data_command, read_libraries};
+use tandem_execute::{
+    CopyRequest, copy_across, execute, is_data_command, read_libraries, remove_conditions,
+};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};
@@ -26,16 +28,13 @@ struct Command<'a> {
 impl<'a> Command<'a> {
     fn parse(words: &'a [Vec<u8>]) -> Result<Self, ImportError> {
         let mut args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-        // Redis replicates `HGETDEL key FIELDS count field...` as HDEL, but Valkey does not.
-        if args.len() > 4 && args[0].eq_ignore_ascii_case(b"hgetdel") {
-            args[0] = b"hdel";
-            args.drain(2..4);
-        }
         let spec = lookup(args[0]).filter(|spec| spec.accepts(args.len()));
         let spec = spec.ok_or_else(|| unsupported(args[0]))?;
         if matches!(spec.id, CommandId::XAdd | CommandId::XTrim) {
             remove_trim_limit(&mut args);
         }
+        // The source has found the conditions true, and its decision counts.
+        remove_conditions(spec.id, &mut args);
         Ok(Self { spec, args })
     }
 

@@ -62,7 +62,7 @@ fn narrow<'a>(spec: &CommandSpec, args: &[&'a [u8]], key: &'a [u8]) -> Vec<&'a [
             let (head, tail) = (&args[..first.into()], &args[args.len() - 1..]);
             [head, &[key], tail].concat()
         }
-        Some(KeyPosition::Counted { count }) => {
+        Some(KeyPosition::Counted { count, .. }) => {
             let (count, keys) = (usize::from(count), spec.keys_in(args).count());
             [&args[..count], &[b"1", key], &args[count + 1 + keys..]].concat()
         }

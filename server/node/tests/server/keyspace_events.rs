@@ -196,3 +196,48 @@ fn a_consumer_that_is_created_implicitly_is_announced_once() {
         );
     }
 }
+
+/// The events are those of Redis 8.8, and of Valkey 9.1 for `DELIFEQ` and the order within `MSETEX`.
+#[test]
+fn newer_writes_publish_their_events() {
+    let site = Site::start(&["--notify-keyspace-events", "KA"]);
+    let (mut client, mut listener) = (site.client(), site.client());
+    listener.line("SUBSCRIBE __keyspace@0__:k");
+    for (line, events) in [
+        ("SET k ex IFNE ex", "set"),
+        ("SET k v IFEQ other", ""),
+        ("SET k v IFEQ ex EX 100", "set expire"),
+        ("DELEX k IFNE v", ""),
+        ("DELEX k IFEQ v", "del"),
+        ("MSETEX 2 ex k k ex", "set"),
+        ("MSETEX 1 k v NX", ""),
+        ("MSETEX 1 k v EX 100", "set expire"),
+        ("DELIFEQ k v", "del"),
+        ("INCREX k EX 100 ENX", "incrby expire"),
+        ("INCREX k EX 100 ENX", "incrby"),
+        ("INCREX k UBOUND 2 EX 100", ""),
+        ("INCREX k BYFLOAT 0.5 PERSIST", "incrbyfloat persist"),
+        ("INCREX k BYFLOAT 1 PXAT 1", "del"),
+        (
+            "HSETEX k EX 100 FIELDS 5 a 1 b 2 c 3 d 4 e 5",
+            "hset hexpire",
+        ),
+        ("HSETEX k PXAT 1 FIELDS 1 e 5", "hset hdel"),
+        ("HGETEX k FIELDS 1 a", ""),
+        ("HGETEX k PERSIST FIELDS 1 a", "hpersist"),
+        ("HGETEX k PERSIST FIELDS 1 a", ""),
+        ("HGETEX k EX 100 FIELDS 2 a x", "hexpire"),
+        ("HEXPIRE k 200 FIELDS 1 a", "hexpire"),
+        ("HEXPIRE k 0 FIELDS 1 a", "hdel"),
+        ("HGETDEL k FIELDS 1 a", ""),
+        ("HGETDEL k FIELDS 1 b", "hdel"),
+        ("HGETEX k PXAT 1 FIELDS 2 c d", "hdel del"),
+    ] {
+        client.line(line);
+        client.line("PUBLISH __keyspace@0__:k end");
+        for event in events.split_whitespace().chain(["end"]) {
+            let expected = format!("[message __keyspace@0__:k {event}]");
+            assert_eq!(listener.next_line(), expected, "{line}");
+        }
+    }
+}

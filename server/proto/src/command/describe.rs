@@ -172,8 +172,8 @@ fn write_key_specifications(keys: &[KeySpec], reply: &mut Reply<'_>) {
                 let numbers = [("lastkey", last), ("keystep", step as i8), ("limit", 0)];
                 write_key_specification(*access, at(first), "range", numbers, reply);
             }
-            KeyPosition::Counted { count } => {
-                let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", 1)];
+            KeyPosition::Counted { count, step } => {
+                let numbers = [("keynumidx", 0), ("firstkey", 1), ("keystep", step as i8)];
                 write_key_specification(*access, at(count), "keynum", numbers, reply);
             }
             KeyPosition::AfterKeyword { words, from } => {

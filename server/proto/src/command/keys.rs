@@ -6,6 +6,7 @@
 //! until(1)                  BZPOPMIN key key timeout
 //! pairs(1)                  MSET key value key value
 //! counted(1)                ZUNION 2 key key WITHSCORES
+//! counted_pairs(1)          MSETEX 2 key value key value NX
 //! after_keyword(["STORE"])  GEORADIUS key 15 37 2 km STORE key
 //! key_or_list(3, "KEYS")    MIGRATE host port "" 0 1000 KEYS key key
 //! indirect()                SORT key BY weight_*
@@ -76,6 +77,8 @@ pub enum KeyPosition {
     Counted {
         /// Index of that argument.
         count: u8,
+        /// Distance from one key to the next.
+        step: u8,
     },
     /// After the last occurrence of one of these keywords.
     AfterKeyword {
@@ -143,7 +146,15 @@ pub(super) const fn pairs(first: u8, access: Access) -> KeySpec {
 /// The keys after the argument at `count`, which gives their number.
 pub(super) const fn counted(count: u8, access: Access) -> KeySpec {
     KeySpec {
-        position: KeyPosition::Counted { count },
+        position: KeyPosition::Counted { count, step: 1 },
+        access,
+    }
+}
+
+/// Every second argument after the one at `count`, which gives the number of pairs.
+pub(super) const fn counted_pairs(count: u8, access: Access) -> KeySpec {
+    KeySpec {
+        position: KeyPosition::Counted { count, step: 2 },
         access,
     }
 }
@@ -248,12 +259,16 @@ impl KeySpec {
                 };
                 (usize::from(first), end, usize::from(step))
             }
-            KeyPosition::Counted { count } => {
-                let first = usize::from(count) + 1;
+            KeyPosition::Counted { count, step } => {
+                let (first, step) = (usize::from(count) + 1, usize::from(step));
                 let stated = args.get(first - 1).and_then(|text| parse_i64(text));
                 let stated = stated.and_then(|count| usize::try_from(count).ok());
-                let end = stated.and_then(|count| first.checked_add(count));
-                (first, end.filter(|end| *end <= args.len()).unwrap_or(0), 1)
+                let end = stated.and_then(|count| first.checked_add(count.checked_mul(step)?));
+                (
+                    first,
+                    end.filter(|end| *end <= args.len()).unwrap_or(0),
+                    step,
+                )
             }
             KeyPosition::AfterKeyword { words, from } => {
                 let found = find_after_keyword(words, from.into(), args);

@@ -26,8 +26,8 @@ use super::keys::Access::{
     Create, Delete, Insert, Look, Read, ReadUpdate, Remove, Replace, Take, Update,
 };
 use super::keys::{
-    Access, KeySpec, OPEN, after_keyword, at, counted, first_half, from, has_movable, indirect,
-    key_or_list, only_key, pairs, until,
+    Access, KeySpec, OPEN, after_keyword, at, counted, counted_pairs, first_half, from,
+    has_movable, indirect, key_or_list, only_key, pairs, until,
 };
 use bitmap::bitmap_commands;
 use connection::connection_commands;
@@ -62,7 +62,7 @@ pub struct CommandSpec {
     only_key: u8,
     /// Its family.
     pub group: Group,
-    /// The version of Redis that introduced it, or of Tandem for Tandem's own commands.
+    /// The version of Redis or Valkey that introduced it, or of Tandem for Tandem's own commands.
     pub since: &'static str,
     /// Time complexity in terms of its arguments and the data.
     pub complexity: &'static str,
@@ -148,7 +148,7 @@ macro_rules! commands {
         $since:literal $complexity:literal $syntax:literal $summary:literal),* $(,)? })*) => {
         /// Identifies a command of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
-        #[repr(u8)]
+        #[repr(u16)]
         pub enum CommandId {
             $($(#[doc = $summary] $id,)*)*
         }

@@ -421,7 +421,7 @@ fn command_list_applies_its_filters() {
     };
     assert_eq!(
         list("COMMAND LIST FILTERBY PATTERN INCR*"),
-        ["incr", "incrby", "incrbyfloat"]
+        ["incr", "incrby", "incrbyfloat", "increx"]
     );
     assert_eq!(
         list("COMMAND LIST FILTERBY ACLCAT transaction"),

@@ -1,9 +1,9 @@
 //! Events of commands, with the names of Redis.
 
 use super::event::{Event, KeyEvent};
-use super::view::{KeyStates, View};
+use super::view::{KeyState, KeyStates, View};
 use tandem_config::EventClasses;
-use tandem_execute::CopyRequest;
+use tandem_execute::{CopyRequest, has_expiry_time};
 use tandem_proto::command::{Access, CommandId, CommandSpec, Group};
 use tandem_proto::number::parse_i64;
 
@@ -72,9 +72,9 @@ impl<'k> Ran<'_, 'k> {
             }
             if let Some(event) = event.filter(|_| exists || takes(access)) {
                 happened(event, key);
-                if exists && event.name == "set" && sets_expiry(self.spec.id, self.args) {
-                    happened(Event::EXPIRE, key);
-                }
+            }
+            if let Some(event) = self.expiry_event(before, after) {
+                happened(event, key);
             }
             let is_renamed = event.is_some_and(|event| event.name == "rename_from");
             if existed && !exists && !is_renamed {
@@ -82,6 +82,30 @@ impl<'k> Ran<'_, 'k> {
             }
         }
         events
+    }
+
+    /// Returns the event for the change of an expiry that is not the command's own event.
+    fn expiry_event(&self, before: KeyState, after: KeyState) -> Option<Event> {
+        use CommandId::{HGetEx, HSetEx, IncrEx, PSetEx, SetEx};
+        let (id, args) = (self.spec.id, self.args);
+        let of_hash = |name| Some(Event::new(EventClasses::HASH, name));
+        if let Some((before, after)) = before.named_fields.zip(after.named_fields) {
+            // A time that has passed removes the fields.
+            let has_removed = after < before || id == HSetEx && after == 0;
+            return of_hash(if has_removed { "hdel" } else { "hexpire" });
+        }
+        let sets_expiry = match id {
+            _ if !after.exists => false,
+            HGetEx => return of_hash("hpersist"),
+            IncrEx if before.has_expiry && !after.has_expiry => {
+                return Some(Event::new(EventClasses::GENERIC, "persist"));
+            }
+            IncrEx if before.has_expiry && has_option(args, &["enx"]) => false,
+            IncrEx => has_option(args, &["ex", "px", "exat", "pxat"]),
+            SetEx | PSetEx => true,
+            _ => has_expiry_time(id, args),
+        };
+        sets_expiry.then_some(Event::EXPIRE)
     }
 }
 
@@ -124,10 +148,9 @@ fn is_any(word: &[u8], words: &[&str]) -> bool {
         .any(|one| word.eq_ignore_ascii_case(one.as_bytes()))
 }
 
-fn sets_expiry(id: CommandId, args: &[&[u8]]) -> bool {
-    let is_expiry = |word: &&[u8]| is_any(word, &["ex", "px", "exat", "pxat"]);
-    matches!(id, CommandId::SetEx | CommandId::PSetEx)
-        || id == CommandId::Set && args[3..].iter().any(is_expiry)
+/// Whether one of these words follows the key.
+fn has_option(args: &[&[u8]], words: &[&str]) -> bool {
+    args[2..].iter().any(|word| is_any(word, words))
 }
 
 fn increments(args: &[&[u8]]) -> bool {
@@ -150,7 +173,7 @@ fn group_event(name: &[u8]) -> Option<&'static str> {
 }
 
 /// Returns the event of a command for a key with this kind of access, or `None` if only removals
-/// are published.
+/// and changes of expiry are published.
 fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
     use CommandId as Id;
     let is_left = |at: usize| args.get(at).is_some_and(|word| is_any(word, &["left"]));
@@ -168,6 +191,13 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::Del
         | Id::Unlink
         | Id::GetDel
+        | Id::DelEx
+        | Id::DelIfEq
+        | Id::HGetEx
+        | Id::HExpire
+        | Id::HPExpire
+        | Id::HExpireAt
+        | Id::HPExpireAt
         | Id::PfDebug
         | Id::XAck
         | Id::XAutoClaim
@@ -175,13 +205,19 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         | Id::XReadGroup => return None,
         Id::XGroup => group_event(args[1])?,
         Id::PfMerge => "pfadd",
-        Id::GetSet | Id::SetNx | Id::SetEx | Id::PSetEx | Id::MSet | Id::MSetNx | Id::BitOp => {
-            "set"
-        }
-        Id::Incr | Id::Decr | Id::DecrBy => "incrby",
+        Id::GetSet
+        | Id::SetNx
+        | Id::SetEx
+        | Id::PSetEx
+        | Id::MSet
+        | Id::MSetEx
+        | Id::MSetNx
+        | Id::BitOp => "set",
+        Id::IncrEx if has_option(args, &["byfloat"]) => "incrbyfloat",
+        Id::Incr | Id::IncrEx | Id::Decr | Id::DecrBy => "incrby",
         Id::SetBit | Id::BitField => "setbit",
         Id::HSetNx | Id::HMSet | Id::HSetEx => "hset",
-        Id::HPExpire | Id::HExpireAt | Id::HPExpireAt => "hexpire",
+        Id::HGetDel => "hdel",
         Id::BLPop => "lpop",
         Id::BRPop => "rpop",
         Id::LMPop => pop(after_keys(1)),
@@ -201,7 +237,7 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::BZMPop => zpop(after_keys(2)),
         Id::GeoAdd => "zadd",
         Id::GeoRadius | Id::GeoRadiusByMember => "georadiusstore",
-        Id::GetEx if args[2..].iter().any(|word| is_any(word, &["persist"])) => "persist",
+        Id::GetEx if has_option(args, &["persist"]) => "persist",
         Id::GetEx | Id::Expire | Id::PExpire | Id::ExpireAt | Id::PExpireAt => "expire",
         Id::Rename | Id::RenameNx if takes(access) => "rename_from",
         Id::Rename | Id::RenameNx => "rename_to",

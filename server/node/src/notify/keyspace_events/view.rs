@@ -1,7 +1,7 @@
 //! State of the keys of a command. It is compared before and after the command to find events.
 
 use smallvec::SmallVec;
-use tandem_execute::has_consumer;
+use tandem_execute::{count_named_fields, has_consumer};
 use tandem_merge::Draft;
 use tandem_proto::command::CommandId;
 use tandem_store::{KeyView, LockedView};
@@ -12,6 +12,10 @@ pub struct KeyState {
     pub exists: bool,
     /// Whether it is a stream with the consumer that the command names.
     pub has_consumer: bool,
+    /// Whether the key has an expiry. Read only for `INCREX`.
+    pub has_expiry: bool,
+    /// Number of existing fields among those that the command gives an expiry time, if it gives one.
+    pub named_fields: Option<usize>,
 }
 
 /// States of the keys of a command, in order.
@@ -27,6 +31,8 @@ impl View for Draft<'_> {
         KeyState {
             exists: self.kind(key).is_some(),
             has_consumer: has_consumer(id, args, key, self),
+            has_expiry: id == CommandId::IncrEx && self.deadline(key).is_some(),
+            named_fields: count_named_fields(id, args, self),
         }
     }
 }

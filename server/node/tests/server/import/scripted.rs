@@ -200,6 +200,27 @@ fn hgetdel_of_valkey_removes_fields() {
 }
 
 #[test]
+fn conditional_writes_are_applied_as_the_source_decided() {
+    let mut source = Scripted::start(SNAPSHOT);
+    source.apply(&[
+        "SET a other",
+        "SET a new IFEQ old",
+        "SET b nx IFNE xx KEEPTTL",
+        "MSETEX 2 nx xx c ifeq NX PXAT 9000000000000",
+        "SET d v",
+        "DELEX d",
+        "HSETEX h FIELDS 2 f 1 g 2 PXAT 9000000000000",
+        "HPEXPIREAT h 9000000001000 FIELDS 1 g GT",
+    ]);
+    source.site.client().expect(&[
+        ("MGET a b nx c", "[new nx xx ifeq]"),
+        ("PEXPIRETIME c", "9000000000000"),
+        ("EXISTS d", "0"),
+        ("HEXPIRETIME h FIELDS 2 f g", "[9000000000 9000000001]"),
+    ]);
+}
+
+#[test]
 fn users_can_be_changed_during_an_import() {
     let source = Scripted::start(SNAPSHOT);
     wait_for_state(&source.site, "streaming");

@@ -12,7 +12,7 @@ macro_rules! bitmap_commands {
             "Returns a bit of a string.",
         BitCount "bitcount" -2 [READONLY] [at(1, Read)]
             "2.6.0" "O(N) for N bytes in the range"
-            "key [start end [BYTE | BIT]]"
+            "key [start [end [BYTE | BIT]]]"
             "Counts the bits of a string that are set.",
         BitPos "bitpos" -3 [READONLY] [at(1, Read)]
             "2.8.7" "O(N) for N bytes in the range"
@@ -20,7 +20,7 @@ macro_rules! bitmap_commands {
             "Returns the position of the first bit of a string that is set, or clear.",
         BitOp "bitop" -4 [WRITE DENYOOM] [at(2, Replace), from(3, Read)]
             "2.6.0" "O(N) for N bytes in all strings"
-            "(AND | OR | XOR | NOT) destkey key..."
+            "(AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE) destkey key..."
             "Combines the bits of strings, and stores the result.",
         BitField "bitfield" -2 [WRITE DENYOOM] [at(1, ReadUpdate)]
             "3.2.0" "O(M) for M integers, amortised"

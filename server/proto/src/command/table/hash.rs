@@ -104,8 +104,17 @@ macro_rules! hash_commands {
             "Removes the expiry of fields.",
         HSetEx "hsetex" -6 [WRITE DENYOOM FAST] [at(1, Update)]
             "8.0.0" "O(N) for N fields"
-            "key [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields (field value)..."
+            "key [NX | XX] [FNX | FXX] [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | KEEPTTL] FIELDS numfields (field value)..."
             "Sets fields of a hash with their expiry.",
+        HGetEx "hgetex" -5 [WRITE FAST] [at(1, ReadUpdate)]
+            "8.0.0" "O(N) for N fields"
+            "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] \
+             FIELDS numfields field..."
+            "Reads fields of a hash and sets or removes their expiry.",
+        HGetDel "hgetdel" -5 [WRITE FAST] [at(1, Take)]
+            "8.0.0" "O(N) for N fields"
+            "key FIELDS numfields field..."
+            "Reads fields of a hash and removes them.",
     } } };
 }
 pub(super) use hash_commands;

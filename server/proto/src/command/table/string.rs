@@ -4,7 +4,8 @@ macro_rules! string_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* String {
         Set "set" -3 [WRITE DENYOOM] [at(1, Replace)]
             "1.0.0" "O(1)"
-            "key value [NX | XX] [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds \
+            "key value [NX | XX | IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest] \
+             [GET] [EX seconds | PX milliseconds | EXAT unix-time-seconds \
              | PXAT unix-time-milliseconds | KEEPTTL]"
             "Sets a key of any type to a string, with options for a condition, an expiry and the old value.",
         Get "get" 2 [READONLY FAST] [at(1, Read)]
@@ -24,6 +25,18 @@ macro_rules! string_commands {
             "key [EX seconds | PX milliseconds | EXAT unix-time-seconds \
              | PXAT unix-time-milliseconds | PERSIST]"
             "Reads the string at a key and sets or removes its expiry.",
+        DelEx "delex" -2 [WRITE FAST] [at(1, Delete)]
+            "8.4.0" "O(N) for a string of N bytes"
+            "key [IFEQ ifeq-value | IFNE ifne-value | IFDEQ ifdeq-digest | IFDNE ifdne-digest]"
+            "Removes a key, with an optional condition on its string.",
+        DelIfEq "delifeq" 3 [WRITE FAST] [at(1, Remove)]
+            "9.0.0" "O(N) for a string of N bytes"
+            "key value"
+            "Removes a key if it holds the given string.",
+        Digest "digest" 2 [READONLY FAST] [at(1, Read)]
+            "8.4.0" "O(N) for a string of N bytes"
+            "key"
+            "Returns the XXH3 hash of a string in hexadecimal.",
         SetNx "setnx" 3 [WRITE DENYOOM FAST] [at(1, Create)]
             "1.0.0" "O(1)"
             "key value"
@@ -48,6 +61,11 @@ macro_rules! string_commands {
             "1.0.1" "O(N) for N keys"
             "(key value)..."
             "Sets several keys if none of them exists.",
+        MSetEx "msetex" -4 [WRITE DENYOOM] [counted_pairs(1, Replace)]
+            "8.4.0" "O(N) for N keys"
+            "numkeys (key value)... [NX | XX] [EX seconds | PX milliseconds | EXAT unix-time-seconds \
+             | PXAT unix-time-milliseconds | KEEPTTL]"
+            "Sets several keys at once, with options for a condition and an expiry.",
         Append "append" 3 [WRITE DENYOOM FAST] [at(1, Insert)]
             "2.0.0" "O(M) for M bytes written, amortised"
             "key value"
@@ -92,6 +110,11 @@ macro_rules! string_commands {
             "2.6.0" "O(1)"
             "key float-increment"
             "Adds a float to a counter.",
+        IncrEx "increx" -2 [WRITE DENYOOM FAST] [at(1, ReadUpdate)]
+            "8.8.0" "O(1)"
+            "key [BYFLOAT float-increment | BYINT increment] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound] \
+             [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST] [ENX]"
+            "Adds a number to a counter within bounds, and sets or removes its expiry.",
     } } };
 }
 pub(super) use string_commands;

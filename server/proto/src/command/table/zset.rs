@@ -108,15 +108,15 @@ macro_rules! zset_commands {
             "Removes members from the first sorted set that is not empty and returns them, or waits for one.",
         ZUnion "zunion" -3 [READONLY] [counted(1, Read)]
             "6.2.0" "O(N + M * log(M)) for N members in all sets, M in the result"
-            "numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX)] [WITHSCORES]"
+            "numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX | COUNT)] [WITHSCORES]"
             "Returns the members that any of several sorted sets has.",
         ZUnionStore "zunionstore" -4 [WRITE DENYOOM] [at(1, Replace), counted(2, Read)]
             "2.0.0" "O(N + M * log(M)) for N members in all sets, M in the result"
-            "destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX)]"
+            "destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX | COUNT)]"
             "Stores the members that any of several sorted sets has.",
         ZInter "zinter" -3 [READONLY] [counted(1, Read)]
             "6.2.0" "O(N * K + M * log(M)) for K sets, the smallest of N members, M in the result"
-            "numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX)] [WITHSCORES]"
+            "numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX | COUNT)] [WITHSCORES]"
             "Returns the members that all of several sorted sets have.",
         ZInterCard "zintercard" -3 [READONLY] [counted(1, Read)]
             "7.0.0" "O(N * K) for K sets, the smallest of N members"
@@ -124,7 +124,7 @@ macro_rules! zset_commands {
             "Counts the members that all of several sorted sets have.",
         ZInterStore "zinterstore" -4 [WRITE DENYOOM] [at(1, Replace), counted(2, Read)]
             "2.0.0" "O(N * K + M * log(M)) for K sets, the smallest of N members, M in the result"
-            "destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX)]"
+            "destination numkeys key... [WEIGHTS weight...] [AGGREGATE (SUM | MIN | MAX | COUNT)]"
             "Stores the members that all of several sorted sets have.",
         ZDiff "zdiff" -3 [READONLY] [counted(1, Read)]
             "6.2.0" "O(N * K + M * log(M)) for K sets, the first of N members, M in the result"
