@@ -442,7 +442,13 @@ impl Generator {
             // WITHSCORE came with Redis 7.2.
             args.truncate(3);
         }
-        if args.is_empty() {
+        if name.as_deref() == Some(b"bitcount") && args.len() == 3 {
+            // A start without an end is accepted as in Valkey, while Redis refuses it.
+            args.pop();
+        }
+        // AGGREGATE COUNT came with Redis 8.8.
+        let is_count = |two: &[Vec<u8>]| two[0] == b"AGGREGATE" && two[1] == b"COUNT";
+        if args.is_empty() || args.windows(2).any(is_count) {
             self.command()
         } else {
             args
