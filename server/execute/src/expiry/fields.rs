@@ -145,7 +145,7 @@ impl<'r, 'a> Request<'r, 'a> {
     fn take_flag(&mut self, word: &'a [u8], owner: Owner) -> Result<(), Invalid<'a>> {
         match owner {
             Owner::GetEx if is(word, "persist") => {
-                self.take_expiry(ExpiryOption::Persist, owner)?
+                self.take_expiry(ExpiryOption::Persist, owner)?;
             }
             Owner::SetEx if is(word, "keepttl") => self.take_expiry(ExpiryOption::Keep, owner)?,
             Owner::SetEx if is(word, "nx") || is(word, "xx") => {

@@ -187,7 +187,7 @@ fn all_fields_keep_their_values() {
     );
 }
 
-/// The cases are the answers of Redis 7.4, and those of Redis 8 for HSETEX.
+/// The cases are the answers of Redis 7.4, and those of Redis 8 for HSETEX and for syntax errors.
 #[test]
 fn the_expiry_of_fields_is_answered_as_in_redis() {
     let (commands, _) = run_cases(include_str!("../../tests/cases/hash_expiry.txt"));

@@ -127,7 +127,7 @@ pub(super) fn run(
 }
 
 fn is_removal(id: CommandId) -> bool {
-    matches!(id, CommandId::Del | CommandId::Unlink)
+    matches!(id, CommandId::Del | CommandId::Unlink | CommandId::DelEx)
 }
 
 /// Registers a write: the log is written at the end of the turn, and replies wait for that.

@@ -19,6 +19,8 @@ const COMMANDS: &[&str] = &[
     "HPEXPIRE h % FIELDS 3 a b c",
     "HPERSIST h FIELDS 1 @",
     "HDEL h @",
+    "HGETEX h PX % FIELDS 1 @",
+    "HGETDEL h FIELDS 1 @",
 ];
 const RARE_COMMANDS: &[&str] = &["DEL h", "PEXPIRE h %", "COPY h g REPLACE", "RENAME g h"];
 
