@@ -47,7 +47,7 @@ pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
 pub use rdb::reader::RdbError;
-pub use stream::{StreamId, StreamPiece, has_consumer, is_entry};
+pub use stream::{StreamId, StreamPiece, has_consumer, is_entry, stream_length};
 pub use string::set::{has_expiry_time, remove_conditions};
 pub use time_limit::{may_wait, time_limit, waiting_args};
 

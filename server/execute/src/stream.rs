@@ -13,6 +13,7 @@ mod add;
 mod claim;
 pub(crate) mod commands;
 mod consumer;
+mod delete;
 pub(crate) mod dump;
 mod entry;
 mod group;
@@ -25,6 +26,7 @@ mod piece;
 mod range;
 mod read;
 mod refuse;
+mod removal;
 mod request;
 mod set_id;
 mod state;
@@ -37,6 +39,7 @@ pub use consumer::has_consumer;
 pub use id::StreamId;
 pub use layout::is_entry;
 pub use piece::StreamPiece;
+pub use range::stream_length;
 pub(crate) use request::{blocks, time_limit, with_last_ids};
 
 /// The encoding that Redis would use.

@@ -4,7 +4,7 @@ use super::entry::encode;
 use super::id::StreamId;
 use super::layout::{Name, Writer};
 use super::state::State;
-use super::trim::{Trim, TrimOptions, names_at, remove_all};
+use super::trim::{Trim, TrimOptions};
 use super::view::Stream;
 use crate::argument::is;
 use crate::env::Env;
@@ -117,7 +117,8 @@ impl<'r, 'a> AddRequest<'r, 'a> {
     }
 }
 
-/// `XADD key [NOMKSTREAM] [(MAXLEN | MINID) [= | ~] threshold [LIMIT count]] (* | id) (field value)...`
+/// `XADD key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [(MAXLEN | MINID) [= | ~] threshold [LIMIT count]] (* | id)
+/// (field value)...`
 pub(super) fn xadd(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
@@ -126,7 +127,7 @@ pub(super) fn xadd(
 ) -> Done {
     let (key, writer) = (args[1], env.writer);
     let request = AddRequest::parse(&args[2..])?;
-    let (exists, mut state, id, (trimmed, is_trimmed)) = {
+    let (exists, mut state, id, mut trimmed) = {
         let stream = Stream::open(draft, key)?;
         if !stream.exists() && !request.creates {
             reply.null();
@@ -139,20 +140,20 @@ pub(super) fn xadd(
             ));
         }
         let id = request.id.choose(state.last, env.wall_ms, writer)?;
-        let chosen = request.trim.map(|trim| trim.choose(&stream, Some(id)));
-        let (indexes, is_trimmed) = chosen.unwrap_or_default();
-        let trimmed = names_at(&stream, indexes);
-        (stream.exists(), state, id, (trimmed, is_trimmed))
+        let trimmed = request
+            .trim
+            .map(|trim| trim.choose(&stream, Some((id, writer))));
+        (stream.exists(), state, id, trimmed.unwrap_or_default())
     };
     if !exists {
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }
-    let fields = (!is_trimmed).then_some(request.fields);
+    let fields = (!trimmed.has_new).then_some(request.fields);
     append(&mut state, (env, id), fields, |name, value| {
         draft.put(key, Kind::Stream, name, value);
     });
-    remove_all(key, &trimmed, draft);
+    trimmed.removal.apply(key, draft);
     id.answer(reply);
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Dispatch table of the commands on streams.
 
-use super::{add, claim, groups, info, pending, range, read, set_id, trim};
+use super::{add, claim, delete, groups, info, pending, range, read, set_id, trim};
 use crate::env::Env;
 use crate::refusal::Done;
 use tandem_merge::Draft;
@@ -19,7 +19,9 @@ pub(crate) fn run(
         CommandId::XLen => range::xlen(args, draft, reply),
         CommandId::XRange => range::xrange(false, args, draft, reply),
         CommandId::XRevRange => range::xrange(true, args, draft, reply),
-        CommandId::XDel => range::xdel(args, draft, env, reply),
+        CommandId::XDel => delete::xdel(args, draft, env, reply),
+        CommandId::XDelEx => delete::xdelex(false, args, draft, env, reply),
+        CommandId::XAckDel => delete::xdelex(true, args, draft, env, reply),
         CommandId::XTrim => trim::xtrim(args, draft, reply),
         CommandId::XSetId => set_id::xsetid(args, draft, env, reply),
         CommandId::XRead => read::xread(args, draft, reply),

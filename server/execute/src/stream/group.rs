@@ -92,6 +92,12 @@ impl Group {
         furthest.unwrap_or(&self.cursors[0].1)
     }
 
+    /// Whether a cursor has passed the entry with this id, writer and number. For writer 0, only the id counts.
+    pub(super) fn has_passed(&self, id: StreamId, writer: Writer, number: u64) -> bool {
+        self.cursors()
+            .any(|cursor| id <= cursor.last && (writer == 0 || number <= cursor.seen_of(writer)))
+    }
+
     /// Stores the cursor of the local writer, and removes the cursors that it includes.
     pub(super) fn advance(
         &self,

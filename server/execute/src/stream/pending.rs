@@ -3,8 +3,7 @@
 use super::id::StreamId;
 use super::layout::{FieldReader, FieldWriter, Name, id_in};
 use super::refuse;
-use super::trim::remove_all;
-use super::view::Stream;
+use super::view::{Stream, remove_all};
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
@@ -170,6 +169,19 @@ impl Stream<'_> {
     }
 }
 
+/// Removes a pending entry from a group. Returns whether it was pending.
+pub(super) fn acknowledge(
+    (key, group): (&[u8], &[u8]),
+    id: StreamId,
+    draft: &mut Draft<'_>,
+) -> Result<bool, Refusal> {
+    let found = Stream::open(draft, key)?.pending(group, id);
+    if let Some(pending) = &found {
+        pending.remove((key, group), id, draft);
+    }
+    Ok(found.is_some())
+}
+
 /// `XACK key group id...`
 pub(super) fn xack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let group = (args[1], args[2]);
@@ -180,11 +192,7 @@ pub(super) fn xack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>)
     let ids = args[3..].iter().map(|text| StreamId::parse(text, 0));
     let mut count = 0;
     for id in ids.collect::<Result<Vec<_>, _>>()? {
-        let found = Stream::open(draft, group.0)?.pending(group.1, id);
-        if let Some(pending) = found {
-            pending.remove(group, id, draft);
-            count += 1;
-        }
+        count += i64::from(acknowledge(group, id, draft)?);
     }
     reply.integer(count);
     Ok(())

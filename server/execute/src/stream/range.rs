@@ -1,15 +1,11 @@
-//! XRANGE, XREVRANGE, XLEN and XDEL.
+//! XRANGE, XREVRANGE and XLEN.
 
 use super::entry::Entry;
 use super::id::StreamId;
 use super::layout::{Name, id_in};
-use super::state::State;
-use super::trim::{names_at, remove_all};
 use super::view::Stream;
 use crate::argument::{integer, is};
-use crate::env::Env;
 use crate::refusal::{Done, Refusal};
-use std::collections::BTreeSet;
 use tandem_merge::Draft;
 use tandem_proto::Reply;
 
@@ -64,35 +60,7 @@ pub(super) fn xlen(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
     Ok(())
 }
 
-/// `XDEL key id...`
-pub(super) fn xdel(
-    args: &[&[u8]],
-    draft: &mut Draft<'_>,
-    env: &Env<'_>,
-    reply: &mut Reply<'_>,
-) -> Done {
-    let (ids, names, mut state) = {
-        let stream = Stream::open(draft, args[1])?;
-        if !stream.exists() {
-            reply.integer(0);
-            return Ok(());
-        }
-        let ids = args[2..].iter().map(|text| StreamId::parse(text, 0));
-        let mut ids = ids.collect::<Result<BTreeSet<_>, _>>()?;
-        ids.retain(|id| stream.entry(*id).is_some());
-        let indexes = ids
-            .iter()
-            .map(|id| stream.between(&Name::entries(), *id, *id));
-        let names: Vec<Name> = indexes
-            .flat_map(|indexes| names_at(&stream, indexes))
-            .collect();
-        let state = State::read(&stream, env.writer);
-        (ids, names, state)
-    };
-    remove_all(args[1], &names, draft);
-    if ids.last().is_some_and(|id| state.remove(*id)) {
-        state.write(args[1], draft);
-    }
-    reply.integer(ids.len() as i64);
-    Ok(())
+/// Returns the number of entries of a stream, or 0 if the key holds none.
+pub fn stream_length(key: &[u8], draft: &Draft<'_>) -> usize {
+    Stream::open(draft, key).map_or(0, |stream| stream.length())
 }

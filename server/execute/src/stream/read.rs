@@ -61,6 +61,11 @@ pub(super) fn xread(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
         let stream = Stream::open(draft, key)?;
         let last = match *id {
             b"$" => State::read(&stream, 0).last,
+            // The last entry, if there is one.
+            b"+" => {
+                let before = stream.ends().and_then(|(_, last)| last.previous());
+                before.unwrap_or(StreamId::MAX)
+            }
             b">" => {
                 return Err(Refusal::Message(
                     "The > ID can be specified only when calling XREADGROUP using the GROUP <group> <consumer> \

@@ -1,6 +1,53 @@
 //! Tests of streams that the comparison with Redis does not cover.
 
-use crate::testing::{Site, shown};
+use crate::testing::{Site, run_cases, shown};
+
+/// The replies are those of Redis 8.8.
+#[test]
+fn commands_newer_than_redis_7_reply_as_in_redis() {
+    let (commands, _) = run_cases(include_str!("../../tests/cases/stream.txt"));
+    assert!(commands > 100, "only {commands} commands");
+}
+
+#[test]
+fn only_deletions_by_id_raise_the_greatest_deleted_id() {
+    let mut site = Site::new();
+    for ms in 1..=4 {
+        site.run(&format!("XADD s {ms} f v"));
+    }
+    site.run("XGROUP CREATE s g 0");
+    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    site.run("XACK s g 3");
+    for (line, id) in [
+        ("XDELEX s IDS 2 1 9", "1-0"),
+        ("XDELEX s ACKED IDS 1 4", "1-0"),
+        ("XTRIM s MINID 4 ACKED", "1-0"),
+        ("XACKDEL s g IDS 2 4 2", "4-0"),
+    ] {
+        site.run(line);
+        let info = shown(&site.run("XINFO STREAM s"));
+        assert!(
+            info.contains(&format!("max-deleted-entry-id|$3|{id}")),
+            "{line}: {info}"
+        );
+    }
+}
+
+#[test]
+fn limit_counts_only_the_entries_that_acked_removes() {
+    let mut site = Site::new();
+    for ms in 1..=5 {
+        site.run(&format!("XADD s {ms} f v"));
+    }
+    site.run("XGROUP CREATE s g 0");
+    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    site.run("XACK s g 3 4 5");
+    assert_eq!(shown(&site.run("XTRIM s MAXLEN ~ 0 LIMIT 2 ACKED")), ":2");
+    assert_eq!(
+        shown(&site.run("XDELEX s IDS 5 1 2 3 4 5")),
+        "*5|:1|:1|:-1|:-1|:1"
+    );
+}
 
 #[test]
 fn a_stream_without_entries_remembers_its_last_id() {

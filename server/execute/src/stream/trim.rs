@@ -2,12 +2,12 @@
 
 use super::entry::Entry;
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::{Name, Writer, id_in};
+use super::removal::{Policy, Removal};
 use super::view::Stream;
 use crate::argument::integer;
 use crate::refusal::{Done, Refusal};
-use std::ops::Range;
-use tandem_merge::{Draft, Kind};
+use tandem_merge::Draft;
 use tandem_proto::Reply;
 
 /// Default of LIMIT with `~`.
@@ -28,6 +28,17 @@ pub(super) struct Trim {
     bound: Bound,
     /// Most entries to remove.
     limit: usize,
+    policy: Policy,
+}
+
+/// The entries that trimming removes.
+#[derive(Debug, Default)]
+pub(super) struct Trimmed {
+    pub(super) removal: Removal,
+    /// Number of stored entries among them.
+    count: usize,
+    /// Whether the entry that XADD is adding is among them.
+    pub(super) has_new: bool,
 }
 
 /// Reads the options of XTRIM and XADD.
@@ -36,6 +47,7 @@ pub(super) struct TrimOptions {
     bound: Option<Bound>,
     is_approximate: bool,
     limit: Option<usize>,
+    policy: Option<Policy>,
 }
 
 impl TrimOptions {
@@ -44,6 +56,10 @@ impl TrimOptions {
         let [name, rest @ ..] = args else {
             return Ok(0);
         };
+        if let (None, Some(policy)) = (self.policy, Policy::parse(name)) {
+            self.policy = Some(policy);
+            return Ok(1);
+        }
         let is = |word: &str| !rest.is_empty() && crate::argument::is(name, word);
         if is("limit") {
             let negative = Refusal::Message("The LIMIT argument must be >= 0.");
@@ -96,53 +112,48 @@ impl TrimOptions {
             None if self.is_approximate => REMOVED_MAX,
             None => usize::MAX,
         };
-        Ok(Some(Trim { bound, limit }))
+        let policy = self.policy.unwrap_or_default();
+        Ok(Some(Trim {
+            bound,
+            limit,
+            policy,
+        }))
     }
 }
 
 impl Trim {
-    /// Returns the indexes of the entries to remove after `new` is added, and whether `new` is removed too.
-    pub(super) fn choose(
-        &self,
-        stream: &Stream<'_>,
-        new: Option<StreamId>,
-    ) -> (Range<usize>, bool) {
-        let entries = stream.prefixed(&Name::entries());
-        let all = entries.len() + usize::from(new.is_some());
-        let (excess, takes_new) = match self.bound {
+    /// Chooses the entries to remove after a writer adds `new`. Skips those that the policy keeps.
+    pub(super) fn choose(&self, stream: &Stream<'_>, new: Option<(StreamId, Writer)>) -> Trimmed {
+        let (candidates, count_max, new) = match self.bound {
             Bound::Length(length) => {
-                let excess = all.saturating_sub(length);
-                (excess, excess > entries.len())
+                let entries = stream.prefixed(&Name::entries());
+                let excess = (entries.len() + usize::from(new.is_some())).saturating_sub(length);
+                (entries, excess.min(self.limit), new)
             }
             Bound::Id(first) => {
                 let older = stream.prefixed_while(&Name::entries(), |name, _| id_in(name) < first);
-                (older.len(), new.is_some_and(|new| new < first))
+                (older, self.limit, new.filter(|(id, _)| *id < first))
             }
         };
-        let excess = excess.min(entries.len());
-        let end = entries.start + excess.min(self.limit);
-        (entries.start..end, takes_new && excess < self.limit)
+        let mut removal = Removal::new(stream, self.policy);
+        let id_max = removal.id_max();
+        let count = stream
+            .range(candidates)
+            .take_while(|(name, _)| id_in(name) <= id_max)
+            .filter(|(name, value)| removal.include(stream, id_in(name), Some(Entry::read(value))))
+            .take(count_max)
+            .count();
+        let has_new = count < count_max
+            && new.is_some_and(|(id, writer)| removal.include_new(stream, id, writer));
+        Trimmed {
+            removal,
+            count,
+            has_new,
+        }
     }
 }
 
-/// Returns the names of all elements that belong to the entries at these indexes.
-pub(super) fn names_at(stream: &Stream<'_>, indexes: Range<usize>) -> Vec<Name> {
-    let names = stream.range(indexes).flat_map(|(name, value)| {
-        let entry = Entry::read(value);
-        let written = (entry.writer != 0).then(|| Name::written(entry.writer, entry.number));
-        [Some(Name::entry(id_in(name))), written]
-    });
-    names.flatten().collect()
-}
-
-/// Removes elements.
-pub(super) fn remove_all(key: &[u8], names: &[Name], draft: &mut Draft<'_>) {
-    for name in names {
-        draft.remove(key, Kind::Stream, name);
-    }
-}
-
-/// `XTRIM key (MAXLEN | MINID) [= | ~] threshold [LIMIT count]`
+/// `XTRIM key (MAXLEN | MINID) [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]`
 pub(super) fn xtrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let mut options = TrimOptions::default();
     let mut rest = &args[2..];
@@ -155,12 +166,8 @@ pub(super) fn xtrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     let trim = options.finish()?.ok_or(Refusal::Message(
         "syntax error, XTRIM must be called with a trimming strategy",
     ))?;
-    let (count, names) = {
-        let stream = Stream::open(draft, args[1])?;
-        let (indexes, _) = trim.choose(&stream, None);
-        (indexes.len(), names_at(&stream, indexes))
-    };
-    remove_all(args[1], &names, draft);
-    reply.integer(count as i64);
+    let mut trimmed = trim.choose(&Stream::open(draft, args[1])?, None);
+    trimmed.removal.apply(args[1], draft);
+    reply.integer(trimmed.count as i64);
     Ok(())
 }

@@ -66,3 +66,10 @@ impl<'d> Stream<'d> {
         self.0.value(name)
     }
 }
+
+/// Removes elements.
+pub(super) fn remove_all(key: &[u8], names: &[Name], draft: &mut Draft<'_>) {
+    for name in names {
+        draft.remove(key, Kind::Stream, name);
+    }
+}

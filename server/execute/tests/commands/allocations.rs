@@ -165,6 +165,10 @@ fn stream_commands_take_no_more_memory_with_a_larger_backlog() {
         "XACK s busy 2-1 3-1",
         "XDEL s 4-1 5-1",
         "XTRIM s MINID 10",
+        "XREAD STREAMS s +",
+        "XDELEX s DELREF IDS 2 11-1 12-1",
+        "XACKDEL s busy ACKED IDS 2 13-1 14-1",
+        "XTRIM s MINID 20 DELREF",
     ] {
         let [small, large] = worlds.each_mut().map(|world| {
             let before = TAKEN.with(Cell::get);

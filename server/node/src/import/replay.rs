@@ -71,7 +71,7 @@ fn remove_trim_limit(args: &mut Vec<&[u8]>) {
     let mut at = 2;
     while let [option, next, ..] = args.get(at..).unwrap_or_default() {
         match option.to_ascii_lowercase().as_slice() {
-            b"nomkstream" => at += 1,
+            b"nomkstream" | b"keepref" | b"delref" | b"acked" => at += 1,
             b"maxlen" | b"minid" => at += if matches!(*next, b"=" | b"~") { 3 } else { 2 },
             b"limit" => drop(args.drain(at..at + 2)),
             _ => break,

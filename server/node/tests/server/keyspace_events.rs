@@ -241,3 +241,32 @@ fn newer_writes_publish_their_events() {
         }
     }
 }
+
+#[test]
+fn xdelex_and_xackdel_announce_only_deleted_entries() {
+    let site = Site::start(&["--notify-keyspace-events", "Kt"]);
+    let (mut client, mut listener) = (site.client(), site.client());
+    for id in 1..=3 {
+        client.line(&format!("XADD s {id} f v"));
+    }
+    for group in ["g", "h"] {
+        client.line(&format!("XGROUP CREATE s {group} 0"));
+        client.line(&format!("XREADGROUP GROUP {group} c STREAMS s >"));
+    }
+    listener.line("SUBSCRIBE __keyspace@0__:s");
+    for line in [
+        "XACKDEL s g ACKED IDS 1 1",
+        "XACKDEL s h ACKED IDS 1 1",
+        "XDELEX s IDS 1 2",
+        "XDELEX s DELREF IDS 1 2",
+        "XTRIM s MAXLEN 0 DELREF",
+    ] {
+        client.line(line);
+    }
+    for event in ["xdel", "xdel", "xtrim"] {
+        assert_eq!(
+            listener.next_line(),
+            format!("[message __keyspace@0__:s {event}]")
+        );
+    }
+}

@@ -24,6 +24,9 @@ const COMMANDS: &[&str] = &[
     "XCLAIM s g @ 0 # FORCE JUSTID",
     "XAUTOCLAIM s g @ 0 - COUNT 2",
     "XDEL s #",
+    "XDELEX s DELREF IDS 1 #",
+    "XACKDEL s g ACKED IDS 2 # #",
+    "XTRIM s MAXLEN 3 DELREF",
     "XGROUP DELCONSUMER s g @",
 ];
 /// Commands after which a site may deliver an entry again. Half of the worlds have them.
@@ -142,6 +145,56 @@ fn check_pending(world: &mut World, at: usize) {
 #[test]
 fn groups_deliver_every_entry() {
     (0..WORLDS).for_each(run);
+}
+
+#[test]
+fn acked_removes_no_entry_before_it_is_delivered() {
+    const COMMANDS: &[&str] = &[
+        "XADD s * f %",
+        "XADD s ACKED MAXLEN 0 * f %",
+        "XREADGROUP GROUP g ann COUNT 1 NOACK STREAMS s >",
+        "XREADGROUP GROUP g ann STREAMS s >",
+        "XACKDEL s g ACKED IDS 1 #",
+        "XDELEX s ACKED IDS 1 #",
+        "XTRIM s MAXLEN 0 ACKED",
+    ];
+    for seed in 0..WORLDS / 10 {
+        let mut world = World::new(seed);
+        world.run(0, CREATE);
+        let mut ids = vec![text(&world.run(0, "XADD s * f first"))];
+        world.converge();
+        let mut undelivered = BTreeSet::from(["first".to_owned()]);
+        for step in 0..STEPS {
+            let at = world.disturb();
+            let line = world.pick(COMMANDS).replace('#', &world.pick(&ids));
+            let reply = world.run(at, &line.replace('%', &step.to_string()));
+            if line.starts_with("XADD") {
+                ids.push(text(&reply));
+                undelivered.insert(step.to_string());
+            } else if line.ends_with('>') {
+                for value in delivered_by(&reply) {
+                    undelivered.remove(&value);
+                }
+            }
+        }
+        world.converge();
+        let rest = delivered_by(&world.run(0, "XREADGROUP GROUP g ann STREAMS s >"));
+        assert_eq!(BTreeSet::from_iter(rest), undelivered, "{}", world.story);
+        for id in &ids {
+            world.run(0, &format!("XACK s g {id}"));
+        }
+        world.run(0, "XTRIM s MAXLEN 0 ACKED");
+        assert_eq!(world.run(0, "XLEN s"), Value::Integer(0), "{}", world.story);
+    }
+}
+
+#[test]
+fn acked_keeps_a_new_entry_behind_the_position_of_a_group() {
+    let mut world = World::new(0);
+    world.run(0, "XGROUP CREATE s g 9 MKSTREAM");
+    world.run(0, "XADD s ACKED MAXLEN 0 1 f a");
+    let reply = world.run(0, "XREADGROUP GROUP g ann STREAMS s >");
+    assert_eq!(delivered_by(&reply), ["a"]);
 }
 
 #[test]

@@ -65,6 +65,9 @@ impl<'k> Ran<'_, 'k> {
                     key,
                 );
             }
+            if before.entries.is_some() && before.entries == after.entries {
+                continue;
+            }
             let (existed, exists) = (before.exists, after.exists);
             let event = event(self.spec.id, self.args, access);
             if exists && !takes(access) && (!existed || recreates(self.spec.id)) {
@@ -204,6 +207,7 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         | Id::XClaim
         | Id::XReadGroup => return None,
         Id::XGroup => group_event(args[1])?,
+        Id::XDelEx | Id::XAckDel => "xdel",
         Id::PfMerge => "pfadd",
         Id::GetSet
         | Id::SetNx

@@ -99,6 +99,28 @@ fn a_transaction_that_is_cut_is_applied_once() {
 }
 
 #[test]
+fn removals_from_a_stream_respect_its_groups() {
+    let mut source = Scripted::start(SNAPSHOT);
+    let mut client = source.site.client();
+    for id in 1..=6 {
+        source.apply(&[&format!("XADD s {id} f v")]);
+    }
+    source.apply(&[
+        "XGROUP CREATE s g 0",
+        "XCLAIM s g c 0 1 2 3 FORCE JUSTID LASTID 0-0",
+        "XGROUP SETID s g 5-0 ENTRIESREAD 5",
+        "XTRIM s ACKED MAXLEN = 5 LIMIT 100",
+        "XADD s ACKED MAXLEN = 5 LIMIT 100 7 f v",
+        "XACKDEL s g ACKED IDS 1 2",
+        "XDELEX s DELREF IDS 1 3",
+    ]);
+    client.expect(&[
+        ("XRANGE s - +", "[[1-0 [f v]] [6-0 [f v]] [7-0 [f v]]]"),
+        ("XPENDING s g", "[1 1-0 1-0 [[c 1]]]"),
+    ]);
+}
+
+#[test]
 fn only_the_source_decides_that_a_key_has_expired() {
     let mut source = Scripted::start(SNAPSHOT);
     let mut client = source.site.client();

@@ -3,8 +3,9 @@
 macro_rules! stream_commands {
     ($next:ident $($rest:tt)*) => { $next! { $($rest)* Stream {
         XAdd "xadd" -5 [WRITE DENYOOM FAST] [at(1, Update)]
-            "5.0.0" "O(log(N)) for N entries, and as much for each one that is trimmed"
-            "key [NOMKSTREAM] [(MAXLEN | MINID) [= | ~] threshold [LIMIT count]] (* | id) (field value)..."
+            "5.0.0" "O(log(N)) for N entries, and as much for each one that is trimmed, or skipped by ACKED"
+            "key [NOMKSTREAM] [KEEPREF | DELREF | ACKED] [(MAXLEN | MINID) [= | ~] threshold [LIMIT count]] \
+             (* | id) (field value)..."
             "Adds an entry to a stream. Returns its id.",
         XLen "xlen" 2 [READONLY FAST] [at(1, Look)]
             "5.0.0" "O(1)"
@@ -22,9 +23,13 @@ macro_rules! stream_commands {
             "5.0.0" "O(log(N)) for each id, with N entries"
             "key id..."
             "Removes entries from a stream. Returns their number.",
+        XDelEx "xdelex" -5 [WRITE FAST] [at(1, Delete)]
+            "8.2.0" "O(log(N)) for each id and group, with N entries"
+            "key [KEEPREF | DELREF | ACKED] IDS numids id..."
+            "Removes entries from a stream, with a choice of what happens to those that groups refer to.",
         XTrim "xtrim" -4 [WRITE] [at(1, Delete)]
-            "5.0.0" "O(log(N)) for each entry that is removed, with N entries"
-            "key (MAXLEN | MINID) [= | ~] threshold [LIMIT count]"
+            "5.0.0" "O(log(N)) for each entry that is removed, or skipped by ACKED, with N entries"
+            "key (MAXLEN | MINID) [= | ~] threshold [LIMIT count] [KEEPREF | DELREF | ACKED]"
             "Removes the oldest entries of a stream. Returns their number.",
         XSetId "xsetid" -3 [WRITE DENYOOM FAST] [at(1, Update)]
             "5.0.0" "O(log(N)) for N entries"
@@ -46,6 +51,10 @@ macro_rules! stream_commands {
             "5.0.0" "O(log(N)) for each id, with N pending entries"
             "key group id..."
             "Acknowledges entries, so that they are not pending any more. Returns their number.",
+        XAckDel "xackdel" -6 [WRITE FAST] [at(1, Delete)]
+            "8.2.0" "O(log(N)) for each id and group, with N entries"
+            "key group [KEEPREF | DELREF | ACKED] IDS numids id..."
+            "Acknowledges entries, and removes them from the stream.",
         XPending "xpending" -3 [READONLY] [at(1, Read)]
             "5.0.0" "O(N) for N entries returned, or looked at with IDLE; O(N) for N consumers without a range"
             "key group [[IDLE min-idle-time] start end count [consumer]]"
