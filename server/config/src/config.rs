@@ -82,6 +82,8 @@ pub struct Config {
     pub maxmemory: u64,
     /// How much data is kept, and which keys are evicted.
     pub eviction: crate::Eviction,
+    /// Values that `CONFIG SET` gave to keys that tune encodings in Redis. Only `CONFIG GET` reads them.
+    pub hints: std::collections::BTreeMap<String, String>,
     /// When the log is synced.
     pub appendfsync: AppendFsync,
     /// Size at which a new log file begins, in bytes.
@@ -273,6 +275,7 @@ impl Default for Config {
             dir: PathBuf::from("./tandem-data"),
             databases: 16,
             maxmemory: 0,
+            hints: std::collections::BTreeMap::new(),
             eviction: crate::Eviction::default(),
             appendfsync: AppendFsync::EverySec,
             binlog_file_size: 100 * MIB,

@@ -10,7 +10,7 @@ pub(crate) enum Treatment {
     /// Listed with the others in one log line.
     Harmless,
     /// Harmless, and also accepted by `CONFIG SET`: it only tunes the encoding of values, which
-    /// clients cannot notice, and tools set it.
+    /// clients cannot notice, and tools set it and read it back.
     Advice,
     /// Logged with its reason, because the server behaves differently from what was asked for.
     Warned,
@@ -32,6 +32,11 @@ pub(crate) struct Foreign {
 }
 
 impl Foreign {
+    /// Returns the name under which a value from `CONFIG SET` is kept. Redis has two names for some keys.
+    pub(crate) fn current_name(&self) -> String {
+        self.name.replace("ziplist", "listpack")
+    }
+
     /// Whether the value describes the actual behaviour.
     pub(crate) fn holds(&self, value: &str) -> bool {
         self.shown
@@ -73,8 +78,8 @@ const fn ignored(reason: &'static str, shown: Shown, hidden: &'static str) -> Gr
     Group(Treatment::Harmless, reason, shown, hidden)
 }
 
-const fn advice(reason: &'static str, hidden: &'static str) -> Group {
-    Group(Treatment::Advice, reason, &[], hidden)
+const fn advice(reason: &'static str, shown: Shown, hidden: &'static str) -> Group {
+    Group(Treatment::Advice, reason, shown, hidden)
 }
 
 const fn warned(reason: &'static str, shown: Shown, hidden: &'static str) -> Group {
@@ -175,13 +180,26 @@ static GROUPS: &[Group] = &[
     ),
     advice(
         "there is only one encoding per type",
-        "hash-max-listpack-entries hash-max-listpack-value hash-max-ziplist-entries \
-         hash-max-ziplist-value list-max-listpack-size list-max-ziplist-size \
-         list-compress-depth set-max-intset-entries set-max-listpack-entries \
-         set-max-listpack-value zset-max-listpack-entries zset-max-listpack-value \
-         zset-max-ziplist-entries zset-max-ziplist-value hll-sparse-max-bytes \
-         stream-node-max-bytes stream-node-max-entries \
-         list-max-ziplist-entries list-max-ziplist-value array-slice-size array-sparse-kmax \
+        &[
+            ("hash-max-listpack-entries", "512"),
+            ("hash-max-listpack-value", "64"),
+            ("hash-max-ziplist-entries", "512"),
+            ("hash-max-ziplist-value", "64"),
+            ("list-max-listpack-size", "-2"),
+            ("list-max-ziplist-size", "-2"),
+            ("list-compress-depth", "0"),
+            ("set-max-intset-entries", "512"),
+            ("set-max-listpack-entries", "128"),
+            ("set-max-listpack-value", "64"),
+            ("zset-max-listpack-entries", "128"),
+            ("zset-max-listpack-value", "64"),
+            ("zset-max-ziplist-entries", "128"),
+            ("zset-max-ziplist-value", "64"),
+            ("hll-sparse-max-bytes", "3000"),
+            ("stream-node-max-bytes", "4096"),
+            ("stream-node-max-entries", "100"),
+        ],
+        "list-max-ziplist-entries list-max-ziplist-value array-slice-size array-sparse-kmax \
          array-sparse-kmin semi-ordered-set-bucket-size",
     ),
     ignored(

@@ -31,8 +31,13 @@ impl Config {
         let name = name.to_ascii_lowercase();
         match keys::find(&name) {
             Some(key) => Some(self.shown(key)),
-            None => ignored::find(&name)?.shown.map(str::to_owned),
+            None => self.shown_foreign(&ignored::find(&name)?),
         }
+    }
+
+    fn shown_foreign(&self, foreign: &Foreign) -> Option<String> {
+        let hint = self.hints.get(&foreign.current_name()).cloned();
+        hint.or_else(|| foreign.shown.map(str::to_owned))
     }
 
     fn shown(&self, key: &Key) -> String {
@@ -52,10 +57,9 @@ impl Config {
         let own = own
             .filter(|(name, _)| matches(name))
             .map(|(name, key)| (name, self.shown(key)));
-        let foreign = ignored::all().filter_map(|foreign| {
-            let shown = foreign.shown?;
-            matches(foreign.name).then(|| (foreign.name, shown.to_owned()))
-        });
+        let foreign = ignored::all()
+            .filter(|foreign| matches(foreign.name))
+            .filter_map(|foreign| Some((foreign.name, self.shown_foreign(&foreign)?)));
         own.chain(foreign).collect()
     }
 
@@ -113,7 +117,7 @@ impl Config {
             return Err(ConfigError::Duplicate);
         }
         let Some(key) = key else {
-            return refuse_without_effect(&setting);
+            return set_without_effect(self, &setting);
         };
         let before = (key.show)(self);
         apply(self, key, &setting)?;
@@ -203,13 +207,20 @@ fn split_again(values: &[String], origin: &Origin) -> Result<Vec<String>, Config
 }
 
 /// Rejects a key without effect, unless the value describes the actual behaviour: a client that
-/// changes a running server expects an effect.
-fn refuse_without_effect(setting: &Setting) -> Result<(), ConfigError> {
+/// changes a running server expects an effect. Hints about encodings are kept for `CONFIG GET`.
+fn set_without_effect(config: &mut Config, setting: &Setting) -> Result<(), ConfigError> {
     let foreign = find_foreign(setting)?;
     let (key, reason) = (setting.key.clone(), foreign.reason);
+    let value = setting.values.join(" ");
     match foreign.treatment {
-        _ if foreign.holds(&setting.values.join(" ")) => Ok(()),
-        Treatment::Advice => Ok(()),
+        Treatment::Advice => {
+            config.hints.remove(&foreign.current_name());
+            if !foreign.holds(&value) {
+                config.hints.insert(foreign.current_name(), value);
+            }
+            Ok(())
+        }
+        _ if foreign.holds(&value) => Ok(()),
         Treatment::Refused => Err(ConfigError::UnsupportedKey {
             origin: setting.origin.clone(),
             key,

@@ -466,6 +466,8 @@ fn config_set_rejects_keys_without_effect() {
     assert!(error.to_string().contains("has no effect: "), "{error}");
     // Encoding hints promise nothing that a client could notice.
     config.set(&[("hash-max-listpack-entries", "5")]).unwrap();
+    assert_eq!(config.get("hash-max-ziplist-entries").unwrap(), "5");
+    config.set(&[("hash-max-ziplist-entries", "512")]).unwrap();
     assert_eq!(config, Config::default());
 }
 
