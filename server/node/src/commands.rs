@@ -208,7 +208,9 @@ fn admit(
     if refuse_subcommand(spec, args, reply) {
         return Admission::Refused;
     }
-    if (server.rate_limits.is_active() || session.penalty.is_some()) && session.login.is_valid() {
+    let is_limited = server.rate_limits.is_active() || session.penalty.is_some();
+    // The second run of `MIGRATE` was counted with the first.
+    if is_limited && session.login.is_valid() && session.migration.is_none() {
         match throttling::check(server, session, spec, args, turn) {
             Ok(None) => {}
             Ok(Some(wait)) => return Admission::Delayed(wait),

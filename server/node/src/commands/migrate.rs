@@ -163,7 +163,7 @@ fn finish(
         (Some(failure), _) => reply.error(failure),
         (None, Some(first)) => reply.error_display(format_args!(
             "TRYAGAIN {} of the keys changed or expired during MIGRATE, first '{}', and the target has their old values; \
-             repeat with REPLACE, or delete them there",
+             repeat with REPLACE, unless the target shares its data with this server",
             changed.len(),
             first.escape_ascii()
         )),

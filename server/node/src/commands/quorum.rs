@@ -60,11 +60,15 @@ pub(super) fn refusal(server: &Server, spec: &CommandSpec) -> Option<&'static st
     })
 }
 
-/// Rejects a write that a failover could tear. The databases have separate logs, so `MOVE` could lose its key.
+/// Rejects a write that a failover could tear. The databases have separate logs, so `MOVE` could lose its key, and
+/// `MIGRATE` would send values that no majority has.
 #[inline]
 pub(super) fn check_write(server: &Server, spec: &CommandSpec) -> Result<(), String> {
     if spec.id == CommandId::Move && server.instance.quorum.is_member() {
         return Err("ERR MOVE is not atomic in a failover, so quorum mode refuses it; use COPY with DB, then DEL".into());
+    }
+    if spec.id == CommandId::Migrate && server.instance.quorum.is_member() {
+        return Err("ERR MIGRATE could send unconfirmed writes, so quorum mode refuses it; use DUMP, RESTORE and DEL".into());
     }
     server.accepts_writes()
 }

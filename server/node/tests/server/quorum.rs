@@ -144,6 +144,15 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
         &old.client().call(&["MOVE", "kept", "1"]),
         "ERR MOVE is not atomic",
     );
+    let migrate = [
+        "MIGRATE",
+        "127.0.0.1",
+        &old.port_text(),
+        "kept",
+        "1",
+        "1000",
+    ];
+    assert_error(&old.client().call(&migrate), "ERR MIGRATE could send");
     write_alone(&old, "SET lost 1");
     assert!(old.database(0).checkpoint().unwrap());
     old.end();
