@@ -3,6 +3,7 @@
 
 mod area;
 pub(crate) mod commands;
+mod polygon;
 mod position;
 pub(crate) mod search;
 

@@ -1,5 +1,6 @@
 //! Distances, and the cells of the map that a search has to look at (`geohash_helper.c` in Redis).
 
+use super::polygon::Polygon;
 use super::position::{Cell, Position, STEP_MAX};
 
 /// The earth's quadratic mean radius in metres.
@@ -8,7 +9,7 @@ const EARTH_RADIUS_M: f64 = 6_372_797.560_856;
 const MERCATOR_MAX_M: f64 = 20_037_726.37;
 
 /// Shape of the search area around its centre. Sizes in metres.
-#[derive(Debug, Clone, Copy, PartialEq)]
+#[derive(Debug, Clone)]
 pub(crate) enum Shape {
     /// All points within a distance.
     Circle {
@@ -22,6 +23,8 @@ pub(crate) enum Shape {
         /// From south to north.
         height: f64,
     },
+    /// All points inside a polygon.
+    Polygon(Polygon),
 }
 
 fn latitude_distance(one: f64, other: f64) -> f64 {
@@ -42,9 +45,9 @@ pub(crate) fn distance(one: Position, other: Position) -> f64 {
 
 impl Shape {
     /// Returns the distance of a point from the centre, if the point is inside the shape.
-    pub(crate) fn distance(self, centre: Position, point: Position) -> Option<f64> {
+    pub(crate) fn distance(&self, centre: Position, point: Position) -> Option<f64> {
         let distance = || distance(centre, point);
-        match self {
+        match *self {
             Self::Circle { radius } => Some(distance()).filter(|distance| *distance <= radius),
             Self::Box { width, height } => {
                 let level = Position {
@@ -55,23 +58,22 @@ impl Shape {
                     && self::distance(point, level) <= width / 2.0;
                 is_inside.then(distance)
             }
+            Self::Polygon(ref polygon) => polygon.contains(point).then(distance),
         }
     }
 
-    /// Returns half of the width, half of the height, and the distance of the farthest point from the centre.
-    fn extent(self) -> (f64, f64, f64) {
-        match self {
+    /// Returns the cells that cover the shape. For a circle or a box, these are the cell of the centre and the
+    /// neighbours that are needed.
+    pub(crate) fn cells(&self, centre: Position) -> Vec<Cell> {
+        // Half of the width, half of the height, and the distance of the farthest point from the centre.
+        let (width, height, radius) = match *self {
             Self::Circle { radius } => (radius, radius, radius),
             Self::Box { width, height } => {
                 let (width, height) = (width / 2.0, height / 2.0);
                 (width, height, (width * width + height * height).sqrt())
             }
-        }
-    }
-
-    /// Returns the cells that cover the shape: the cell of the centre, and the neighbours that are needed.
-    pub(crate) fn cells(self, centre: Position) -> Vec<Cell> {
-        let (width, height, radius) = self.extent();
+            Self::Polygon(ref polygon) => return polygon.cells(),
+        };
         let angle = |metres: f64| (metres / EARTH_RADIUS_M).to_degrees();
         let up = angle(height);
         // Meridians are closest together on the side that faces the pole.

@@ -118,6 +118,31 @@ impl Cell {
         }
     }
 
+    /// Returns the smallest cells, four at most, that cover the area between two corners.
+    pub(crate) fn covering(south_west: Position, north_east: Position) -> Vec<Self> {
+        let (west, east) = (south_west.longitude, north_east.longitude);
+        let (south, north) = (south_west.latitude, north_east.latitude);
+        let fits = |&step: &u32| {
+            LONGITUDES.part(east, step) - LONGITUDES.part(west, step) <= 1
+                && LATITUDES.part(north, step) - LATITUDES.part(south, step) <= 1
+        };
+        let step = (1..=STEP_MAX).rev().find(fits).unwrap_or(0);
+        let corners = [(west, south), (west, north), (east, south), (east, north)];
+        let cell = |(longitude, latitude)| {
+            Self::at(
+                Position {
+                    longitude,
+                    latitude,
+                },
+                step,
+            )
+        };
+        let mut cells = Vec::from(corners.map(cell));
+        cells.sort_by_key(|cell| cell.bits);
+        cells.dedup();
+        cells
+    }
+
     /// The longitudes and latitudes that it covers.
     pub(crate) fn area(self) -> (Degrees, Degrees) {
         let (latitude, longitude) = (gather(self.bits), gather(self.bits >> 1));

@@ -1,6 +1,7 @@
 //! GEOSEARCH, GEOSEARCHSTORE, and GEORADIUS in its four forms (`georadiusGeneric` in Redis' `geo.c`).
 
 use super::area::Shape;
+use super::polygon::Polygon;
 use super::position::Position;
 use super::{answer_distance, answer_position, parse_position, parse_unit, position_of};
 use crate::argument::{float, integer, is};
@@ -18,7 +19,7 @@ enum Order {
 }
 
 /// Arguments of a search.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone)]
 #[expect(clippy::struct_excessive_bools, reason = "five independent options")]
 struct SearchRequest<'a> {
     id: CommandId,
@@ -57,6 +58,26 @@ fn lengths<const N: usize>(
     }
     let unit = parse_unit(unit)?;
     Ok((values.map(|value| value * unit), unit))
+}
+
+/// Parses `count longitude latitude [longitude latitude ...]`. Returns the polygon and the remaining arguments.
+fn parse_polygon<'r, 'a>(
+    count: &[u8],
+    rest: &'r [&'a [u8]],
+) -> Result<(Polygon, &'r [&'a [u8]]), Refusal> {
+    let count = integer(count)
+        .ok()
+        .and_then(|count| i32::try_from(count).ok());
+    let count = count.ok_or(Refusal::Message("invalid number of vertices"))?;
+    let count = usize::try_from(count).unwrap_or(0);
+    let pairs = rest.as_chunks::<2>().0.get(..count).filter(|_| count >= 3);
+    let too_few = Refusal::Message("GEOSEARCH BYPOLYGON must have at least 3 vertices");
+    let vertices = pairs
+        .ok_or(too_few)?
+        .iter()
+        .map(|[longitude, latitude]| parse_position(longitude, latitude))
+        .collect::<Result<_, _>>()?;
+    Ok((Polygon(vertices), &rest[2 * count..]))
 }
 
 impl<'a> SearchRequest<'a> {
@@ -182,6 +203,7 @@ impl<'a> SearchRequest<'a> {
         let is_position = self.is_search() && is(option, "fromlonlat");
         let is_radius = self.is_search() && is(option, "byradius");
         let is_box = self.is_search() && is(option, "bybox");
+        let is_polygon = self.is_search() && is(option, "bypolygon");
         Ok(match rest {
             [member, rest @ ..] if is_member && !*has_centre => {
                 if let Some(draft) = draft {
@@ -206,6 +228,13 @@ impl<'a> SearchRequest<'a> {
                 let ([width, height], unit) = lengths([width, height], unit, names, negative)?;
                 (self.shape, self.unit) = (Some(Shape::Box { width, height }), unit);
                 *has_shape = true;
+                rest
+            }
+            [count, rest @ ..] if is_polygon && !*has_centre && !*has_shape => {
+                let (polygon, rest) = parse_polygon(count, rest)?;
+                self.centre = Some(polygon.centre());
+                self.shape = Some(Shape::Polygon(polygon));
+                (*has_centre, *has_shape) = (true, true);
                 rest
             }
             _ => return Err(Refusal::Syntax),
@@ -243,7 +272,7 @@ impl<'a> SearchRequest<'a> {
 
     /// Returns the members inside the shape, sorted and limited as requested.
     fn find(&self, draft: &Draft<'_>) -> Vec<Match> {
-        let Some((centre, shape)) = self.centre.zip(self.shape) else {
+        let Some((centre, shape)) = self.centre.zip(self.shape.as_ref()) else {
             return Vec::new();
         };
         let elements = draft.by_score(self.source);

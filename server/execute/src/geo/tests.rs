@@ -1,13 +1,20 @@
 //! Tests of geospatial indexes.
 
 use super::area::{Shape, distance};
-use super::position::Position;
+use super::polygon::Polygon;
+use super::position::{Cell, LATITUDES, Position};
 use crate::testing::{next_random, run_cases};
 
 #[test]
 fn geospatial_indexes_answer_as_redis_does() {
     let (commands, _) = run_cases(include_str!("../../tests/cases/geo.txt"));
     assert!(commands > 100, "{commands} commands");
+}
+
+#[test]
+fn polygon_searches_answer_as_valkey_does() {
+    let (commands, _) = run_cases(include_str!("../../tests/cases/geo_polygon.txt"));
+    assert!(commands > 20, "{commands} commands");
 }
 
 /// Returns a random number between `min` and `max`.
@@ -67,4 +74,30 @@ fn the_cells_of_a_search_cover_its_shape() {
         });
         assert!(is_covered, "{point:?} in {shape:?} around {centre:?}");
     }
+}
+
+#[test]
+fn the_cells_of_a_polygon_hold_each_of_its_points_once() {
+    let (mut seed, mut inside) = (11, 0);
+    for _ in 0..20_000 {
+        let (centre, reach) = (
+            position(&mut seed),
+            10f64.powf(between(-4.0, 2.6, &mut seed)),
+        );
+        // Large polygons touch the edges of the map.
+        let mut near = |reach: f64| Position {
+            longitude: (centre.longitude + between(-reach, reach, &mut seed)).clamp(-180.0, 180.0),
+            latitude: (centre.latitude + between(-reach, reach, &mut seed))
+                .clamp(LATITUDES.min, LATITUDES.max),
+        };
+        let polygon = Polygon([reach; 5].map(&mut near).into());
+        let score = near(reach / 2.0).score();
+        if polygon.contains(Position::of_score(score)) {
+            let ranges = polygon.cells().into_iter().map(Cell::scores);
+            let holders = ranges.filter(|&(min, max)| (min..max).contains(&score));
+            assert_eq!(holders.count(), 1, "{score} in {polygon:?}");
+            inside += 1;
+        }
+    }
+    assert!(inside > 2000, "{inside} points");
 }

@@ -20,16 +20,16 @@ macro_rules! geo_commands {
             "Returns the distance between two members.",
         GeoSearch "geosearch" -7 [READONLY] [at(1, Read)]
             "6.2.0" "O(log(N) + M) for M members around the area, an index of N; O(M * log(M)) to sort them"
-            "key (FROMMEMBER member | FROMLONLAT (longitude latitude)) (BYRADIUS (radius (M | KM | FT | MI)) \
-             | BYBOX (width height (M | KM | FT | MI))) [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] \
-             [WITHDIST] [WITHHASH]"
-            "Returns the members in a circle or a box.",
+            "key [FROMMEMBER member | FROMLONLAT (longitude latitude)] (BYRADIUS (radius (M | KM | FT | MI)) \
+             | BYBOX (width height (M | KM | FT | MI)) | BYPOLYGON (count (longitude latitude)...)) \
+             [ASC | DESC] [COUNT count [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"
+            "Returns the members in a circle, a box or a polygon.",
         GeoSearchStore "geosearchstore" -8 [WRITE DENYOOM] [at(1, Replace), at(2, Read)]
             "6.2.0" "O(log(N) + M) for M members around the area, an index of N; O(M * log(M)) to sort them"
-            "destination source (FROMMEMBER member | FROMLONLAT (longitude latitude)) \
-             (BYRADIUS (radius (M | KM | FT | MI)) | BYBOX (width height (M | KM | FT | MI))) [ASC | DESC] \
-             [COUNT count [ANY]] [STOREDIST]"
-            "Stores the members in a circle or a box.",
+            "destination source [FROMMEMBER member | FROMLONLAT (longitude latitude)] \
+             (BYRADIUS (radius (M | KM | FT | MI)) | BYBOX (width height (M | KM | FT | MI)) \
+             | BYPOLYGON (count (longitude latitude)...)) [ASC | DESC] [COUNT count [ANY]] [STOREDIST]"
+            "Stores the members in a circle, a box or a polygon.",
         GeoRadius "georadius" -6 [WRITE DENYOOM] [at(1, Read), after_keyword(&["STORE", "STOREDIST"], 6, Replace)]
             "3.2.0" "O(log(N) + M) for M members around the area, an index of N; O(M * log(M)) to sort them"
             "key longitude latitude radius (M | KM | FT | MI) [WITHCOORD] [WITHDIST] [WITHHASH] \
