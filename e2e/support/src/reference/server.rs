@@ -1,5 +1,6 @@
 //! A real Redis on a free loopback port, which is killed when the test ends.
 
+use std::ffi::{OsStr, OsString};
 use std::io::{BufRead, BufReader};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -9,8 +10,10 @@ use tandem_proto::Protocol;
 use crate::client::Client;
 use crate::ports;
 
-/// The server, unless `TANDEM_REDIS_SERVER` names another one.
-const PROGRAM: &str = "redis-server";
+/// Returns `redis-server`, unless `TANDEM_REDIS_SERVER` names another program.
+fn usual_program() -> OsString {
+    std::env::var_os("TANDEM_REDIS_SERVER").unwrap_or_else(|| "redis-server".into())
+}
 
 /// A running Redis and a connection to it.
 #[derive(Debug)]
@@ -29,18 +32,26 @@ impl Redis {
 
     /// Like [`Self::start`], with more options.
     pub fn start_with(options: &[&str]) -> Self {
+        Self::start_program(&usual_program(), options)
+    }
+
+    /// Like [`Self::start_with`], for another program, such as a newer Redis or Valkey.
+    pub fn start_program(program: &OsStr, options: &[&str]) -> Self {
         let fixed = ["--save", "", "--appendonly", "no", "--dir", "/tmp"];
-        Self::launch(&[&fixed, options].concat(), "Ready to accept")
+        Self::launch(program, &[&fixed, options].concat(), "Ready to accept")
     }
 
     /// Starts a Sentinel with a configuration file.
     pub fn start_sentinel(file: &Path) -> Self {
-        Self::launch(&[&file.to_string_lossy(), "--sentinel"], "+monitor")
+        Self::launch(
+            &usual_program(),
+            &[&file.to_string_lossy(), "--sentinel"],
+            "+monitor",
+        )
     }
 
     /// Runs the program, and waits for a line of its log.
-    fn launch(arguments: &[&str], ready: &str) -> Self {
-        let program = std::env::var_os("TANDEM_REDIS_SERVER").unwrap_or_else(|| PROGRAM.into());
+    fn launch(program: &OsStr, arguments: &[&str], ready: &str) -> Self {
         let port = ports::free().expect("a free port");
         let mut child = Command::new(program)
             .args(arguments)
@@ -48,10 +59,13 @@ impl Redis {
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
             .spawn()
-            .expect("failed to run redis-server: install it, or set TANDEM_REDIS_SERVER");
+            .map_err(|error| format!("{}: {error}", program.display()))
+            .expect(
+                "failed to run the server: install it, or correct its TANDEM_*_SERVER variable",
+            );
         let mut log = BufReader::new(child.stdout.take().expect("its log")).lines();
         let is_ready = log.any(|line| line.is_ok_and(|line| line.contains(ready)));
-        assert!(is_ready, "redis-server ended before it was ready");
+        assert!(is_ready, "{} ended before it was ready", program.display());
         // Later log output is read and dropped, so that it never waits for a reader.
         std::thread::spawn(move || log.for_each(drop));
         let client = Client::connect((Ipv4Addr::LOCALHOST, port).into()).expect("a connection");

@@ -1,7 +1,8 @@
-//! Commands on sites in memory: their replies, conflicts, convergence and allocations.
+//! Commands on sites in memory: their replies, conflicts, convergence, allocations and completeness.
 
 mod against_redis;
 mod allocations;
+mod completeness;
 mod conflicts;
 mod convergence;
 mod world;
