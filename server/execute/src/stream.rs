@@ -40,6 +40,8 @@ pub use id::StreamId;
 pub use layout::is_entry;
 pub use piece::StreamPiece;
 pub use range::stream_length;
+pub(crate) use read::time_to_claim;
+pub use request::with_time_limit;
 pub(crate) use request::{blocks, time_limit, with_last_ids};
 
 /// The encoding that Redis would use.

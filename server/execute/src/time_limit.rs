@@ -35,6 +35,19 @@ pub fn may_wait(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     !matches!(spec.id, CommandId::XRead | CommandId::XReadGroup) || stream::blocks(args)
 }
 
+/// Returns the time after which a blocked command finds data without any write, as XREADGROUP does with CLAIM.
+pub fn time_to_retry(
+    spec: &CommandSpec,
+    args: &[&[u8]],
+    draft: &Draft<'_>,
+    wall_ms: u64,
+) -> Option<Duration> {
+    match spec.id {
+        CommandId::XReadGroup => stream::time_to_claim(args, draft, wall_ms),
+        _ => None,
+    }
+}
+
 /// Returns the arguments with which a blocked command is retried. Each `$` of XREAD is replaced by the current last id.
 pub fn waiting_args(spec: &CommandSpec, args: &[&[u8]], draft: &Draft<'_>) -> Vec<Vec<u8>> {
     if spec.id == CommandId::XRead {

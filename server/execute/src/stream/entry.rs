@@ -41,6 +41,11 @@ impl<'v> Entry<'v> {
     /// Writes the id and the entry to a reply.
     pub(super) fn answer(&self, id: StreamId, reply: &mut Reply<'_>) {
         reply.array(2);
+        self.answer_items(id, reply);
+    }
+
+    /// Writes the id and the entry as two items of an array that has begun.
+    pub(super) fn answer_items(&self, id: StreamId, reply: &mut Reply<'_>) {
         id.answer(reply);
         reply.array(self.texts().count());
         self.texts().for_each(|text| reply.bulk(text));

@@ -115,6 +115,16 @@ impl Stream<'_> {
         })
     }
 
+    /// Returns the time of the last delivery and the id of each pending entry of a group.
+    pub(super) fn deliveries(&self, group: &[u8]) -> impl Iterator<Item = (u64, StreamId)> {
+        let all = self.range(self.prefixed(&Name::all_pending(group)));
+        all.map(|(name, value)| {
+            let mut fields = FieldReader::of(value);
+            fields.text();
+            (fields.number(), id_in(name))
+        })
+    }
+
     /// Returns the number of pending entries of each consumer that has any.
     ///
     /// An entry that two masters gave to two consumers is in the index of both, and belongs to one. Ranges of ids

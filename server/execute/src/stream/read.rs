@@ -12,6 +12,9 @@ use super::unread::unread;
 use super::view::Stream;
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::time::Duration;
 use tandem_merge::Draft;
 use tandem_proto::Reply;
 use tandem_proto::reply::Protocol;
@@ -92,7 +95,8 @@ pub(super) fn xread(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS key... id...`
+/// `XREADGROUP GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK]
+/// STREAMS key... id...`
 pub(super) fn xreadgroup(
     args: &[&[u8]],
     draft: &mut Draft<'_>,
@@ -128,6 +132,7 @@ pub(super) fn xreadgroup(
             group: (key, group),
             consumer,
             count: request.count,
+            claim_idle_ms: request.claim_idle_ms,
             needs_no_ack: request.needs_no_ack,
         };
         match last {
@@ -139,42 +144,109 @@ pub(super) fn xreadgroup(
     Ok(())
 }
 
+/// Returns the time until XREADGROUP can claim one of the entries that are pending now.
+pub(crate) fn time_to_claim(args: &[&[u8]], draft: &Draft<'_>, wall_ms: u64) -> Option<Duration> {
+    let request = ReadRequest::parse(args, true).ok()?;
+    let (idle_ms, (group, _)) = (request.claim_idle_ms?, request.group?);
+    let oldest = request.keys.iter().filter_map(|key| {
+        let stream = Stream::open(draft, key).ok()?;
+        let (delivered_ms, _) = oldest_first(&stream, stream.deliveries(group)).next()?;
+        Some(delivered_ms)
+    });
+    let due_ms = oldest.min()?.saturating_add(idle_ms);
+    Some(Duration::from_millis(due_ms.saturating_sub(wall_ms)))
+}
+
+/// Orders deliveries by time and id, and leaves out those whose entry was deleted.
+fn oldest_first(
+    stream: &Stream<'_>,
+    deliveries: impl Iterator<Item = (u64, StreamId)>,
+) -> impl Iterator<Item = (u64, StreamId)> {
+    let mut heap: BinaryHeap<_> = deliveries.map(Reverse).collect();
+    std::iter::from_fn(move || heap.pop().map(|Reverse(delivery)| delivery))
+        .filter(|(_, id)| stream.entry(*id).is_some())
+}
+
 /// A consumer that reads a stream.
 struct GroupReader<'a> {
     /// Key of the stream, and name of the group.
     group: (&'a [u8], &'a [u8]),
     consumer: &'a [u8],
     count: usize,
+    claim_idle_ms: Option<u64>,
     needs_no_ack: bool,
 }
 
 impl GroupReader<'_> {
-    /// Delivers the entries that the group has not read yet.
+    /// Returns the pending entries that CLAIM takes, starting with the one that has been idle longest.
+    fn claimable(&self, stream: &Stream<'_>, wall_ms: u64) -> Vec<(StreamId, Pending)> {
+        let Some(idle_ms) = self.claim_idle_ms else {
+            return Vec::new();
+        };
+        let (_, name) = self.group;
+        let idle = stream
+            .deliveries(name)
+            .filter(|(delivered_ms, _)| wall_ms.saturating_sub(*delivered_ms) >= idle_ms);
+        oldest_first(stream, idle)
+            .filter_map(|(_, id)| Some((id, stream.pending(name, id)?)))
+            .take(self.count)
+            .collect()
+    }
+
+    /// Makes pending entries the consumer's, and counts their delivery.
+    fn redeliver(&self, entries: Vec<(StreamId, Pending)>, draft: &mut Draft<'_>, env: &Env<'_>) {
+        for (id, before) in entries {
+            let pending = Pending {
+                consumer: self.consumer.to_vec(),
+                delivered_ms: env.wall_ms,
+                count: before.count.saturating_add(1),
+            };
+            pending.write(self.group, id, Some(&before), draft);
+        }
+    }
+
+    /// Delivers the entries that CLAIM takes, and then those that the group has not read yet.
     fn read_new(&self, draft: &mut Draft<'_>, env: &Env<'_>, found: &mut StreamReplies) -> Done {
         let (key, name) = self.group;
-        let (group, new, before, consumer) = {
+        let (group, claimed, new, before, consumer) = {
             let stream = Stream::open(draft, key)?;
             let Some(group) = stream.group(name) else {
                 return Ok(());
             };
             let state = State::read(&stream, env.writer);
-            let new = unread(&stream, &state, &group, self.count);
-            if new.ids.is_empty() {
+            let claimed = self.claimable(&stream, env.wall_ms);
+            let new = unread(&stream, &state, &group, self.count - claimed.len());
+            if claimed.is_empty() && new.ids.is_empty() {
                 return Ok(());
             }
-            let entries = new
-                .ids
+            let old = claimed
                 .iter()
-                .filter_map(|id| Some((*id, stream.entry(*id)?)));
-            let entries: Vec<_> = entries.collect();
+                .map(|(id, pending)| (*id, pending.idle_ms(env.wall_ms), pending.count));
+            let rows: Vec<_> = old
+                .chain(new.ids.iter().map(|id| (*id, 0, 0)))
+                .filter_map(|(id, idle_ms, count)| Some((id, stream.entry(id)?, idle_ms, count)))
+                .collect();
             let mut reply = found.begin(key);
-            reply.array(entries.len());
-            for (id, entry) in &entries {
-                entry.answer(*id, &mut reply);
+            reply.array(rows.len());
+            for (id, entry, idle_ms, count) in rows {
+                if self.claim_idle_ms.is_some() {
+                    reply.array(4);
+                    entry.answer_items(id, &mut reply);
+                    reply.integer(idle_ms as i64);
+                    reply.integer(count as i64);
+                } else {
+                    entry.answer(id, &mut reply);
+                }
             }
             // XGROUP SETID can give the group entries that are already pending.
             let before: Vec<_> = new.ids.iter().map(|id| stream.pending(name, *id)).collect();
-            (group, new, before, stream.consumer(name, self.consumer))
+            (
+                group,
+                claimed,
+                new,
+                before,
+                stream.consumer(name, self.consumer),
+            )
         };
         record_activity(
             self.group,
@@ -183,7 +255,10 @@ impl GroupReader<'_> {
             (env.wall_ms, true),
             draft,
         );
-        group.advance(self.group, &new.cursor, env, draft);
+        self.redeliver(claimed, draft, env);
+        if !new.ids.is_empty() {
+            group.advance(self.group, &new.cursor, env, draft);
+        }
         if !self.needs_no_ack {
             for (id, before) in new.ids.iter().zip(before) {
                 let pending = Pending {
@@ -235,14 +310,7 @@ impl GroupReader<'_> {
             (env.wall_ms, has_received),
             draft,
         );
-        for (id, before) in delivered {
-            let pending = Pending {
-                delivered_ms: env.wall_ms,
-                count: before.count + 1,
-                ..before.clone()
-            };
-            pending.write(self.group, id, Some(&before), draft);
-        }
+        self.redeliver(delivered, draft, env);
         Ok(())
     }
 }

@@ -9,11 +9,15 @@ use std::time::Duration;
 use tandem_merge::Draft;
 use tandem_proto::number::parse_i64;
 
-/// `[COUNT count] [BLOCK milliseconds] [GROUP group consumer] [NOACK] STREAMS key... id...`
+/// `[COUNT count] [BLOCK milliseconds] [GROUP group consumer] [CLAIM min-idle-time] [NOACK] STREAMS key... id...`
 #[derive(Debug)]
 pub(super) struct ReadRequest<'r, 'a> {
     /// Most entries to return for each stream.
     pub(super) count: usize,
+    /// Index of the argument of BLOCK.
+    limit_at: Option<usize>,
+    /// CLAIM: pending entries that have been idle for this long are delivered, too.
+    pub(super) claim_idle_ms: Option<u64>,
     /// Group and consumer.
     pub(super) group: Option<(&'a [u8], &'a [u8])>,
     /// NOACK: delivered entries do not become pending.
@@ -25,6 +29,7 @@ pub(super) struct ReadRequest<'r, 'a> {
 impl<'r, 'a> ReadRequest<'r, 'a> {
     pub(super) fn parse(args: &'r [&'a [u8]], is_group: bool) -> Result<Self, Refusal> {
         let (mut count, mut group, mut needs_no_ack) = (usize::MAX, None, false);
+        let (mut limit_at, mut claim_idle_ms) = (None, None);
         let mut rest = &args[1..];
         let streams = loop {
             let [word, tail @ ..] = rest else {
@@ -33,6 +38,16 @@ impl<'r, 'a> ReadRequest<'r, 'a> {
             rest = match tail {
                 [limit, tail @ ..] if is(word, "block") => {
                     parse_limit(limit)?;
+                    limit_at = Some(args.len() - tail.len() - 1);
+                    tail
+                }
+                [idle, tail @ ..] if is(word, "claim") => {
+                    if !is_group {
+                        return Err(Refusal::Message(
+                            "The CLAIM option is only supported by XREADGROUP. You called XREAD instead.",
+                        ));
+                    }
+                    claim_idle_ms = Some(parse_idle(idle)?);
                     tail
                 }
                 [value, tail @ ..] if is(word, "count") => {
@@ -73,6 +88,8 @@ impl<'r, 'a> ReadRequest<'r, 'a> {
         let (keys, ids) = streams.split_at(streams.len() / 2);
         Ok(Self {
             count,
+            limit_at,
+            claim_idle_ms,
             group,
             needs_no_ack,
             keys,
@@ -88,21 +105,37 @@ fn parse_limit(text: &[u8]) -> Result<Option<Duration>, Refusal> {
     Ok((ms > 0).then(|| Duration::from_millis(ms)))
 }
 
-/// The argument of BLOCK.
-fn limit<'a>(args: &[&'a [u8]]) -> Option<&'a [u8]> {
-    let options = args.iter().take_while(|word| !is(word, "streams"));
-    let mut options = options.skip_while(|word| !is(word, "block"));
-    options.nth(1).copied()
+fn parse_idle(text: &[u8]) -> Result<u64, Refusal> {
+    let refusal = Refusal::Message("min-idle-time is not an integer or out of range");
+    let ms = parse_i64(text).ok_or(refusal)?;
+    u64::try_from(ms).map_err(|_| Refusal::Message("min-idle-time must be a positive integer"))
+}
+
+/// Returns the index of the argument of BLOCK. The options of XREAD are a subset of those of XREADGROUP.
+fn limit_at(args: &[&[u8]]) -> Option<usize> {
+    let request = ReadRequest::parse(args, true).or_else(|_| ReadRequest::parse(args, false));
+    request.ok()?.limit_at
 }
 
 /// Whether XREAD or XREADGROUP blocks if there are no entries.
 pub(crate) fn blocks(args: &[&[u8]]) -> bool {
-    limit(args).is_some()
+    limit_at(args).is_some()
 }
 
 /// Returns the timeout of BLOCK, or `None` to wait forever.
 pub(crate) fn time_limit(args: &[&[u8]]) -> Option<Duration> {
-    parse_limit(limit(args)?).ok()?
+    parse_limit(args[limit_at(args)?]).ok()?
+}
+
+/// Returns the arguments of XREAD or XREADGROUP with another timeout, rounded up. `None` waits forever.
+pub fn with_time_limit(args: &[Vec<u8>], limit: Option<Duration>) -> Vec<Vec<u8>> {
+    let mut words = args.to_vec();
+    let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
+    if let Some(at) = limit_at(&args) {
+        let ms = limit.map_or(0, |limit| limit.as_micros().div_ceil(1000).max(1));
+        words[at] = ms.to_string().into_bytes();
+    }
+    words
 }
 
 /// Returns the arguments with each `$` replaced by the current last id of its stream.

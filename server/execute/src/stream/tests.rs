@@ -103,3 +103,42 @@ fn entries_are_in_the_order_of_their_ids() {
         assert_eq!(reply.matches("-1").count(), 2, "{line}: {reply}");
     }
 }
+
+#[test]
+fn claim_delivers_the_longest_idle_entries_first_and_skips_deleted_ones() {
+    let mut site = Site::new();
+    for ms in 1..=5 {
+        site.run(&format!("XADD c {ms} f v"));
+    }
+    site.run("XGROUP CREATE c g 0");
+    site.run("XREADGROUP GROUP g a COUNT 3 STREAMS c >");
+    for (line, reply) in [
+        ("@10", ""),
+        ("XCLAIM c g a 0 1 JUSTID", "*1|$3|1-0"),
+        ("XDEL c 2", ":1"),
+        ("@20", ""),
+        (
+            "XREADGROUP GROUP g b CLAIM 20 COUNT 1 STREAMS c >",
+            "*1|*2|$1|c|*1|*4|$3|3-0|*2|$1|f|$1|v|:30|:1",
+        ),
+        (
+            "XREADGROUP GROUP g b CLAIM 20 COUNT 2 NOACK STREAMS c >",
+            "*1|*2|$1|c|*2|*4|$3|1-0|*2|$1|f|$1|v|:20|:1|*4|$3|4-0|*2|$1|f|$1|v|:0|:0",
+        ),
+        (
+            "XPENDING c g - + 9",
+            "*3|*4|$3|1-0|$1|b|:0|:2|*4|$3|2-0|$1|a|:30|:1|*4|$3|3-0|$1|b|:0|:2",
+        ),
+        (
+            "XREADGROUP GROUP g a CLAIM 1 STREAMS c >",
+            "*1|*2|$1|c|*1|*4|$3|5-0|*2|$1|f|$1|v|:0|:0",
+        ),
+        ("XREADGROUP GROUP g a CLAIM 1 STREAMS c >", "*-1"),
+        (
+            "XREADGROUP GROUP g a CLAIM 0 STREAMS c 2",
+            "*1|*2|$1|c|*1|*2|$3|5-0|*2|$1|f|$1|v",
+        ),
+    ] {
+        assert_eq!(shown(&site.run(line)), reply, "{line}");
+    }
+}

@@ -8,6 +8,7 @@ use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::time::Instant;
 
 /// Token of the event that wakes a worker for its inbox.
 pub const INBOX: Token = Token(usize::MAX);
@@ -21,6 +22,8 @@ pub enum Message {
     Reply(Ticket, Vec<u8>, Vec<Write>),
     /// The encoded command of a blocked client, to be run again from the start.
     Repeat(Ticket, Vec<u8>),
+    /// The latest time at which the blocked command with this position in the wait queues runs again.
+    RetryAt(Ticket, u64, Instant),
     /// The keys of a client's next commands were read from the disk.
     Loaded(Ticket),
     /// A published message and its subscribers.

@@ -12,7 +12,7 @@ use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_execute::{may_wait, time_limit, waiting_args};
+use tandem_execute::{may_wait, time_limit, time_to_retry, waiting_args};
 use tandem_proto::command::{Access, CommandSpec};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
@@ -53,6 +53,7 @@ pub(super) fn run(
     }
     reply.rewind(start);
     let mut waiting = locked.read(|view| waiting_args(spec, args, &view.draft()))?;
+    let retry = locked.read(|view| time_to_retry(spec, args, &view.draft(), turn.wall_ms))?;
     if !server.names.is_empty() {
         // The request may be repeated as if the client had sent it.
         waiting[0] = server.names.name_of(spec).into();
@@ -81,5 +82,6 @@ pub(super) fn run(
         position: locked.wait(&keys, session.id, fails_on_removal(spec)),
         keys,
         deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),
+        retry: retry.map(|time| Instant::now() + time),
     }))
 }

@@ -13,6 +13,15 @@ pub struct Wait {
     pub position: u64,
     /// When the command times out; `None` for never.
     pub deadline: Option<Instant>,
+    /// When the command runs again, because it can find data then without a write.
+    pub retry: Option<Instant>,
+}
+
+impl Wait {
+    /// Returns when the wait ends, unless a write ends it before.
+    pub fn end(&self) -> Option<Instant> {
+        self.deadline.into_iter().chain(self.retry).min()
+    }
 }
 
 /// A command that runs outside of the workers. Returns the encoded reply.

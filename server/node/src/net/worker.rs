@@ -42,7 +42,7 @@ pub struct Worker {
     sending: Vec<usize>,
     /// Connections that wait for the log or for the end of a pause.
     parked: Vec<usize>,
-    /// Timeouts of blocked clients.
+    /// Times at which blocked clients time out or try again.
     deadlines: BTreeSet<(Instant, Ticket)>,
     /// Waits that have ended but are still in the queues of their keys.
     forgotten: Vec<Wait>,
@@ -187,7 +187,7 @@ impl Worker {
 
     /// Removes a finished wait from the queues of its keys. The removal is deferred while a script holds the locks.
     fn forget_wait(&mut self, ticket: Ticket, wait: Wait) {
-        if let Some(end) = wait.deadline {
+        if let Some(end) = wait.end() {
             self.deadlines.remove(&(end, ticket));
         }
         if self.server.scripts.is_busy() {
@@ -197,17 +197,41 @@ impl Worker {
         }
     }
 
-    /// Replies to blocked clients whose timeout has expired.
+    /// Replies to blocked clients whose timeout has expired, and repeats the commands whose retry is due.
     fn end_waits(&mut self) {
         let now = Instant::now();
         while let Some((end, ticket)) = self.deadlines.first().copied()
             && end <= now
         {
             self.deadlines.pop_first();
-            if let Some(request) = self.server.frontend.blocked.take(ticket.client) {
+            let Some(request) = self.server.frontend.blocked.take(ticket.client) else {
+                continue;
+            };
+            let connection = self.connections.get(ticket.slot);
+            let deadline = connection.and_then(|one| one.wait.as_ref()?.deadline);
+            if deadline.is_some_and(|deadline| deadline <= now) {
                 self.unblock(ticket, &request.nothing(), Vec::new());
+            } else {
+                request.repeat_within(deadline.map(|deadline| deadline - now));
             }
         }
+    }
+
+    /// Brings the retry of a blocked command forward, unless the wait with this position has ended.
+    fn retry_at(&mut self, ticket: Ticket, position: u64, time: Instant) {
+        let connection = self.connections.get_mut(ticket.slot);
+        let wait = connection.and_then(|one| one.wait.as_mut());
+        let Some(wait) = wait.filter(|wait| wait.position == position) else {
+            return;
+        };
+        if let Some(end) = wait.end() {
+            if end <= time {
+                return;
+            }
+            self.deadlines.remove(&(end, ticket));
+        }
+        wait.retry = Some(time);
+        self.deadlines.insert((time, ticket));
     }
 
     /// Replies to all blocked clients because this instance has lost the writer's role.
@@ -265,7 +289,7 @@ impl Worker {
         if connection.hold == Hold::Paused {
             park(&mut self.parked, connection, slot);
         }
-        if let Some(end) = connection.wait.as_ref().and_then(|wait| wait.deadline) {
+        if let Some(end) = connection.wait.as_ref().and_then(Wait::end) {
             self.deadlines.insert((end, connection.session.ticket()));
         }
         if connection.wait.is_some() && connection.may_be_gone(bytes_max) {

@@ -11,6 +11,8 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::time::Duration;
+use tandem_execute::with_time_limit;
 use tandem_proto::command::{CommandSpec, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::value::encode_command_into;
@@ -61,8 +63,17 @@ impl BlockedRequest {
 
     /// Makes the worker run the command again, with all the checks of a new command. Its timeout restarts.
     pub fn repeat(&self) {
+        self.repeat_as(&self.args);
+    }
+
+    /// Like [`Self::repeat`] for a read of streams, which then waits only for the time that is left.
+    pub fn repeat_within(&self, left: Option<Duration>) {
+        self.repeat_as(&with_time_limit(&self.args, left));
+    }
+
+    fn repeat_as(&self, args: &[Vec<u8>]) {
         let mut request = Vec::new();
-        encode_command_into(&self.args, &mut request);
+        encode_command_into(args, &mut request);
         self.inbox.send(Message::Repeat(self.ticket, request));
     }
 

@@ -4,6 +4,7 @@
 use super::blocked::BlockedRequest;
 use super::frontend::Frontend;
 use super::keyspace_events::Ran;
+use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
 use crate::instance::Instance;
@@ -11,7 +12,7 @@ use crate::stats::slowlog::Slowlog;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_execute::{Env, execute};
+use tandem_execute::{Env, execute, time_to_retry};
 use tandem_merge::{EffectWriter, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, KeyPosition};
 use tandem_proto::reply::Reply;
@@ -205,6 +206,7 @@ fn serve_key(
                 .map(|(reply, effects)| (before, reply, effects))
         });
         let Some(attempted) = attempted.transpose() else {
+            schedule_retry(instance, locked, (&request, position), &args)?;
             continue;
         };
         if frontend.blocked.take(client).is_none() {
@@ -239,6 +241,23 @@ fn serve_key(
         }
     }
     Ok(Next::Key)
+}
+
+/// Tells the worker of a client that keeps waiting when the entries that are pending now can be claimed.
+fn schedule_retry(
+    instance: &Instance,
+    locked: &mut Locked<'_>,
+    (request, position): (&BlockedRequest, u64),
+    args: &[&[u8]],
+) -> Result<(), StoreError> {
+    let wall_ms = instance.clock.present().wall_ms;
+    if let Some(time) =
+        locked.read(|view| time_to_retry(request.spec, args, &view.draft(), wall_ms))?
+    {
+        let retry = Message::RetryAt(request.ticket, position, Instant::now() + time);
+        request.inbox.send(retry);
+    }
+    Ok(())
 }
 
 /// Whether a blocked client may have left unnoticed, while this instance was unreachable.

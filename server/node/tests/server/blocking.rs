@@ -305,6 +305,94 @@ fn a_group_reader_gets_an_error_when_its_group_is_gone() {
 }
 
 #[test]
+fn a_group_reader_claims_an_entry_when_it_becomes_idle() {
+    let site = Site::start(&[]);
+    let (mut admin, mut reader) = (site.client(), site.client());
+    admin.expect(&[
+        ("XGROUP CREATE s g $ MKSTREAM", "OK"),
+        ("XADD s 1 f v", "1-0"),
+    ]);
+    admin.line("XREADGROUP GROUP g ann STREAMS s >");
+    ask(
+        &mut reader,
+        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS s >",
+    );
+    ask(&mut reader, "PING");
+    assert!(claimed_after_ms(&mut reader) >= 200);
+    assert_eq!(reader.next_line(), "PONG");
+    admin.expect(&[("XPENDING s g", "[1 1-0 1-0 [[bob 1]]]")]);
+}
+
+/// Reads a reply that claims the entry 1-0 after its first delivery, and returns its idle time.
+fn claimed_after_ms(reader: &mut Client) -> u64 {
+    let line = reader.next_line();
+    let rest = line.strip_prefix("[[s [[1-0 [f v] ");
+    let idle = rest.and_then(|rest| rest.strip_suffix(" 1]]]]")?.parse().ok());
+    idle.unwrap_or_else(|| panic!("{line}"))
+}
+
+#[test]
+fn a_group_reader_claims_an_entry_that_was_delivered_during_its_wait() {
+    let site = Site::start(&[]);
+    let (mut admin, mut first, mut second) = (site.client(), site.client(), site.client());
+    for key in ["s", "t"] {
+        admin.line(&format!("XGROUP CREATE {key} g $ MKSTREAM"));
+    }
+    ask(&mut first, "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >");
+    blocked(&site, 1);
+    ask(
+        &mut second,
+        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS t s > >",
+    );
+    blocked(&site, 2);
+    admin.line("XADD s 1 f v");
+    assert_eq!(first.next_line(), "[[s [[1-0 [f v]]]]]");
+    assert!(claimed_after_ms(&mut second) >= 200);
+}
+
+#[test]
+fn a_group_reader_claims_an_entry_that_xclaim_has_aged() {
+    let site = Site::start(&[]);
+    let (mut admin, mut reader) = (site.client(), site.client());
+    admin.expect(&[
+        ("XGROUP CREATE s g $ MKSTREAM", "OK"),
+        ("XADD s 1 f v", "1-0"),
+    ]);
+    admin.line("XREADGROUP GROUP g ann STREAMS s >");
+    ask(
+        &mut reader,
+        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >",
+    );
+    blocked(&site, 1);
+    admin.line("XCLAIM s g ann 0 1 IDLE 3599800 JUSTID");
+    assert!(claimed_after_ms(&mut reader) >= 3_600_000);
+}
+
+#[test]
+fn retries_that_claim_nothing_do_not_extend_the_timeout() {
+    let site = Site::start(&[]);
+    let (mut admin, mut reader) = (site.client(), site.client());
+    admin.expect(&[
+        ("XGROUP CREATE s block $ MKSTREAM", "OK"),
+        ("XADD s 1 f v", "1-0"),
+    ]);
+    admin.line("XREADGROUP GROUP block ann STREAMS s >");
+    let begun = Instant::now();
+    ask(
+        &mut reader,
+        "XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >",
+    );
+    blocked(&site, 1);
+    // Each round schedules a retry, and renews the entry before that is due.
+    until("the reader times out", || {
+        admin.line("XCLAIM s block ann 0 1 IDLE 3599000 JUSTID");
+        admin.info("clients", "blocked_clients").as_deref() == Some("0")
+            && begun.elapsed() >= Duration::from_millis(1500)
+    });
+    assert_eq!(reader.reply(), call(&mut admin, "XREAD STREAMS nothing 0"));
+}
+
+#[test]
 fn a_replica_serves_a_blocked_xread() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut reader = replica.client();

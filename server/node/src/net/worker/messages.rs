@@ -24,6 +24,7 @@ impl Worker {
                         self.again.push(ticket.slot);
                     }
                 }
+                Message::RetryAt(ticket, position, time) => self.retry_at(ticket, position, time),
                 Message::Loaded(ticket) => {
                     let connection = self.connections.get_mut(ticket.slot);
                     if let Some(connection) = connection

@@ -40,8 +40,9 @@ macro_rules! stream_commands {
             "[COUNT count] [BLOCK milliseconds] STREAMS (key)... (id)..."
             "Returns the entries of streams after an id. Can wait for them.",
         XReadGroup "xreadgroup" -7 [BLOCKING WRITE] [first_half("STREAMS", 4, ReadUpdate)]
-            "5.0.0" "O(M * log(N)) for each stream of N entries, M of them returned"
-            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [NOACK] STREAMS (key)... (id)..."
+            "5.0.0" "O(M * log(N)) for each stream of N entries, M of them returned; CLAIM adds O(P) for P pending"
+            "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] \
+             STREAMS (key)... (id)..."
             "Delivers entries to a consumer: new ones, or its pending ones again. Can wait for new entries.",
         XGroup "xgroup" -2 [WRITE DENYOOM CONTAINER] [at(2, Update)]
             "5.0.0" "O(1); O(N) to remove N pending entries"
