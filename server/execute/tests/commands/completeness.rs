@@ -41,7 +41,6 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
         "streams do not record the ids of producers",
     ),
     (&["XNACK"], "a pending entry always belongs to a consumer"),
-    (&["XREADGROUP CLAIM"], "XAUTOCLAIM claims idle entries"),
     (
         &[
             "REPLICAOF NO",
