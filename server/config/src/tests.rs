@@ -279,6 +279,7 @@ fn unusual() -> Config {
         maxclients 77\ntimeout 5\nproto-max-bulk-len 2mb\nclient-query-buffer-limit 3mb\n\
         client-output-buffer-limit normal 1mb 2 3\ndir \"/some where/#1\"\ndatabases 3\n\
         maxmemory 123456789\nappendfsync no\nbinlog-file-size 2mb\nexpire-logs-days 1\n\
+        maxmemory-policy volatile-ttl\nmaxdata 9gb\nmaxmemory-samples 9\nlfu-log-factor 1\nlfu-decay-time 0\n\
         expire-logs-nums 2\nbinlog-size-max 9gb\nbinlog-space-percent 60\n\
         requirepass \":a \\\" '#\\n\"\nmasterauth \"\\\\x\"\n\
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
