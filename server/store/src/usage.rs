@@ -1,7 +1,7 @@
 //! The size and the use of every key of a database, from which a cache chooses the keys to evict.
 //!
-//! The index is advisory and only in memory. It is empty until it is switched on, and a scan fills it while writes keep
-//! it current. It identifies keys by their hash, so whoever evicts a key first looks at the key itself. Its locks are
+//! The index is advisory and only in memory. It is empty until it is switched on, and a scan fills it while writes
+//! update it. It identifies keys by their hash, so eviction checks the key itself before removing it. Its locks are
 //! taken last.
 
 use crate::hash::{SHARDS, shard_of, table_hash};
@@ -31,7 +31,7 @@ pub struct Counting {
     pub decay_minutes: u32,
 }
 
-/// What is known about one key.
+/// Size, expiry and use of one key.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyUse {
     /// Hash of the key.

@@ -5,8 +5,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_proto::reply::{Protocol, Reply};
 
 /// Shard channel in which instances tell each other which keys were used. An empty message says that the sender keeps
-/// its data despite a policy. Releases without eviction deliver these
-/// messages to nobody.
+/// its data despite a policy. Releases without eviction find no subscriber for these messages, and only forward them.
 pub(crate) const USES_CHANNEL: &[u8] = b"\0tandem:uses";
 
 /// Kind of a subscription.

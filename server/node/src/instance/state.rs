@@ -124,7 +124,7 @@ impl Instance {
             file.store(&meta)?;
             meta
         };
-        // A policy that is set later is meant.
+        // Only a policy that is already configured at this start can be a leftover.
         meta.may_evict |= config.eviction.policy.order().is_none() || config.eviction.maxdata > 0;
         let latest = |database: &Arc<Database>| {
             let commit = database.commit();

@@ -1,4 +1,4 @@
-//! What commands have to know about eviction. The thread that evicts keeps it current.
+//! Eviction state that commands read without a lock. The memory thread updates it.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
