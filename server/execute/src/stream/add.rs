@@ -151,7 +151,7 @@ pub(super) fn xadd(
             Source::Client => {
                 let stream = Stream::open(draft, key)?;
                 let found = stream.added_as(producer, message, env.wall_ms);
-                found.filter(|_| stream.exists())
+                found.filter(|_| stream.is_created())
             }
             // Redis replicates a duplicate with `*`, and a new entry with its id. The reply is not read.
             Source::Import => (request.id == RequestedId::Any).then_some(StreamId::MIN),
@@ -162,7 +162,7 @@ pub(super) fn xadd(
             return Ok(());
         }
     }
-    let (exists, mut state, id, mut trimmed) = {
+    let (is_created, mut state, id, mut trimmed) = {
         let stream = Stream::open(draft, key)?;
         if !stream.exists() && !request.creates {
             reply.null();
@@ -178,9 +178,9 @@ pub(super) fn xadd(
         let trimmed = request
             .trim
             .map(|trim| trim.choose((&stream, &state), Some((id, writer)), env.style));
-        (stream.exists(), state, id, trimmed.unwrap_or_default())
+        (stream.is_created(), state, id, trimmed.unwrap_or_default())
     };
-    if !exists {
+    if !is_created {
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }

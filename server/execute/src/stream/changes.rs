@@ -102,7 +102,8 @@ impl Difference<'_> {
                 new.consumer(group, name).is_some() || pending.next().is_none()
             }
         };
-        self.is.last >= self.was.last
+        old.is_created() == new.is_created()
+            && self.is.last >= self.was.last
             && self.is.removed >= self.was.removed
             && self.subjects.iter().all(is_plain)
     }

@@ -71,7 +71,7 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
     fn run(&self, draft: &mut Draft<'_>, env: &Env<'_>) -> Result<Vec<Outcome>, Refusal> {
         let (mut removal, mut state) = {
             let stream = Stream::open(draft, self.key)?;
-            if !stream.exists() || self.group.is_some_and(|name| stream.group(name).is_none()) {
+            if !stream.is_created() || self.group.is_some_and(|name| stream.group(name).is_none()) {
                 return Ok(vec![Outcome::Missing; self.ids.len()]);
             }
             let state = State::read(&stream, env.writer);

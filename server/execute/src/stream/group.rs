@@ -144,16 +144,19 @@ pub(super) fn begin(
 impl Stream<'_> {
     /// Finds a group.
     pub(super) fn group(&self, name: &[u8]) -> Option<Group> {
-        let value = self.value(&Name::group(name)).filter(|_| self.exists())?;
+        let value = self
+            .value(&Name::group(name))
+            .filter(|_| self.is_created())?;
         Some(Group::read(self, name, value))
     }
 
     /// All groups by name.
     pub(super) fn groups(&self) -> impl ExactSizeIterator<Item = (&[u8], Group)> {
-        let groups = self.range(self.prefixed(&Name::groups()));
-        groups.map(move |(name, value)| {
-            let name = &name[1..];
-            (name, Group::read(self, name, value))
-        })
+        let groups = self.is_created().then(|| self.prefixed(&Name::groups()));
+        self.range(groups.unwrap_or_default())
+            .map(move |(name, value)| {
+                let name = &name[1..];
+                (name, Group::read(self, name, value))
+            })
     }
 }

@@ -67,9 +67,13 @@ pub(super) fn xgroup(
         refuse::options(args, reply);
         return Ok(());
     };
-    let (exists, has_group) = {
+    let (exists, is_created, has_group) = {
         let stream = Stream::open(draft, key)?;
-        (stream.exists(), stream.group(group.1).is_some())
+        (
+            stream.exists(),
+            stream.is_created(),
+            stream.group(group.1).is_some(),
+        )
     };
     if !exists && !options.creates_stream {
         return Err(Refusal::Message(
@@ -94,7 +98,7 @@ pub(super) fn xgroup(
                 reply.error("BUSYGROUP Consumer Group name already exists");
                 return Ok(());
             }
-            if !exists {
+            if !is_created {
                 // Remove the remains of a deleted stream.
                 draft.delete(key);
                 state.write(key, draft);

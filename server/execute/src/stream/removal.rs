@@ -54,7 +54,7 @@ impl Removal {
             policy,
             ..Self::default()
         };
-        if policy != Policy::KeepReferences && stream.exists() {
+        if policy != Policy::KeepReferences {
             let groups = stream.groups().map(|(name, group)| (name.to_vec(), group));
             removal.groups = groups.collect();
         }

@@ -38,7 +38,7 @@ pub(super) fn xsetid(
             _ => return Err(Refusal::Syntax),
         }
     }
-    let mut state = {
+    let (mut state, is_created) = {
         let stream = Stream::open_existing(draft, args[1])?;
         let state = State::read(&stream, env.writer);
         // Redis 7.0 allows this.
@@ -59,8 +59,12 @@ pub(super) fn xsetid(
                 ));
             }
         }
-        state
+        (state, stream.is_created())
     };
+    if !is_created {
+        // Remove the remains of a deleted stream.
+        draft.delete(args[1]);
+    }
     state.set(last, added, removed);
     state.write(args[1], draft);
     reply.ok();

@@ -17,14 +17,20 @@ impl<'d> Stream<'d> {
         Ok(Self(draft.by_name(key)))
     }
 
-    /// Like [`Self::open`], but also fails if the stream does not exist.
+    /// Like [`Self::open`], but also fails if the key does not exist.
     pub(super) fn open_existing(draft: &'d Draft<'_>, key: &[u8]) -> Result<Self, Refusal> {
         let stream = Self::open(draft, key)?;
         stream.exists().then_some(stream).ok_or(Refusal::NoSuchKey)
     }
 
-    /// Whether the stream exists. Elements that other masters wrote to the groups of a deleted stream do not count.
+    /// Whether the key exists.
     pub(super) fn exists(&self) -> bool {
+        !self.0.is_empty()
+    }
+
+    /// Whether a writer has created the stream since its last deletion. If not, its elements are what other masters
+    /// wrote to its groups meanwhile, and it counts as empty and without groups.
+    pub(super) fn is_created(&self) -> bool {
         self.starting_with(Name::writers()).next().is_some()
     }
 

@@ -92,6 +92,7 @@ fn run(seed: u64) {
     }
     world.converge();
     let at = world.random.usize(..SITES);
+    check_existence(&mut world, at);
     world.run(at, CREATE);
     let mut delivered: BTreeSet<String> = delivered.into_iter().map(|(value, _)| value).collect();
     for value in delivered_by(&world.run(at, "XREADGROUP GROUP g ann NOACK STREAMS s >")) {
@@ -113,6 +114,16 @@ fn run(seed: u64) {
         "{}",
         world.story
     );
+}
+
+/// `XINFO` describes exactly the streams that `TYPE` shows, and lists only groups that exist.
+fn check_existence(world: &mut World, at: usize) {
+    let is_stream = text(&world.run(at, "TYPE s")) == "stream";
+    let groups = world.run(at, "XINFO GROUPS s");
+    let is_described = !matches!(groups, Value::Error(_));
+    assert_eq!(is_described, is_stream, "{groups:?}{}", world.story);
+    let has_group = !matches!(world.run(at, "XPENDING s g"), Value::Error(_));
+    assert_eq!(!list(&groups).is_empty(), has_group, "{}", world.story);
 }
 
 /// Each consumer finds and counts exactly its share of the group's pending entries.
