@@ -28,10 +28,10 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) fn new(numbering: Arc<Numbering>, bytes_max: usize) -> Self {
+    pub(super) fn new(start: u64, numbering: Arc<Numbering>, bytes_max: usize) -> Self {
         Self {
             id: random_hex(40),
-            start: 0,
+            start,
             bytes: VecDeque::new(),
             selected: None,
             numbering,

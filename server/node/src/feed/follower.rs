@@ -94,9 +94,11 @@ impl Follower {
         if !follows {
             return Ok(());
         }
+        let sent_at = Instant::now();
         // Redis finds the end mark only if nothing follows it.
         while !self.outlet.await_acknowledgement(IDLE_PERIOD) {
             self.check_connection()?;
+            self.check_silence(sent_at)?;
             self.feed.check(&id, offset)?;
         }
         self.send_writes(&id, offset)
@@ -113,6 +115,11 @@ impl Follower {
 
     fn check_connection(&self) -> Result<(), Error> {
         (!self.outlet.is_closed()).then_some(()).ok_or(Error::Gone)
+    }
+
+    fn check_silence(&self, begun: Instant) -> Result<(), Error> {
+        let is_heard = self.outlet.silence(begun) <= self.timeout();
+        is_heard.then_some(()).ok_or(Error::Silent)
     }
 
     /// Waits until a majority has all records so far, because quorum mode could still discard the others.
@@ -132,9 +139,14 @@ impl Follower {
     }
 
     fn send_writes(&self, id: &str, mut offset: u64) -> Result<(), Error> {
+        let begun = Instant::now();
         loop {
             let commands = self.feed.read(&self.instance, (id, offset), IDLE_PERIOD)?;
             self.check_connection()?;
+            // As in Redis, a client of `SYNC` knows no offsets and does not acknowledge writes.
+            if matches!(self.request, Request::PSync(_)) {
+                self.check_silence(begun)?;
+            }
             if self.instance.import.is_active() {
                 return Err(Error::Importing);
             }

@@ -3,7 +3,7 @@
 use crate::base::inbox::{Inbox, Message, Ticket};
 use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Size of waiting output from which the thread waits.
 const BYTES_MAX: usize = 256 << 10;
@@ -14,6 +14,8 @@ struct Shared {
     is_finished: bool,
     is_closed: bool,
     is_acknowledged: bool,
+    /// When input from the follower last arrived.
+    heard_at: Option<Instant>,
 }
 
 /// Output on its way to one connection.
@@ -70,6 +72,12 @@ impl Outlet {
         shared.is_acknowledged
     }
 
+    /// Returns the time without input from the follower, counted from `begun` at the earliest.
+    pub(super) fn silence(&self, begun: Instant) -> Duration {
+        let heard_at = self.shared.lock().heard_at;
+        heard_at.map_or(begun, |at| at.max(begun)).elapsed()
+    }
+
     pub(super) fn is_closed(&self) -> bool {
         self.shared.lock().is_closed
     }
@@ -86,6 +94,11 @@ impl Outlet {
     pub(crate) fn has_news(&self) -> bool {
         let shared = self.shared.lock();
         shared.is_finished || !shared.bytes.is_empty()
+    }
+
+    /// Notes that input has arrived. Any input counts, because Redis sends only line ends while it loads a snapshot.
+    pub(crate) fn note_input(&self) {
+        self.shared.lock().heard_at = Some(Instant::now());
     }
 
     /// Notes that the follower has loaded its snapshot.

@@ -29,6 +29,8 @@ const READ_BYTES: usize = 256 << 10;
 pub(super) enum Error {
     #[error("the follower has left, or has read nothing for `repl-timeout`")]
     Gone,
+    #[error("the follower has sent no `REPLCONF ACK` for `repl-timeout`")]
+    Silent,
     #[error("the writes that it has not received exceed `repl-backlog-size`; raise that")]
     Behind,
     #[error("the data was replaced or emptied; it needs a new snapshot")]
@@ -53,6 +55,8 @@ pub(super) struct Start {
 #[derive(Debug, Default)]
 struct State {
     backlog: Option<Backlog>,
+    /// The offset at which the next backlog begins. It exceeds every offset of the earlier ones.
+    next_start: u64,
     /// Snapshots in progress, or why they have failed, by client id.
     snapshots: BTreeMap<u64, Result<Snapshot, Error>>,
     /// Number of connected clients.
@@ -68,6 +72,7 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct FeedStatus {
     pub(crate) followers: usize,
+    /// Never decreases. A follower that has reached it has all writes.
     pub(crate) offset: u64,
     pub(crate) snapshots: u64,
 }
@@ -123,7 +128,10 @@ impl Feed {
         }
         FeedStatus {
             followers: state.followers,
-            offset: state.backlog.as_ref().map_or(0, Backlog::end),
+            offset: state
+                .backlog
+                .as_ref()
+                .map_or(state.next_start, Backlog::end),
             snapshots: state.snapshots_begun,
         }
     }
@@ -144,7 +152,8 @@ impl Feed {
         state.followers += usize::from(follows);
         if follows && state.backlog.is_none() {
             let bytes_max = self.bytes_max.load(Ordering::Relaxed);
-            state.backlog = Some(Backlog::new(store.numberings().current(), bytes_max));
+            let numbering = store.numberings().current();
+            state.backlog = Some(Backlog::new(state.next_start, numbering, bytes_max));
         }
         self.publish(&state);
     }
@@ -263,6 +272,13 @@ impl Feed {
 }
 
 impl State {
+    /// Discards the backlog. The writes that it lacks count as one byte, so that its followers are seen to be behind.
+    fn end_backlog(&mut self) {
+        if let Some(backlog) = self.backlog.take() {
+            self.next_start = backlog.end() + 1;
+        }
+    }
+
     fn backlog_at(&mut self, id: &str, offset: u64) -> Result<&mut Backlog, Error> {
         let backlog = self.backlog.as_mut().filter(|it| it.id == id);
         let backlog = backlog.ok_or(Error::Replaced)?;
@@ -310,9 +326,9 @@ impl Observer for Feed {
                 tracing::warn!(
                     "followers need a new snapshot: a write exceeds `repl-backlog-size`"
                 );
-                state.backlog = None;
+                state.end_backlog();
             }
-            _ if is_unused => state.backlog = None,
+            _ if is_unused => state.end_backlog(),
             (_, Some(commands)) if commands.is_empty() => return,
             (Some(backlog), Some(commands)) => {
                 backlog.renumber(store.numberings().current(), store.count());
@@ -325,7 +341,7 @@ impl Observer for Feed {
 
     fn lost_track(&self) {
         let mut state = self.state.lock();
-        state.backlog = None;
+        state.end_backlog();
         state.snapshots.clear();
         self.publish(&state);
         self.appended.notify_all();

@@ -295,6 +295,9 @@ impl Connection {
     /// Notes that the kernel has input.
     pub(crate) fn set_readable(&mut self) {
         self.readable = true;
+        if let Some(outlet) = &self.session.outlet {
+            outlet.note_input();
+        }
     }
 
     /// Whether the kernel may have more input.

@@ -5,7 +5,7 @@ use crate::support::{Client, Site, converged, pair, until};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_execute::{Piece, RdbError, RdbFile, RdbItem};
 use tandem_support::reference::Redis;
 use tandem_support::reference::generator::Generator;
@@ -102,9 +102,9 @@ fn write_randomly(site: &Site, seed: u64, omitted: &[&str]) {
     client.call(&["EXEC"]);
 }
 
-fn snapshots(site: &Site) -> String {
-    let count = site.client().info("replication", "psync_snapshots");
-    count.expect("a count")
+fn figure(site: &Site, name: &str) -> u64 {
+    let text = site.client().info("replication", name).expect("a field");
+    text.parse().expect("a number")
 }
 
 fn follow_random_writes(program: fn(&[&str]) -> Redis, has_field_expiry: bool) -> (Site, Follower) {
@@ -134,7 +134,7 @@ fn follow_random_writes(program: fn(&[&str]) -> Redis, has_field_expiry: bool) -
     site.client().ok(&["FUNCTION", "FLUSH"]);
     fill(&site, has_field_expiry);
     follower.assert_same(&site);
-    assert_eq!(snapshots(&site), "1");
+    assert_eq!(figure(&site, "psync_snapshots"), 1);
     (site, follower)
 }
 
@@ -189,7 +189,7 @@ fn redis_receives_the_merged_writes_of_two_masters() {
         converged(&one, &two);
         follower.assert_same(&one);
     }
-    assert_eq!(snapshots(&one), "1");
+    assert_eq!(figure(&one, "psync_snapshots"), 1);
 }
 
 /// A client that reads the feed itself.
@@ -211,6 +211,14 @@ impl Tap {
         let mut tap = Self::request(site, "SYNC");
         assert!(tap.line().starts_with("$EOF:"));
         tap.strings();
+        tap
+    }
+
+    /// Connects with `PSYNC`, and stops before the snapshot.
+    fn psync(site: &Site) -> Self {
+        let mut tap = Self::request(site, "PSYNC ? -1");
+        assert!(tap.line().starts_with("+FULLRESYNC"));
+        assert!(tap.line().starts_with("$EOF:"));
         tap
     }
 
@@ -291,8 +299,7 @@ fn a_follower_that_does_not_read_is_disconnected() {
     let _tap = Tap::follow(&site);
     write_much(&site, "a");
     until("the follower is gone", || {
-        let followers = site.client().info("replication", "psync_followers");
-        followers.as_deref() == Some("0")
+        figure(&site, "psync_followers") == 0
     });
 }
 
@@ -325,4 +332,73 @@ fn the_feed_has_results_and_expiry_but_no_users() {
     assert!(client.error(&["SYNC"]).contains("REPLCONF capa eof"));
     client.ok(&["AUTH", "app", "secret"]);
     assert!(client.error(&["PSYNC", "?", "-1"]).starts_with("NOPERM"));
+}
+
+#[test]
+fn the_offset_stays_ahead_of_a_follower_that_has_missed_a_write() {
+    let site = Site::start(&[
+        "--repl-backlog-size",
+        "16kb",
+        "--repl-ping-replica-period",
+        "3600",
+    ]);
+    let mut tap = Tap::follow(&site);
+    site.client().ok(&["SET", "k", "v"]);
+    assert_eq!(tap.commands(2), ["SELECT 0", "SET k v"]);
+    let received = figure(&site, "psync_offset");
+    site.client().ok(&["SET", "k", &"v".repeat(20_000)]);
+    let offset = figure(&site, "psync_offset");
+    assert!(offset > received, "{offset} after {received}");
+    let reply = Tap::request(&site, "PSYNC ? -1").line();
+    assert!(reply.ends_with(&format!(" {offset}")), "{reply}");
+}
+
+#[test]
+fn the_offset_includes_a_swap_that_no_follower_has_read() {
+    let site = Site::start(&[]);
+    drop(Tap::follow(&site));
+    until("the follower is gone", || {
+        figure(&site, "psync_followers") == 0
+    });
+    let before = figure(&site, "psync_offset");
+    site.client().ok(&["SWAPDB", "0", "1"]);
+    let swap = tandem_proto::value::encode_command(["SWAPDB", "0", "1"]);
+    assert_eq!(figure(&site, "psync_offset"), before + swap.len() as u64);
+}
+
+#[test]
+fn a_silent_follower_is_disconnected_unless_it_streams_with_sync() {
+    let site = Site::start(&["--repl-timeout", "2"]);
+    let mut lasting = Tap::follow(&site);
+    let (mut streaming, mut loading) = (Tap::psync(&site), Tap::psync(&site));
+    streaming.strings();
+    until("two followers are gone", || {
+        figure(&site, "psync_followers") == 1
+    });
+    loading.0.read_to_end(&mut Vec::new()).expect("the end");
+    site.client().ok(&["SET", "k", "v"]);
+    assert_eq!(lasting.commands(2), ["SELECT 0", "SET k v"]);
+    assert_eq!(streaming.next_command(), None);
+}
+
+#[test]
+fn line_ends_and_acknowledgements_keep_a_follower_connected() {
+    let site = Site::start(&["--repl-timeout", "3"]);
+    let (mut streaming, mut loading) = (Tap::psync(&site), Tap::psync(&site));
+    streaming.strings();
+    let begun = Instant::now();
+    until("the timeout has passed", || {
+        streaming.send("REPLCONF ACK 0");
+        loading
+            .0
+            .get_mut()
+            .write_all(b"\n")
+            .expect("an open connection");
+        begun.elapsed() > Duration::from_secs(4)
+    });
+    loading.strings();
+    site.client().ok(&["SET", "k", "v"]);
+    for mut tap in [streaming, loading] {
+        assert_eq!(tap.commands(2), ["SELECT 0", "SET k v"]);
+    }
 }
