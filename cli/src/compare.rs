@@ -58,7 +58,7 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
     }
     let mut here = Remote::open(here, &options.endpoint.server, databases[0]).await?;
     let mut there = Remote::open(there, &other.server, databases[1]).await?;
-    here.ensure_distinct(&there)?;
+    here.ensure_distinct(&mut there).await?;
     compare_by_reading(&mut here, &mut there, timeout).await
 }
 

@@ -21,9 +21,10 @@ const POLL_KEYS_MAX: usize = 100_000;
 /// Result of a poll.
 #[derive(Default)]
 pub(super) struct Changes {
-    pub(super) keys: BTreeSet<Bytes>,
-    /// Whether clients have written. Keys that expire change without that.
-    pub(super) has_writes: bool,
+    /// Keys that clients have written.
+    pub(super) written: BTreeSet<Bytes>,
+    /// Keys that have expired, or whose fields have.
+    pub(super) expired: BTreeSet<Bytes>,
     /// Reason why any other key may have changed too.
     pub(super) gap: Option<&'static str>,
     /// Whether the source has more changes to report.
@@ -112,7 +113,7 @@ impl Log {
         };
         for update in updates {
             match update.as_bytes().and_then(changed_keys) {
-                Some(keys) => changes.keys.extend(keys),
+                Some(keys) => changes.written.extend(keys),
                 None => {
                     changes.gap =
                         Some("the source was flushed, or wrote a record of an unknown kind");
@@ -124,7 +125,6 @@ impl Log {
             self.batches = fitting.clamp(1, POLL_BATCHES_MAX.min(4 * self.batches));
         }
         self.sequence = next as u64;
-        changes.has_writes = !changes.keys.is_empty();
         changes.is_behind = next < latest;
         Ok(changes)
     }
@@ -175,7 +175,7 @@ impl Notifications {
                 .await?;
         }
         let mut expiring = Vec::new();
-        while changes.keys.len() < POLL_KEYS_MAX {
+        while changes.written.len() + changes.expired.len() < POLL_KEYS_MAX {
             let message = self.subscription.receive().await?;
             let Some([_, pattern, channel, payload]) = message.as_elements() else {
                 self.is_ping_open = false;
@@ -191,16 +191,19 @@ impl Notifications {
             } else {
                 (payload, suffix)
             };
-            // Copying a deleted key causes a miss, which must not cause another copy.
-            if event != b"keymiss" {
-                changes.keys.insert(key.to_vec());
-                // A hash whose last field expires is reported as deleted.
-                if event == b"hexpired" {
+            let keys = match event {
+                // Copying a deleted key causes a miss, which must not cause another copy.
+                b"keymiss" => continue,
+                b"expired" => &mut changes.expired,
+                b"hexpired" => {
                     expiring = key.to_vec();
-                } else if event != b"expired" && (event != b"del" || key != expiring) {
-                    changes.has_writes = true;
+                    &mut changes.expired
                 }
-            }
+                // A hash whose last field expires is reported as deleted.
+                b"del" if key == expiring => &mut changes.expired,
+                _ => &mut changes.written,
+            };
+            keys.insert(key.to_vec());
         }
         changes.is_behind = true;
         Ok(())

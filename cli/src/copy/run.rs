@@ -10,7 +10,7 @@
 //! Changes are copied between the batches of every phase. The copy succeeds only if one pass over all keys finds no
 //! difference while the source reports no write.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -25,7 +25,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::changes::Feed;
 use super::state::{State, StateFile};
 use super::transfer::copy_keys;
-use crate::keyspace::difference::Walk;
+use crate::keyspace::difference::{Difference, Walk};
 use crate::keyspace::remote::{Bytes, OTHER_PASSWORD_VARIABLE, Remote, Request, Scan, info_field};
 
 /// Time between two polls of the source, and between two saves of the state.
@@ -78,6 +78,8 @@ struct Copier {
     polled_at: Instant,
     /// Whether the source has reported a write since the current pass of the verification began.
     is_written: bool,
+    /// The first keys that were written or repaired since then.
+    changing: BTreeSet<Bytes>,
     /// Number of times that changes were missed.
     gap_count: usize,
     /// Messages about keys that have been printed.
@@ -127,7 +129,7 @@ impl Copier {
             database,
         )
         .await?;
-        target.ensure_distinct(&source)?;
+        target.ensure_distinct(&mut source).await?;
 
         let path = options
             .state
@@ -188,6 +190,7 @@ impl Copier {
             },
             polled_at: Instant::now(),
             is_written: false,
+            changing: BTreeSet::new(),
             gap_count: 0,
             reported: BTreeSet::new(),
         })
@@ -253,6 +256,7 @@ impl Copier {
         for _ in 0..VERIFY_PASSES {
             while self.poll().await? {}
             self.is_written = false;
+            self.changing.clear();
             let pass = self.repair("verifying").await?;
             if self.feed.is_some() {
                 tokio::time::sleep(QUIET_PERIOD).await;
@@ -283,6 +287,9 @@ impl Copier {
                 return Ok(true);
             }
         }
+        for key in &self.changing {
+            view::put(&format!("changing: {}\n", key.escape_ascii()));
+        }
         view::put("The keys keep changing or differing. Stop all writes to both servers.\n");
         Ok(false)
     }
@@ -296,15 +303,25 @@ impl Copier {
         self.file.save(&self.state)?;
         while let Some(found) = walk.next(&mut self.target, &mut self.source).await? {
             (self.progress.phase, self.progress.key_count) = (phase, walk.key_count);
-            let keys: Vec<_> = found.into_iter().map(|(key, _)| key).collect();
-            let failed = self.copy(&keys).await?;
-            pass.failed += failed;
-            pass.repaired += keys.len() - failed;
+            let keys: Vec<_> = found
+                .into_iter()
+                .filter(|(_, how)| !matches!(how, Difference::PendingIds))
+                .map(|(key, _)| key)
+                .collect();
+            let failures = self.copy(&keys).await?;
+            pass.failed += failures.len();
+            pass.repaired += keys.len() - failures.len();
+            self.note_changing(keys.into_iter().filter(|key| !failures.contains_key(key)));
             self.poll_if_due().await?;
         }
         pass.key_count = walk.key_count;
         self.state.is_stale = self.gap_count != gap_count;
         Ok(pass)
+    }
+
+    fn note_changing(&mut self, keys: impl IntoIterator<Item = Bytes>) {
+        let room = SHOWN_MAX - self.changing.len();
+        self.changing.extend(keys.into_iter().take(room));
     }
 
     async fn poll_if_due(&mut self) -> Result<()> {
@@ -329,8 +346,9 @@ impl Copier {
             self.state.is_stale = true;
             self.gap_count += 1;
         }
-        self.is_written |= changes.has_writes || changes.gap.is_some();
-        let keys: Vec<_> = changes.keys.into_iter().collect();
+        self.is_written |= !changes.written.is_empty() || changes.gap.is_some();
+        let keys: Vec<_> = changes.written.union(&changes.expired).cloned().collect();
+        self.note_changing(changes.written);
         self.copy(&keys).await?;
         if sequence != self.state.sequence {
             self.state.sequence = sequence;
@@ -339,8 +357,8 @@ impl Copier {
         Ok(changes.is_behind)
     }
 
-    /// Copies keys, and returns the number of those that failed.
-    async fn copy(&mut self, keys: &[Bytes]) -> Result<usize> {
+    /// Copies keys, and returns those that failed, with the reason.
+    async fn copy(&mut self, keys: &[Bytes]) -> Result<BTreeMap<Bytes, String>> {
         let on_bytes = |bytes| self.progress.add(bytes);
         let outcome = copy_keys(&mut self.source, &mut self.target, keys, on_bytes).await?;
         for (key, reason) in &outcome.failures {
@@ -349,7 +367,7 @@ impl Copier {
         for key in &outcome.trimmed {
             self.report("note", key, "pending ids of deleted entries are left out");
         }
-        Ok(outcome.failures.len())
+        Ok(outcome.failures)
     }
 
     /// Prints a message about a key once, and only the first messages with each label.

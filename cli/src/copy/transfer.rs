@@ -49,7 +49,7 @@ pub(super) async fn copy_keys(
                 match reading.failure {
                     Some(_) if attempt < ATTEMPTS => readings.push(Reading::new(reading.key)),
                     Some(reason) => drop(outcome.failures.insert(reading.key.to_vec(), reason)),
-                    None if reading.omitted > 0 => outcome.trimmed.push(reading.key.to_vec()),
+                    None if reading.omitted.is_some() => outcome.trimmed.push(reading.key.to_vec()),
                     None => {}
                 }
             }

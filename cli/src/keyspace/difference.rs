@@ -13,6 +13,8 @@ pub(crate) enum Difference {
     OnlyHere,
     OnlyThere,
     Different,
+    /// Streams differ only in the pending ids of deleted entries, which a copy leaves out.
+    PendingIds,
     Unreadable(String),
 }
 
@@ -24,6 +26,7 @@ impl Difference {
             Self::OnlyHere => format!("only here: {key}\n"),
             Self::OnlyThere => format!("only there: {key}\n"),
             Self::Different => format!("different: {key}\n"),
+            Self::PendingIds => format!("different: {key}: pending ids of deleted entries\n"),
             Self::Unreadable(reason) => format!("not compared: {key}: {reason}\n"),
         }
     }
@@ -99,6 +102,7 @@ pub(crate) async fn differences(
 struct Summary {
     kind: Kind,
     digest: u128,
+    omitted: Option<u128>,
     /// `i64::MAX` for a key that does not expire.
     expires_at_ms: i64,
 }
@@ -113,7 +117,11 @@ impl Summary {
             _ => {
                 let is_equal = (self.kind, self.digest) == (there.kind, there.digest)
                     && (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms;
-                (!is_equal).then_some(Difference::Different)
+                if is_equal {
+                    (self.omitted != there.omitted).then_some(Difference::PendingIds)
+                } else {
+                    Some(Difference::Different)
+                }
             }
         }
     }
@@ -134,6 +142,7 @@ async fn summaries(remote: &mut Remote, keys: &[Bytes]) -> Result<Vec<Result<Sum
         let summary = Summary {
             kind: reading.kind,
             digest: digest.finish(),
+            omitted: reading.omitted.map(Digest::finish),
             expires_at_ms: reading.expires_at_ms.unwrap_or(i64::MAX),
         };
         reading.failure.map_or(Ok(summary), Err)

@@ -75,7 +75,7 @@ impl Part {
 
 /// Digest of the parts of one value.
 #[derive(Default)]
-pub(super) struct Digest {
+pub(crate) struct Digest {
     ordered: Sha256,
     /// Sum of the hashes of the elements without order.
     unordered: u128,

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
-use super::part::{PART_BYTES, Part};
+use super::part::{Digest, PART_BYTES, Part};
 use super::remote::{Bytes, Dialect, Remote, Request, list, page, size, word, words};
 use super::stream;
 
@@ -58,8 +58,8 @@ pub(crate) struct Reading<'k> {
     pub(crate) parts: Vec<Part>,
     /// Reason why the key cannot be read to its end.
     pub(crate) failure: Option<String>,
-    /// Number of pending entries of a stream that were left out, because the entries are deleted.
-    pub(crate) omitted: usize,
+    /// Digest of the pending ids of a stream that are not among the parts, because their entries are deleted.
+    pub(crate) omitted: Option<Digest>,
     /// Remaining steps, the last one first.
     steps: Vec<Step>,
     /// Number of elements to ask for.
@@ -114,7 +114,7 @@ impl<'k> Reading<'k> {
             expires_at_ms: None,
             parts: Vec::new(),
             failure: None,
-            omitted: 0,
+            omitted: None,
             steps: vec![Step::Head],
             count: FIRST_COUNT,
             part_bytes: None,
@@ -242,7 +242,9 @@ impl<'k> Reading<'k> {
                 self.parts.extend(progress.parts);
                 self.steps
                     .extend(progress.steps.into_iter().map(Step::Stream));
-                self.omitted += progress.omitted;
+                for part in &progress.omitted {
+                    self.omitted.get_or_insert_default().add(part);
+                }
             }
         }
         Ok(())

@@ -91,14 +91,36 @@ impl Remote {
         Ok(remote)
     }
 
-    pub(crate) fn ensure_distinct(&self, other: &Self) -> Result<()> {
-        let is_same =
-            self.address == other.address || (self.run_id.is_some() && self.run_id == other.run_id);
+    pub(crate) async fn ensure_distinct(&mut self, other: &mut Self) -> Result<()> {
+        let is_same = self.address == other.address
+            || (self.run_id.is_some() && self.run_id == other.run_id)
+            || self.shares_namespace(other).await?;
         ensure!(
             !is_same || self.database != other.database,
             "both addresses lead to the same database of the same instance; check them"
         );
         Ok(())
+    }
+
+    /// Whether both are connected to one namespace of one Kvrocks. That has no `run_id`, and servers in containers can
+    /// share a process id and a port, so this looks for both connections in one list of clients.
+    async fn shares_namespace(&mut self, other: &mut Self) -> Result<bool> {
+        if !(self.dialect.is_kvrocks && other.dialect.is_kvrocks) {
+            return Ok(false);
+        }
+        let random = getrandom::u64().map_err(anyhow::Error::msg)?;
+        let name = format!("tandem-{random:016x}");
+        for remote in [&mut *self, other] {
+            remote.call(&["CLIENT", "SETNAME", &name]).await?;
+        }
+        let clients = self.call(&["CLIENT", "LIST"]).await?;
+        let namespaces: Vec<_> = String::from_utf8_lossy(clients.as_bytes().unwrap_or_default())
+            .lines()
+            .filter(|line| line.contains(&name))
+            .filter_map(|line| line.split(' ').find(|it| it.starts_with("namespace=")))
+            .map(str::to_owned)
+            .collect();
+        Ok(matches!(&namespaces[..], [ours, theirs] if ours == theirs))
     }
 
     /// Returns one reply for each command, including error replies.

@@ -32,8 +32,8 @@ pub(super) struct Progress {
     pub(super) parts: Vec<Part>,
     /// Steps that follow, the last one first.
     pub(super) steps: Vec<Step>,
-    /// Number of pending entries that were left out.
-    pub(super) omitted: usize,
+    /// Parts for the pending ids of deleted entries, which can be compared but not written.
+    pub(super) omitted: Vec<Part>,
 }
 
 impl Step {
@@ -106,10 +106,11 @@ impl Step {
             }
             Self::Claims { group, rows } => {
                 for (row, entry) in rows.into_iter().zip(replies) {
+                    let part = claim(group.clone(), row);
                     if list(entry)?.is_empty() {
-                        out.omitted += 1;
+                        out.omitted.push(part);
                     } else {
-                        out.claim(group.clone(), row);
+                        out.parts.push(part);
                     }
                 }
             }
@@ -164,34 +165,39 @@ impl Progress {
         });
         Ok(())
     }
+}
 
-    fn claim(&mut self, group: Bytes, [id, consumer, idle, deliveries]: PendingRow) {
-        // `XNACK` leaves an entry pending without a consumer.
-        if consumer.is_empty() && idle == b"-1" {
-            let words = vec![
-                group,
-                "FAIL".into(),
-                "IDS".into(),
-                "1".into(),
-                id,
-                "RETRYCOUNT".into(),
-                deliveries,
-            ];
-            self.add("XNACK", words, vec!["FORCE".into()]);
-        } else {
-            let words = vec![
-                group,
-                consumer,
-                "0".into(),
-                id,
-                "RETRYCOUNT".into(),
-                deliveries,
-            ];
-            self.add(
-                "XCLAIM",
-                words,
-                vec!["IDLE".into(), idle, "FORCE".into(), "JUSTID".into()],
-            );
+/// Returns the part that makes an entry pending.
+fn claim(group: Bytes, [id, consumer, idle, deliveries]: PendingRow) -> Part {
+    // `XNACK` leaves an entry pending without a consumer.
+    if consumer.is_empty() && idle == b"-1" {
+        let words = vec![
+            group,
+            "FAIL".into(),
+            "IDS".into(),
+            "1".into(),
+            id,
+            "RETRYCOUNT".into(),
+            deliveries,
+        ];
+        Part::Command {
+            name: "XNACK",
+            compared: words,
+            rest: vec!["FORCE".into()],
+        }
+    } else {
+        let words = vec![
+            group,
+            consumer,
+            "0".into(),
+            id,
+            "RETRYCOUNT".into(),
+            deliveries,
+        ];
+        Part::Command {
+            name: "XCLAIM",
+            compared: words,
+            rest: vec!["IDLE".into(), idle, "FORCE".into(), "JUSTID".into()],
         }
     }
 }

@@ -1,14 +1,16 @@
 //! `tandem copy` and `tandem compare` against a real Redis and a real Kvrocks.
 
+mod files;
+
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::{Instance, Server, Story, binary};
+use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_support::reference::Redis;
 
 use crate::duplication::site::ask;
@@ -46,9 +48,7 @@ impl Copying {
     }
 
     fn signal(&self, name: &str) -> Result<()> {
-        let script = format!("kill -{name} {}", self.child.id());
-        ensure!(Command::new("sh").args(["-c", &script]).status()?.success());
-        Ok(())
+        signal(&self.child, name)
     }
 
     fn ends_with(mut self, code: i32, texts: &[&str]) -> Result<()> {
@@ -68,6 +68,12 @@ impl Drop for Copying {
         drop(self.child.kill());
         drop(self.child.wait());
     }
+}
+
+fn signal(child: &Child, name: &str) -> Result<()> {
+    let script = format!("kill -{name} {}", child.id());
+    ensure!(Command::new("sh").args(["-c", &script]).status()?.success());
+    Ok(())
 }
 
 fn run_all(at: Instance, commands: &[&str]) -> Result<()> {
@@ -356,8 +362,9 @@ fn a_copy_without_notifications_says_so_and_compare_finds_later_changes() -> Res
         ],
     )?;
     let (code, text) = compare(source, target)?;
-    let expected = "only here: extra\ndifferent: hash\ndifferent: list\ndifferent: long\nonly there: small\n\
-                    different: sorted\ndifferent: stream\ndifferent: text\ndatabase 0: 8 keys differ";
+    let expected = "only here: extra\ndifferent: hash\ndifferent: jobs: pending ids of deleted entries\n\
+                    different: list\ndifferent: long\nonly there: small\n\
+                    different: sorted\ndifferent: stream\ndifferent: text\ndatabase 0: 9 keys differ";
     ensure!(code == 3 && text.starts_with(expected), text);
 
     let options = ["--database", "5", "--other-database", "2"];
@@ -393,4 +400,55 @@ fn a_scan_of_kvrocks_that_ends_early_is_reported() -> Result<()> {
     let members: Vec<_> = (-15..100).map(|number: i32| number.to_string()).collect();
     ask::<()>(source, &format!("SADD s {}", members.join(" ")))?;
     Copying::start(source, &target, &["--no-follow"])?.ends_with(3, &["redis-cursor-compatible"])
+}
+
+#[test]
+#[ignore = "needs Kvrocks"]
+fn one_kvrocks_under_two_names_is_refused() -> Result<()> {
+    let _story = Story::begin();
+    let directories = [tempfile::tempdir()?, tempfile::tempdir()?];
+    let servers = directories
+        .each_ref()
+        .map(|it| Redis::start_kvrocks(it.path()));
+    let [one, other] = servers.each_ref().map(|it| Instance::at(it.port));
+    let (code, text) = tool(one, &format!("compare localhost:{}", one.port))?;
+    ensure!(code == 1 && text.contains("the same instance"), text);
+    let (code, text) = compare(other, one)?;
+    ensure!(code == 0, text);
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_copy_names_changing_keys_and_verifies_only_after_a_quiet_second() -> Result<()> {
+    let _story = Story::begin();
+    let redis = Redis::start_with(&["--notify-keyspace-events", "KA"]);
+    let (source, target) = (Instance::at(redis.port), Server::start(&[])?);
+    let cut_over = |code, texts: &[&str]| {
+        let copying = Copying::start(source, &target, &[])?;
+        copying.wait_for(CAUGHT_UP)?;
+        let begun = Instant::now();
+        copying.signal("INT")?;
+        copying.ends_with(code, texts)?;
+        anyhow::Ok(begun.elapsed())
+    };
+    under_writes(source, || {
+        cut_over(3, &["changing: counter\n", "keep changing"])
+    })?;
+    let elapsed = cut_over(0, &["verified"])?;
+    ensure!(elapsed >= Duration::from_secs(1), "it took {elapsed:?}");
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_copy_from_a_disconnected_replica_is_not_verified() -> Result<()> {
+    let _story = Story::begin();
+    let (redis, target) = (Redis::start(), Server::start(&[])?);
+    let source = Instance::at(redis.port);
+    let detach = format!("REPLICAOF 127.0.0.1 {}", ports::free()?);
+    run_all(source, &["SET stale 1", &detach])?;
+    Copying::start(source, &target, &[])?.ends_with(1, &["a replica without a link"])?;
+    ask::<()>(source, "REPLICAOF NO ONE")?;
+    Copying::start(source, &target, &[])?.ends_with(0, &["all 1 keys are equal"])
 }
