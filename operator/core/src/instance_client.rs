@@ -9,7 +9,9 @@ use std::time::Duration;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
-use tandem_proto::admin::{AdminCommand, Peer, QuorumCommand, RwCommand};
+use tandem_proto::admin::{
+    AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand,
+};
 use tandem_proto::status::quorum::Voters;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
@@ -219,6 +221,14 @@ impl InstanceClient {
     pub async fn cut_links(&mut self, duration: Duration) -> Result<(), Error> {
         let words = ["DEBUG", "CUT-LINKS", &duration.as_millis().to_string()];
         self.call("DEBUG CUT-LINKS", &words).await.map(drop)
+    }
+
+    /// Sends [`ArchiveCommand::End`].
+    pub async fn end_archive(&mut self) -> Result<(), Error> {
+        self.run(AdminCommand::Bulk(BulkCommand::Archive(
+            ArchiveCommand::End,
+        )))
+        .await
     }
 
     /// Sends [`AdminCommand::Disconnect`].

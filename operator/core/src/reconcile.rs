@@ -183,8 +183,8 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         let mut status = plan.status.clone();
         let fleet_status = status.as_mut();
         self.journal.summarize(fleet_status);
-        self.conditions.clone_from(&fleet_status.conditions);
         self.publisher.publish(&mut status);
+        self.conditions.clone_from(&status.as_mut().conditions);
         self.panel.update(std::mem::take(status.as_mut()), observed);
     }
 }

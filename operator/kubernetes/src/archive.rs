@@ -77,6 +77,7 @@ pub fn report(previous: &FleetStatus, status: &mut FleetStatus, archiver: Option
         last_transition_time: status.observed_at.clone(),
     };
     let condition = condition.keep_transition(&previous.conditions);
+    status.conditions.retain(|old| old.kind != condition.kind);
     status.conditions.push(condition);
     status.archive = Some(period);
 }

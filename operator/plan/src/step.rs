@@ -128,6 +128,11 @@ pub enum Step {
         /// The primary that is being drained.
         instance: InstanceName,
     },
+    /// Ends an archive that is no longer specified, so that no instance keeps log for it.
+    EndArchive {
+        /// The primary that was archived.
+        instance: InstanceName,
+    },
     /// Makes a master the only one that serves the clients of `-rw`.
     TakeRw {
         /// The new holder.
@@ -210,6 +215,7 @@ impl Step {
             | Self::Replace { instance, .. }
             | Self::Resize { instance }
             | Self::Disconnect { instance }
+            | Self::EndArchive { instance }
             | Self::TakeRw { instance, .. }
             | Self::ForwardRw { instance, .. }
             | Self::Configure { instance, .. } => instance,
@@ -251,6 +257,7 @@ impl Step {
             Self::Replace { instance, .. } => format!("replace {instance}"),
             Self::Resize { instance } => format!("resize {instance}"),
             Self::Disconnect { instance } => format!("disconnect the clients of {instance}"),
+            Self::EndArchive { instance } => format!("end the archive of {instance}"),
             Self::TakeRw { instance, .. } => format!("move the clients of -rw to {instance}"),
             Self::ForwardRw { instance, .. } => format!("tell {instance} which master serves -rw"),
             Self::Configure { instance, .. } => format!("change the settings of {instance}"),
@@ -276,6 +283,7 @@ impl Step {
             | Self::Members { .. }
             | Self::Start { .. }
             | Self::Disconnect { .. }
+            | Self::EndArchive { .. }
             | Self::TakeRw { .. }
             | Self::ForwardRw { .. }
             | Self::Configure { .. } => false,
@@ -424,6 +432,7 @@ impl fmt::Display for Step {
             }
             Self::Resize { instance } => write!(f, "resize {instance}"),
             Self::Disconnect { instance } => write!(f, "disconnect {instance}"),
+            Self::EndArchive { instance } => write!(f, "end archive {instance}"),
             Self::TakeRw {
                 instance,
                 from,

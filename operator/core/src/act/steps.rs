@@ -120,6 +120,7 @@ impl<R: Runtime> StepTask<R> {
             Step::Disconnect { .. } => {
                 self.own().await?.disconnect_clients().await?;
             }
+            Step::EndArchive { .. } => self.own().await?.end_archive().await?,
             Step::TakeRw {
                 route,
                 from,

@@ -170,7 +170,9 @@ impl KubernetesRuntime {
         let desired = self.desired();
         self.backups.report(&self.world, &desired, previous, status);
         let stage = self.restore_stage(&desired);
-        if desired.valid.is_archived() && !stage.is_unfinished() {
+        // The plan may be older than the specification, and needs the condition to end the archive.
+        let is_archived = desired.valid.is_archived() || status.archive.is_some();
+        if is_archived && !stage.is_unfinished() {
             archive::report(previous, status, self.own(&desired).archiver().as_deref());
         }
         if desired.valid.restore_from.is_some() {

@@ -1,11 +1,11 @@
-//! The planner's part in archiving and restoring: the Service `-archive`, keeping clients away from a restore, and the
-//! period in the status. The runtime runs the archiver and the restore Job.
+//! The planner's part in archiving and restoring: the Service `-archive`, keeping clients away from a restore, the
+//! end of an archive, and the period in the status. The runtime runs the archiver and the restore Job.
 
 use std::collections::BTreeMap;
 
 use tandem_api::condition::rfc3339;
 use tandem_api::instances::ArchivePeriod;
-use tandem_api::{InstanceName, ServiceName};
+use tandem_api::{Condition, ConditionStatus, FleetStatus, InstanceName, ServiceName};
 use tandem_proto::status::InstanceStatus;
 
 use super::specification::Fleet;
@@ -14,6 +14,9 @@ use crate::election::{records_from, total_records};
 use crate::observed::Observed;
 use crate::step::Step;
 use crate::suffix::SUFFIX_ARCHIVE;
+
+/// Age of the last report at which the archiver counts as stopped. A later report would undo the end of the archive.
+const STOPPED_MS: u64 = 60_000;
 
 type Services = BTreeMap<ServiceName, Vec<InstanceName>>;
 
@@ -41,6 +44,54 @@ pub(super) fn route(
         services.insert(name, Vec::from_iter(primary.cloned()));
     }
     (services, rw)
+}
+
+/// Ends the archive after `spec.backup.archive` was removed, and returns whether that is still to be done. The condition
+/// `Archived` stays until then. Without it, the archive belongs to a user's own `tandem archive`, and is left alone.
+pub(super) fn plan_end(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    observed: &Observed,
+    previous: &[Condition],
+    steps: &mut Vec<Step>,
+) -> bool {
+    if fleet.is_archived()
+        || previous
+            .iter()
+            .all(|one| one.kind != ArchivePeriod::CONDITION)
+    {
+        return false;
+    }
+    let first = groups.iter().find(|group| group.spec.takes_clients());
+    let primary = first.and_then(|group| group.decision.state.serving());
+    let status = primary.and_then(|name| observed.fresh_status(name, &fleet.timing));
+    let Some((primary, status)) = primary.zip(status) else {
+        return true;
+    };
+    let Some(period) = status.archive else {
+        return false;
+    };
+    if status.now_ms.saturating_sub(period.latest_ms) >= STOPPED_MS {
+        let instance = primary.clone();
+        steps.push(Step::EndArchive { instance });
+    }
+    true
+}
+
+/// Adds the condition of an archive that `is_ending`.
+pub(super) fn report(is_ending: bool, previous: &[Condition], status: &mut FleetStatus) {
+    if is_ending {
+        let condition = Condition {
+            kind: ArchivePeriod::CONDITION.into(),
+            status: ConditionStatus::False,
+            reason: "ArchiveEnding".into(),
+            message: "The servers release their log a minute after the archiver has stopped."
+                .into(),
+            observed_generation: status.observed_generation,
+            last_transition_time: status.observed_at.clone(),
+        };
+        status.conditions.push(condition.keep_transition(previous));
+    }
 }
 
 fn is_restoring(observed: &Observed) -> bool {

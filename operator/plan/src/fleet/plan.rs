@@ -74,10 +74,11 @@ fn plan_fleet(
         group.step_down(StepDown { cause, next });
     }
     let for_clients = plan_services(fleet, &groups, observed);
-    let (services, rw) = archive::route(fleet, &groups, observed, for_clients);
+    let (services, mut shared) = archive::route(fleet, &groups, observed, for_clients);
+    let is_ending = archive::plan_end(fleet, &groups, observed, previous, &mut shared);
     let is_restore_settled = archive::is_restore_settled(fleet, &groups, observed);
     let replace = rollout.replace.as_ref();
-    let steps = plan_steps(fleet, &groups, observed, replace, &answers, &rw);
+    let steps = plan_steps(fleet, &groups, observed, replace, &answers, &shared);
     answers.resync_taken(steps.iter().flat_map(|group| &group.steps));
     let mut events = Vec::new();
     let mut waits_for = Vec::new();
@@ -113,7 +114,8 @@ fn plan_fleet(
         observed,
         now_ms,
     };
-    let status = build(&input, &waits_for, previous);
+    let mut status = build(&input, &waits_for, previous);
+    archive::report(is_ending, previous, &mut status);
     let instances = desired(&groups);
     let explanations = groups
         .iter()
@@ -186,7 +188,7 @@ fn plan_steps(
     observed: &Observed,
     replace: Option<&Step>,
     answers: &RequestOutcomes,
-    rw: &[Step],
+    shared: &[Step],
 ) -> Vec<GroupSteps> {
     let mut resync_elsewhere = observed.instances.values().any(|seen| {
         seen.fresh_status(&fleet.timing)
@@ -202,7 +204,7 @@ fn plan_steps(
             resync: asked.filter(is_own),
             disconnect: group.step_down_cause.is_some()
                 && client_drain(fleet, groups, index, observed) == ClientDrain::Connected,
-            rw,
+            shared,
         };
         let steps = plan_group(fleet, groups, index, observed, actions);
         let begins = |step: &Step| matches!(step, Step::FullResync { .. });

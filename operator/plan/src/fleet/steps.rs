@@ -50,8 +50,8 @@ pub(super) struct FleetActions<'a> {
     pub(super) resync: Option<&'a Step>,
     /// Whether the clients of its primary have to be disconnected.
     pub(super) disconnect: bool,
-    /// The steps of all groups that move `-rw`.
-    pub(super) rw: &'a [Step],
+    /// The steps of all groups that move `-rw` or end the archive.
+    pub(super) shared: &'a [Step],
 }
 
 /// Plans the steps of the group at `index`.
@@ -127,7 +127,7 @@ pub(super) fn plan_group(
     non_disruptive.extend(plan_members(fleet, group, observed));
     non_disruptive.extend(plan_settings(fleet, group, observed));
     let is_own = |step: &&Step| group.participants.contains(step.instance());
-    non_disruptive.extend(actions.rw.iter().filter(is_own).cloned());
+    non_disruptive.extend(actions.shared.iter().filter(is_own).cloned());
     let lost_reservations = lost_reservations(group, groups, observed, timing);
     steps.waits_for.extend(lost_reservations);
 
@@ -364,6 +364,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         | Step::Members { .. }
         | Step::TakeRw { .. }
         | Step::ForwardRw { .. }
+        | Step::EndArchive { .. }
         | Step::Disconnect { .. } => None,
         Step::Fence {
             instance, primary, ..

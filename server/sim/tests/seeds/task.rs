@@ -129,6 +129,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         | Step::Stop { .. }
         | Step::Replace { .. }
         | Step::Resize { .. }
+        | Step::EndArchive { .. }
         | Step::Configure { .. } => return None,
     })
 }

@@ -157,6 +157,7 @@ impl World {
                 Ok(Ok(()))
             }
             Step::Disconnect { .. }
+            | Step::EndArchive { .. }
             | Step::TakeRw { .. }
             | Step::ForwardRw { .. }
             | Step::Start { .. }

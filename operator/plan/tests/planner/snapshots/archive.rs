@@ -2,8 +2,8 @@
 
 use serde_json::json;
 use tandem_api::HubCluster;
-use tandem_plan::Kind as _;
 use tandem_plan::fleet::FleetPlan;
+use tandem_plan::{Kind as _, Step};
 
 use super::fixture::{HEALTHY_PAIR, plan_of};
 
@@ -82,6 +82,28 @@ fn the_status_has_the_latest_report_in_whole_seconds() {
         period
     );
     assert_eq!(pair("", [old, new, "", ""]).status.archive, None);
+}
+
+#[test]
+fn only_an_archive_that_was_removed_from_the_specification_is_ended() {
+    let was = "conditions: [{type: Archived, status: 'True', reason: r, message: '', observedGeneration: 1, \
+               lastTransitionTime: ''}]";
+    let still = format!("{ARCHIVED}\n{was}");
+    let stopped = "archive: {earliest_ms: 1, latest_ms: 5000}";
+    let running = "archive: {earliest_ms: 1, latest_ms: 999999000}";
+    for (head, report, expected) in [
+        (was, running, (false, true)),
+        (was, stopped, (true, true)),
+        (was, "", (false, false)),
+        (&still, stopped, (false, false)),
+        ("", stopped, (false, false)),
+    ] {
+        let plan = pair(head, [report, "", "", ""]);
+        let mut steps = plan.groups[0].steps.iter();
+        let ends = steps.any(|step| matches!(step, Step::EndArchive { .. }));
+        let is_remembered = plan.status.condition("Archived").is_some();
+        assert_eq!((ends, is_remembered), expected, "{head} {report}");
+    }
 }
 
 #[test]

@@ -62,6 +62,9 @@ struct Fixture<S> {
     since_routed_ms: BTreeMap<InstanceName, u64>,
     #[serde(default)]
     obstacles: Vec<Obstacle>,
+    /// The conditions that were published last.
+    #[serde(default)]
+    conditions: Vec<tandem_api::Condition>,
 }
 
 #[derive(Deserialize)]
@@ -269,7 +272,7 @@ where
         since_routed_ms: fixture.since_routed_ms,
         obstacles: fixture.obstacles,
     };
-    let plan = K::plan(&valid, &observed, &[], NOW_MS);
+    let plan = K::plan(&valid, &observed, &fixture.conditions, NOW_MS);
     assert_eq!(plan.violations(&observed), Vec::<String>::new(), "{plan}");
     plan
 }
