@@ -12,6 +12,7 @@ mod archive;
 pub(crate) mod archiver;
 mod chunks;
 pub(crate) mod create;
+mod late;
 mod location;
 pub(crate) mod log;
 pub(crate) mod restore;

@@ -73,7 +73,7 @@ enum Command {
     /// Back up a running server to a directory or an object store
     Backup(backup::create::BackupOptions),
     /// Write the log of a running server to the store of its backups, until stopped
-    Archive(backup::archiver::ArchiveOptions),
+    Archive(backup::create::SaveOptions),
     /// List archived writes
     Log(backup::log::LogOptions),
     /// Restore a backup into a running server that has no data

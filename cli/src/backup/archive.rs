@@ -228,8 +228,14 @@ impl Archive {
     }
 
     /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data sets are
-    /// kept, so that a new, empty deployment never deletes the backup that it is about to restore.
-    pub(super) async fn retain(&self, newest: &Manifest, count: usize) -> Result<()> {
+    /// kept, so that a new, empty deployment never deletes the backup that it is about to restore. So is the backup
+    /// that the archived log `needs`.
+    pub(super) async fn retain(
+        &self,
+        newest: &Manifest,
+        count: usize,
+        needs: Option<&str>,
+    ) -> Result<()> {
         let Listing {
             complete,
             unfinished,
@@ -240,11 +246,13 @@ impl Archive {
             .rev()
             .filter(|one| one.data_set == newest.data_set && one.begun_ms < newest.begun_ms);
         for old in older.skip(count - 1) {
-            if !newest.supersedes(old) {
-                view::put(&format!(
-                    "backup {} is kept, because it has writes that this server lacks\n",
-                    old.id
-                ));
+            let reason = if needs == Some(old.id.as_str()) {
+                Some("the archived log continues no later one")
+            } else {
+                (!newest.supersedes(old)).then_some("it has writes that this server lacks")
+            };
+            if let Some(reason) = reason {
+                view::put(&format!("backup {} is kept, because {reason}\n", old.id));
                 continue;
             }
             self.delete(&manifest_path(&old.id)).await?;
@@ -339,7 +347,7 @@ mod tests {
         for (data_set, hours) in [("b", 1), ("a", 2), ("a", 3), ("a", 4)] {
             let backup = begin(data_set, hours).await;
             archive.complete(&backup).await.unwrap();
-            archive.retain(&backup, 2).await.unwrap();
+            archive.retain(&backup, 2, None).await.unwrap();
             ids.push(backup.id);
         }
         ids.remove(1);
@@ -361,7 +369,10 @@ mod tests {
             ids
         );
         assert_eq!(unfinished, [running.id]);
-        archive.retain(&begin("c", 25).await, 1).await.unwrap();
+        archive
+            .retain(&begin("c", 25).await, 1, None)
+            .await
+            .unwrap();
         assert!(archive.list().await.unwrap().unfinished.is_empty());
     }
 }

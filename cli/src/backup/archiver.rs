@@ -3,13 +3,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
-use std::num::NonZeroUsize;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::{Batch, Position, Progress};
-use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
+use tandem_operator_core::instance_client::{Connection, full_status};
 use tandem_operator_core::system::signals::shutdown_signal;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::ArchiveStatus;
@@ -18,8 +17,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::{self, Header};
-use super::create::{head, keep_alive, take};
-use super::location::Location;
+use super::create::{SaveOptions, head, keep_alive, retain, take};
 use super::retry::Outage;
 use crate::telemetry;
 
@@ -37,18 +35,7 @@ const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a failed review, such as a failed backup.
 const REVIEW_BACKOFF: Duration = Duration::from_secs(10);
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct ArchiveOptions {
-    #[command(flatten)]
-    store: Location,
-    #[command(flatten)]
-    endpoint: Endpoint,
-    /// Delete older backups of the same data set, so that this many remain
-    #[arg(long, value_name = "COUNT")]
-    keep: Option<NonZeroUsize>,
-}
-
-pub(crate) async fn run(options: ArchiveOptions) -> Result<()> {
+pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     telemetry::to_stderr();
     let stopped = shutdown_signal();
     options.store.create()?;
@@ -66,7 +53,7 @@ pub(crate) async fn run(options: ArchiveOptions) -> Result<()> {
 }
 
 struct Archiver {
-    options: ArchiveOptions,
+    options: SaveOptions,
     archive: Archive,
     /// The data set and the header of the last chunk that this process has written.
     last: RefCell<Option<(String, Header)>>,
@@ -95,16 +82,17 @@ impl Archiver {
     /// Archives over one connection.
     async fn session(&self) -> Result<Infallible> {
         let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
-        let asking =
-            async { anyhow::Ok((full_status(&mut server).await?, head(&mut server).await?)) };
-        let (status, head) = timeout(SERVER_TIMEOUT, asking)
-            .await
-            .context("the server does not answer")??;
-        let head =
-            head.context("the server refuses TANDEM ARCHIVE; upgrade it, or allow the command")?;
+        let status = in_time(full_status(&mut server)).await?;
         let data_set = status.cluster_id;
         let last = keep_alive(&mut server, self.last_chunk(&data_set)).await?;
+        let backups = keep_alive(&mut server, self.backups(&data_set)).await?;
+        // After the store was read, so that only a loss explains a record that the server lacks.
+        let head = in_time(head(&mut server)).await?;
+        let head =
+            head.context("the server refuses TANDEM ARCHIVE; upgrade it, or allow the command")?;
         let previous_ms = last.as_ref().map_or(0, |last| last.read_ms);
+        let mut diverged_ms = last.as_ref().map_or(0, |last| last.diverged_ms);
+        let lost_ms = last_loss(&head.position, last.as_ref(), &backups);
         let mut found = None;
         if let Some(last) = last {
             let first = read(&mut server, Some(&last.to)).await?;
@@ -120,7 +108,6 @@ impl Archiver {
         }
         if found.is_none() {
             self.earliest_ms.set(0);
-            let backups = keep_alive(&mut server, self.backups(&data_set)).await?;
             let newest = backups.into_iter().rev().find_map(|one| one.base);
             let newest = newest.map(|base| (base.position, base.begun_ms.min(status.now_ms)));
             for (position, complete_ms) in
@@ -135,19 +122,31 @@ impl Archiver {
         let (first, mut since, complete_ms) =
             found.context("the server's data is being replaced")?;
         since.meet(&first.0.from);
+        if let Some(lost_ms) = lost_ms {
+            tracing::warn!(
+                "the server has lost archived writes, so the archive needs a new backup"
+            );
+            diverged_ms = first.0.read_ms.max(lost_ms + 1);
+            self.earliest_ms.set(0);
+        }
+        let incarnation = status
+            .incarnation
+            .and_then(|hex| u64::from_str_radix(&hex, 16).ok());
         tracing::info!(server = self.options.endpoint.server, data_set, "archiving");
         let header = Header {
-            since: since.clone(),
+            since,
             from: first.0.from.clone(),
             to: first.0.from.clone(),
             read_ms: previous_ms,
             complete_ms,
             functions: None,
+            writer: incarnation.map(|incarnation| (status.server_id, status.epoch, incarnation)),
+            diverged_ms,
         };
         tokio::select! {
             biased;
-            failed = self.write(&mut server, &data_set, header, first) => failed,
-            never = self.tend(&data_set, &since) => match never {},
+            failed = self.write(&mut server, &data_set, header.clone(), first) => failed,
+            never = self.tend(&data_set, &header) => match never {},
         }
     }
 
@@ -177,6 +176,7 @@ impl Archiver {
         mut header: Header,
         mut next: Read,
     ) -> Result<Infallible> {
+        let id = keep_alive(server, chunks::id(&self.archive, data_set)).await?;
         let (mut frames, mut functions, mut due) = (Vec::new(), Vec::new(), Instant::now());
         loop {
             let Read(batch, dump, more) = next;
@@ -191,6 +191,15 @@ impl Archiver {
                 }
                 (functions, due) = (dump, Instant::now());
             }
+            if batch.is_reordered {
+                header.diverged_ms = batch.read_ms.max(header.read_ms + 1);
+                self.earliest_ms.set(0);
+                self.put(data_set, &mut header, batch.read_ms, frames)
+                    .await?;
+                bail!(
+                    "a failover has changed the order of archived writes, so the archive needs a new backup"
+                );
+            }
             let is_due = Instant::now() >= due || frames.len() >= CHUNK_BYTES;
             if is_due {
                 due = Instant::now() + CHUNK_INTERVAL;
@@ -201,7 +210,7 @@ impl Archiver {
                     std::mem::take(&mut frames),
                 );
                 keep_alive(server, stored).await?;
-                self.report(server, &header).await?;
+                self.report(server, &id, &header).await?;
             }
             if !batch.has_more {
                 sleep(POLL_INTERVAL).await;
@@ -239,10 +248,11 @@ impl Archiver {
         Ok(())
     }
 
-    async fn report(&self, server: &mut Connection, header: &Header) -> Result<()> {
+    async fn report(&self, server: &mut Connection, id: &str, header: &Header) -> Result<()> {
         // A backup counts once the log has reached its end.
         let earliest_ms = Some(self.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
         let progress = Progress {
+            archive: id.to_owned(),
             position: header.to.clone(),
             period: ArchiveStatus {
                 earliest_ms: earliest_ms.unwrap_or(0),
@@ -264,10 +274,10 @@ impl Archiver {
         Ok(all)
     }
 
-    async fn tend(&self, data_set: &str, since: &Position) -> Infallible {
+    async fn tend(&self, data_set: &str, first: &Header) -> Infallible {
         let mut pruned_ms = None;
         loop {
-            let reviewed = self.review(data_set, since, &mut pruned_ms).await;
+            let reviewed = self.review(data_set, first, &mut pruned_ms).await;
             if let Err(error) = &reviewed {
                 let error = format!("{error:#}");
                 tracing::warn!(
@@ -279,16 +289,16 @@ impl Archiver {
         }
     }
 
-    /// Takes a backup if the log after `since` continues none, and applies the retention. `pruned_ms` is the start of
+    /// Takes a backup if the log from the chunk `first` on continues none, and applies the retention. `pruned_ms` is the start of
     /// the oldest backup at the last deletion of log.
     async fn review(
         &self,
         data_set: &str,
-        since: &Position,
+        first: &Header,
         pruned_ms: &mut Option<u64>,
     ) -> Result<()> {
         let earliest = |all: &[Manifest]| {
-            let continued = bases(all).filter(|base| base.position.reaches(since));
+            let continued = bases(all).filter(|base| first.continues(base));
             continued.map(|base| base.ended_ms).min().unwrap_or(0)
         };
         let mut all = self.backups(data_set).await?;
@@ -302,7 +312,7 @@ impl Archiver {
         if let Some((count, newest)) = self.options.keep.zip(all.last())
             && all.len() > count.get()
         {
-            self.archive.retain(newest, count.get()).await?;
+            retain(&self.archive, newest, count).await?;
             all = self.backups(data_set).await?;
         }
         self.earliest_ms.set(earliest(&all));
@@ -333,6 +343,27 @@ impl Archiver {
 
 fn bases(backups: &[Manifest]) -> impl Iterator<Item = &Base> {
     backups.iter().filter_map(|one| one.base.as_ref())
+}
+
+/// Returns the time of the latest chunk or backup with records that a server at `head` lacks. A restore from before
+/// that time would bring them back. Losses that `last` already records do not count.
+fn last_loss(head: &Position, last: Option<&Header>, backups: &[Manifest]) -> Option<u64> {
+    let known_ms = last.map_or(0, |last| last.diverged_ms);
+    let saved = bases(backups).map(|base| (base.begun_ms, &base.position));
+    let saved = saved.filter(|(begun_ms, _)| *begun_ms >= known_ms);
+    let all = saved.chain(last.map(|last| (last.read_ms, &last.to)));
+    let lost =
+        all.filter(|(_, stored)| stored.numbering == head.numbering && !head.reaches(stored));
+    lost.map(|(time_ms, _)| time_ms).max()
+}
+
+async fn in_time<T, E: Into<anyhow::Error>>(
+    reply: impl Future<Output = Result<T, E>>,
+) -> Result<T> {
+    let reply = timeout(SERVER_TIMEOUT, reply).await;
+    reply
+        .context("the server does not answer")?
+        .map_err(Into::into)
 }
 
 async fn call(server: &mut Connection, command: ArchiveCommand) -> Result<Value> {

@@ -3,6 +3,7 @@
 //! ```text
 //! log/<data set>/<read>-<oldest>-<SHA-256>.lz4    a chunk: its header as one line of JSON, then frames
 //! log/<data set>/<SHA-256>.functions              a reply to FUNCTION DUMP
+//! log/<data set>/id                               random text that tells this archive from one in another store
 //! ```
 //!
 //! `read` is the time at which the chunk ended, and `oldest` that of its oldest record, in Unix milliseconds. Objects
@@ -36,6 +37,19 @@ pub(super) struct Header {
     pub(super) complete_ms: u64,
     /// Checksum of the functions at the end of the chunk, if there were any.
     pub(super) functions: Option<String>,
+    /// Server id, epoch and incarnation under which the server wrote.
+    #[serde(default)]
+    pub(super) writer: Option<(u32, u64, u64)>,
+    /// Time at which the server was last found to lack stored writes, or to have them in another order; 0 if never.
+    #[serde(default)]
+    pub(super) diverged_ms: u64,
+}
+
+impl Header {
+    /// Whether the log from a backup up to this chunk has the server's writes, and no others.
+    pub(super) fn continues(&self, base: &Base) -> bool {
+        base.position.reaches(&self.since) && base.begun_ms >= self.diverged_ms
+    }
 }
 
 /// The name of a chunk. Names sort by time.
@@ -144,6 +158,36 @@ pub(super) async fn start_of(
         }
     }
     Ok(None)
+}
+
+/// Returns the id of the newest backup that the log continues. Without it, the end of the log could not be restored.
+pub(super) async fn last_continued(archive: &Archive, data_set: &str) -> Result<Option<String>> {
+    let names = list(archive, Some(data_set)).await?;
+    let Some(last) = names.last() else {
+        return Ok(None);
+    };
+    let complete_ms = get(archive, last).await?.0.complete_ms;
+    for backup in archive.list().await?.complete.into_iter().rev() {
+        if let Some(base) = &backup.base
+            && backup.data_set == data_set
+            && base.ended_ms <= complete_ms
+            && start_of(archive, &names, base).await?.is_some()
+        {
+            return Ok(Some(backup.id));
+        }
+    }
+    Ok(None)
+}
+
+/// Returns the id of the archive of a data set, and creates it at first.
+pub(super) async fn id(archive: &Archive, data_set: &str) -> Result<String> {
+    let path = Path::from_iter([FOLDER, data_set, "id"]);
+    if let Some(stored) = archive.read(&path).await? {
+        return Ok(String::from_utf8_lossy(&stored).into_owned());
+    }
+    let id = format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?);
+    archive.write(&path, id.clone().into()).await?;
+    Ok(id)
 }
 
 fn functions_path(data_set: &str, checksum: &str) -> Path {

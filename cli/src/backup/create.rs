@@ -15,6 +15,7 @@ use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
+use super::chunks;
 use super::location::Location;
 
 /// Size of a part before compression.
@@ -22,22 +23,29 @@ const PART_BYTES: usize = 16 << 20;
 /// Interval of pings; shorter than the smallest idle `timeout` of a server.
 const PING_INTERVAL: Duration = Duration::from_millis(400);
 
+/// A server, and the store to which it is saved.
+#[derive(Debug, clap::Args)]
+pub(crate) struct SaveOptions {
+    #[command(flatten)]
+    pub(super) store: Location,
+    #[command(flatten)]
+    pub(super) endpoint: Endpoint,
+    /// Delete older backups of the same data set, so that this many remain
+    #[arg(long, value_name = "COUNT")]
+    pub(super) keep: Option<NonZeroUsize>,
+}
+
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupOptions {
     #[command(flatten)]
-    store: Location,
-    #[command(flatten)]
-    endpoint: Endpoint,
-    /// Delete older backups of the same data set, so that this many remain
-    #[arg(long, value_name = "COUNT")]
-    keep: Option<NonZeroUsize>,
+    options: SaveOptions,
     /// List the backups instead of taking one
     #[arg(long, conflicts_with = "keep")]
     list: bool,
 }
 
-pub(crate) async fn run(options: BackupOptions) -> Result<()> {
-    if options.list {
+pub(crate) async fn run(BackupOptions { options, list }: BackupOptions) -> Result<()> {
+    if list {
         let listing = options.store.open()?.list().await?;
         show(&listing.complete);
         ensure!(
@@ -52,12 +60,21 @@ pub(crate) async fn run(options: BackupOptions) -> Result<()> {
     let backup = take(&mut server, &archive).await?;
     show(std::slice::from_ref(&backup));
     match options.keep {
-        Some(count) => archive
-            .retain(&backup, count.get())
+        Some(count) => retain(&archive, &backup, count)
             .await
             .context("the backup is complete, but older ones were not deleted"),
         None => Ok(()),
     }
+}
+
+/// Deletes the backups before the last `count`, except one that the archived log needs.
+pub(super) async fn retain(
+    archive: &Archive,
+    newest: &Manifest,
+    count: NonZeroUsize,
+) -> Result<()> {
+    let needed = chunks::last_continued(archive, &newest.data_set).await?;
+    archive.retain(newest, count.get(), needed.as_deref()).await
 }
 
 /// Takes a complete backup.

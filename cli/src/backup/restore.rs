@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::instance_client::{Connection, Endpoint, call_for_bytes, full_status};
-use tandem_operator_core::tools::restore::Selection;
+use tandem_operator_core::tools::restore::{IF_MISSING_VARIABLE, Selection};
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 
@@ -26,6 +26,9 @@ pub(crate) struct RestoreOptions {
     endpoint: Endpoint,
     #[command(flatten)]
     selection: Selection,
+    /// Succeed if the server has seen all these writes before, as it has after an earlier attempt
+    #[arg(long, env = IF_MISSING_VARIABLE)]
+    if_missing: bool,
 }
 
 pub(crate) async fn run(
@@ -33,6 +36,7 @@ pub(crate) async fn run(
         store,
         endpoint,
         selection,
+        if_missing,
     }: RestoreOptions,
 ) -> Result<()> {
     let archive = store.open()?;
@@ -62,7 +66,7 @@ pub(crate) async fn run(
     // An earlier run may have ended between the last database and the functions.
     is_new |= functions.is_some() && !has_functions(&mut server).await?;
     ensure!(
-        is_new,
+        is_new || if_missing,
         "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
     );
     if let Some(dump) = functions {
@@ -86,12 +90,10 @@ async fn plan(archive: &Archive, selection: &Selection, own: &str) -> Result<Pla
             })?);
     }
     let plan = match (selection.until, named) {
-        (Some(time), Some(backup)) => {
-            until::plan(archive, vec![backup], time, selection.database).await?
-        }
+        (Some(time), Some(backup)) => until::plan(archive, vec![backup], time, selection).await?,
         (Some(time), None) => {
             let all = of_others(archive.list().await?.complete, own)?;
-            until::plan(archive, all, time, selection.database).await?
+            until::plan(archive, all, time, selection).await?
         }
         (None, Some(backup)) => Plan::of(archive, backup, selection.database).await?,
         (None, None) => {

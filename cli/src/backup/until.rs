@@ -10,10 +10,12 @@ use jiff::Timestamp;
 use tandem_link::backup::{BackupError, Replay, for_each_record};
 use tandem_merge::Stamp;
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
+use tandem_operator_core::tools::restore::Selection;
 use tandem_operator_core::view;
 
 use super::archive::{Archive, Base, Manifest};
-use super::chunks::{self, Name};
+use super::chunks::{self, Header, Name};
+use super::late::Found;
 use super::time::{stamp_at, time_at, time_of};
 
 /// The contents of a restore.
@@ -93,9 +95,9 @@ pub(super) async fn plan(
     archive: &Archive,
     backups: Vec<Manifest>,
     time: Timestamp,
-    only: Option<u32>,
+    selection: &Selection,
 ) -> Result<Plan> {
-    let until = stamp_at(time);
+    let (until, only) = (stamp_at(time), selection.database);
     let (backup, base, names) = choose(archive, backups, until).await?;
     let mut databases = BTreeMap::new();
     for (number, parts) in &backup.databases {
@@ -108,15 +110,16 @@ pub(super) async fn plan(
         }
     }
     let mut walk = Walk {
+        found: Found::new(&base.position),
         base,
         until,
         only,
         databases,
     };
-    let (count, functions) = walk.until_complete(archive, &names).await?;
-    warn_of_later_gap(archive, &names[count - 1..]).await?;
+    let (count, functions) = walk.until_complete(archive, &names, selection).await?;
+    let moment = chunks::get(archive, &names[count - 1]).await?.0;
     if let Some(header) = &functions
-        && header.functions != chunks::get(archive, &names[count - 1]).await?.0.functions
+        && header.functions != moment.functions
     {
         view::complain(&format!(
             "warning: the functions are those of {}, and changed around the moment\n",
@@ -124,7 +127,7 @@ pub(super) async fn plan(
         ));
     }
     // Records of a failed primary or of another master may have arrived at any later time.
-    let late = names.into_iter().skip(count);
+    let late = names.iter().skip(count).cloned();
     let mut late = pin!(chunks::fetch(
         archive,
         late.filter(|name| stamp_of_ms(name.oldest_ms) < until)
@@ -133,6 +136,12 @@ pub(super) async fn plan(
         if header.from.numbering == walk.base.position.numbering {
             walk.offer(&name, &frames)?;
         }
+    }
+    let checked = walk
+        .found
+        .check(archive, &names, &moment, |number| is_selected(only, number));
+    if let Err(doubt) = checked.await {
+        tolerate(selection, &format!("{doubt:#}"), "put missing objects back")?;
     }
     let mut plan = Plan::of(archive, backup, only).await?;
     match functions
@@ -160,20 +169,13 @@ pub(super) async fn plan(
     Ok(plan)
 }
 
-/// Warns if the log has a gap between the first and the last of these chunks, because late records may be lost in it.
-async fn warn_of_later_gap(archive: &Archive, names: &[Name]) -> Result<()> {
-    if let [first, .., last] = names {
-        let (first, last) = (
-            chunks::get(archive, first).await?.0,
-            chunks::get(archive, last).await,
-        );
-        if !last.is_ok_and(|(last, _)| first.to.reaches(&last.since)) {
-            view::complain(
-                "warning: the archived log has a later gap; writes from before the moment that reached the primary \
-                 during the gap will be missing\n",
-            );
-        }
-    }
+/// Fails with a reason why the result may be inexact, or warns if the user has accepted that.
+fn tolerate(selection: &Selection, doubt: &str, remedy: &str) -> Result<()> {
+    ensure!(
+        selection.inexact,
+        "{doubt}; {remedy}, or accept that with --inexact"
+    );
+    view::complain(&format!("warning: {doubt}\n"));
     Ok(())
 }
 
@@ -233,6 +235,7 @@ struct Walk {
     until: Stamp,
     only: Option<u32>,
     databases: BTreeMap<u32, Continuation>,
+    found: Found,
 }
 
 impl Walk {
@@ -242,7 +245,9 @@ impl Walk {
         &mut self,
         archive: &Archive,
         names: &[Name],
-    ) -> Result<(usize, Option<chunks::Header>)> {
+        selection: &Selection,
+    ) -> Result<(usize, Option<Header>)> {
+        let mut begun_ms = self.base.begun_ms;
         let (mut reached, mut complete_ms) = (self.base.position.clone(), 0);
         let (mut count, mut last, mut has_gap) = (0, None, false);
         let mut all = pin!(chunks::fetch(archive, names.iter().cloned()));
@@ -265,6 +270,18 @@ impl Walk {
             if has_gap {
                 continue;
             }
+            if header.diverged_ms > begun_ms {
+                let doubt = format!(
+                    "the result would have writes that the primary lost in a failover before {}",
+                    time_at(header.diverged_ms)
+                );
+                tolerate(
+                    selection,
+                    &doubt,
+                    "choose a time before the failover or after the next backup",
+                )?;
+                begun_ms = header.diverged_ms;
+            }
             self.offer(&name, &frames)?;
             reached.join(&header.to);
             complete_ms = complete_ms.max(header.complete_ms);
@@ -282,6 +299,7 @@ impl Walk {
             if !is_selected(self.only, number) || record.time() >= until {
                 return Ok(());
             }
+            self.found.add(&record);
             let rest = self.databases.entry(number);
             let rest = rest.or_insert_with(|| Continuation::new(number, until, None));
             if rest.chunks.last() != Some(name) {

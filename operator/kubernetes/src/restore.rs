@@ -34,9 +34,6 @@ use crate::watch::world::World;
 
 /// Minimum interval between two checks of the Job.
 const CHECK_PAUSE: Duration = Duration::from_secs(2);
-/// The error of `tandem restore` if the server has all data already. Clients were kept away, so an earlier attempt
-/// has restored it, and was stopped before it could report that.
-const ALREADY_RESTORED: &str = "nothing was restored: a restore does not undo";
 /// Reason of the condition if the resource has adopted volumes with other data.
 const VOLUMES_EXIST: &str = "VolumesExist";
 
@@ -201,18 +198,16 @@ async fn check_job(world: &World, desired: &Desired, may_create: bool) -> Result
     let mut outcome = BackupStatus::default();
     found.outcomes(Timestamp::now()).add_to(&mut outcome);
     let cause = outcome.last_failure;
-    Ok(
-        if outcome.last_success_at.is_some() || cause.contains(ALREADY_RESTORED) {
-            Progress::Complete
-        } else if cause.is_empty() {
-            Progress::Running
-        } else {
-            Progress::Failed(format!(
-                "{cause} Correct the cause, and delete the Job to try again. To change spec.restoreFrom, delete the \
+    Ok(if outcome.last_success_at.is_some() {
+        Progress::Complete
+    } else if cause.is_empty() {
+        Progress::Running
+    } else {
+        Progress::Failed(format!(
+            "{cause} Correct the cause, and delete the Job to try again. To change spec.restoreFrom, delete the \
                  resource and its volume claims."
-            ))
-        },
-    )
+        ))
+    })
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

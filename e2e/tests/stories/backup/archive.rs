@@ -88,6 +88,11 @@ impl Store {
     }
 }
 
+/// Whether a chunk has the word `needle`.
+fn has_needle(path: &PathBuf) -> bool {
+    std::fs::read(path).is_ok_and(|all| all.windows(6).any(|some| some == b"needle"))
+}
+
 /// Returns a time between all earlier and all later writes.
 fn moment() -> Timestamp {
     // A server's clock follows the wall clock within a few milliseconds.
@@ -236,6 +241,135 @@ fn late_writes_of_another_master_count_by_their_time() -> Result<()> {
 }
 
 #[test]
+fn a_deleted_chunk_with_late_writes_is_an_error() -> Result<()> {
+    let _story = Story::begin();
+    let (pair, store) = (Pair::start(&[])?, Store::new()?);
+    let [a, b] = pair.instances();
+    let archiver = store.archive(a)?;
+    wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
+    pair.cut();
+    ask::<()>(b, "SET late needle")?;
+    let until = moment();
+    wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
+    pair.heal();
+    wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
+    wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
+    wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
+    drop(archiver);
+    assert_eq!(store.restored(until)?.instance().keys()?, 1);
+    let late = store.chunks()?.into_iter().find(has_needle);
+    std::fs::remove_file(late.context("no chunk has the write")?)?;
+    let empty = Server::start(&[("server-id", "9")])?;
+    store.refuses(empty.instance(), until, "can hold writes that server id")?;
+    store.run(
+        empty.instance(),
+        &format!("restore --until {until} --inexact"),
+    )?;
+    Ok(())
+}
+
+/// Returns an old primary, its successor, and an archive with a write that only the old one has, and a time after it.
+fn lose_an_archived_write() -> Result<([Server; 2], Store, Timestamp)> {
+    let (primary, store) = (Server::start(&[("server-id", "1")])?, Store::new()?);
+    let replica = replica_of(primary.port(), &[])?;
+    let (old, at) = (primary.instance(), replica.instance());
+    old.ask::<()>(&["FUNCTION", "LOAD", LIBRARY])?;
+    ask::<()>(old, "SET n 10")?;
+    let archiver = store.archive(old)?;
+    wait_for_archive(old, Timestamp::UNIX_EPOCH)?;
+    wait_until_equal(&[old, at], EQUAL_TIMEOUT)?;
+    ask::<()>(at, "SLAVEOF NO ONE")?;
+    ask::<()>(old, "INCRBY n 5")?;
+    let before = moment();
+    wait_for_archive(old, Timestamp::UNIX_EPOCH)?;
+    drop(archiver);
+    Ok(([primary, replica], store, before))
+}
+
+#[test]
+fn a_rename_before_the_return_of_lost_writes_leaves_the_present_restorable() -> Result<()> {
+    let _story = Story::begin();
+    let (servers, store, _) = lose_an_archived_write()?;
+    let [old, at] = servers.each_ref().map(Server::instance);
+    ask::<()>(at, "FCALL fill 1 large")?;
+    ask::<()>(at, "RENAME large renamed")?;
+    let epoch = at.status()?.epoch;
+    ask::<()>(old, &format!("TANDEM FOLLOW {epoch} 127.0.0.1 {}", at.port))?;
+    wait_for("the lost write", TIMEOUT, || {
+        Ok((ask::<u64>(at, "GET n")? == 15).then_some(()))
+    })?;
+    let _archiver = store.archive(at)?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let until = moment();
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    assert_eq!(store.restored(until)?.instance().digest(0)?, at.digest(0)?);
+    Ok(())
+}
+
+#[test]
+fn writes_that_a_failover_lost_stay_lost() -> Result<()> {
+    let _story = Story::begin();
+    let ([mut primary, successor], store, before) = lose_an_archived_write()?;
+    let at = successor.instance();
+    primary.kill();
+    let between = moment();
+    let _archiver = store.archive(at)?;
+    wait_for_archive(at, between)?;
+    ask::<()>(at, "FCALL fill 1 large")?;
+    ask::<()>(at, "RENAME large renamed")?;
+    let after = moment();
+    wait_for_archive(at, between)?;
+    assert_eq!(store.restored(after)?.instance().digest(0)?, at.digest(0)?);
+    assert_eq!(ask::<u64>(store.restored(before)?.instance(), "GET n")?, 15);
+    let empty = Server::start(&[("server-id", "9")])?;
+    store.refuses(empty.instance(), between, "that the primary lost")
+}
+
+#[test]
+fn retention_spares_the_backup_of_a_stopped_archive() -> Result<()> {
+    let _story = Story::begin();
+    let (server, store) = (Server::start(&[])?, Store::new()?);
+    let at = server.instance();
+    let archiver = store.archive(at)?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    ask::<()>(at, "SET logged 1")?;
+    let until = moment();
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    drop(archiver);
+    moment();
+    for _ in 0..2 {
+        store.run(at, "backup --keep 1")?;
+    }
+    assert_eq!(store.restored(until)?.instance().keys()?, 1);
+    assert_eq!(store.run(at, "backup --list")?.lines().count(), 3);
+    Ok(())
+}
+
+#[test]
+fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
+    let _story = Story::begin();
+    let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
+    let (at, stopped, running) = (server.instance(), Store::new()?, Store::new()?);
+    let load = Load::new("k", 0..4000).with_value_bytes(1000);
+    let archiver = stopped.archive(at)?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    drop(archiver);
+    load.write(at, 1)?;
+    let until = moment();
+    let archiver = running.archive(at)?;
+    wait_for_archive(at, until)?;
+    drop(archiver);
+    ask::<()>(at, "SAVE")?;
+    server.stop()?;
+    server.start_again()?;
+    // The reports are read just before each purge.
+    wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
+    let _archiver = stopped.archive(at)?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    load.check(stopped.restored(until)?.instance(), &[])
+}
+
+#[test]
 fn a_time_that_cannot_be_restored_changes_nothing() -> Result<()> {
     let _story = Story::begin();
     let (old, new, store) = (Server::start(&[])?, Server::start(&[])?, Store::new()?);
@@ -250,13 +384,10 @@ fn a_time_that_cannot_be_restored_changes_nothing() -> Result<()> {
     drop(archiver);
     store.refuses(target, before, "the archive begins at")?;
     store.refuses(target, moment(), "the archived log ends at")?;
-    let has_write = |path: &PathBuf| {
-        std::fs::read(path).is_ok_and(|all| all.windows(6).any(|some| some == b"needle"))
-    };
     let path = store
         .chunks()?
         .into_iter()
-        .find(has_write)
+        .find(has_needle)
         .context("no chunk has the write")?;
     let bytes = std::fs::read(&path)?;
     std::fs::write(&path, &bytes[..bytes.len() - 1])?;
@@ -301,6 +432,8 @@ fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     wait_for_archive(at, lost)?;
     let (empty, first) = (Server::start(&[])?, store.chunks()?.remove(0));
     store.refuses(empty.instance(), lost, "has a gap")?;
+    // With one writer, a later gap cannot hold earlier writes.
+    load.check(store.restored(kept)?.instance(), &[])?;
 
     // A swap needs a third backup, which displaces the first one and its log.
     let swapped = moment();
@@ -327,6 +460,7 @@ fn the_end_of_an_archive_removes_its_status() -> Result<()> {
     let _story = Story::begin();
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
+    ask::<()>(at, "TANDEM ARCHIVE END")?;
     let mut archiver = store.archive(at)?;
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
     archiver.kill();

@@ -2,6 +2,9 @@
 
 use k8s_openapi::jiff::Timestamp;
 
+/// Variable for `--if-missing`. Unlike the option, it is ignored by the images of earlier releases.
+pub const IF_MISSING_VARIABLE: &str = "TANDEM_IF_MISSING";
+
 /// The data to restore.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Selection {
@@ -11,6 +14,9 @@ pub struct Selection {
     /// Restore the writes before this time from the archived log, as in 2026-12-25T09:30:00Z
     #[arg(long, value_name = "TIME")]
     pub until: Option<Timestamp>,
+    /// Only warn if the archived log cannot give exactly the writes before that time
+    #[arg(long, requires = "until")]
+    pub inexact: bool,
     /// Restore only this database, without the functions
     #[arg(long, value_name = "NUMBER")]
     pub database: Option<u32>,
@@ -25,6 +31,7 @@ impl Selection {
         let all = [
             self.backup.as_ref().map(|id| format!("--backup={id}")),
             self.until.map(|time| format!("--until={time}")),
+            self.inexact.then(|| "--inexact".to_owned()),
             self.database.map(|number| format!("--database={number}")),
             self.into.map(|number| format!("--into={number}")),
         ];

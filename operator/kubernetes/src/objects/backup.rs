@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tandem_api::instances::{Backup, ImagePullPolicy, Metadata};
 use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::tools::restore::IF_MISSING_VARIABLE;
 use tandem_plan::fleet::Template;
 use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_RW};
 
@@ -99,7 +100,10 @@ pub(crate) fn restore(desired: &Desired) -> Option<Job> {
     let mut arguments = vec!["restore".to_string()];
     arguments.extend(from.backup.map(|id| format!("--backup={id}")));
     arguments.extend(from.until.map(|time| format!("--until={time}")));
-    let pod = pod_template(desired, &settings, SUFFIX_ARCHIVE, &arguments)?;
+    let mut pod = pod_template(desired, &settings, SUFFIX_ARCHIVE, &arguments)?;
+    // Clients are kept away, so only an attempt that was stopped before its end can have brought the data.
+    let variables = pod["spec"]["containers"][0]["env"].as_array_mut()?;
+    variables.push(json!({"name": IF_MISSING_VARIABLE, "value": "true"}));
     let mut metadata = meta(desired, &restore_name(desired));
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(RESTORE_OF.into(), valid.name.to_string());

@@ -96,6 +96,8 @@ async fn a_new_resource_restores_once() {
     );
     assert_eq!(container["env"][0]["value"], "dm-archive:6379");
     assert_eq!(container["env"][1]["value"], "s3://old");
+    let repeatable = json!({"name": "TANDEM_IF_MISSING", "value": "true"});
+    assert!(container["env"].as_array().unwrap().contains(&repeatable));
     assert_eq!(
         container["envFrom"],
         json!([{"secretRef": {"name": "old"}}])
@@ -140,12 +142,7 @@ async fn a_failure_is_explained_and_a_deleted_job_is_created_again() {
     server.delete("jobs", &name);
     wait_for(&server, &fixture, Restoring, "restores the data").await;
 
-    // An attempt has restored everything, but was killed before its end.
-    let message = "tandem: nothing was restored: a restore does not undo later writes";
-    let exit = json!({"terminated": {"exitCode": 1, "finishedAt": UNTIL, "message": message}});
-    let pod = json!({"metadata": {"labels": {"batch.kubernetes.io/job-name": name}},
-        "status": {"containerStatuses": [{"name": "tandem", "state": exit}]}});
-    server.put("pods", "attempt", pod);
+    end_job(&server, "Complete");
     fixture
         .wait(&server, "it ends", |_| is_open(&fixture))
         .await;

@@ -90,6 +90,9 @@ impl Head {
 /// The report of an archiver.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
+    /// Id of its archive. Archivers with the same store share it.
+    #[serde(default)]
+    pub archive: String,
     /// The records that the archive no longer needs from the log.
     pub position: Position,
     /// The period that it can restore.

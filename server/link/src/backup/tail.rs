@@ -8,9 +8,10 @@ use crate::message::RecordsFrame;
 use crate::reservations::Frontier;
 use crate::session::origins::announce_origins;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_merge::effect::has_copies;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Dot, RecordHeader, Stamp};
 use tandem_store::log::{Class, LogReader};
@@ -38,6 +39,10 @@ pub struct Batch {
     pub complete_ms: u64,
     /// Whether more records can be read at once.
     pub has_more: bool,
+    /// Whether the archive has a record before a reference that this log has after it (rule 19). That is so if a new
+    /// primary wrote the reference before it fetched the last records of the old one.
+    #[serde(default)]
+    pub is_reordered: bool,
 }
 
 /// A reader of all logs.
@@ -51,6 +56,9 @@ pub struct Tail {
     complete_ms: u64,
     /// Number of steps so far. Each begins with another database, so that none starves.
     steps: usize,
+    /// Stored numbers of the databases from which a reference was read.
+    referring: BTreeSet<u32>,
+    is_reordered: bool,
 }
 
 impl Tail {
@@ -64,6 +72,8 @@ impl Tail {
             mark: None,
             complete_ms: 0,
             steps: 0,
+            referring: BTreeSet::new(),
+            is_reordered: false,
         }
     }
 
@@ -113,6 +123,7 @@ impl Tail {
             read_ms: ms_of(now),
             complete_ms: self.complete_ms,
             has_more,
+            is_reordered: self.is_reordered,
         })
     }
 
@@ -150,10 +161,14 @@ impl Tail {
             let (header, effects) = RecordHeader::decode(entry.payload)?;
             let (origin, sequence) = (header.origin, header.sequence);
             if held.covers(Dot { origin, sequence }) {
+                self.is_reordered |= self.referring.contains(&database.number);
                 continue;
             }
             if sequence != held.high(origin) + 1 {
                 return Err(NOT_LOGGED);
+            }
+            if has_copies(effects) {
+                self.referring.insert(database.number);
             }
             held.raise(origin, sequence);
             frame.push(out, &without_numbering(header, effects, entry.payload));

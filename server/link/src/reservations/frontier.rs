@@ -54,7 +54,7 @@ impl Frontier {
     }
 
     /// Returns the highest sequence of an origin, or 0 if the frontier includes none of its records.
-    pub(super) fn high(&self, origin: &Origin) -> u64 {
+    pub fn high(&self, origin: &Origin) -> u64 {
         self.0.get(origin).copied().unwrap_or(0)
     }
 

@@ -1,7 +1,7 @@
 //! The server's side of `tandem archive`: it serves the log, and keeps what is not archived yet.
 //!
-//! The archiver's last report is a key in the system database. So every instance that may become the primary keeps
-//! the same log, also after a restart.
+//! The last report of each archive is a field in the system database. So every instance that may become the primary
+//! keeps the same log, also after a restart.
 
 use crate::instance::Instance;
 use anyhow::{Result, ensure};
@@ -14,7 +14,8 @@ use tandem_proto::status::ArchiveStatus;
 use tandem_store::{Database, SYSTEM, StoreError};
 
 const KEY: &[u8] = b"archive";
-const FIELD: &[u8] = b"progress";
+/// Start of a field's name, which ends with the id of its archive.
+const FIELD: &str = "progress";
 /// Largest size of the frames in a reply.
 const PIECE_BYTES: usize = 4 << 20;
 /// Age of the archive's end at which the server warns.
@@ -84,57 +85,65 @@ enum Health {
     Lost,
 }
 
-/// The last report of the archiver, as this instance knows it.
+/// The last report of each archive, as this instance knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Archived {
-    progress: Mutex<Option<Progress>>,
+    reports: Mutex<Vec<Progress>>,
     health: Mutex<Health>,
 }
 
 impl Archived {
+    /// Returns the period of the most recent archive.
     pub(crate) fn status(&self) -> Option<ArchiveStatus> {
-        self.progress.lock().as_ref().map(|one| one.period)
+        let reports = self.reports.lock();
+        let periods = reports.iter().map(|one| one.period);
+        periods.max_by_key(|period| period.latest_ms)
     }
 
-    /// Stores a report, or removes the last one.
+    /// Stores a report and removes the expired ones, or removes all.
     pub(crate) fn set(&self, instance: &Instance, progress: Option<&Progress>) -> Result<()> {
+        let field = |one: &Progress| format!("{FIELD}{}", one.archive).into_bytes();
         let value = progress.map(serde_json::to_vec).transpose()?;
+        self.load(instance)?;
+        let mut ended = self.reports.lock().clone();
+        ended.retain(|old| {
+            progress.is_none_or(|new| new.archive != old.archive && has_expired(instance, old))
+        });
         let system = instance.store.open_stored(SYSTEM)?;
         let mut locked = system.lock_one(KEY, instance.clock.now())?;
         locked.own().ok_or(StoreError::NotWriter)?;
         let ((), effects) = locked.draft(|draft| {
-            if let Some(value) = &value {
-                draft.put(KEY, Kind::Hash, FIELD, value);
-            } else {
-                draft.remove(KEY, Kind::Hash, FIELD);
+            if let Some((progress, value)) = progress.zip(value.as_ref()) {
+                draft.put(KEY, Kind::Hash, &field(progress), value);
+            }
+            for old in &ended {
+                draft.remove(KEY, Kind::Hash, &field(old));
             }
         })?;
         locked.commit(&effects)?;
-        *self.progress.lock() = progress.cloned();
         drop(locked);
-        Ok(system.flush_all()?)
+        system.flush_all()?;
+        self.load(instance)
     }
 
-    /// Returns the LSN from which the archive needs a database's log, or `None` if it cannot use any.
+    /// Returns the LSN from which an archive needs a database's log, or `None` if none can use any.
     pub(crate) fn horizon(&self, instance: &Instance, database: &Database) -> Option<u64> {
-        let absence_max_ms = instance.config.read().member_absence_bound.as_millis() as u64;
-        let numbering = instance.store.numberings().current();
-        let Progress { position, period } = self.progress.lock().clone()?;
-        if age_ms(instance, period) > absence_max_ms || !position.has_numbering(&numbering) {
-            return None;
-        }
-        let frontier = position.frontier(numbering.number_of(database.number));
-        let held = frontier.vector(&database.commit().history.origins);
-        database.needed_from(&held)
+        let reports = self.reports.lock().clone();
+        let needs = reports.iter().map(|one| horizon(instance, database, one));
+        needs.flatten().min()
     }
 
-    /// Reads the report, and warns if the archive is behind. To be called once a second, before the logs are purged.
+    /// Reads the reports, and warns if an archive is behind. To be called once a second, before the logs are purged.
     pub(crate) fn review(&self, instance: &Instance) {
         if let Err(error) = self.load(instance) {
             tracing::debug!(%error, "failed to read the report of the archiver");
         }
-        let age_ms = self.status().map_or(0, |period| age_ms(instance, period));
-        let is_kept = |one: &Database| self.horizon(instance, one).is_some();
+        let reports = self.reports.lock().clone();
+        let oldest = reports.iter().min_by_key(|one| one.period.latest_ms);
+        let age_ms = oldest.map_or(0, |one| age_ms(instance, one.period));
+        let is_kept = |database: &Database| {
+            oldest.is_some_and(|one| horizon(instance, database, one).is_some())
+        };
         let health = if age_ms < LATE_MS {
             Health::Current
         } else if instance.store.selectable().all(|one| is_kept(one)) {
@@ -165,16 +174,34 @@ impl Archived {
             return Ok(());
         };
         let locked = system.lock_one(KEY, instance.clock.now())?;
-        let progress = locked.read(|view| {
+        let reports: Result<Vec<Progress>, _> = locked.read(|view| {
             let draft = view.draft();
-            let mut fields = draft.elements(KEY, Kind::Hash);
+            let fields = draft.elements(KEY, Kind::Hash);
             fields
-                .next()
                 .map(|(_, value)| serde_json::from_slice(&value))
+                .collect()
         })?;
-        *self.progress.lock() = progress.transpose()?;
+        *self.reports.lock() = reports?;
         Ok(())
     }
+}
+
+/// Returns the LSN from which one archive needs a database's log, or `None` if it cannot use any.
+fn horizon(instance: &Instance, database: &Database, report: &Progress) -> Option<u64> {
+    let numbering = instance.store.numberings().current();
+    if has_expired(instance, report) || !report.position.has_numbering(&numbering) {
+        return None;
+    }
+    let frontier = report
+        .position
+        .frontier(numbering.number_of(database.number));
+    let held = frontier.vector(&database.commit().history.origins);
+    database.needed_from(&held)
+}
+
+fn has_expired(instance: &Instance, report: &Progress) -> bool {
+    let absence_max = instance.config.read().member_absence_bound;
+    age_ms(instance, report.period) > absence_max.as_millis() as u64
 }
 
 fn age_ms(instance: &Instance, period: ArchiveStatus) -> u64 {
