@@ -198,6 +198,8 @@ pub struct Config {
     pub duplication_port: u16,
     /// Whether this instance may be connected with other clusters.
     pub duplication_enabled: bool,
+    /// Whether the instance belongs to a shard, whose databases are partitions (`cluster-enabled`).
+    pub cluster_enabled: bool,
     /// Limits for write commands per second.
     pub write_throttling: Throttling,
     /// Limits for the bytes of write commands per second.
@@ -343,6 +345,7 @@ impl Default for Config {
             on_lost_place: OnLostPlace::Report,
             duplication_port: 0,
             duplication_enabled: true,
+            cluster_enabled: false,
             write_throttling: Throttling::default(),
             write_throttling_by_size: Throttling::default(),
             read_throttling: Throttling::default(),

@@ -418,11 +418,6 @@ static GROUPS: &[Group] = &[
         "",
     ),
     refused(
-        "cluster mode does not exist; use two masters (`double-master-*`) instead",
-        &[("cluster-enabled", "no")],
-        "",
-    ),
-    refused(
         "replace it and `replicaof` with `server-id` and the `double-master-*` keys, or use \
          `tandem hub` for more than two masters",
         &[("active-replica", "no"), ("multi-master", "no")],

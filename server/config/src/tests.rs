@@ -285,7 +285,7 @@ fn unusual() -> Config {
         server-id 127\ncluster-id 00112233445566778899aabbccddeeff00112233\nboot-role waiting\n\
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
-        duplication-port 9122\nduplication-enabled no\nlink-allow-cleartext yes\n\
+        duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
         stream-node-max-entries 7\nrepl-backlog-size 1mb\n\

@@ -35,6 +35,7 @@
 //! ```text
 //! backup/         the frames of a full resync, written to and read from storage
 //! duplication/    decisions about replication between clusters
+//! shards          decisions about the partitions of a sharded cluster
 //! session/        handshake, source and receiver of one link
 //! quorum/         promises, votes and the commit point of quorum mode
 //! message/        the wire format
@@ -49,6 +50,7 @@ pub mod proof;
 pub mod quorum;
 pub mod reservations;
 pub mod routing;
+pub mod shards;
 pub mod tenure;
 
 mod session;

@@ -8,6 +8,7 @@ pub mod machine;
 pub(crate) mod memory;
 pub mod publication;
 pub mod random;
+pub(crate) mod tasks;
 pub mod tls;
 pub(crate) mod version;
 pub mod writes;

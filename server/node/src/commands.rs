@@ -38,6 +38,8 @@ mod replication;
 mod rw;
 mod saving;
 mod scripting;
+mod shards;
+mod slots;
 mod stale_writes;
 mod store_errors;
 mod tandem;
@@ -56,6 +58,7 @@ use crate::state::eviction::OUT_OF_MEMORY;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use crate::state::turn::Turn;
+use slots::Detour;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -253,6 +256,16 @@ fn admit(
         ));
         return Admission::Refused;
     }
+    if server.instance.shards.is_enabled() {
+        match slots::route(server, session, spec, args) {
+            Ok(()) => {}
+            Err(Detour::Wait(time)) => return Admission::Delayed(time),
+            Err(Detour::Refuse(error)) => {
+                reply.error(&error);
+                return Admission::Refused;
+            }
+        }
+    }
     admit_now(server, session, named, args, reply, turn)
 }
 
@@ -386,7 +399,11 @@ fn dispatch(
     }
     done.unwrap_or_else(|error| {
         reply.rewind(start);
-        refuse(&error, reply);
+        let has_left = matches!(error, StoreError::Closed(_) | StoreError::NotWriter);
+        match has_left.then(|| slots::after_departure(server, session)) {
+            Some(Some(redirection)) => reply.error(&redirection),
+            _ => refuse(&error, reply),
+        }
         Flow::Next
     })
 }

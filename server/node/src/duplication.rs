@@ -16,7 +16,6 @@ mod group;
 mod live;
 mod status;
 mod supervise;
-mod tasks;
 mod tls;
 mod traffic;
 mod tunnel;

@@ -11,6 +11,7 @@
 //! feed          snapshots and writes for Redis servers that follow this one
 //! state         shared state: server, sessions, turns, scripts
 //! quorum        promotions in quorum mode
+//! moves         partitions that arrive from other shards, and leave for them
 //! import        replication from Redis, and RDB files
 //! report        INFO, TANDEM STATUS, metrics and probes
 //! commands      admission and execution of commands
@@ -34,6 +35,7 @@ mod feed;
 pub mod import;
 pub mod instance;
 pub mod maintenance;
+mod moves;
 pub mod net;
 pub mod notify;
 pub mod process;

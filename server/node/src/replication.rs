@@ -33,6 +33,7 @@ mod scan;
 mod seen_messages;
 pub(crate) mod send;
 pub(crate) mod shared;
+pub(crate) mod single;
 mod swaps;
 pub(crate) mod upstream;
 pub(crate) mod wire;

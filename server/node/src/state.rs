@@ -1,6 +1,7 @@
 //! State that commands work on: of the whole server, of one client, and of one turn of an I/O thread.
 
 pub mod accept_health;
+pub(crate) mod arrivals;
 pub mod clients;
 pub(crate) mod eviction;
 pub mod failover;

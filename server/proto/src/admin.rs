@@ -13,6 +13,7 @@ mod parse;
 
 pub use command::{
     AdminCommand, ArchiveCommand, BulkCommand, ImportCommand, Peer, QuorumCommand, RwCommand,
+    ShardsCommand,
 };
 pub use parse::{Context, ParseError};
 

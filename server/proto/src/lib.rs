@@ -15,6 +15,7 @@ pub mod number;
 pub mod reply;
 pub mod resp;
 mod secret;
+pub mod shards;
 pub mod status;
 pub mod value;
 pub mod words;

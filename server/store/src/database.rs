@@ -18,6 +18,7 @@ mod open;
 mod purge;
 mod remove_in_batches;
 mod renumber;
+mod residence;
 mod rewind;
 mod sending;
 mod set_aside;
@@ -37,6 +38,7 @@ pub use key::{Access, KeyView, LockedKey};
 pub use locked::Locked;
 pub use open::OpenReport;
 pub use purge::Retention;
+pub use residence::{Residence, Tenancy};
 pub use sending::Sending;
 pub(crate) use upkeep::Upkeep;
 pub use view::LockedView;
@@ -207,6 +209,7 @@ pub struct Database {
     own: AtomicU32,
     /// Whether local records with effects are refused. Changes under the commit lock.
     pub(crate) closed: AtomicBool,
+    residence: residence::SharedResidence,
 }
 
 impl std::fmt::Debug for Database {

@@ -66,6 +66,11 @@ pub enum StoreError {
     /// A swap involves a database beyond the configured number.
     #[error("database {0} was swapped with another one; set `databases` above {0}")]
     SwappedAway(u32),
+    /// The stored map of a sharded cluster has another number of partitions than there are databases.
+    #[error(
+        "this is a shard with {0} partitions; start it with `cluster-enabled yes` and `databases {0}`"
+    )]
+    Partitions(usize),
 }
 
 /// The reason why a full resync was refused or could not continue. The receiver keeps its old state.

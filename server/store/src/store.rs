@@ -1,6 +1,6 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
-use crate::database::{Database, OpenReport, Options, Receipt};
+use crate::database::{Database, OpenReport, Options, Receipt, Residence, Tenancy};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
 use crate::listener::Listener;
@@ -8,7 +8,7 @@ use crate::numbering::Numberings;
 use crate::observer::Observer;
 use crate::tree::Engine;
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -29,6 +29,8 @@ pub struct Store {
     opening: Mutex<Option<Origin>>,
     /// Numbers of the databases that refuse local writes.
     closed: Mutex<BTreeSet<u32>>,
+    /// The residences that were set, by number. They change under `opening`.
+    residences: Mutex<BTreeMap<u32, Residence>>,
     listener: Mutex<Option<Arc<dyn Listener>>>,
     /// Set under `opening`.
     observer: OnceLock<Arc<dyn Observer>>,
@@ -67,6 +69,7 @@ impl Store {
             system: OnceLock::new(),
             opening,
             closed: Mutex::default(),
+            residences: Mutex::default(),
             listener: Mutex::new(None),
             observer: OnceLock::new(),
             tracks_commits: AtomicBool::new(false),
@@ -179,8 +182,9 @@ impl Store {
         let writer = self.opening.lock();
         if slot.get().is_none() {
             let (database, _) = self.open_one(number)?;
+            database.reside(self.residence(number));
             if let Some(origin) = *writer {
-                database.begin_origin(origin);
+                database.write_for(origin);
             }
             database.track_commits(self.tracks_commits.load(Ordering::Relaxed));
             if let Some(observer) = self.observer.get() {
@@ -202,7 +206,7 @@ impl Store {
     pub fn listen(&self, listener: Arc<dyn Listener>) {
         let mut current = self.listener.lock();
         let listener = current.get_or_insert(listener);
-        for database in self.selectable() {
+        for database in self.slots.iter().filter_map(OnceLock::get) {
             drop(database.cells.listener.set(Arc::clone(listener)));
         }
     }
@@ -211,20 +215,55 @@ impl Store {
     pub fn observe(&self, observer: Arc<dyn Observer>) {
         let _opening = self.opening.lock();
         let observer = self.observer.get_or_init(|| observer);
-        for database in self.opened() {
+        for database in self.all() {
             let numbered = (database.number, Arc::clone(observer));
             drop(database.cells.observer.set(numbered));
         }
     }
 
-    /// Iterates over the open databases in order, with the system database last.
+    /// Iterates over the open databases, including absent ones.
+    fn all(&self) -> impl Iterator<Item = &Arc<Database>> {
+        self.slots
+            .iter()
+            .chain([&self.system])
+            .filter_map(OnceLock::get)
+    }
+
+    /// Iterates over the open databases in order, with the system database last. Absent ones are left out.
     pub fn opened(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.selectable().chain(self.system.get())
     }
 
     /// Iterates over the open databases that clients can select, in order.
     pub fn selectable(&self) -> impl Iterator<Item = &Arc<Database>> {
-        self.slots.iter().filter_map(OnceLock::get)
+        let open = self.slots.iter().filter_map(OnceLock::get);
+        open.filter(|it| it.tenancy() != Tenancy::Absent)
+    }
+
+    /// Iterates over the absent databases that were not [discarded](Database::discard) yet.
+    pub fn leftovers(&self) -> impl Iterator<Item = &Arc<Database>> {
+        self.all().filter(|it| it.is_leftover())
+    }
+
+    /// Returns the residence of a database, whether or not it is open.
+    pub fn residence(&self, number: u32) -> Residence {
+        let residences = self.residences.lock();
+        residences.get(&number).copied().unwrap_or_default()
+    }
+
+    /// Sets the residence of a database, also if it is opened later.
+    pub fn set_residence(&self, number: u32, residence: Residence) {
+        if self.residence(number) == residence {
+            return;
+        }
+        let writer = self.opening.lock();
+        self.residences.lock().insert(number, residence);
+        if let Some(database) = self.get(number) {
+            database.reside(residence);
+            if let Some(origin) = *writer {
+                database.write_for(origin);
+            }
+        }
     }
 
     /// Makes all databases accept local writes under `origin`, including those that are opened later.
@@ -232,7 +271,7 @@ impl Store {
         let mut writer = self.opening.lock();
         *writer = Some(origin);
         for database in self.opened() {
-            database.begin_origin(origin);
+            database.write_for(origin);
         }
     }
 
@@ -250,7 +289,7 @@ impl Store {
     pub fn track_commits(&self, is_tracked: bool) {
         let _opening = self.opening.lock();
         self.tracks_commits.store(is_tracked, Ordering::Relaxed);
-        for database in self.opened() {
+        for database in self.all() {
             database.track_commits(is_tracked);
         }
     }

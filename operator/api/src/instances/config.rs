@@ -67,7 +67,7 @@ pub const OPERATOR_KEYS: [&str; 59] = [
 ];
 
 /// Keys that users may set and that take effect when a server starts.
-pub const START_KEYS: [&str; 14] = [
+pub const START_KEYS: [&str; 15] = [
     "rw-port",
     "tcp-backlog",
     "tcp-keepalive",
@@ -76,6 +76,7 @@ pub const START_KEYS: [&str; 14] = [
     "proto-max-bulk-len",
     "client-query-buffer-limit",
     "databases",
+    "cluster-enabled",
     "binlog-file-size",
     "max-rsync-parallel-num",
     "member-absence-bound",

@@ -21,6 +21,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| format!("{:o}", c.unixsocketperm)
     ),
     key!(
+        "cluster-enabled",
+        AtStart,
+        One,
+        |c, v| c.cluster_enabled = value::flag(v)?,
+        |c| show::yes_no(c.cluster_enabled)
+    ),
+    key!(
         "sentinel-port",
         AtStart,
         One,

@@ -243,10 +243,6 @@ fn config_set_refuses_in_redis_words_and_names_the_remedy() {
         (&[("timeout", "1"), ("timeout", "1")], {
             "CONFIG SET failed (possibly related to argument 'timeout') - duplicate parameter; give it once"
         }),
-        (&[("cluster-enabled", "yes")], {
-            "CONFIG SET failed (possibly related to argument 'cluster-enabled') - `cluster-enabled` is not \
-             supported: cluster mode does not exist; use two masters (`double-master-*`) instead"
-        }),
     ];
     for (pairs, message) in cases {
         let error = Config::default().set(pairs).unwrap_err().to_string();

@@ -3,6 +3,7 @@
 use super::rules::Rule;
 use super::state::Quorum;
 use tandem_store::Store;
+use tandem_store::database::Tenancy;
 
 /// Everything that commands may have seen up to one moment.
 #[derive(Debug, Clone)]
@@ -27,7 +28,9 @@ pub enum Passage {
 impl Barrier {
     /// Sets a barrier after commands have run. `generation` is that of the quorum before the first of them began.
     pub fn new(store: &Store, generation: u64, now_ms: u64) -> Self {
-        let all = store.opened().map(|it| (it, it.last_record()));
+        // No client has seen a partition that is arriving, and the writes to one that has left are committed.
+        let seen = store.opened().filter(|it| it.tenancy() <= Tenancy::Closing);
+        let all = seen.map(|it| (it, it.last_record()));
         let uncommitted = all.filter(|(database, lsn)| database.committed() < *lsn);
         Self {
             generation,

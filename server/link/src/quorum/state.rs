@@ -371,7 +371,11 @@ impl Quorum {
         (is_first, is_durable): (bool, bool),
         now_ms: u64,
     ) -> Result<(), QuorumError> {
-        if is_first {
+        let is_synced = || {
+            let standing = self.standing.lock();
+            standing.synced == standing.promised && !standing.is_doubtful
+        };
+        if is_first && (is_durable || !is_synced()) {
             sync_logs(store)?;
         }
         self.change(|standing| {

@@ -2,7 +2,7 @@
 
 use super::flow::Flow;
 use super::replication::{LINKS_NOT_UP, ok_or_error};
-use super::{bulk, quorum, rw};
+use super::{bulk, quorum, rw, shards};
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
@@ -72,6 +72,9 @@ pub(super) fn run(
             );
         }
         (Ok(Command::Quorum(command)), Some(links)) => return quorum::run(server, links, command),
+        (Ok(Command::Shards(command)), Some(links)) => {
+            return shards::run(server, &links.shared, session, command);
+        }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
             ok_or_error(links.follow(epoch, primary), reply);

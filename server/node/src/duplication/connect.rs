@@ -2,11 +2,11 @@
 //! what the connection is for; from then on it does not matter which side has dialled.
 
 use super::gateway::{Gateway, Plan};
-use super::tasks::Tasks;
 use super::tunnel::Line;
 use super::{control, data, tls, tunnel};
 use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
 use crate::base::random::random_u64;
+use crate::base::tasks::Tasks;
 use crate::replication::accept::UNAUTHENTICATED_LIMITS;
 use anyhow::{Context as _, Result, anyhow, bail};
 use rustls::server::Acceptor;

@@ -1,30 +1,19 @@
-//! The session of one database in one direction. It is that of two peers, without the agreement on a
-//! data set and its members, which the catalog has replaced.
+//! The session of one database with another cluster, in one direction. The catalog replaces the agreement of two peers
+//! on a data set and its members.
 
 use super::gateway::Gateway;
 use super::tunnel;
 use super::tunnel::Line;
-use crate::base::machine::now;
-use crate::instance::identity::Target;
-use crate::replication::accept::read_receiver;
-use crate::replication::downstream::Downstream;
-use crate::replication::handshake::{Adoption, Agreed, hello};
-use crate::replication::receive::pull;
-use crate::replication::send::send_frames;
-use crate::replication::shared::Settings;
-use crate::replication::upstream::{LinkSpec, Upstream};
-use crate::replication::wire::{read_frame, write_message};
-use anyhow::{Context as _, Result, bail};
+use crate::replication::single;
+use crate::replication::upstream::Upstream;
+use anyhow::{Context as _, Result};
 use std::sync::Arc;
-use std::time::Duration;
 use tandem_link::duplication::{Flow, Pace};
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, WelcomeDatabase};
+use tandem_link::message::{Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
-use tandem_link::{Decision, Frontier, FullMode, Message, SourceSession, Verdict, Welcome};
-use tandem_proto::status::LinkKind;
+use tandem_link::{Frontier, FullMode, Verdict};
 use tandem_proto::status::duplication::{FailMode, Phase};
 use tokio::io::DuplexStream;
-use tokio::task::block_in_place;
 
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
@@ -79,16 +68,8 @@ pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error
     });
 }
 
-/// Returns the settings of a session. It has no timeout: only the tunnel sees whether a large frame is moving.
-fn settings(gateway: &Gateway) -> Settings {
-    Settings {
-        timeout: Duration::MAX,
-        ..gateway.shared.settings()
-    }
-}
-
-async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream) -> Result<()> {
-    let (shared, mut settings) = (&gateway.shared, settings(gateway));
+async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, pipe: DuplexStream) -> Result<()> {
+    let mut settings = single::settings(&gateway.shared);
     let sizes = &mut settings.source.sizes;
     if pace.records > 0 {
         sizes.records = sizes.records.min(pace.records.div_ceil(PACED_BATCHES));
@@ -97,53 +78,16 @@ async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, mut pipe: DuplexStream
         sizes.bytes = sizes.bytes.min(pace.bytes.div_ceil(PACED_BATCHES) as usize);
         sizes.part_bytes = sizes.bytes;
     }
-    let (store, meta) = (&shared.instance.store, shared.instance.meta());
-    let mut buffer = Vec::new();
-    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
-    let Message::Hello(hello) = Message::decode(&buffer)? else {
-        bail!("the session does not begin with a hello");
-    };
-    let run = shared.endpoint.run();
-    let answer = block_in_place(|| answer(gateway, flow, &hello))?;
-    let verdict = answer.verdict.clone();
-    let welcome = Welcome {
-        cluster_id: meta.cluster_id,
-        server_id: meta.server_id,
-        instance_id: meta.instance_id,
-        run,
-        epoch: meta.epoch,
-        port: settings.port,
-        databases: vec![answer],
-        lead: tandem_link::message::Lead::Unknown,
-    };
-    write_message(
-        &mut pipe,
-        &Message::Welcome(welcome.clone().into()),
-        settings.timeout,
+    let answer = |hello: &Hello| answer(gateway, flow, hello);
+    let attached = |it: &Arc<Receiver>| gateway.with_sessions(flow.id, |all| all.outgoing.add(it));
+    single::send(
+        &gateway.shared,
+        &settings,
+        (&flow.remote, pipe),
+        answer,
+        attached,
     )
-    .await?;
-    if let Verdict::Refused(refusal) = verdict {
-        bail!(refusal);
-    }
-    let receiver = Arc::new(Receiver::new(&hello, flow.remote.clone(), None, now()));
-    let downstream = Downstream::new(Arc::clone(&receiver), &hello);
-    let said = (&Arc::from(hello), &welcome);
-    let mut session = SourceSession::begin(
-        store,
-        &shared.endpoint,
-        &receiver,
-        said,
-        settings.source,
-        now(),
-    )?;
-    session.exclude_other_databases();
-    gateway.with_sessions(flow.id, |all| all.outgoing.add(&receiver));
-    let (mut reading, mut writing) = tokio::io::split(pipe);
-    tokio::select! {
-        ended = send_frames(shared, &settings, &downstream, &mut session, &mut writing) => ended?,
-        ended = read_receiver(shared, &settings, &downstream, &mut reading) => ended?,
-    }
-    bail!("{} has ended the session; see its status", flow.remote)
+    .await
 }
 
 /// Chooses between a partial and a full resync.
@@ -170,44 +114,11 @@ fn answer(gateway: &Gateway, flow: &Flow, hello: &Hello) -> Result<WelcomeDataba
     Ok(answer)
 }
 
-async fn receive(gateway: &Gateway, flow: &Flow, mut pipe: DuplexStream) -> Result<()> {
-    let (shared, settings) = (&gateway.shared, settings(gateway));
-    block_in_place(|| shared.instance.store.database(flow.database))?;
-    let requested = gateway.with_sessions(flow.id, |all| all.requested_resync.take());
-    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, requested);
-    hello.merges_lost_place = true;
-    hello.databases.retain(|held| held.number == flow.database);
-    write_message(
-        &mut pipe,
-        &Message::Hello(hello.clone().into()),
-        settings.timeout,
-    )
-    .await?;
-    let mut buffer = Vec::new();
-    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
-    let Message::Welcome(welcome) = Message::decode(&buffer)? else {
-        bail!("the hello was not answered");
-    };
-    let wanted = LinkSpec {
-        kind: LinkKind::Peer,
-        target: Target {
-            host: flow.remote.clone(),
-            port: welcome.port,
-        },
-        expected: None,
-        incarnation: hello.own.map_or(0, |own| own.incarnation),
-        run: hello.run,
-    };
-    let agreed = Agreed {
-        adoption: Adoption::new(&wanted, &welcome, Decision::default()),
-        hello,
-        welcome: *welcome,
-    };
-    let upstream = Upstream::new(wanted, None);
-    gateway.with_sessions(flow.id, |all| all.incoming.add(&upstream));
-    let ended = pull(shared, &upstream, &settings, agreed, pipe).await;
-    gateway.with_sessions(flow.id, |all| {
-        all.requested_resync = *upstream.requested_resync.lock();
-    });
-    Ok(ended?)
+async fn receive(gateway: &Gateway, flow: &Flow, pipe: DuplexStream) -> Result<()> {
+    let mut requested = gateway.with_sessions(flow.id, |all| all.requested_resync.take());
+    let attached = |it: &Arc<Upstream>| gateway.with_sessions(flow.id, |all| all.incoming.add(it));
+    let (shared, source) = (&gateway.shared, (flow.remote.as_str(), pipe));
+    let ended = single::receive(shared, flow.database, source, &mut requested, attached).await;
+    gateway.with_sessions(flow.id, |all| all.requested_resync = requested);
+    ended
 }

@@ -1,8 +1,8 @@
 //! The loop that keeps the catalog current and starts the connections that it calls for.
 
 use super::gateway::{Gateway, Plan};
-use super::tasks::Tasks;
 use super::{connect, group};
+use crate::base::tasks::Tasks;
 use crate::replication::Links;
 use std::convert::Infallible;
 use std::sync::Arc;

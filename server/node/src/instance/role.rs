@@ -170,7 +170,7 @@ impl Instance {
     fn is_open(&self, origin: &Origin) -> bool {
         self.store.opened().any(|database| {
             let commit = database.commit();
-            let history = &commit.history;
+            let (history, origin) = (&commit.history, &database.origin_for(*origin));
             let index = history.origins.get(origin);
             index.is_some_and(|index| history.vv.high(index) > 0)
                 && !history.ends.contains_key(origin)

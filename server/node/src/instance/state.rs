@@ -6,6 +6,7 @@ use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
 use super::routing::SharedRouting;
+use super::shards::Shards;
 use super::syncer::Syncer;
 use super::tenure::SharedTenure;
 use crate::base::machine::{Machine, uptime_ms};
@@ -45,6 +46,8 @@ pub struct Instance {
     pub syncer: Syncer,
     /// Duplications to other clusters.
     pub(crate) catalog: StoredCatalog,
+    /// The map and the partitions of a sharded cluster.
+    pub(crate) shards: Shards,
     /// Held by `SWAPDB` and by `DUP`, which exclude each other.
     pub(crate) swapping: parking_lot::Mutex<()>,
     /// Evidence that this instance has not been replaced.
@@ -149,6 +152,7 @@ impl Instance {
             writing: Mutex::default(),
             is_primary: AtomicBool::default(),
             store,
+            shards: Shards::new(&config),
             config: RwLock::new(config),
             started: Instant::now(),
             import: Import::default(),
@@ -247,8 +251,16 @@ impl Instance {
             .collect()
     }
 
-    /// Reads the catalog of duplications, and closes the databases that another cluster writes.
+    /// Reads the map and the marks of moves, and closes the partitions that another shard writes.
+    pub(crate) fn refresh_shards(&self) -> Result<(), StoreError> {
+        let server_id = self.meta.read().server_id;
+        self.shards
+            .refresh(&self.store, (server_id, self.clock.now()))
+    }
+
+    /// Reads the catalog of duplications and the map of shards, and closes the databases that others write.
     pub(crate) fn refresh_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
+        self.refresh_shards()?;
         self.catalog.refresh(&self.store, self.clock.now())
     }
 
@@ -308,7 +320,7 @@ impl Instance {
         self.routing.set_primary(is_primary);
     }
 
-    pub(super) fn bump(&self) {
+    pub(crate) fn bump(&self) {
         self.mirror_meta();
         self.generation.fetch_add(1, Ordering::AcqRel);
         self.changed.notify_waiters();

@@ -292,6 +292,7 @@ fn serve(
     let start = async { Links::start(Arc::clone(instance), frontend, &link_addresses) };
     let links = runtime.block_on(start)?;
     server.set_links(Arc::clone(&links));
+    crate::moves::start(&server, &links.shared);
     server.spawn(quorum::resume::run(Arc::clone(&server), links));
     server.refresh_link_health();
     if let Err(error) = Control::lock(&server).resume() {

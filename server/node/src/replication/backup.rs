@@ -1,6 +1,7 @@
 //! The backup, restore or reading of the log that a client has begun. It ends with the connection.
 
 use super::archive::Reading;
+use super::single::Tunnel;
 use crate::instance::Instance;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -20,6 +21,8 @@ pub(crate) enum Transfer {
     Backup(u32, Box<Export>, Bytes),
     Restore(u32, Box<Restore>),
     Archive(Box<Reading>),
+    /// A partition that moves to the client, which is another shard.
+    Partition(Box<Tunnel>),
 }
 
 impl std::fmt::Debug for Transfer {

@@ -48,6 +48,7 @@ pub(crate) fn write(
         .iter()
         .all(|sibling| links.holds_all_of(&sibling.instance_id));
     let removed = links.removed();
+    let marks = instance.shards.layout().map(|it| it.marks);
     let mut wrote = false;
     // After a failover, a swap may have arrived in only one of its databases. A failure to open is retried.
     let numberings = instance.store.numberings();
@@ -57,7 +58,13 @@ pub(crate) fn write(
     for database in instance.store.opened() {
         let (closes, asked) = if settled {
             let commit = database.commit();
-            let closes = closable(&commit, &meta, &removed, database.number);
+            let former = marks.map(|it| it.former_masters(&commit.history));
+            let closes = closable(
+                &commit,
+                &meta,
+                (&removed, &former.unwrap_or_default()),
+                database,
+            );
             let (history, own) = (&commit.history, commit.own());
             let is_awaited = own.is_some_and(|own| history.is_settlement_awaited(own));
             let is_unsettled = own.is_some_and(|own| !history.is_settled(own));
@@ -110,8 +117,13 @@ fn write_heartbeat(
 /// Returns the origins that this group has to close: previous origins of this instance, with any server id; origins of
 /// the group with a lower epoch; and origins of groups that were removed here, unless they know of the removal. The
 /// server id alone is not sufficient, because another group with the same id may write under the current epoch. All
-/// records of a removed group came through this instance.
-fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> Vec<Origin> {
+/// records of a removed group came through this instance. So did those of the `former` masters of a partition.
+fn closable(
+    commit: &Commit,
+    meta: &Meta,
+    (removed, former): (&Removed, &BTreeSet<u32>),
+    database: &Database,
+) -> Vec<Origin> {
     let history = &commit.history;
     let Some(own) = commit.own() else {
         return Vec::new();
@@ -119,7 +131,7 @@ fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> V
     let was_removed = |index: OriginIndex, origin: &Origin| {
         let frontiers = removed.get(&origin.server_id);
         let frontier = frontiers
-            .and_then(|frontiers| frontiers.get(&database))
+            .and_then(|frontiers| frontiers.get(&database.number))
             .filter(|frontier| frontier.knows(origin));
         let context = history.last_context(index);
         let seen = frontier.zip(context);
@@ -130,7 +142,8 @@ fn closable(commit: &Commit, meta: &Meta, removed: &Removed, database: u32) -> V
             || meta
                 .lives
                 .iter()
-                .any(|ended| Origin::from(*ended) == *origin)
+                .any(|ended| database.origin_for(Origin::from(*ended)) == *origin)
+            || (former.contains(&origin.server_id) && !meta.groups().contains(&origin.server_id))
     };
     history.closable(own, |index, origin| {
         is_ended(origin) || was_removed(index, origin)
@@ -185,9 +198,14 @@ mod tests {
         }
         let found = || -> BTreeSet<Origin> {
             let commit = database.commit();
-            closable(&commit, &instance.meta(), &Removed::new(), 0)
-                .into_iter()
-                .collect()
+            closable(
+                &commit,
+                &instance.meta(),
+                (&Removed::new(), &BTreeSet::new()),
+                &database,
+            )
+            .into_iter()
+            .collect()
         };
         assert_eq!(found(), BTreeSet::from([earlier, superseded]));
 

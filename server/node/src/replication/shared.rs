@@ -22,6 +22,7 @@ use tandem_link::Endpoint;
 use tandem_link::endpoint::Slots;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_merge::Origin;
+use tandem_proto::status::LinkKind;
 use tandem_store::StoreError;
 
 pub(crate) struct Shared {
@@ -140,7 +141,20 @@ impl Shared {
         self.instance.current_origin()
     }
 
-    /// Applies the users and duplications in the system database.
+    /// Repeats the handshakes that have described local data, after some of it was discarded.
+    pub(crate) fn restart_links(&self) {
+        self.endpoint.begin_run();
+        self.instance.bump();
+        let receivers = self.receivers.lock();
+        for one in receivers
+            .iter()
+            .filter(|it| it.receiver.kind == LinkKind::Peer)
+        {
+            one.close("a partition was removed");
+        }
+    }
+
+    /// Applies the users, duplications and shards in the system database.
     pub(super) fn load_system_state(&self) -> Result<(), StoreError> {
         let instance = &self.instance;
         instance.refresh_catalog()?;

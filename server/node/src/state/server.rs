@@ -1,6 +1,7 @@
 //! State that all client sessions share.
 
 use super::accept_health::AcceptHealth;
+use super::arrivals::Arrivals;
 use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
@@ -67,6 +68,7 @@ pub struct Server {
     /// Keys that clients have cached.
     pub tracker: Arc<Tracker>,
     pub(crate) feed: Arc<Feed>,
+    pub(crate) arrivals: Arrivals,
     /// State of `CLIENT PAUSE`.
     pub pause: Pause,
     pub(crate) rate_limits: RateLimits,
@@ -111,6 +113,7 @@ impl Server {
             scripts: Scripts::default(),
             functions: Functions::default(),
             tracker: Arc::default(),
+            arrivals: Arrivals::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),
             eviction: EvictionState::default(),

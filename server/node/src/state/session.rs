@@ -32,6 +32,8 @@ pub struct Transaction {
     pub broken: bool,
     /// Size of the commands in bytes.
     pub bytes: usize,
+    /// The hash slot of their keys, in a sharded cluster.
+    pub slot: Option<u16>,
 }
 
 /// The keys that are watched by `WATCH`, with the number of their database.
@@ -127,6 +129,10 @@ pub struct Session {
     pub name: Vec<u8>,
     /// Stored number of the selected database.
     pub database: u32,
+    /// In a sharded cluster, the slot of the last command with keys. Its partition is the selected database.
+    pub hash_slot: u16,
+    /// Uptime since which the current command has waited for its partition to arrive.
+    pub waiting_since_ms: Option<u64>,
     /// The numbering for the current command.
     pub numbering: Arc<Numbering>,
     /// Version of the numberings at the last [`Session::follow_swaps`].
@@ -239,6 +245,8 @@ impl Session {
             is_postponed: false,
             penalty: None,
             transfer: None,
+            hash_slot: 0,
+            waiting_since_ms: None,
             feed_options: follower::Options::default(),
             outlet: None,
             last_command: None,
@@ -425,6 +433,8 @@ impl Session {
             subscriptions: None,
             writes: Writes::default(),
             transfer: None,
+            hash_slot: 0,
+            waiting_since_ms: None,
             outlet: None,
             ..*self
         }

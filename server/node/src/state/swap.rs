@@ -122,7 +122,8 @@ impl Server {
         self.tracker.replaced();
     }
 
-    fn await_commands(&self) {
+    /// Blocks until the commands that are under way have ended.
+    pub(crate) fn await_commands(&self) {
         let deadline = Instant::now() + WORKERS_TIMEOUT;
         self.await_workers(|| Instant::now() > deadline);
     }

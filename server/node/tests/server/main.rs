@@ -36,6 +36,7 @@ mod restart;
 mod rw;
 mod scripts;
 mod sentinel;
+mod shards;
 mod stalls;
 mod support;
 mod swap;

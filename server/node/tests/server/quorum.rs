@@ -8,7 +8,7 @@ use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::value::Value;
 
 /// Starts three voters. The first is the primary.
-fn group(words: &[&str]) -> [Site; 3] {
+pub(crate) fn group(words: &[&str]) -> [Site; 3] {
     let mut sites = [(); 3].map(|()| Site::prepare(words));
     let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
     for (at, site) in sites.iter_mut().enumerate() {

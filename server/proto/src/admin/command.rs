@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
 use crate::secret::Secret;
+use crate::shards::{Assignment, Move};
 use crate::status::Route;
 use crate::status::quorum::{Term, Voters};
 
@@ -54,6 +55,21 @@ pub enum AdminCommand {
     Import(ImportCommand),
     /// A subcommand that reads or writes a whole database.
     Bulk(BulkCommand),
+    /// `SHARDS ...`: sets the map of a sharded cluster, or moves a partition.
+    Shards(ShardsCommand),
+}
+
+/// A subcommand of `TANDEM SHARDS`. A move is written as the id of the cluster, the partition and its number.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ShardsCommand {
+    /// `STATUS`: returns the [status](crate::shards::ShardStatus) as JSON.
+    Status,
+    /// `SET assignment`: stores a map, which is given as JSON, unless a newer one is stored.
+    Set(Assignment),
+    /// `PULL move bytes`: exchanges bytes of the replication session that sends a partition to its new shard.
+    Pull(Move, Vec<u8>),
+    /// `GIVE move`: stops serving the partition, if the session on this connection has caught up.
+    Give(Move),
 }
 
 /// A master of another group with which an instance exchanges writes.

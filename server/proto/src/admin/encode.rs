@@ -4,9 +4,11 @@ use std::fmt::Display;
 
 use super::command::{
     AdminCommand, ArchiveCommand, BulkCommand, ImportCommand, QuorumCommand, RwCommand,
+    ShardsCommand,
 };
 use crate::address::Address;
 use crate::secret::Secret;
+use crate::shards::Move;
 use crate::status::Route;
 use crate::status::quorum::Voters;
 
@@ -34,6 +36,7 @@ impl AdminCommand {
             Self::Bulk(BulkCommand::SliceDigests { .. }) => "SLICEDIGESTS",
             Self::Bulk(BulkCommand::KeyDigests { .. }) => "KEYDIGESTS",
             Self::Bulk(BulkCommand::Archive(_)) => "ARCHIVE",
+            Self::Shards(_) => "SHARDS",
         }
     }
 
@@ -103,6 +106,7 @@ impl AdminCommand {
             }
             Self::Bulk(BulkCommand::KeyDigests { database, slice }) => out.arg(database).arg(slice),
             Self::Bulk(BulkCommand::Archive(command)) => out.archive(command),
+            Self::Shards(command) => out.shards(command),
         };
         out.0
     }
@@ -120,6 +124,22 @@ impl Encoder {
             ArchiveCommand::Stored(progress) => self.arg("STORED").bytes(progress.clone()),
             ArchiveCommand::End => self.arg("END"),
         }
+    }
+
+    fn shards(&mut self, command: &ShardsCommand) -> &mut Self {
+        match command {
+            ShardsCommand::Status => self.arg("STATUS"),
+            ShardsCommand::Set(assignment) => {
+                let json = serde_json::to_vec(assignment).unwrap_or_default();
+                self.arg("SET").bytes(json)
+            }
+            ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),
+            ShardsCommand::Give(id) => self.arg("GIVE").move_id(id),
+        }
+    }
+
+    fn move_id(&mut self, id: &Move) -> &mut Self {
+        self.arg(&id.cluster).arg(id.partition).arg(id.number)
     }
 
     fn bytes(&mut self, bytes: Vec<u8>) -> &mut Self {

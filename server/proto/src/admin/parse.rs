@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use super::command::{
     AdminCommand, ArchiveCommand, BulkCommand, ImportCommand, Peer, QuorumCommand, RwCommand,
+    ShardsCommand,
 };
 use crate::address::{Address, is_host};
 use crate::number::parse_i64;
 use crate::secret::Secret;
+use crate::shards::Move;
 use crate::status::quorum::{Term, Voters};
 use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
 
@@ -28,7 +30,7 @@ pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
          RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT, \
-         ARCHIVE"
+         ARCHIVE, SHARDS"
     )]
     Unknown,
     #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
@@ -57,6 +59,10 @@ pub enum ParseError {
     BulkUsage,
     #[error("ERR use TANDEM ARCHIVE HEAD, READ [position], STORED progress or END")]
     ArchiveUsage,
+    #[error(
+        "ERR use TANDEM SHARDS STATUS, SET assignment, PULL cluster partition move bytes or GIVE cluster partition move"
+    )]
+    ShardsUsage,
     #[error("ERR epoch is not a number")]
     InvalidEpoch,
     #[error("ERR Invalid master host")]
@@ -119,6 +125,7 @@ impl AdminCommand {
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
             (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
+            (b"shards", _) => Self::Shards(shards(args).ok_or(ParseError::ShardsUsage)?),
             (b"archive", _) => Self::Bulk(BulkCommand::Archive(archive(args)?)),
             (b"backup" | b"restore" | b"digest" | b"slicedigests" | b"keydigests", _) => {
                 Self::Bulk(bulk(&name, args, context)?)
@@ -339,6 +346,27 @@ fn archive(args: &[&[u8]]) -> Result<ArchiveCommand, ParseError> {
         [verb, progress] if is(verb, "stored") => ArchiveCommand::Stored(progress.to_vec()),
         [verb] if is(verb, "end") => ArchiveCommand::End,
         _ => return Err(ParseError::ArchiveUsage),
+    })
+}
+
+fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
+    let id = |cluster, partition, number| {
+        Some(Move {
+            cluster: text(cluster),
+            partition: integer(partition)?,
+            number: integer(number)?,
+        })
+    };
+    Some(match *args {
+        [verb] if is(verb, "status") => ShardsCommand::Status,
+        [verb, json] if is(verb, "set") => ShardsCommand::Set(serde_json::from_slice(json).ok()?),
+        [verb, cluster, partition, number, bytes] if is(verb, "pull") => {
+            ShardsCommand::Pull(id(cluster, partition, number)?, bytes.to_vec())
+        }
+        [verb, cluster, partition, number] if is(verb, "give") => {
+            ShardsCommand::Give(id(cluster, partition, number)?)
+        }
+        _ => return None,
     })
 }
 

@@ -144,7 +144,7 @@ fn invalid_arguments_have_their_golden_replies() {
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
              RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT, \
-             ARCHIVE",
+             ARCHIVE, SHARDS",
         ),
         (
             &["STATUS x", "STATUS PROBE 99", "STATUS PROBE 86400001"],

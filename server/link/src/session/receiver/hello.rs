@@ -13,7 +13,7 @@ pub fn held_databases(store: &Store, requested: Option<FullMode>) -> Vec<HelloDa
         // written until then. If opening fails, the first record reports the same error.
         drop(store.database(0));
     }
-    let held = store.opened().map(|database| {
+    let held = store.opened().chain(store.leftovers()).map(|database| {
         let commit = database.commit();
         HelloDatabase {
             number: database.number,

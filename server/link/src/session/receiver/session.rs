@@ -180,10 +180,7 @@ impl ReceiverSession {
 
     /// Whether everything that the source held at the handshake has been received.
     pub fn is_complete(&self) -> bool {
-        let is_complete = |incoming: &Incoming| {
-            incoming.full_resync.is_none() && incoming.lacks(&incoming.goal) == 0
-        };
-        self.databases.values().all(is_complete)
+        self.databases.values().all(Incoming::is_complete)
     }
 
     /// Whether a full resync is in progress.
@@ -246,8 +243,13 @@ impl ReceiverSession {
 
     fn has_caught_up(&self, host: &dyn Host) -> bool {
         let is_whole = |it: &Incoming| !it.database.has_holes() && it.database.log.check().is_ok();
+        // A voter that is synced in this term has all that earlier ones committed, and its acks of a database count
+        // only after the full resync. So a database that has just reached the leader need not stop the others.
+        let quorum = &self.endpoint.quorum;
+        let is_synced = quorum.synced() == quorum.promised();
+        let is_ready = |it: &Incoming| it.is_complete() || (is_synced && it.is_first_copy());
         self.refused.is_empty()
-            && self.is_complete()
+            && self.databases.values().all(is_ready)
             && self.databases.values().all(is_whole)
             && !host.has_unfinished_resync()
     }

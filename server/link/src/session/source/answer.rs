@@ -9,6 +9,7 @@ use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::database::Tenancy;
 use tandem_store::{Store, StoreError};
 
 /// Decides about each database that either side has. No database stays locked between two
@@ -46,6 +47,15 @@ pub fn answer_databases(
         .unwrap_or_default();
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
+        if store.residence(number).tenancy == Tenancy::Absent {
+            // The receiver drops its copy when it has the map. Until then, it is neither behind nor ahead.
+            return Ok(WelcomeDatabase {
+                number,
+                origins: theirs.origins,
+                vv: theirs.vv,
+                verdict: Verdict::Partial,
+            });
+        }
         if removed
             .get(&number)
             .is_some_and(|frontier| !frontier.is_reached_by(&theirs.origins, &theirs.vv))

@@ -14,13 +14,15 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector};
+use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
 use tandem_store::Database;
 
 /// Maximum number of head samples that wait for an ack. Further ones are dropped.
 const HEAD_SAMPLES_MAX: usize = 256;
+/// Bytes of log that a receiver applies in a few milliseconds.
+const NEAR_BYTES: u64 = 256 << 10;
 
 /// Progress of a receiver in one database.
 ///
@@ -69,6 +71,11 @@ impl DatabaseProgress {
             head_samples: VecDeque::new(),
             durable_ms: now.uptime_ms,
         }
+    }
+
+    /// Whether the receiver's acks describe the state of a full resync, which it does not use yet.
+    fn is_filling(&self) -> bool {
+        self.state != LinkState::Streaming && !self.has_switched
     }
 
     fn acked(&mut self, ack: &Ack) -> Result<bool, ProtocolViolation> {
@@ -142,6 +149,8 @@ pub struct Receiver {
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, DatabaseProgress>>,
+    /// Databases that it held at the handshake, although they were absent here.
+    leftovers: Mutex<Vec<u32>>,
     last_received_ms: AtomicU64,
     /// Term of the link if the source leads, and from the first vote on, whether the receiver was asked to sync.
     pub(super) voting: Mutex<Option<(Term, Option<bool>)>>,
@@ -191,6 +200,7 @@ impl Receiver {
             owner,
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
+            leftovers: Mutex::default(),
             last_received_ms: AtomicU64::new(now.uptime_ms),
             voting: Mutex::default(),
         }
@@ -293,6 +303,7 @@ impl Receiver {
             .progress
             .lock()
             .range(numbers)
+            .filter(|(_, it)| !it.is_filling())
             .map(|(_, it)| held(it))
             .collect();
         endpoint
@@ -340,6 +351,28 @@ impl Receiver {
             progress.view.lock().is_within(&vv)
         })
         .unwrap_or(true)
+    }
+
+    /// Whether the receiver follows the log of a database, and lacks so little that it will have it in a moment.
+    pub fn is_near(&self, database: &Database) -> bool {
+        let base = database.commit().history.base.clone();
+        let is_near = |progress: &mut DatabaseProgress| {
+            let lag = database.log.written().saturating_sub(progress.applied_lsn);
+            !progress.is_filling() && lag <= NEAR_BYTES && progress.view.lock().reaches(&base)
+        };
+        self.progress(database.number, is_near) == Some(true) || self.reaches(database)
+    }
+
+    pub(super) fn note_leftover(&self, database: u32) {
+        self.leftovers.lock().push(database);
+    }
+
+    /// Whether the receiver is known to hold records of a database.
+    pub fn has_copy(&self, database: u32) -> bool {
+        let holds_any =
+            |it: &mut DatabaseProgress| !it.view.lock().is_within(&VersionVector::new());
+        self.leftovers.lock().contains(&database)
+            || self.progress(database, holds_any) == Some(true)
     }
 
     /// Returns the LSN in the local log up to which the receiver holds all records durably.

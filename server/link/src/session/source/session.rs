@@ -5,6 +5,7 @@ use super::pulse::Pulse;
 use super::receiver::{DatabaseProgress, Receiver};
 use super::settings::SourceSettings;
 use crate::clock::Now;
+use crate::message::WelcomeDatabase;
 use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
@@ -14,8 +15,24 @@ use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::database::Sending;
+use tandem_store::database::{Sending, Tenancy};
 use tandem_store::{Database, Store};
+
+/// Whether an answer only repeats what the receiver holds, because the database was absent. If it has come back
+/// since, the answer need not match its table of origins.
+fn is_mirror(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
+    let is_repeated = |it: &HelloDatabase| {
+        it.number == answer.number && it.origins == answer.origins && it.vv == answer.vv
+    };
+    let can_continue = |database: &Arc<Database>| {
+        let (commit, answered) = (database.commit(), &answer.origins);
+        let known = commit.history.origins.iter().take(answered.len());
+        database.tenancy() != Tenancy::Absent && known.eq(answered.iter())
+    };
+    answer.verdict == Verdict::Partial
+        && hello.databases.iter().any(is_repeated)
+        && !store.get(answer.number).is_some_and(can_continue)
+}
 
 /// The source's session for one connection.
 pub struct SourceSession {
@@ -83,6 +100,8 @@ impl SourceSession {
             }
             if matches!(answer.verdict, Verdict::Refused(_)) {
                 session.refused.insert(answer.number);
+            } else if is_mirror(store, hello, answer) {
+                receiver.note_leftover(answer.number);
             } else if let Some(database) = store.get(answer.number) {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;

@@ -4,15 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use tokio::task::JoinSet;
 
 /// One task per key. Dropping the set aborts them.
-pub(super) struct Tasks<K>(BTreeMap<K, JoinSet<()>>);
+pub(crate) struct Tasks<K>(BTreeMap<K, JoinSet<()>>);
 
 impl<K: Ord + Clone> Tasks<K> {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(BTreeMap::new())
     }
 
     /// Starts the tasks of new keys, and aborts those of keys that are not wanted any more.
-    pub(super) fn follow<F>(&mut self, wanted: impl IntoIterator<Item = K>, start: impl Fn(K) -> F)
+    pub(crate) fn follow<F>(&mut self, wanted: impl IntoIterator<Item = K>, start: impl Fn(K) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {

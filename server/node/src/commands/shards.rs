@@ -1,0 +1,68 @@
+//! `TANDEM SHARDS`, which the operator and other shards send. Its subcommands run outside of the workers.
+
+use super::flow::Flow;
+use crate::moves::{self, leave};
+use crate::replication::backup::Transfer;
+use crate::replication::shared::Shared;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use anyhow::{Result, ensure};
+use parking_lot::Mutex;
+use std::sync::Arc;
+use tandem_proto::admin::ShardsCommand;
+use tandem_proto::reply::{Protocol, Reply};
+use tokio::task::block_in_place;
+
+pub(super) fn run(
+    server: &Arc<Server>,
+    shared: &Arc<Shared>,
+    session: &mut Session,
+    command: ShardsCommand,
+) -> Flow {
+    let (server, shared) = (Arc::clone(server), Arc::clone(shared));
+    let transfer = Arc::clone(session.transfer.get_or_insert_default());
+    Flow::Spawn(Box::pin(async move {
+        let answer = answer(&server, &shared, &transfer, command).await;
+        let mut bytes = Vec::new();
+        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
+        match answer {
+            Ok(Some(text)) => reply.bulk(&text),
+            Ok(None) => reply.ok(),
+            Err(error) => reply.error_display(format_args!("ERR {error:#}")),
+        }
+        bytes
+    }))
+}
+
+async fn answer(
+    server: &Server,
+    shared: &Arc<Shared>,
+    transfer: &Mutex<Transfer>,
+    command: ShardsCommand,
+) -> Result<Option<Vec<u8>>> {
+    ensure!(
+        server.instance.shards.is_enabled(),
+        "this instance is not part of a shard; start it with `cluster-enabled yes`"
+    );
+    match command {
+        ShardsCommand::Status => {
+            let status = block_in_place(|| moves::status(server, shared));
+            Ok(Some(serde_json::to_vec(&status)?))
+        }
+        ShardsCommand::Set(new) => block_in_place(|| moves::assign(shared, &new)).map(|()| None),
+        ShardsCommand::Pull(id, received) => {
+            let begun = match std::mem::take(&mut *transfer.lock()) {
+                Transfer::Partition(tunnel) => Some(*tunnel),
+                _ => None,
+            };
+            let (tunnel, piece) = leave::pull(shared, begun, &id, &received).await?;
+            *transfer.lock() = Transfer::Partition(tunnel.into());
+            Ok(Some(piece))
+        }
+        ShardsCommand::Give(id) => block_in_place(|| match &*transfer.lock() {
+            Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id),
+            _ => leave::give(shared, None, &id),
+        })
+        .map(|()| None),
+    }
+}

@@ -1,0 +1,186 @@
+//! The map of a sharded cluster, as a hash in the system database, and the partitions that follow from it.
+//!
+//! Each epoch has its own field, so that a late write of an older map cannot replace a newer one.
+
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_config::Config;
+use tandem_link::shards::{Handoff, Marks, Place};
+use tandem_merge::{Kind, Stamp, VersionVector};
+use tandem_proto::shards::{Assignment, Shard, partition_of};
+use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
+use tokio::sync::Notify;
+
+const KEY: &[u8] = b"shards";
+
+/// The map and the state of each partition at one moment.
+#[derive(Debug)]
+pub(crate) struct Layout {
+    pub(crate) assignment: Arc<Assignment>,
+    pub(crate) marks: Marks,
+    /// By number of the partition.
+    pub(crate) places: Vec<Place>,
+}
+
+impl Layout {
+    /// Iterates over the states of the partitions, with their numbers.
+    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u32, Place)> {
+        (0..).zip(self.places.iter().copied())
+    }
+
+    /// Returns the shard to which clients are sent for a partition. That can be ahead of the map.
+    pub(crate) fn owner(&self, partition: u32) -> u32 {
+        match self.places[partition as usize] {
+            Place::Here { .. } | Place::Due { .. } => self.assignment.shard,
+            Place::Leaving { to, .. } | Place::Left { to } => to,
+            Place::Arriving { from: owner } | Place::Absent { owner } => owner,
+        }
+    }
+
+    /// Returns the addresses of a shard; `None` if it is newer than the map.
+    pub(crate) fn shard(&self, number: u32) -> Option<&Shard> {
+        self.assignment.map.shards.get(&number)
+    }
+
+    /// Returns the last move in the local copy of a partition.
+    pub(crate) fn handoff(&self, database: &Database) -> Option<Handoff> {
+        self.marks.last_handoff(&database.commit().history)
+    }
+}
+
+/// The part of an instance in a sharded cluster.
+#[derive(Debug)]
+pub(crate) struct Shards {
+    /// Whether each partition is [`Place::Here`]. Empty without `cluster-enabled`.
+    is_served: Box<[AtomicBool]>,
+    layout: RwLock<Option<Arc<Layout>>>,
+    /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
+    read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
+    /// Signalled when the layout has changed.
+    pub(crate) changed: Notify,
+}
+
+impl Shards {
+    pub(super) fn new(config: &Config) -> Self {
+        let count = config.databases * u32::from(config.cluster_enabled);
+        Self {
+            is_served: (0..count).map(|_| AtomicBool::new(false)).collect(),
+            layout: RwLock::default(),
+            read: Mutex::default(),
+            changed: Notify::new(),
+        }
+    }
+
+    /// Whether the instance belongs to a shard.
+    #[inline]
+    pub(crate) fn is_enabled(&self) -> bool {
+        !self.is_served.is_empty()
+    }
+
+    #[inline]
+    pub(crate) fn partition_of(&self, slot: u16) -> u32 {
+        partition_of(slot, self.is_served.len() as u32)
+    }
+
+    /// Whether commands on a partition run here.
+    #[inline]
+    pub(crate) fn serves(&self, partition: u32) -> bool {
+        let flag = self.is_served.get(partition as usize);
+        flag.is_some_and(|it| it.load(Ordering::Acquire))
+    }
+
+    /// Returns the layout as of the last refresh; `None` before the first map.
+    pub(crate) fn layout(&self) -> Option<Arc<Layout>> {
+        self.layout.read().clone()
+    }
+
+    /// Reads the map and the marks. A partition that has left accepts no write after this call.
+    pub(super) fn refresh(
+        &self,
+        store: &Store,
+        (server_id, now): (u32, Stamp),
+    ) -> Result<(), StoreError> {
+        let Some(system) = store.get(SYSTEM) else {
+            return Ok(());
+        };
+        let mut read = self.read.lock();
+        if system.commit().history.vv != read.0 {
+            let locked = system.lock_one(KEY, now)?;
+            let vv = system.commit().history.vv.clone();
+            *read = (vv, stored(&locked)?.map(Arc::new));
+        }
+        let Some(assignment) = read.1.clone() else {
+            self.publish(None);
+            return Ok(());
+        };
+        let count = assignment.map.partitions.len();
+        if count != self.is_served.len() {
+            return Err(StoreError::Partitions(count));
+        }
+        let marks = Marks::of(&assignment.map.id);
+        let place = |(number, entry)| {
+            let database = store.get(number);
+            let handoff = database.and_then(|it| marks.last_handoff(&it.commit().history));
+            Place::of(entry, handoff.as_ref(), (assignment.shard, server_id))
+        };
+        let places: Vec<Place> = assignment.map.numbered().map(place).collect();
+        let is_same = |old: Arc<Layout>| old.places == places && old.assignment == assignment;
+        if self.layout().is_some_and(is_same) {
+            return Ok(());
+        }
+        let layout = Arc::new(Layout {
+            assignment,
+            marks,
+            places,
+        });
+        // Clients are sent to a database only while it is open.
+        let reside = |is_served: bool| {
+            for (number, place) in layout.numbered() {
+                if matches!(place, Place::Here { .. }) == is_served {
+                    store.set_residence(number, marks.residence(place));
+                }
+            }
+        };
+        reside(true);
+        self.publish(Some(&layout));
+        reside(false);
+        self.changed.notify_one();
+        Ok(())
+    }
+
+    fn publish(&self, layout: Option<&Arc<Layout>>) {
+        *self.layout.write() = layout.cloned();
+        for (number, flag) in self.is_served.iter().enumerate() {
+            let is_here = layout.is_some_and(|it| matches!(it.places[number], Place::Here { .. }));
+            flag.store(is_here, Ordering::Release);
+        }
+    }
+
+    /// Stores a map durably, unless a newer one is stored. It takes effect with the next refresh.
+    pub(crate) fn store(store: &Store, now: Stamp, new: &Assignment) -> Result<(), StoreError> {
+        let system = store.open_stored(SYSTEM)?;
+        let mut locked = system.lock_one(KEY, now)?;
+        locked.own().ok_or(StoreError::NotWriter)?;
+        if stored(&locked)?.is_none_or(|old| old.map.epoch < new.map.epoch) {
+            let value = serde_json::to_vec(new).unwrap_or_default();
+            let ((), effects) = locked.draft(|draft| {
+                draft.delete(KEY);
+                draft.put(KEY, Kind::Hash, &new.map.epoch.to_be_bytes(), &value);
+            })?;
+            locked.commit(&effects)?;
+        }
+        drop(locked);
+        system.flush_all()?;
+        system.sync().map(drop)
+    }
+}
+
+fn stored(locked: &Locked<'_>) -> Result<Option<Assignment>, StoreError> {
+    locked.read(|view| {
+        let draft = view.draft();
+        let values = draft.elements(KEY, Kind::Hash);
+        let all = values.filter_map(|(_, value)| serde_json::from_slice::<Assignment>(&value).ok());
+        all.max_by_key(|one| one.map.epoch)
+    })
+}

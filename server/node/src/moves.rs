@@ -1,0 +1,142 @@
+//! Moves partitions between shards. `tandem_link::shards` describes the steps and why they are safe.
+//!
+//! ```text
+//! new shard   arrive ── TANDEM SHARDS PULL, GIVE ──▶ leave   old shard
+//!                                                    discard, once the map says that the move is complete
+//! ```
+//!
+//! The new shard calls the address at which clients write to the old one, so a move follows a failover on either side.
+
+mod arrive;
+mod discard;
+mod group;
+pub(crate) mod leave;
+
+use crate::base::tasks::Tasks;
+use crate::instance::shards::{Layout, Shards};
+use crate::replication::shared::Shared;
+use crate::state::server::Server;
+use anyhow::{Context as _, Result, ensure};
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_link::shards::Place;
+use tandem_proto::shards::{Assignment, Move, ShardStatus};
+use tokio::task::block_in_place;
+
+/// Interval at which the marks are read while clients wait for a partition.
+const SWITCH_PERIOD: Duration = Duration::from_millis(1);
+/// The same during a copy.
+const COPY_PERIOD: Duration = Duration::from_millis(10);
+/// The same if the map orders no move.
+const IDLE_PERIOD: Duration = Duration::from_secs(1);
+
+/// Carries out the moves of the map until the runtime stops.
+pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
+    if server.instance.shards.is_enabled() {
+        server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
+        server.spawn(discard::run(Arc::clone(server), Arc::clone(shared)));
+    }
+}
+
+async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
+    let (instance, mut pulls) = (&shared.instance, Tasks::new());
+    loop {
+        let round = || {
+            instance.refresh_shards()?;
+            leave::close_partitions(&shared)
+        };
+        if let Err(error) = block_in_place(round) {
+            // Failures of the disk are reported elsewhere.
+            tracing::debug!(%error, "failed to update the partitions");
+        }
+        let layout = instance.shards.layout();
+        // A handshake is valid for one origin of this instance.
+        let origin = shared.own().filter(|_| group::is_entrance(instance));
+        let wanted = layout.iter().flat_map(|it| arrive::wanted(it));
+        pulls.follow(
+            wanted.filter_map(|(id, source)| Some((id, source, origin?))),
+            |(id, source, _)| arrive::run(Arc::clone(&server), Arc::clone(&shared), id, source),
+        );
+        let period = layout.map_or(IDLE_PERIOD, |it| period(&server, &it));
+        drop(tokio::time::timeout(period, instance.shards.changed.notified()).await);
+    }
+}
+
+fn period(server: &Server, layout: &Layout) -> Duration {
+    let of_partition = |(number, place): (u32, Place)| match place {
+        Place::Leaving { .. } | Place::Due { .. } => SWITCH_PERIOD,
+        Place::Arriving { .. } if server.arrivals.is_asked(number) => SWITCH_PERIOD,
+        Place::Arriving { .. } => COPY_PERIOD,
+        Place::Here { moves } => {
+            let entry = layout.assignment.map.partitions[number as usize];
+            let is_leaving = entry.to.is_some() && entry.moves == moves;
+            if is_leaving { COPY_PERIOD } else { IDLE_PERIOD }
+        }
+        Place::Left { .. } | Place::Absent { .. } => IDLE_PERIOD,
+    };
+    let periods = layout.numbered().map(of_partition);
+    periods.min().unwrap_or(IDLE_PERIOD)
+}
+
+/// Returns the id of the move of a partition that the map orders.
+fn move_of(layout: &Layout, partition: u32) -> Option<Move> {
+    let map = &layout.assignment.map;
+    let entry = map.partitions.get(partition as usize)?;
+    entry.to.map(|_| Move {
+        cluster: map.id.clone(),
+        partition,
+        number: entry.moves + 1,
+    })
+}
+
+/// Returns the reply to `TANDEM SHARDS STATUS`.
+pub(crate) fn status(server: &Server, shared: &Shared) -> ShardStatus {
+    let Some(layout) = shared.instance.shards.layout() else {
+        return ShardStatus::default();
+    };
+    ShardStatus {
+        assignment: Some(Assignment::clone(&layout.assignment)),
+        arrivals: arrive::report(server, shared, &layout),
+        leftovers: discard::leftovers(shared, &layout),
+    }
+}
+
+/// Stores a map and puts it into effect, unless a newer one is stored. Blocks.
+pub(crate) fn assign(shared: &Shared, new: &Assignment) -> Result<()> {
+    let (instance, map) = (&shared.instance, &new.map);
+    let store = &instance.store;
+    ensure!(
+        map.is_valid() && map.shards.contains_key(&new.shard),
+        "the map needs an id, and the address of this shard and of each one that a partition names"
+    );
+    ensure!(
+        map.partitions.len() == store.count() as usize,
+        "the map has {} partitions; set `databases` to that number",
+        map.partitions.len()
+    );
+    if let Some(layout) = instance.shards.layout() {
+        let old = &layout.assignment;
+        ensure!(
+            (&old.map.id, old.shard) == (&map.id, new.shard),
+            "this is shard {} of the cluster {}; start with empty volumes to make it another one",
+            old.shard,
+            old.map.id
+        );
+        for number in discard::leftovers(shared, &layout) {
+            ensure!(
+                map.epoch <= old.map.epoch || !map.partitions[number as usize].involves(new.shard),
+                "the previous copy of partition {number} is not removed yet; try again"
+            );
+        }
+    } else {
+        let is_unused = store.selectable().all(|it| it.last_record() == 0);
+        ensure!(
+            is_unused && !store.numberings().current().has_swapped(),
+            "this instance has data from before it became a shard; start with empty volumes, and use `tandem copy`"
+        );
+    }
+    Shards::store(store, instance.clock.now(), new)
+        .context("the map was not stored; send it to the primary")?;
+    instance.announce_log();
+    Ok(instance.refresh_shards()?)
+}

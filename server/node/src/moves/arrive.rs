@@ -1,0 +1,194 @@
+//! The new shard's part in a move: it follows the old one, and asks for the partition when it has caught up.
+
+use super::leave::PIECE_BYTES;
+use super::{group, move_of};
+use crate::base::machine::now;
+use crate::instance::caller::Caller;
+use crate::instance::shards::Layout;
+use crate::replication::shared::Shared;
+use crate::replication::single;
+use crate::replication::upstream::Upstream;
+use crate::state::server::Server;
+use anyhow::{Context as _, Result};
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tandem_link::shards::Place;
+use tandem_proto::Address;
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
+use tandem_proto::status::LinkState;
+use tandem_store::Database;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::time::sleep;
+
+/// Timeout of a command to the old shard.
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after a failed session.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Iterates over the moves whose data has to be fetched, each with the address of its old shard.
+pub(super) fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, Address)> {
+    layout.numbered().filter_map(|(number, place)| {
+        let (Place::Arriving { from } | Place::Due { from }) = place else {
+            return None;
+        };
+        Some((
+            move_of(layout, number)?,
+            layout.shard(from)?.primary.clone(),
+        ))
+    })
+}
+
+/// Fetches a partition until the task is aborted.
+pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, source: Address) {
+    let _fetching = server.arrivals.begin(id.partition);
+    let (name, mut requested, mut failure) = (source.to_string(), None, String::new());
+    loop {
+        let ((pipe, far), upstream) = (tokio::io::duplex(PIECE_BYTES), OnceLock::new());
+        let attached = |it: &Arc<Upstream>| drop(upstream.set(Arc::clone(it)));
+        let session = single::receive(
+            &shared,
+            id.partition,
+            (&name, far),
+            &mut requested,
+            attached,
+        );
+        let carrier = Carrier {
+            server: &server,
+            shared: &shared,
+            caller: Caller::new(source.clone(), None),
+            id: &id,
+            upstream: &upstream,
+        };
+        // Both run to their end, so that no two sessions apply records at once.
+        let (session, carried) = tokio::join!(session, carrier.run(pipe));
+        if let Err(error) = carried.and(session) {
+            let reason = error.to_string();
+            if reason != failure {
+                tracing::info!(partition = id.partition, reason, "move interrupted");
+            }
+            server.arrivals.explain(id.partition, &reason);
+            failure = reason;
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}
+
+/// Carries one session over a client connection to the old shard.
+struct Carrier<'a> {
+    server: &'a Server,
+    shared: &'a Shared,
+    caller: Caller,
+    id: &'a Move,
+    upstream: &'a OnceLock<Arc<Upstream>>,
+}
+
+impl Carrier<'_> {
+    async fn run(mut self, mut pipe: DuplexStream) -> Result<()> {
+        let mut is_given = false;
+        loop {
+            let mut piece = Vec::with_capacity(PIECE_BYTES / 16);
+            let read = std::future::ready(());
+            tokio::select! {
+                biased;
+                count = pipe.read_buf(&mut piece) => if count? == 0 { return Ok(()) },
+                () = read => {}
+            }
+            let reply = self
+                .call(ShardsCommand::Pull(self.id.clone(), piece))
+                .await?;
+            if pipe.write_all(&reply).await.is_err() {
+                return Ok(());
+            }
+            is_given = is_given || self.ask().await?;
+        }
+    }
+
+    /// Asks for the partition if the whole shard is ready for it. Returns whether the old shard has agreed.
+    async fn ask(&mut self) -> Result<bool> {
+        let (number, instance) = (self.id.partition, &self.shared.instance);
+        let arrivals = &self.server.arrivals;
+        let (Some(upstream), Some(database)) = (self.upstream.get(), instance.store.get(number))
+        else {
+            return Ok(false);
+        };
+        let is_due = |it: Arc<Layout>| matches!(it.places[number as usize], Place::Due { .. });
+        if instance.shards.layout().is_some_and(is_due) {
+            return Ok(true);
+        }
+        if let Some(reason) = self.obstacle(upstream, database) {
+            arrivals.explain(number, &reason);
+            return Ok(false);
+        }
+        // The old shard sends its clients here before its mark arrives.
+        arrivals.set_asked(number, true);
+        instance.shards.changed.notify_one();
+        let give = AdminCommand::Shards(ShardsCommand::Give(self.id.clone()));
+        let answer = self
+            .caller
+            .call(instance, &give.to_args(), CALL_TIMEOUT)
+            .await;
+        arrivals.set_asked(number, answer.is_ok());
+        match answer {
+            Ok(_) => Ok(true),
+            Err(error) if error.refusal().is_some() => {
+                arrivals.explain(number, &error.to_string());
+                Ok(false)
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn obstacle(&self, upstream: &Upstream, database: &Database) -> Option<String> {
+        let link = upstream.status();
+        if link.state != LinkState::Streaming {
+            return Some(link.reason);
+        }
+        group::straggler(self.shared, database).map(|name| format!("waiting for {name}"))
+    }
+
+    async fn call(&mut self, command: ShardsCommand) -> Result<Vec<u8>> {
+        let args = AdminCommand::Shards(command).to_args();
+        let reply = self.caller.call(&self.shared.instance, &args, CALL_TIMEOUT);
+        let reply = reply.await?;
+        Ok(reply
+            .as_bytes()
+            .context("the reply is not a piece")?
+            .to_vec())
+    }
+}
+
+/// Describes the moves to this shard.
+pub(super) fn report(server: &Server, shared: &Shared, layout: &Layout) -> BTreeMap<u32, Arrival> {
+    let (instance, assignment) = (&shared.instance, &layout.assignment);
+    let is_durable = |number: u32| {
+        let database = instance.store.get(number)?;
+        let reservations = &shared.endpoint.reservations;
+        let held = reservations.held_by_group(database, true, now());
+        let has_marks = held.lacks(&layout.handoff(database)?.records) == 0;
+        Some(has_marks && group::straggler(shared, database).is_none())
+    };
+    let describe = |number: u32| {
+        let (phase, reason) = match layout.places[number as usize] {
+            Place::Here { .. } if is_durable(number) == Some(true) => (ArrivalPhase::Complete, ""),
+            Place::Here { .. } => (
+                ArrivalPhase::Serving,
+                "waiting until all instances of the new shard have it on disk",
+            ),
+            Place::Due { .. } => (
+                ArrivalPhase::Switching,
+                "waiting for the instances of the old shard to stop writing",
+            ),
+            _ => (ArrivalPhase::Copying, ""),
+        };
+        let reason = match phase {
+            ArrivalPhase::Copying => server.arrivals.reason(number),
+            _ => reason.to_owned(),
+        };
+        (number, Arrival { phase, reason })
+    };
+    let moves = assignment.map.numbered();
+    let here = moves.filter(|(_, it)| it.to == Some(assignment.shard) && instance.is_writable());
+    here.map(|(number, _)| describe(number)).collect()
+}

@@ -1,0 +1,131 @@
+//! A session for one database in one direction, over a pipe. It is that of two peers, without their agreement on a
+//! data set and its members. Duplications and moves of partitions bring their own.
+
+use super::accept::read_receiver;
+use super::downstream::Downstream;
+use super::handshake::{Adoption, Agreed, hello};
+use super::receive::pull;
+use super::send::send_frames;
+use super::shared::{Settings, Shared};
+use super::upstream::{LinkSpec, Upstream};
+use super::wire::{read_frame, write_message};
+use crate::base::machine::now;
+use crate::instance::identity::Target;
+use anyhow::{Result, bail};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
+use tandem_link::source::Receiver;
+use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Welcome};
+use tandem_proto::status::LinkKind;
+use tokio::io::DuplexStream;
+use tokio::task::{JoinSet, block_in_place};
+
+/// A session whose receiver is a client, which reads and writes the pipe by commands. Dropping it ends the session.
+#[derive(Debug)]
+pub(crate) struct Tunnel {
+    pub(crate) database: u32,
+    pub(crate) pipe: DuplexStream,
+    /// Set after the handshake.
+    pub(crate) receiver: Arc<OnceLock<Arc<Receiver>>>,
+    pub(crate) session: JoinSet<Result<()>>,
+}
+
+/// Returns the settings of a session. It has no timeout: only the carrier of the pipe sees whether a large frame is
+/// moving.
+pub(crate) fn settings(shared: &Shared) -> Settings {
+    Settings {
+        timeout: Duration::MAX,
+        ..shared.settings()
+    }
+}
+
+/// Sends the database that `answer` decides about to the receiver called `name`, until the session fails.
+pub(crate) async fn send(
+    shared: &Shared,
+    settings: &Settings,
+    (name, mut pipe): (&str, DuplexStream),
+    answer: impl FnOnce(&Hello) -> Result<WelcomeDatabase>,
+    attached: impl FnOnce(&Arc<Receiver>),
+) -> Result<()> {
+    let (store, meta) = (&shared.instance.store, shared.instance.meta());
+    let mut buffer = Vec::new();
+    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
+    let Message::Hello(hello) = Message::decode(&buffer)? else {
+        bail!("the session does not begin with a hello");
+    };
+    let run = shared.endpoint.run();
+    let answer = block_in_place(|| answer(&hello))?;
+    let verdict = answer.verdict.clone();
+    let welcome = Welcome {
+        cluster_id: meta.cluster_id,
+        server_id: meta.server_id,
+        instance_id: meta.instance_id,
+        run,
+        epoch: meta.epoch,
+        port: settings.port,
+        databases: vec![answer],
+        lead: Lead::Unknown,
+    };
+    let message = Message::Welcome(welcome.clone().into());
+    write_message(&mut pipe, &message, settings.timeout).await?;
+    if let Verdict::Refused(refusal) = verdict {
+        bail!(refusal);
+    }
+    let receiver = Arc::new(Receiver::new(&hello, name.to_owned(), None, now()));
+    let downstream = Downstream::new(Arc::clone(&receiver), &hello);
+    let (endpoint, said) = (&shared.endpoint, (&Arc::from(hello), &welcome));
+    let mut session =
+        SourceSession::begin(store, endpoint, &receiver, said, settings.source, now())?;
+    session.exclude_other_databases();
+    attached(&receiver);
+    let (mut reading, mut writing) = tokio::io::split(pipe);
+    tokio::select! {
+        ended = send_frames(shared, settings, &downstream, &mut session, &mut writing) => ended?,
+        ended = read_receiver(shared, settings, &downstream, &mut reading) => ended?,
+    }
+    bail!("{name} has ended the session; see its status")
+}
+
+/// Receives a database from the source called `name`, until the session ends. `requested` carries the need for a full
+/// resync from one session to the next.
+pub(crate) async fn receive(
+    shared: &Arc<Shared>,
+    number: u32,
+    (name, mut pipe): (&str, DuplexStream),
+    requested: &mut Option<FullMode>,
+    attached: impl FnOnce(&Arc<Upstream>),
+) -> Result<()> {
+    let settings = settings(shared);
+    block_in_place(|| shared.instance.store.database(number))?;
+    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, *requested);
+    hello.merges_lost_place = true;
+    hello.databases.retain(|held| held.number == number);
+    let message = Message::Hello(hello.clone().into());
+    write_message(&mut pipe, &message, settings.timeout).await?;
+    let mut buffer = Vec::new();
+    read_frame(&mut pipe, &mut buffer, FRAME_BYTES_MAX, settings.timeout).await?;
+    let Message::Welcome(welcome) = Message::decode(&buffer)? else {
+        bail!("the hello was not answered");
+    };
+    let wanted = LinkSpec {
+        kind: LinkKind::Peer,
+        target: Target {
+            host: name.to_owned(),
+            port: welcome.port,
+        },
+        expected: None,
+        incarnation: hello.own.map_or(0, |own| own.incarnation),
+        run: hello.run,
+    };
+    let agreed = Agreed {
+        adoption: Adoption::new(&wanted, &welcome, Decision::default()),
+        hello,
+        welcome: *welcome,
+    };
+    let upstream = Upstream::new(wanted, None);
+    attached(&upstream);
+    let ended = pull(shared, &upstream, &settings, agreed, pipe).await;
+    *requested = *upstream.requested_resync.lock();
+    Ok(ended?)
+}

@@ -1,0 +1,153 @@
+//! Shards without an operator: the tests set the map themselves.
+
+mod moves;
+
+use crate::support::{Client, Site, until};
+use std::collections::BTreeMap;
+use tandem_proto::Address;
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::shards::{
+    ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus, partition_of, slot_of,
+};
+use tandem_proto::value::Value;
+
+const PARTITIONS: u32 = 4;
+/// Arguments of an instance of a shard.
+const SHARD: [&str; 4] = ["--cluster-enabled", "yes", "--databases", "4"];
+
+/// Returns the arguments of an instance of the shard with this server id.
+fn words(server_id: &str) -> Vec<&str> {
+    [&SHARD[..], &["--server-id", server_id]].concat()
+}
+
+/// Iterates over keys of a partition.
+fn keys_of(partition: u32) -> impl Iterator<Item = String> {
+    let is_inside =
+        move |key: &String| partition_of(slot_of(key.as_bytes()), PARTITIONS) == partition;
+    (0u64..)
+        .map(|number| format!("key{number}"))
+        .filter(is_inside)
+}
+
+fn key_of(partition: u32) -> String {
+    keys_of(partition).next().expect("a key")
+}
+
+fn address(port: u16) -> Address {
+    let host = "127.0.0.1".to_owned();
+    Address { host, port }
+}
+
+/// Does what the operator does.
+struct Cluster {
+    map: Map,
+}
+
+impl Cluster {
+    /// Gives the partitions to the shards with these primaries, in turn.
+    fn new(primaries: &[&Site]) -> Self {
+        let shard = |site: &&Site| Shard {
+            primary: address(site.port),
+            replicas: None,
+        };
+        let partition = |number| Partition {
+            shard: number % primaries.len() as u32,
+            ..Partition::default()
+        };
+        let map = Map {
+            id: "test".to_owned(),
+            epoch: 0,
+            shards: (0..).zip(primaries.iter().map(shard)).collect(),
+            partitions: (0..PARTITIONS).map(partition).collect(),
+        };
+        let mut cluster = Self { map };
+        cluster.publish();
+        cluster
+    }
+
+    fn client(&self, shard: u32) -> Client {
+        Client::connect(self.map.shards[&shard].primary.port)
+    }
+
+    /// Sends the map to one shard, and returns the reply.
+    fn send(&self, shard: u32) -> Value {
+        let map = self.map.clone();
+        let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
+        self.client(shard).call(&set.to_args())
+    }
+
+    /// Sends the map to all shards, with the next epoch.
+    fn publish(&mut self) {
+        self.map.epoch += 1;
+        for shard in self.map.shards.keys() {
+            let reply = self.send(*shard);
+            assert_eq!(reply.as_str(), Some("OK"), "{reply:?}");
+        }
+    }
+
+    fn status(&self, shard: u32) -> ShardStatus {
+        let json = self.client(shard).text(&["TANDEM", "SHARDS", "STATUS"]);
+        serde_json::from_str(&json).expect("a status")
+    }
+
+    fn order(&mut self, partition: u32, to: u32) {
+        self.map.partitions[partition as usize].to = Some(to);
+        self.publish();
+    }
+
+    fn await_phase(&self, partition: u32, phase: ArrivalPhase) {
+        let to = self.map.partitions[partition as usize].to.expect("a move");
+        until(&format!("partition {partition} is {phase:?}"), || {
+            self.status(to).arrivals[&partition].phase == phase
+        });
+    }
+
+    /// Completes an ordered move, and waits until the old shard has dropped its copy.
+    fn complete(&mut self, partition: u32) {
+        self.await_phase(partition, ArrivalPhase::Complete);
+        let entry = &mut self.map.partitions[partition as usize];
+        let from = std::mem::replace(&mut entry.shard, entry.to.take().expect("a move"));
+        entry.moves += 1;
+        self.publish();
+        until("the old copy is gone", || {
+            self.status(from).leftovers.is_empty()
+        });
+    }
+
+    fn relocate(&mut self, partition: u32, to: u32) {
+        self.order(partition, to);
+        self.complete(partition);
+    }
+}
+
+/// A client that follows `MOVED`.
+struct Follower {
+    port: u16,
+    connections: BTreeMap<u16, Client>,
+}
+
+impl Follower {
+    fn new(port: u16) -> Self {
+        let connections = BTreeMap::new();
+        Self { port, connections }
+    }
+
+    /// Sends a command. Cluster clients give up after a few redirections, so it follows only one.
+    fn call(&mut self, args: &[&str]) -> Value {
+        let reply = self.call_once(args);
+        let moved = match &reply {
+            Value::Error(text) if text.starts_with("MOVED ") => text.rsplit_once(':'),
+            _ => None,
+        };
+        let Some((_, port)) = moved else { return reply };
+        self.port = port.parse().expect("a port");
+        self.call_once(args)
+    }
+
+    fn call_once(&mut self, args: &[&str]) -> Value {
+        let connection = self.connections.entry(self.port);
+        connection
+            .or_insert_with_key(|port| Client::connect(*port))
+            .call(args)
+    }
+}

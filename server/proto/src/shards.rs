@@ -1,0 +1,196 @@
+//! The map of a sharded cluster, which the operator sends to every shard, and the status with which a shard answers.
+//!
+//! ```text
+//! key ─ CRC16 ─▶ one of 16,384 slots ─ equal ranges ─▶ partition ─ map ─▶ shard
+//! ```
+//!
+//! A partition is the database of the same number in its shard.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+
+use crate::address::{Address, is_host};
+
+/// Number of hash slots, as in Redis Cluster.
+pub const SLOTS: u32 = 16_384;
+
+static CRC16: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
+
+/// Returns the slot of a key. If the key has a non-empty tag between its first `{` and the next `}`, only that counts.
+#[inline]
+pub fn slot_of(key: &[u8]) -> u16 {
+    let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
+        let rest = &key[open + 1..];
+        let length = rest.iter().position(|byte| *byte == b'}')?;
+        (length > 0).then(|| &rest[..length])
+    });
+    CRC16.checksum(tag.unwrap_or(key)) % SLOTS as u16
+}
+
+/// Returns the partition of a slot, in a cluster with `count` partitions.
+#[inline]
+pub fn partition_of(slot: u16, count: u32) -> u32 {
+    u32::from(slot) * count / SLOTS
+}
+
+/// Returns the slots of a partition, in a cluster with `count` partitions.
+pub fn slots_of(partition: u32, count: u32) -> RangeInclusive<u16> {
+    let first = |partition: u32| (partition * SLOTS).div_ceil(count) as u16;
+    first(partition)..=first(partition + 1) - 1
+}
+
+/// The shards of a cluster, and the owner of each partition.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Map {
+    /// Identifies the cluster. It never changes.
+    pub id: String,
+    /// Rises with every change.
+    pub epoch: u64,
+    /// The shards by number.
+    pub shards: BTreeMap<u32, Shard>,
+    /// The partitions in the order of their slots.
+    pub partitions: Vec<Partition>,
+}
+
+/// The addresses of a shard. They lead to its current instances, so a failover does not change the map.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shard {
+    /// Address of the instance that takes writes.
+    pub primary: Address,
+    /// Address of the replicas, if there are any.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replicas: Option<Address>,
+}
+
+/// The entry of a partition in the map.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Partition {
+    /// The shard that owns it.
+    pub shard: u32,
+    /// Number of its completed moves.
+    #[serde(default)]
+    pub moves: u32,
+    /// The shard to which it is moving. A move is never cancelled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub to: Option<u32>,
+}
+
+impl Partition {
+    /// Whether a shard owns the partition or is receiving it.
+    pub fn involves(&self, shard: u32) -> bool {
+        self.shard == shard || self.to == Some(shard)
+    }
+}
+
+impl Map {
+    /// Iterates over the partitions with their numbers.
+    pub fn numbered(&self) -> impl DoubleEndedIterator<Item = (u32, &Partition)> {
+        (0..self.partitions.len() as u32).zip(&self.partitions)
+    }
+
+    /// Iterates over the numbers of the partitions that a shard owns.
+    pub fn owned_by(&self, shard: u32) -> impl DoubleEndedIterator<Item = u32> {
+        let owned = self.numbered().filter(move |(_, one)| one.shard == shard);
+        owned.map(|(number, _)| number)
+    }
+
+    /// Whether every partition names listed shards, and every shard has valid addresses.
+    pub fn is_valid(&self) -> bool {
+        let is_listed = |shard: u32| self.shards.contains_key(&shard);
+        let is_placed = |one: &Partition| {
+            is_listed(one.shard) && one.to.is_none_or(|to| to != one.shard && is_listed(to))
+        };
+        let shards = self.shards.values();
+        let mut addresses = shards.flat_map(|one| one.replicas.iter().chain([&one.primary]));
+        !self.id.is_empty()
+            && self.partitions.iter().all(is_placed)
+            && addresses.all(|one| is_host(&one.host) && one.port > 0)
+    }
+}
+
+/// The map as one shard has it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Assignment {
+    /// Number of that shard.
+    pub shard: u32,
+    /// The map.
+    pub map: Map,
+}
+
+/// Identifies one move of a partition.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Move {
+    /// Id of the cluster.
+    pub cluster: String,
+    /// Number of the partition.
+    pub partition: u32,
+    /// Number of the move among those of the partition, from 1.
+    pub number: u32,
+}
+
+/// The reply to `TANDEM SHARDS STATUS`. Only a master reports arrivals.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardStatus {
+    /// The stored map; `None` before the first one.
+    pub assignment: Option<Assignment>,
+    /// The partitions that are moving here according to that map.
+    pub arrivals: BTreeMap<u32, Arrival>,
+    /// Partitions that have left, and of which an instance still has a copy. They cannot come back yet.
+    pub leftovers: BTreeSet<u32>,
+}
+
+/// Progress of a partition towards its new shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Arrival {
+    /// The current step.
+    pub phase: ArrivalPhase,
+    /// What the step waits for, or why it has failed.
+    pub reason: String,
+}
+
+/// The steps of a move.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ArrivalPhase {
+    /// The old shard serves the partition, and the new one follows it.
+    #[default]
+    Copying,
+    /// The old shard has stopped, and the new one waits for its last writes.
+    Switching,
+    /// The new shard serves the partition.
+    Serving,
+    /// All its instances have the partition on disk, so the old shard may drop it.
+    Complete,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_have_the_slots_of_redis_cluster() {
+        for (key, slot) in [("123456789", 12_739), ("foo", 12_182), ("", 0)] {
+            assert_eq!(slot_of(key.as_bytes()), slot, "{key}");
+        }
+        let untagged = |key: &str| CRC16.checksum(key.as_bytes()) % 16_384;
+        for (key, hashed) in [
+            ("a{foo}b{bar}", "foo"),
+            ("a{{foo}}", "{foo"),
+            ("a{}{foo}", "a{}{foo}"),
+            ("}a{foo", "}a{foo"),
+        ] {
+            assert_eq!(slot_of(key.as_bytes()), untagged(hashed), "{key}");
+        }
+    }
+
+    #[test]
+    fn the_ranges_of_the_partitions_cover_each_slot_once() {
+        for count in [1, 3, 64, 255, 256] {
+            let ranges = (0..count).flat_map(|at| slots_of(at, count).map(move |slot| (slot, at)));
+            let slots = (0..16_384).map(|slot| (slot, partition_of(slot, count)));
+            assert!(ranges.eq(slots), "{count}");
+        }
+    }
+}
