@@ -12,6 +12,7 @@ pub mod instances;
 pub mod labels;
 pub mod names;
 pub mod object;
+pub mod sharded_cluster;
 pub mod single_master;
 mod spec;
 
@@ -22,4 +23,5 @@ pub use hub_cluster::{HubCluster, HubClusterSpec, HubClusterStatus};
 pub use instances::FleetStatus;
 pub use names::{GroupName, InstanceName, NameError, ResourceName, ServiceName};
 pub use object::{Object, Status};
+pub use sharded_cluster::ShardedCluster;
 pub use single_master::{SingleMaster, SingleMasterSpec};

@@ -47,6 +47,17 @@ resource! {
     }
 }
 
+impl SingleMasterSpec {
+    /// Returns the specification of a manifest without fields.
+    pub fn with_defaults() -> Self {
+        Self {
+            replicas: default_replicas(),
+            termination_grace_period_seconds: crate::spec::default_grace(),
+            ..Self::default()
+        }
+    }
+}
+
 fn default_replicas() -> u8 {
     2
 }

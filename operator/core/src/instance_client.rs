@@ -10,8 +10,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use tandem_plan::Address;
 use tandem_proto::admin::{
-    AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
+use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::quorum::Voters;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
@@ -172,6 +173,17 @@ impl InstanceClient {
         let status: InstanceStatus = self.json(command).await?;
         self.has_rw_port = status.rw.is_some();
         Ok(status)
+    }
+
+    /// Sends [`ShardsCommand::Status`].
+    pub async fn shard_status(&mut self) -> Result<ShardStatus, Error> {
+        self.json(AdminCommand::Shards(ShardsCommand::Status)).await
+    }
+
+    /// Sends [`ShardsCommand::Set`].
+    pub async fn assign(&mut self, assignment: Assignment) -> Result<(), Error> {
+        self.run(AdminCommand::Shards(ShardsCommand::Set(assignment)))
+            .await
     }
 
     /// Sends [`RwCommand::Set`].

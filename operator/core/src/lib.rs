@@ -27,6 +27,7 @@ pub mod page;
 pub mod reconcile;
 pub mod resource;
 pub mod runtime;
+pub mod sharding;
 pub mod system;
 pub mod tools;
 pub mod traces;

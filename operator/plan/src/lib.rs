@@ -31,6 +31,7 @@ pub mod outcome;
 pub mod placement;
 pub mod report;
 pub mod request;
+pub mod sharding;
 mod single_master;
 pub mod stalls;
 pub mod state;

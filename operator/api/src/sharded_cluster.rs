@@ -1,0 +1,141 @@
+//! The `ShardedCluster` resource: keys divided among shards, each of which is a resource of its own.
+
+#![expect(
+    unreachable_pub,
+    reason = "the schema derive repeats each type, `pub`, inside a function"
+)]
+#![expect(
+    clippy::doc_markdown,
+    reason = "the text of a field is its description in the definition, which has no Markdown"
+)]
+
+use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use crate::{Condition, DoubleMasterSpec, SingleMasterSpec};
+
+/// Largest number of partitions, and so of shards. A partition is a database.
+pub const PARTITIONS_MAX: u16 = 256;
+
+/// Keys divided among shards, for clients of Redis Cluster.
+#[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[kube(
+    group = "tandem.dev",
+    version = "v1alpha1",
+    kind = "ShardedCluster",
+    plural = "shardedclusters",
+    shortname = "shc",
+    category = "tandem",
+    namespaced,
+    status = "ShardedClusterStatus",
+    derive = "PartialEq",
+    doc = "Keys divided among shards, each a SingleMaster or a DoubleMaster. Clients speak the Redis Cluster protocol.",
+    validation = Rule::new("size(self.metadata.name) <= 36")
+        .message("the name can have at most 36 characters, because suffixes are added to it"),
+    validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
+        .message("the name must consist of lower-case letters, digits and `-`, and start with a letter"),
+    printcolumn(name = "Ready", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].status"#),
+    printcolumn(name = "Shards", type_ = "integer", json_path = ".spec.shards"),
+    printcolumn(name = "Moves", type_ = "integer", json_path = ".status.movesLeft"),
+    printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
+    printcolumn(name = "Status", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].message"#)
+)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(
+    validation = Rule::new("self.shards <= self.partitions")
+        .message("every shard needs a partition; lower shards"),
+    validation = Rule::new("self.partitions == oldSelf.partitions")
+        .message("partitions can only be set when the resource is created; restore the previous value"),
+    validation = Rule::new("has(self.template.doubleMaster) == has(oldSelf.template.doubleMaster)")
+        .message("the kind of the shards cannot change; restore a backup into a new resource"),
+)]
+pub struct ShardedClusterSpec {
+    /// Number of shards. After a change, partitions move until all shards have equally many.
+    #[schemars(range(min = 1, max = 256))]
+    pub shards: u16,
+
+    /// Number of partitions into which the 16,384 hash slots are divided. It limits the number of shards, and cannot
+    /// change.
+    #[serde(default = "default_partitions")]
+    #[schemars(range(min = 1, max = 256))]
+    pub partitions: u16,
+
+    /// Specification of each shard. Defaults to a SingleMaster with its defaults.
+    #[serde(default)]
+    pub template: Template,
+}
+
+fn default_partitions() -> u16 {
+    64
+}
+
+/// Specification of each shard.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.singleMaster) || !has(self.doubleMaster)")
+    .message("set either singleMaster or doubleMaster"))]
+pub struct Template {
+    /// Makes each shard a SingleMaster with this specification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub single_master: Option<SingleMasterSpec>,
+
+    /// Makes each shard a DoubleMaster with this specification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub double_master: Option<DoubleMasterSpec>,
+}
+
+/// Status of a ShardedCluster.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ShardedClusterStatus {
+    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move.
+    #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
+    pub conditions: Vec<Condition>,
+    /// Generation of the resource that this status describes.
+    pub observed_generation: i64,
+    /// Epoch of the map, which rises with every change.
+    pub map_epoch: u64,
+    /// The shards, including those that are being added or removed.
+    pub shards: Vec<ShardSummary>,
+    /// The moves that are under way.
+    pub moves: Vec<MoveStatus>,
+    /// Number of partitions that still have to move, including those.
+    pub moves_left: u32,
+}
+
+/// One shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct ShardSummary {
+    /// Name of its resource.
+    pub name: String,
+    /// Whether that resource is ready.
+    pub ready: bool,
+    /// Address at which clients write to it.
+    pub address: String,
+    /// Its partitions.
+    pub partitions: Vec<u32>,
+}
+
+/// A partition on its way to another shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase", default)]
+pub struct MoveStatus {
+    /// Number of the partition.
+    pub partition: u32,
+    /// Name of the old shard.
+    pub from: String,
+    /// Name of the new shard.
+    pub to: String,
+    /// Copying, Switching, Serving or Complete.
+    pub phase: String,
+    /// What the move waits for.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub message: String,
+}
+
+/// Returns the name of the resource of a shard.
+pub fn shard_name(cluster: &str, number: u32) -> String {
+    format!("{cluster}-{number}")
+}

@@ -1,0 +1,206 @@
+//! The reconcile loop of a `ShardedCluster`: ask the shards, plan, store the map, send it, and keep the shards'
+//! resources. Each shard has a [controller](crate::reconcile::Controller) of its own.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tandem_api::Condition;
+use tandem_api::sharded_cluster::ShardedClusterStatus;
+use tandem_plan::Address;
+use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
+use tandem_proto::shards::{Assignment, Map, Shard};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use crate::error::chain;
+use crate::instance_client::{Access, COMMAND_TIMEOUT, Error, InstanceClient};
+use crate::runtime::Claimed;
+use crate::system::clock::unix_ms;
+
+/// Interval between reconciles while partitions move.
+const BUSY_PERIOD: Duration = Duration::from_millis(200);
+/// Interval between reconciles otherwise.
+const IDLE_PERIOD: Duration = Duration::from_secs(2);
+/// Time for which an emptied shard stays, and redirects the clients that still have it in their maps.
+const LINGER: Duration = Duration::from_secs(10);
+
+/// The runtime's view of a shard.
+#[derive(Debug, Clone)]
+pub struct ShardView {
+    /// The addresses for clients and other shards.
+    pub addresses: Shard,
+    /// Whether its resource is ready.
+    pub is_ready: bool,
+    /// Address at which the operator reaches the instance that takes its writes, if there is one.
+    pub writer: Option<Address>,
+    pub access: Access,
+}
+
+/// A platform that runs the shards of one cluster.
+pub trait ShardRuntime: Send + Sync + 'static {
+    /// A failure of this runtime.
+    type Error: std::error::Error + Send + Sync + 'static;
+
+    /// Returns the shards whose resources exist, by number.
+    fn shards(&self) -> impl Future<Output = Result<BTreeMap<u32, ShardView>, Self::Error>> + Send;
+
+    /// Returns the stored map, possibly from a cache.
+    fn map(&self) -> impl Future<Output = Result<Option<Map>, Self::Error>> + Send;
+
+    /// Replaces the stored map by compare-and-swap.
+    fn store(
+        &self,
+        expected: Option<&Map>,
+        map: &Map,
+    ) -> impl Future<Output = Result<Claimed, Self::Error>> + Send;
+
+    /// Creates or updates the resources of these shards. Idempotent: every reconcile calls it.
+    fn keep(
+        &self,
+        wanted: &Sharding,
+        shards: &BTreeSet<u32>,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Removes the resource of a shard without partitions.
+    fn remove(&self, shard: u32) -> impl Future<Output = Result<(), Self::Error>> + Send;
+
+    /// Publishes the status.
+    fn publish(&self, status: ShardedClusterStatus);
+}
+
+/// A connection to the writer of a shard.
+type Line = (Address, InstanceClient);
+
+/// Controller of one `ShardedCluster`.
+pub struct ShardController<R> {
+    specification: watch::Receiver<Arc<Sharding>>,
+    runtime: Arc<R>,
+    conditions: Vec<Condition>,
+    lines: BTreeMap<u32, Line>,
+    /// When each shard was first seen to be unwanted.
+    unwanted: BTreeMap<u32, Instant>,
+}
+
+impl<R: ShardRuntime> ShardController<R> {
+    /// Creates a controller. `conditions` are those that were published last.
+    pub fn new(
+        specification: watch::Receiver<Arc<Sharding>>,
+        runtime: Arc<R>,
+        conditions: Vec<Condition>,
+    ) -> Self {
+        Self {
+            specification,
+            runtime,
+            conditions,
+            lines: BTreeMap::new(),
+            unwanted: BTreeMap::new(),
+        }
+    }
+
+    /// Reconciles until the future is dropped, or the sender of the specification is.
+    pub async fn run(&mut self) {
+        loop {
+            let is_settled = self.reconcile().await.unwrap_or_else(|error| {
+                tracing::error!(error = %chain(&error), "reconcile failed, retrying");
+                true
+            });
+            let period = if is_settled { IDLE_PERIOD } else { BUSY_PERIOD };
+            if let Ok(Err(_)) = tokio::time::timeout(period, self.specification.changed()).await {
+                return;
+            }
+        }
+    }
+
+    /// Returns whether there is nothing to wait for.
+    pub async fn reconcile(&mut self) -> Result<bool, R::Error> {
+        let wanted = Arc::clone(&self.specification.borrow_and_update());
+        let (stored, views) = (self.runtime.map().await?, self.runtime.shards().await?);
+        let mut seen = self.exchange(&views, stored.as_ref()).await;
+        let plan = sharding::plan(&wanted, stored.as_ref(), &seen);
+        if let Some(map) = plan.map.as_ref().filter(|_| plan.map != stored) {
+            if self.runtime.store(stored.as_ref(), map).await? == Claimed::Conflict {
+                return Ok(false);
+            }
+            tracing::info!(cluster = wanted.name, epoch = map.epoch, "map changed");
+            seen = self.exchange(&views, Some(map)).await;
+        }
+        let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
+        let mut conditions = status.conditions.iter();
+        let is_settled = conditions.all(|it| it.status == tandem_api::ConditionStatus::True);
+        self.conditions.clone_from(&status.conditions);
+        self.runtime.publish(status);
+        self.runtime.keep(&wanted, &plan.shards).await?;
+        let is_unwanted =
+            |number: &u32| views.contains_key(number) && !plan.shards.contains(number);
+        self.unwanted.retain(|number, _| is_unwanted(number));
+        for number in views.keys().copied().filter(is_unwanted) {
+            if self
+                .unwanted
+                .entry(number)
+                .or_insert_with(Instant::now)
+                .elapsed()
+                >= LINGER
+            {
+                self.runtime.remove(number).await?;
+            }
+        }
+        Ok(is_settled)
+    }
+
+    /// Asks all shards for their status at once, and sends the stored map to those that lack it.
+    async fn exchange(
+        &mut self,
+        views: &BTreeMap<u32, ShardView>,
+        map: Option<&Map>,
+    ) -> SeenShards {
+        let (mut lines, mut calls) = (std::mem::take(&mut self.lines), JoinSet::new());
+        for (&shard, view) in views {
+            let listed = map.filter(|it| it.shards.contains_key(&shard));
+            let assignment = listed.map(|it| Assignment {
+                shard,
+                map: it.clone(),
+            });
+            let (view, mut line) = (view.clone(), lines.remove(&shard));
+            calls.spawn(async move {
+                let mut seen = SeenShard {
+                    addresses: view.addresses.clone(),
+                    is_ready: view.is_ready,
+                    ..SeenShard::default()
+                };
+                let asked = ask(&view, &mut line, assignment, &mut seen).await;
+                seen.error = asked.err().map(|error| chain(&error));
+                (shard, seen, line)
+            });
+        }
+        let mut all = SeenShards::new();
+        for (shard, seen, line) in calls.join_all().await {
+            self.lines.extend(line.map(|it| (shard, it)));
+            all.insert(shard, seen);
+        }
+        all
+    }
+}
+
+/// Fills in the status of a shard. The connection is kept unless a command fails.
+async fn ask(
+    view: &ShardView,
+    line: &mut Option<Line>,
+    assignment: Option<Assignment>,
+    seen: &mut SeenShard,
+) -> Result<(), Error> {
+    let Some(writer) = &view.writer else {
+        return Ok(());
+    };
+    let mut client = match line.take() {
+        Some((address, client)) if address == *writer => client,
+        _ => InstanceClient::connect_with_any(writer, &view.access, COMMAND_TIMEOUT).await?,
+    };
+    seen.status = Some(client.shard_status().await?);
+    if let Some(assignment) = assignment.filter(|it| seen.epoch() < Some(it.map.epoch)) {
+        client.assign(assignment).await?;
+        seen.status = Some(client.shard_status().await?);
+    }
+    *line = Some((writer.clone(), client));
+    Ok(())
+}

@@ -1,0 +1,44 @@
+//! Planning for a `ShardedCluster`: which shards exist, and which partitions move.
+//!
+//! The planner only orders a move and records its end. The servers copy the partition and switch to the new shard by
+//! themselves, and each shard fails over as a resource of its own. The next map follows from the stored one and from
+//! what the shards report, so an operator can stop at any point.
+//!
+//! ```text
+//! shard answers ─▶ in the map ─▶ move ordered ─▶ new shard reports Complete ─▶ new owner ─▶ old shard drops its copy
+//! ```
+
+mod map;
+mod status;
+mod validate;
+
+pub use map::{MapPlan, plan};
+pub use status::status;
+pub use validate::{ShardSpec, Sharding};
+
+use std::collections::BTreeMap;
+use tandem_proto::shards::{Shard, ShardStatus};
+
+/// The shards whose resources exist, by number.
+pub type SeenShards = BTreeMap<u32, SeenShard>;
+
+/// Observations of one shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SeenShard {
+    /// The addresses for clients.
+    pub addresses: Shard,
+    /// Whether its resource is ready.
+    pub is_ready: bool,
+    /// The answer of the instance that takes its writes, if there was one.
+    pub status: Option<ShardStatus>,
+    /// Why it has not answered, or has refused the map.
+    pub error: Option<String>,
+}
+
+impl SeenShard {
+    /// Returns the epoch of its map: 0 if it has none, and `None` if it has not answered.
+    pub fn epoch(&self) -> Option<u64> {
+        let assignment = self.status.as_ref()?.assignment.as_ref();
+        Some(assignment.map_or(0, |it| it.map.epoch))
+    }
+}

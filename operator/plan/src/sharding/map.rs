@@ -1,0 +1,173 @@
+//! Decides the next map.
+
+use std::collections::BTreeSet;
+
+use tandem_proto::shards::{ArrivalPhase, Map, Partition};
+
+use super::{SeenShard, SeenShards, Sharding};
+
+/// The result of planning.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct MapPlan {
+    /// The map that has to be stored before any shard gets it; `None` until there can be one.
+    pub map: Option<Map>,
+    /// The shards that must exist. Others may be removed if there is a map.
+    pub shards: BTreeSet<u32>,
+    /// Why the map cannot be used or changed, with the remedy.
+    pub conflict: Option<String>,
+}
+
+/// Plans the next step. `stored` is the map that was stored last.
+pub fn plan(wanted: &Sharding, stored: Option<&Map>, seen: &SeenShards) -> MapPlan {
+    let current = newest(stored, seen);
+    let conflict = current.and_then(|map| conflict(wanted, map, seen));
+    let has_answered = |number: u32| seen.get(&number).is_some_and(|it| it.status.is_some());
+    // Without a stored map, any shard may have the newest one.
+    let mut all = seen.keys().copied().chain(0..wanted.shards);
+    let map = match current {
+        _ if conflict.is_some() => stored.cloned(),
+        _ if stored.is_none() && !all.all(has_answered) => None,
+        Some(current) if Some(current) == stored => Some(advance(wanted, current, seen)),
+        Some(adopted) => Some(adopted.clone()),
+        None => Some(first(wanted, seen)),
+    };
+    let listed = map
+        .as_ref()
+        .or(current)
+        .into_iter()
+        .flat_map(|it| it.shards.keys());
+    let mut shards: BTreeSet<u32> = listed.copied().chain(0..wanted.shards).collect();
+    if map.is_none() || conflict.is_some() {
+        shards.extend(seen.keys());
+    }
+    MapPlan {
+        map,
+        shards,
+        conflict,
+    }
+}
+
+/// Returns the stored map, or a newer one of a shard. Those survive the loss of the Kubernetes objects.
+fn newest<'a>(stored: Option<&'a Map>, seen: &'a SeenShards) -> Option<&'a Map> {
+    let held = seen.values().filter_map(map_of);
+    let held = held.filter(|it| stored.is_none_or(|stored| stored.id == it.id));
+    held.chain(stored).max_by_key(|it| it.epoch)
+}
+
+fn map_of(shard: &SeenShard) -> Option<&Map> {
+    Some(&shard.status.as_ref()?.assignment.as_ref()?.map)
+}
+
+fn conflict(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Option<String> {
+    let count = map.partitions.len();
+    if count != wanted.partitions as usize {
+        return Some(format!(
+            "the data has {count} partitions; set spec.partitions to that number"
+        ));
+    }
+    let is_foreign = |shard: &SeenShard| map_of(shard).is_some_and(|it| it.id != map.id);
+    let (number, _) = seen.iter().find(|(_, shard)| is_foreign(shard))?;
+    let name = wanted.shard_name(*number);
+    Some(format!(
+        "the volumes of {name} belong to another cluster; delete them, or choose another name"
+    ))
+}
+
+fn first(wanted: &Sharding, seen: &SeenShards) -> Map {
+    let owned = |shard: u32| {
+        let partition = Partition {
+            shard,
+            ..Partition::default()
+        };
+        std::iter::repeat_n(partition, wanted.quota(shard) as usize)
+    };
+    let shards = seen.range(..wanted.shards);
+    Map {
+        id: wanted.uid.clone(),
+        epoch: 1,
+        shards: shards
+            .map(|(number, it)| (*number, it.addresses.clone()))
+            .collect(),
+        partitions: (0..wanted.shards).flat_map(owned).collect(),
+    }
+}
+
+fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
+    let mut map = current.clone();
+    for (number, shard) in seen {
+        let is_new = *number < wanted.shards && shard.status.is_some();
+        if is_new || map.shards.contains_key(number) {
+            map.shards.insert(*number, shard.addresses.clone());
+        }
+    }
+    for (number, partition) in (0..).zip(&mut map.partitions) {
+        if let Some(shard) = partition
+            .to
+            .filter(|_| is_complete(number, partition, seen))
+        {
+            *partition = Partition {
+                shard,
+                moves: partition.moves + 1,
+                to: None,
+            };
+        }
+    }
+    // A shard with an older map would report neither its leftovers nor a move that a lost map has ordered.
+    let is_informed =
+        |number: &u32| seen.get(number).and_then(SeenShard::epoch) == Some(current.epoch);
+    if map == *current && map.shards.keys().all(is_informed) {
+        while start_move(wanted, &mut map, seen) {}
+        let is_used = |number: u32| map.partitions.iter().any(|it| it.involves(number));
+        map.shards.retain(|number, _| {
+            *number < wanted.shards || is_used(*number) || !leftovers(seen, *number).is_empty()
+        });
+    }
+    map.epoch += u64::from(map != *current);
+    map
+}
+
+/// Whether the new shard reports this very move as complete.
+fn is_complete(number: u32, partition: &Partition, seen: &SeenShards) -> bool {
+    let shard = partition.to.and_then(|to| seen.get(&to));
+    let entry = shard
+        .and_then(map_of)
+        .and_then(|it| it.partitions.get(number as usize));
+    let arrival = shard.and_then(|it| it.status.as_ref()?.arrivals.get(&number));
+    entry == Some(partition) && arrival.is_some_and(|it| it.phase == ArrivalPhase::Complete)
+}
+
+fn leftovers(seen: &SeenShards, shard: u32) -> &BTreeSet<u32> {
+    static NONE: BTreeSet<u32> = BTreeSet::new();
+    let status = seen.get(&shard).and_then(|it| it.status.as_ref());
+    status.map_or(&NONE, |it| &it.leftovers)
+}
+
+/// Returns how many partitions a shard has above its quota, once the ordered moves are complete.
+pub(super) fn surplus(wanted: &Sharding, map: &Map, shard: u32) -> i64 {
+    let partitions = map.partitions.iter();
+    let count = partitions
+        .filter(|it| it.to.unwrap_or(it.shard) == shard)
+        .count();
+    count as i64 - i64::from(wanted.quota(shard))
+}
+
+/// Orders one move between two ready shards that take part in no other. Returns whether there was one.
+fn start_move(wanted: &Sharding, map: &mut Map, seen: &SeenShards) -> bool {
+    let is_idle = |shard: &u32| {
+        let is_moving = |it: &Partition| it.to.is_some() && it.involves(*shard);
+        seen.get(shard).is_some_and(|it| it.is_ready) && !map.partitions.iter().any(is_moving)
+    };
+    let idle = map.shards.keys().copied().filter(is_idle);
+    let idle: Vec<(i64, u32)> = idle
+        .map(|shard| (surplus(wanted, map, shard), shard))
+        .collect();
+    let (Some(&(1.., from)), Some(&(..0, to))) = (idle.iter().max(), idle.iter().min()) else {
+        return false;
+    };
+    let can_arrive = |number: &u32| !leftovers(seen, to).contains(number);
+    let Some(number) = map.owned_by(from).rev().find(can_arrive) else {
+        return false;
+    };
+    map.partitions[number as usize].to = Some(to);
+    true
+}

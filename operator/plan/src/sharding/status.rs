@@ -1,0 +1,151 @@
+//! The status of a `ShardedCluster`.
+
+use tandem_api::condition::rfc3339;
+use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus};
+use tandem_api::{Condition, ConditionStatus};
+use tandem_proto::shards::Map;
+
+use super::map::{MapPlan, surplus};
+use super::{SeenShards, Sharding};
+
+/// Whether a condition holds, its reason and its message.
+type Verdict = (bool, &'static str, String);
+
+/// Describes a cluster whose planned map is stored. `previous` are the last published conditions.
+pub fn status(
+    wanted: &Sharding,
+    plan: &MapPlan,
+    seen: &SeenShards,
+    (previous, now_ms): (&[Condition], u64),
+) -> ShardedClusterStatus {
+    let none = Map::default();
+    let map = plan.map.as_ref().unwrap_or(&none);
+    let summary = |number: &u32| ShardSummary {
+        name: wanted.shard_name(*number),
+        ready: seen.get(number).is_some_and(|it| it.is_ready),
+        address: seen
+            .get(number)
+            .map(|it| it.addresses.primary.to_string())
+            .unwrap_or_default(),
+        partitions: map.owned_by(*number).collect(),
+    };
+    let moves = moves(wanted, map, seen);
+    let unordered = map
+        .shards
+        .keys()
+        .map(|shard| surplus(wanted, map, *shard).max(0));
+    let moves_left = moves.len() as u32 + unordered.sum::<i64>() as u32;
+    let condition = |kind: &str, (holds, reason, message): Verdict| {
+        let condition = Condition {
+            kind: kind.into(),
+            status: ConditionStatus::of(holds),
+            reason: reason.into(),
+            message,
+            observed_generation: wanted.generation,
+            last_transition_time: rfc3339(now_ms),
+        };
+        condition.keep_transition(previous)
+    };
+    ShardedClusterStatus {
+        conditions: vec![
+            condition("Ready", ready(wanted, plan, seen, moves_left)),
+            condition(
+                "Balanced",
+                balanced(wanted, plan, seen, (&moves, moves_left)),
+            ),
+        ],
+        observed_generation: wanted.generation,
+        map_epoch: map.epoch,
+        shards: plan.shards.iter().map(summary).collect(),
+        moves,
+        moves_left,
+    }
+}
+
+fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
+    let moving = map.numbered().filter_map(|(partition, entry)| {
+        let to = entry.to?;
+        let arrival = seen
+            .get(&to)
+            .and_then(|it| it.status.as_ref()?.arrivals.get(&partition));
+        let arrival = arrival.cloned().unwrap_or_default();
+        Some(MoveStatus {
+            partition,
+            from: wanted.shard_name(entry.shard),
+            to: wanted.shard_name(to),
+            phase: format!("{:?}", arrival.phase),
+            message: arrival.reason,
+        })
+    });
+    moving.collect()
+}
+
+/// Says why a shard cannot serve or move partitions.
+fn trouble(wanted: &Sharding, seen: &SeenShards, number: u32) -> Option<String> {
+    let name = wanted.shard_name(number);
+    let Some(shard) = seen.get(&number).filter(|it| it.is_ready) else {
+        return Some(format!("{name} is not ready; see its status"));
+    };
+    match (&shard.error, shard.epoch()) {
+        (Some(error), _) => Some(format!("{name}: {error}")),
+        (None, None | Some(0)) => Some(format!("{name} has no map yet")),
+        (None, Some(_)) => None,
+    }
+}
+
+fn ready(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards, moves_left: u32) -> Verdict {
+    if let Some(conflict) = &plan.conflict {
+        return (false, "Conflict", conflict.clone());
+    }
+    let is_needed = |number: &&u32| {
+        let map = plan.map.as_ref();
+        map.is_none_or(|map| map.partitions.iter().any(|it| it.involves(**number)))
+    };
+    let mut needed = plan.shards.iter().filter(is_needed);
+    match (needed.find_map(|it| trouble(wanted, seen, *it)), moves_left) {
+        (Some(trouble), _) => (false, "ShardNotReady", trouble),
+        (None, _) if plan.map.is_none() => {
+            (false, "ShardNotReady", "the map is not stored yet".into())
+        }
+        (None, 0) => (true, "Serving", "all partitions are served".into()),
+        (None, left) => (
+            true,
+            "Serving",
+            format!("all partitions are served; {left} have to move"),
+        ),
+    }
+}
+
+fn balanced(
+    wanted: &Sharding,
+    plan: &MapPlan,
+    seen: &SeenShards,
+    (moves, moves_left): (&[MoveStatus], u32),
+) -> Verdict {
+    let mut all = plan.shards.iter();
+    let is_exact = seen.keys().copied().eq(0..wanted.shards);
+    match (moves.first(), all.find_map(|it| trouble(wanted, seen, *it))) {
+        (Some(one), _) => {
+            let (partition, to) = (one.partition, &one.to);
+            (
+                false,
+                "Moving",
+                format!("partition {partition} moves to {to}; {moves_left} left"),
+            )
+        }
+        (None, Some(trouble)) if moves_left > 0 || plan.map.is_none() => {
+            (false, "Waiting", trouble)
+        }
+        _ if moves_left > 0 => (false, "Moving", format!("{moves_left} left")),
+        _ if !is_exact => (
+            false,
+            "RemovingShards",
+            "empty shards are being removed".into(),
+        ),
+        _ => (
+            true,
+            "Balanced",
+            "all shards have their share of the partitions".into(),
+        ),
+    }
+}

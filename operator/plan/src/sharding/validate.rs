@@ -1,0 +1,107 @@
+//! Validates a `ShardedCluster`, and derives the specifications of its shards.
+
+use std::collections::BTreeMap;
+
+use tandem_api::sharded_cluster::{PARTITIONS_MAX, shard_name};
+use tandem_api::{DoubleMasterSpec, ShardedCluster, SingleMasterSpec};
+
+/// A valid `ShardedCluster`.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Sharding {
+    /// Name of the resource.
+    pub name: String,
+    /// Its uid, which becomes the id of a new cluster.
+    pub uid: String,
+    /// Its generation.
+    pub generation: i64,
+    /// Number of shards.
+    pub shards: u32,
+    /// Number of partitions.
+    pub partitions: u32,
+    /// The specification of each shard.
+    pub template: ShardSpec,
+}
+
+/// The specification of a shard.
+#[derive(Debug, Clone, PartialEq)]
+pub enum ShardSpec {
+    /// That of a `SingleMaster`.
+    Single(SingleMasterSpec),
+    /// That of a `DoubleMaster`.
+    Double(DoubleMasterSpec),
+}
+
+impl Sharding {
+    /// Validates the fields of the cluster. Each shard validates the template as its own specification.
+    ///
+    /// # Errors
+    /// Returns the invalid field and how to correct it.
+    pub fn of(cluster: &ShardedCluster) -> Result<Self, String> {
+        let (spec, meta) = (&cluster.spec, &cluster.metadata);
+        if !(1..=PARTITIONS_MAX).contains(&spec.partitions) {
+            return Err(format!(
+                "spec.partitions must be from 1 to {PARTITIONS_MAX}"
+            ));
+        }
+        if !(1..=spec.partitions).contains(&spec.shards) {
+            return Err(format!(
+                "spec.shards must be from 1 to {}, the number of partitions",
+                spec.partitions
+            ));
+        }
+        let (single, double) = (&spec.template.single_master, &spec.template.double_master);
+        let mut template = match (single.clone(), double.clone()) {
+            (Some(_), Some(_)) => {
+                return Err("spec.template: set either singleMaster or doubleMaster".into());
+            }
+            (None, Some(double)) if double.server_ids.is_some() => {
+                return Err(
+                    "spec.template: every shard needs its own server ids; remove serverIds".into(),
+                );
+            }
+            (None, Some(double)) => ShardSpec::Double(double),
+            (Some(single), None) => ShardSpec::Single(single),
+            (None, None) => ShardSpec::Single(SingleMasterSpec::with_defaults()),
+        };
+        let partitions = spec.partitions.to_string();
+        for (key, value) in [("cluster-enabled", "yes"), ("databases", &partitions)] {
+            if template
+                .config_mut()
+                .insert(key.into(), value.into())
+                .is_some()
+            {
+                return Err(format!(
+                    "spec.template: the operator sets `{key}`; remove it from config"
+                ));
+            }
+        }
+        Ok(Self {
+            name: meta.name.clone().unwrap_or_default(),
+            uid: meta.uid.clone().unwrap_or_default(),
+            generation: meta.generation.unwrap_or_default(),
+            shards: spec.shards.into(),
+            partitions: spec.partitions.into(),
+            template,
+        })
+    }
+
+    /// Returns the name of the resource of a shard.
+    pub fn shard_name(&self, number: u32) -> String {
+        shard_name(&self.name, number)
+    }
+
+    /// Returns the number of partitions that a shard should have.
+    pub(super) fn quota(&self, shard: u32) -> u32 {
+        let has_extra = shard < self.partitions % self.shards;
+        u32::from(shard < self.shards) * (self.partitions / self.shards + u32::from(has_extra))
+    }
+}
+
+impl ShardSpec {
+    fn config_mut(&mut self) -> &mut BTreeMap<String, String> {
+        match self {
+            Self::Single(spec) => &mut spec.config,
+            Self::Double(spec) => &mut spec.config,
+        }
+    }
+}
