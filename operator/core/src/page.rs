@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! GET  /api/resources                  all resources
-//! GET  /api/resources/ID               status, failovers and curves of one
+//! GET  /api/resources/ID               status, failovers and curves of one; only the status of a sharded cluster
 //! POST /api/faults/INSTANCE/FAULT      `tandem local` only
 //! ```
 
@@ -22,7 +22,7 @@ use tokio::net::TcpListener;
 use crate::error::chain;
 use crate::system::http::{self, Request, Response, content, text};
 
-pub use board::{Board, Panel};
+pub use board::{Board, ClusterPanel, Panel};
 pub use fault::{Fault, FaultInjector};
 
 /// Port of the page in the pod of the operator.

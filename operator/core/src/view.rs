@@ -1,5 +1,6 @@
 //! Terminal output: event lines, and on a terminal a table that is redrawn in place below them.
 
+mod shards;
 mod table;
 
 use std::io::{ErrorKind, IsTerminal as _, Stdout, Write as _};
@@ -7,7 +8,6 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use tandem_api::FleetStatus;
 use tandem_api::condition::rfc3339;
 use tandem_plan::events::{Event, Reason};
 use tokio::sync::{mpsc, watch};
@@ -16,6 +16,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::system::clock::unix_ms;
 use crate::system::output::Output;
 
+pub use shards::render_cluster;
 pub use table::align;
 pub use table::render;
 
@@ -29,6 +30,8 @@ const WIDTH_DEFAULT: usize = 160;
 #[derive(Debug, Clone)]
 pub struct Announcer {
     lines: mpsc::Sender<Announcement>,
+    /// Start of every message.
+    prefix: String,
 }
 
 /// An event or an informational line for the user.
@@ -53,7 +56,17 @@ impl Announcer {
     /// Creates an announcer and the receiver of its announcements.
     pub fn channel() -> (Self, mpsc::Receiver<Announcement>) {
         let (lines, out) = mpsc::channel(LINES_MAX);
-        (Self { lines }, out)
+        let prefix = String::new();
+        (Self { lines, prefix }, out)
+    }
+
+    /// Returns an announcer whose messages begin with the name of a resource.
+    #[must_use]
+    pub fn about(&self, name: &str) -> Self {
+        Self {
+            lines: self.lines.clone(),
+            prefix: format!("{name}: "),
+        }
     }
 
     /// Announces an informational line.
@@ -66,7 +79,8 @@ impl Announcer {
         self.send(Some(event.reason), event.message.clone());
     }
 
-    fn send(&self, reason: Option<Reason>, message: String) {
+    fn send(&self, reason: Option<Reason>, mut message: String) {
+        message.insert_str(0, &self.prefix);
         let word = reason.map_or_else(String::new, |reason| reason.to_string());
         tracing::info!(reason = word, event = %message, "event");
         let announcement = Announcement {
@@ -81,9 +95,10 @@ impl Announcer {
 }
 
 /// Shows events, and on a terminal the table, until both sources end.
-pub async fn show(
+pub async fn show<S: Clone + Default + PartialEq>(
     mut lines: mpsc::Receiver<Announcement>,
-    mut status: watch::Receiver<FleetStatus>,
+    mut status: watch::Receiver<S>,
+    render: fn(&S) -> String,
 ) {
     let mut screen = Screen::new();
     let mut ticks = interval(DRAW_PAUSE);
@@ -97,7 +112,9 @@ pub async fn show(
             _ = ticks.tick(), if screen.is_terminal => {
                 if status.has_changed().is_ok() {
                     let latest = status.borrow_and_update().clone();
-                    screen.table(&latest);
+                    if latest != S::default() {
+                        screen.table(&render(&latest));
+                    }
                 }
             }
         }
@@ -134,12 +151,9 @@ impl Screen {
         self.output.put(&text);
     }
 
-    fn table(&mut self, status: &FleetStatus) {
-        if status.members.is_empty() {
-            return;
-        }
+    fn table(&mut self, table: &str) {
         let width = width();
-        let rows: Vec<String> = render(status)
+        let rows: Vec<String> = table
             .lines()
             .map(|line| line.chars().take(width.saturating_sub(1)).collect())
             .collect();

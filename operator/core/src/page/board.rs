@@ -5,7 +5,8 @@ use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use tandem_api::FleetStatus;
+use tandem_api::sharded_cluster::ShardedClusterStatus;
+use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_plan::Observed;
 
 use super::history::{History, Reading};
@@ -14,7 +15,17 @@ use crate::system::clock::unix_ms;
 
 /// All resources of this process.
 #[derive(Debug, Clone, Default)]
-pub struct Board(Arc<Mutex<BTreeMap<String, Weak<Panel>>>>);
+pub struct Board {
+    resources: Panels<Panel>,
+    clusters: Panels<ClusterPanel>,
+}
+
+/// Panels by id.
+type Panels<P> = Arc<Mutex<BTreeMap<String, Weak<P>>>>;
+
+/// The state of a `ShardedCluster` on the page. Its shards have panels of their own.
+#[derive(Debug, Default)]
+pub struct ClusterPanel(Mutex<ShardedClusterStatus>);
 
 /// The state of one resource on the page.
 #[derive(Debug)]
@@ -34,24 +45,35 @@ impl Board {
             status: Mutex::default(),
             history: Mutex::default(),
         });
-        let mut all = self.0.lock();
-        all.retain(|_, panel| panel.strong_count() > 0);
-        all.insert(panel.id.clone(), Arc::downgrade(&panel));
-        panel
+        insert(&self.resources, panel.id.clone(), panel)
+    }
+
+    /// Adds a `ShardedCluster`. As in [`Self::add`], `name` begins with the namespace if there is one.
+    pub fn add_cluster(&self, name: &str) -> Arc<ClusterPanel> {
+        let id = format!("ShardedCluster/{name}");
+        insert(&self.clusters, id, Arc::default())
     }
 
     pub(super) fn list(&self) -> Vec<Value> {
+        let mut all = Vec::new();
+        all.extend(self.clusters.lock().iter().filter_map(|(id, panel)| {
+            let panel = panel.upgrade()?;
+            let status = panel.0.lock();
+            let is_ready = |it: &Condition| it.kind == "Ready" && it.status == ConditionStatus::True;
+            let shards: Vec<&str> = status.shards.iter().map(|it| it.name.as_str()).collect();
+            Some(json!({"id": id, "ready": status.conditions.iter().any(is_ready), "shards": shards}))
+        }));
         let entry = |panel: Arc<Panel>| json!({"id": panel.id, "ready": panel.status.lock().holds("Ready")});
-        self.0
-            .lock()
-            .values()
-            .filter_map(Weak::upgrade)
-            .map(entry)
-            .collect()
+        let resources = self.resources.lock();
+        all.extend(resources.values().filter_map(Weak::upgrade).map(entry));
+        all
     }
 
     pub(super) fn describe(&self, id: &str) -> Option<Value> {
-        let panel = self.0.lock().get(id)?.upgrade()?;
+        if let Some(cluster) = self.clusters.lock().get(id) {
+            return Some(json!({"status": *cluster.upgrade()?.0.lock()}));
+        }
+        let panel = self.resources.lock().get(id)?.upgrade()?;
         let reports = panel.journal.recent().into_iter();
         let failovers: Vec<Value> = reports
             .map(|(report, _)| json!({"at": report.lost_at_ms, "text": report.headline(), "phases": report.phases}))
@@ -59,6 +81,20 @@ impl Board {
         let status = panel.status.lock().clone();
         let samples = panel.history.lock().samples();
         Some(json!({"status": status, "failovers": failovers, "samples": samples}))
+    }
+}
+
+fn insert<P>(panels: &Panels<P>, id: String, panel: Arc<P>) -> Arc<P> {
+    let mut all = panels.lock();
+    all.retain(|_, panel| panel.strong_count() > 0);
+    all.insert(id, Arc::downgrade(&panel));
+    panel
+}
+
+impl ClusterPanel {
+    /// Stores the result of a reconcile.
+    pub fn update(&self, status: &ShardedClusterStatus) {
+        self.0.lock().clone_from(status);
     }
 }
 

@@ -166,6 +166,31 @@ function failover({ at, text, phases }) {
   return tag("article", {}, tag("small", {}, new Date(at).toLocaleString()), tag("p", {}, text), tag("table", {}, phases.map(row)));
 }
 
+// The id of a shard's own panel. It has the namespace of its cluster, and either kind.
+function shardId(cluster, name, resources) {
+  const path = [...cluster.id.split("/").slice(1, -1), name].join("/");
+  return resources.find(({ id, shards }) => !shards && id.slice(id.indexOf("/") + 1) === path)?.id;
+}
+
+function shard({ name, ready, address, partitions }, moves, id, chosen) {
+  const leaves = (number) => moves.some(({ partition }) => partition === number);
+  return tag("div", { id: `shard/${name}`, class: `card ${ready ? (id === chosen ? "master" : "") : "down"}` },
+    tag("a", id ? { href: `#${id}`, "aria-current": id === chosen } : {}, `${sign(ready)} ${name}`),
+    tag("small", {}, `${address} · ${partitions.length} partition${partitions.length === 1 ? "" : "s"}`),
+    tag("ul", { class: "partitions" },
+      partitions.map((number) => tag("li", { class: leaves(number) ? "moving" : "" }, leaves(number) ? `${number} →` : `${number}`)),
+      moves.filter(({ to }) => to === name).map(({ partition }) => tag("li", { class: "moving" }, `→ ${partition}`))));
+}
+
+function sharding({ conditions, shards, moves }, idOf, chosen) {
+  const condition = ({ type, status, message }) =>
+    tag("p", {}, tag("b", tone(status === "True"), status === "True" ? `✓ ${type}. ` : `✕ Not ${type.toLowerCase()}. `), message);
+  show("balance", conditions.map(condition));
+  show("shards", shards.map((one) => shard(one, moves, idOf(one.name), chosen)));
+  show("moves", moves.map(({ partition, from, to, phase, message }) =>
+    tag("li", {}, tag("b", {}, `Partition ${partition}`), ` ${from} → ${to}: ${phase}`, message && `, ${message}`)));
+}
+
 async function call(path, options) {
   const response = await fetch(`api/${path}`, { signal: AbortSignal.timeout(5000), ...options });
   if (!response.ok) throw new Error(await response.text());
@@ -174,11 +199,21 @@ async function call(path, options) {
 
 async function refresh() {
   const { resources, faults } = await (await call("resources")).json();
-  const chosen = location.hash.slice(1) || resources[0]?.id;
+  let chosen = location.hash.slice(1) || resources[0]?.id;
   show("resources", resources.sort((a, b) => a.ready - b.ready).map(({ id, ready }) =>
     tag("a", { href: `#${id}`, "aria-current": id === chosen }, `${sign(ready)} ${id.replace("/", " ")}`)));
+  // A sharded cluster appears above the chosen shard, by default its first.
+  const cluster = resources.find((one) =>
+    one.shards && (one.id === chosen || one.shards.some((name) => shardId(one, name, resources) === chosen)));
+  byId("cluster").hidden = !cluster;
+  if (cluster) {
+    const idOf = (name) => shardId(cluster, name, resources);
+    if (chosen === cluster.id) chosen = cluster.shards.map(idOf).find(Boolean);
+    sharding((await (await call(`resources/${cluster.id}`)).json()).status, idOf, chosen);
+  }
   const isKnown = resources.some(({ id }) => id === chosen);
   document.querySelector("main").hidden = !isKnown;
+  if (cluster && !isKnown) return;
   if (!isKnown) return `This operator does not manage ${chosen ?? "any resource"}. "kubectl tandem page" connects to the leading one.`;
 
   const { status, failovers, samples } = await (await call(`resources/${chosen}`)).json();

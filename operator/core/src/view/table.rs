@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use tandem_api::instances::{GatewayStatus, GroupStatus, LinkSummary, MemberStatus};
-use tandem_api::{ConditionStatus, FleetStatus};
+use tandem_api::{Condition, ConditionStatus, FleetStatus};
 
 const GROUP_HEAD: [&str; 5] = ["GROUP", "STATE", "MASTER", "LAG", "REASON"];
 const REMOTE_HEAD: [&str; 5] = ["REMOTE", "STATE", "WRITER", "LAG", "REASON"];
@@ -54,22 +54,7 @@ pub fn render(status: &FleetStatus) -> String {
     {
         let _ = writeln!(text, "restorable from {earliest} to {latest}");
     }
-    let conditions: Vec<String> = status
-        .conditions
-        .iter()
-        .map(|condition| {
-            format!(
-                "{}={} ({})",
-                condition.kind,
-                condition.status.as_str(),
-                condition.reason
-            )
-        })
-        .collect();
-    let _ = writeln!(text, "{}", conditions.join("  "));
-    for message in notable(status) {
-        let _ = writeln!(text, "{message}");
-    }
+    text.push_str(&conditions(&status.conditions));
     for waiting in &status.waits_for {
         let _ = writeln!(text, "waits for {waiting}");
     }
@@ -93,10 +78,20 @@ pub fn render(status: &FleetStatus) -> String {
     text
 }
 
+/// Renders all conditions in one line, and the messages of the abnormal ones below it.
+pub(super) fn conditions(all: &[Condition]) -> String {
+    let brief = |one: &Condition| format!("{}={} ({})", one.kind, one.status.as_str(), one.reason);
+    let mut text = all.iter().map(brief).collect::<Vec<_>>().join("  ") + "\n";
+    for message in notable(all) {
+        let _ = writeln!(text, "{message}");
+    }
+    text
+}
+
 /// Returns the distinct messages of abnormal conditions.
-fn notable(status: &FleetStatus) -> Vec<&str> {
+fn notable(conditions: &[Condition]) -> Vec<&str> {
     let mut messages: Vec<&str> = Vec::new();
-    for condition in &status.conditions {
+    for condition in conditions {
         let is_good = match condition.kind.as_str() {
             "Progressing" | "FailoverBlocked" => ConditionStatus::False,
             _ => ConditionStatus::True,
