@@ -7,8 +7,9 @@ use tandem_operator_core::resource::kinds::{self, PerKind};
 use tandem_plan::Kind;
 
 use crate::error::Error;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, SHARDED_CLUSTER};
 use crate::run::{self, Local};
+use crate::sharded;
 use crate::status::{self, Format};
 
 type Running = LocalBoxFuture<'static, Result<(), Error>>;
@@ -31,24 +32,34 @@ impl PerKind for Commands {
 }
 
 impl Commands {
+    fn all() -> impl Iterator<Item = Self> {
+        kinds::all::<Self>().chain([Self {
+            kind: SHARDED_CLUSTER,
+            local: |local, manifest| Box::pin(sharded::run(local, manifest)),
+            status: |root, format| Box::pin(sharded::status(root, format)),
+        }])
+    }
+
     fn find(kind: &str) -> Result<Self, Error> {
-        let found = kinds::all::<Self>().find(|commands| commands.kind == kind);
+        let found = Self::all().find(|commands| commands.kind == kind);
         found.ok_or_else(|| Error::UnknownKind(kind.into()))
     }
 }
 
-/// Reads a manifest with a resource of any supported kind.
+/// Reads a manifest with a resource of any kind that can be duplicated.
 pub fn read_manifest(path: &Path) -> Result<Manifest, Error> {
-    let kinds: Vec<&str> = kinds::all::<Commands>()
-        .map(|commands| commands.kind)
-        .collect();
+    read(path, kinds::all::<Commands>())
+}
+
+fn read(path: &Path, supported: impl Iterator<Item = Commands>) -> Result<Manifest, Error> {
+    let kinds: Vec<&str> = supported.map(|commands| commands.kind).collect();
     Manifest::read(path, &kinds)
 }
 
 /// Runs `tandem local`.
 pub async fn run_local(local: Local) -> Result<(), Error> {
     let manifest = match &local.file {
-        Some(path) => read_manifest(path)?,
+        Some(path) => read(path, Commands::all())?,
         None => Manifest::example()?,
     };
     (Commands::find(&manifest.kind)?.local)(local, manifest).await

@@ -9,7 +9,9 @@
 //! | `net`, `process` | Ports and proxies; child processes |
 //! | `files` | The files in the runtime's directory |
 //! | `runtime` | The implementation of `Runtime` |
+//! | `resource` | One running resource with its controller |
 //! | `run`, `status` | The two commands, for one kind of resource |
+//! | `sharded` | The same for a `ShardedCluster`, whose shards are such resources |
 //! | `commands` | Selects the kind |
 
 #![expect(
@@ -27,6 +29,8 @@ pub mod files;
 pub mod manifest;
 pub mod net;
 pub mod process;
+mod resource;
 pub mod run;
 pub mod runtime;
+mod sharded;
 pub mod status;

@@ -14,6 +14,7 @@ use tandem_plan::duplication::Declared;
 
 use crate::error::Error;
 
+pub(crate) const SHARDED_CLUSTER: &str = "ShardedCluster";
 const DUPLICATION: &str = "Duplication";
 const SECRET: &str = "Secret";
 
@@ -102,7 +103,7 @@ impl Manifest {
 
     /// Returns the resource, and rejects unknown fields. On Kubernetes the API server prunes them and the types ignore
     /// them, because the definitions may come from another release than the operator.
-    pub fn object<K: Object>(&self) -> Result<K, Error> {
+    pub fn object<K: DeserializeOwned>(&self) -> Result<K, Error> {
         self.strictly(&self.resource)
     }
 
@@ -125,6 +126,10 @@ impl Manifest {
                     .invitations
                     .insert(secret.name_any(), invitation::from_secret(secret));
                 continue;
+            }
+            if self.kind == SHARDED_CLUSTER {
+                let problem = "a ShardedCluster cannot be duplicated; remove the Duplication";
+                return Err(self.invalid(problem.into()));
             }
             let object: Duplication = self.strictly(other)?;
             if object.spec.source.kind != self.kind || object.spec.source.name != name {
@@ -184,6 +189,7 @@ fn title(object: &Value) -> String {
 mod tests {
     use tandem_api::{HubCluster, SingleMaster};
     use tandem_plan::Kind as _;
+    use tandem_plan::sharding::Sharding;
 
     use super::*;
 
@@ -303,11 +309,20 @@ mod tests {
         let mut seen = 0;
         for entry in std::fs::read_dir(root).unwrap() {
             let path = entry.unwrap().path();
-            let manifest =
-                Manifest::read(&path, &["DoubleMaster", "HubCluster", "SingleMaster"]).unwrap();
+            let kinds = [
+                "DoubleMaster",
+                "HubCluster",
+                "SingleMaster",
+                SHARDED_CLUSTER,
+            ];
+            let manifest = Manifest::read(&path, &kinds).unwrap();
             let valid = match manifest.kind.as_str() {
                 "HubCluster" => manifest.object::<HubCluster>().unwrap().validate(),
                 "SingleMaster" => manifest.object::<SingleMaster>().unwrap().validate(),
+                SHARDED_CLUSTER => {
+                    Sharding::of(&manifest.object().unwrap()).unwrap();
+                    continue;
+                }
                 _ => manifest.object::<DoubleMaster>().unwrap().validate(),
             };
             assert!(valid.is_ok(), "{}: {valid:?}", path.display());

@@ -6,36 +6,25 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde_json::Value;
-use tandem_api::instances::Failover;
-use tandem_api::{FleetStatus, Status};
 use tandem_operator_core::error::chain;
-use tandem_operator_core::journal::Journal;
 use tandem_operator_core::page::{self, Board, FaultInjector};
-use tandem_operator_core::reconcile::{Controller, Parts, Publish};
-use tandem_operator_core::resource::server_config;
-use tandem_operator_core::runtime::Runtime as _;
-use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::system::random::random_hex;
 use tandem_operator_core::system::signals::shutdown_signal;
 use tandem_operator_core::view::{self, Announcer};
-use tandem_plan::fleet::{ACKS_KEY, Fleet, GroupSpec};
-use tandem_plan::{Kind, Timing};
+use tandem_plan::Kind;
+use tandem_plan::fleet::Fleet;
 use tokio::net::TcpListener;
-use tokio::sync::watch;
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::task::JoinHandle;
 
 use crate::error::Error;
 use crate::files::layout::Layout;
-use crate::files::reports::{ReportFiles, recent_reports};
-use crate::files::state::{PublishedStatus, State};
+use crate::files::state::State;
 use crate::manifest::Manifest;
+use crate::resource::{Resource, to_json, validate};
 use crate::runtime::backend::{Options, ProcessRuntime};
 
 /// Default parent directory of local runtimes.
 pub const DIRECTORY: &str = ".tandem";
-
-/// Minimum interval between writes of the status file.
-const STATUS_PAUSE: Duration = Duration::from_millis(100);
 
 /// Interval at which the manifest is checked for changes.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(200);
@@ -59,6 +48,14 @@ pub struct Local {
     pub log_to_file: fn(&Path) -> std::io::Result<()>,
 }
 
+impl Local {
+    /// Returns the directory of the resource with this name.
+    pub(crate) fn root(&self, name: &str) -> PathBuf {
+        let given = self.directory.clone();
+        given.unwrap_or_else(|| Path::new(DIRECTORY).join(name))
+    }
+}
+
 /// Runs a resource until Ctrl-C or SIGTERM.
 pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error> {
     // From here on, a signal must not end this process before the servers.
@@ -68,10 +65,7 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
         .as_ref()
         .name
         .clone();
-    let root = local
-        .directory
-        .clone()
-        .unwrap_or_else(|| Path::new(DIRECTORY).join(name.as_str()));
+    let root = local.root(name.as_str());
     object.meta_mut().uid = Some(uid_in(&root, &local, &object)?);
     let specification = validate(&object, local.timeout_factor)?;
     let valid = specification.as_ref().clone();
@@ -85,9 +79,6 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     let log = runtime.layout().log();
     (local.log_to_file)(&log).map_err(Error::write(&log))?;
     let (announcer, lines) = Announcer::channel();
-    let (status, latest) = watch::channel(FleetStatus::default());
-    let showing = tokio::spawn(view::show(lines, latest.clone()));
-    let runtime = Arc::new(runtime);
     runtime.declare(declared);
     if local.file.is_none() {
         announcer.say("no manifest file given: running the built-in example");
@@ -95,44 +86,33 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     announce_start(&announcer, &valid, &runtime, &opened.adopted);
     note_unused(&announcer, &manifest, &valid, runtime.layout());
 
-    let reports = ReportFiles::new(runtime.layout().failovers())?;
-    let journal = Journal::new(
-        valid.name.clone(),
-        Box::new(reports),
-        recent_reports(&runtime.layout().failovers())?,
-        announcer.clone(),
-    );
-    let publisher = Publisher {
-        runtime: Arc::clone(&runtime),
-        status,
-    };
-    let writing = tokio::spawn(write_status(
-        latest,
-        Arc::clone(&runtime),
-        runtime.layout().clone(),
-    ));
     let board = Board::default();
-    let (desired, specification) = watch::channel(Arc::new(specification));
-    let mut controller = Controller::<K, _, _>::new(Parts {
-        specification,
-        runtime: Arc::clone(&runtime),
-        panel: board.add(K::KIND, name.as_str(), &journal),
-        journal,
-        announcer: announcer.clone(),
-        publisher,
-        conditions: Vec::new(),
-    });
+    let (resource, managing) =
+        Resource::<K>::new(runtime, specification, &board, announcer.clone())?;
+    let showing = tokio::spawn(view::show(lines, resource.status.clone(), view::render));
+    let runtime = Arc::clone(&resource.runtime);
+    let apply = async |manifest: &Manifest| {
+        let (object, declared) = (manifest.object()?, manifest.duplications()?);
+        resource.apply(object, |why| manifest.invalid(why)).await?;
+        runtime.declare(declared);
+        Ok("members, replicas, sync.mode, fencing, hibernation, pause, Duplications and Secrets")
+    };
     tokio::select! {
         biased;
         name = end => announcer.say(format!("{name}: stopping the instances")),
-        () = controller.run() => {}
-        () = reload::<K>(local.file.as_deref(), manifest, &desired, &runtime, &announcer) => {}
-        Err(error) = serve_page(board, &runtime, &announcer) => announcer.say(format!("no port for the live page: {error}")),
+        () = managing => {}
+        () = reload(local.file.as_deref(), manifest, apply, &announcer) => {}
+        () = serve_page(board, runtime.ports().page(), &valid, runtime.clone(), &announcer) => {}
     }
-    drop(controller);
+    drop(resource);
     runtime.shut_down().await;
+    finish(announcer, showing).await;
+    Ok(())
+}
+
+/// Announces the end, and waits until that is shown.
+pub(crate) async fn finish(announcer: Announcer, showing: JoinHandle<()>) {
     announcer.say("stopped; the data is kept for the next start");
-    writing.abort();
     drop(announcer);
     // Running steps may still hold an announcer, so wait only briefly for the last lines.
     if tokio::time::timeout(Duration::from_millis(200), showing)
@@ -141,23 +121,26 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     {
         tracing::debug!("timed out waiting for the last lines of output");
     }
-    Ok(())
 }
 
 /// Returns the uid of the resource in `root`, or a new one. It must stay the same across runs, because server ids
 /// are derived from it.
 fn uid_in<K: Kind>(root: &Path, local: &Local, object: &K) -> Result<String, Error> {
     let previous = State::read(&Layout::new(root))?.filter(|_| !local.reset);
-    if let Some(State { manifest, .. }) = previous {
-        // A forgotten argument must not start existing data with other settings, for example without its password.
-        if local.file.is_none() && !has_spec_of(&manifest, object) {
-            return Err(Error::NotTheExample { path: root.into() });
-        }
-        if let Some(uid) = manifest.pointer("/metadata/uid").and_then(Value::as_str) {
-            return Ok(uid.to_owned());
-        }
+    // A forgotten argument must not start existing data with other settings, for example without its password.
+    let is_other = |state: &State| !has_spec_of(&state.manifest, object);
+    if local.file.is_none() && previous.as_ref().is_some_and(is_other) {
+        return Err(Error::NotTheExample { path: root.into() });
     }
-    random_hex(UID_BYTES).map_err(Error::Uid)
+    uid_of(previous.as_ref())
+}
+
+/// Returns the uid of the resource of a previous run, or a new one.
+pub(crate) fn uid_of(previous: Option<&State>) -> Result<String, Error> {
+    match previous.and_then(|state| state.manifest["metadata"]["uid"].as_str()) {
+        Some(uid) => Ok(uid.to_owned()),
+        None => random_hex(UID_BYTES).map_err(Error::Uid),
+    }
 }
 
 /// Whether a stored resource has the specification of `object`. It is decoded first, which adds the defaults of
@@ -168,84 +151,32 @@ fn has_spec_of<K: Kind>(stored: &Value, object: &K) -> bool {
 }
 
 /// Serves the live page on its usual port, or on any other if that is taken.
-async fn serve_page(
+pub(crate) async fn serve_page(
     board: Board,
-    runtime: &Arc<ProcessRuntime>,
+    port: u16,
+    valid: &Fleet,
+    faults: Arc<dyn FaultInjector>,
     announcer: &Announcer,
-) -> std::io::Result<()> {
-    let addresses =
-        [runtime.ports().page(), 0].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
-    let listener = TcpListener::bind(addresses.as_slice()).await?;
-    announcer.say(format!("live page: http://{}/", listener.local_addr()?));
-    // The page has no login, so it must not offer actions that need a password elsewhere.
-    let faults = runtime
-        .access()
-        .passwords
-        .is_empty()
-        .then(|| Arc::clone(runtime) as Arc<dyn FaultInjector>);
-    page::serve(listener, board, faults).await;
-    Ok(())
-}
-
-fn to_json<K: Kind>(object: &K) -> Result<Value, Error> {
-    serde_json::to_value(object).map_err(|source| Error::Encode {
-        what: "the manifest",
-        source,
-    })
-}
-
-/// Applies the parts of a manifest that need no restart.
-async fn apply<K: Kind>(
-    manifest: &Manifest,
-    desired: &watch::Sender<Arc<K::Valid>>,
-    runtime: &ProcessRuntime,
-    announcer: &Announcer,
-) -> Result<(), Error> {
-    let mut next = K::Valid::clone(&desired.borrow());
-    let fleet = next.as_mut();
-    let mut object: K = manifest.object()?;
-    object.meta_mut().uid = Some(fleet.uid.clone());
-    let (valid, declared) = (object.validate()?, manifest.duplications()?);
-    let new = valid.as_ref();
-    if let Some(change) = needs_restart(fleet, new) {
-        return Err(manifest.invalid(format!("{change}; undo that, or restart `tandem local`")));
-    }
-    (fleet.maintenance, fleet.pause) = (new.maintenance.clone(), new.pause);
-    (fleet.groups, fleet.edges) = (new.groups.clone(), new.edges.clone());
-    fleet.external.clone_from(&new.external);
-    for (name, address) in runtime.update(fleet, &to_json(&object)?).await? {
-        announcer.say(format!("{name} on {address}"));
-    }
-    desired.send_replace(Arc::new(next));
-    runtime.declare(declared);
-    Ok(())
-}
-
-/// Returns a change that the running servers would contradict if the new groups were applied.
-fn needs_restart(running: &Fleet, new: &Fleet) -> Option<String> {
-    if running.name != new.name {
-        return Some("metadata.name has changed".into());
-    }
-    let acks = running.derived_config.get(ACKS_KEY);
-    let acks: u8 = acks.and_then(|acks| acks.parse().ok()).unwrap_or(0);
-    new.groups.iter().find_map(|group| {
-        let name = &group.name;
-        let old = running.groups.iter().find(|old| old.name == *name);
-        let is_stated = |old: &GroupSpec| !(old.is_id_generated && group.is_id_generated);
-        if old.is_some_and(|old| is_stated(old) && old.server_id != group.server_id) {
-            return Some(format!("the server id of {name} has changed"));
+) {
+    let addresses = [port, 0].map(|port| SocketAddr::from(([127, 0, 0, 1], port)));
+    let bound = TcpListener::bind(addresses.as_slice()).await;
+    match bound.and_then(|listener| Ok((listener.local_addr()?, listener))) {
+        Ok((address, listener)) => {
+            announcer.say(format!("live page: http://{address}/"));
+            // The page has no login, so it must not offer actions that need a password elsewhere.
+            let faults = valid.secret_name.is_none().then_some(faults);
+            page::serve(listener, board, faults).await;
         }
-        (group.takes_clients() && group.replicas < acks)
-            .then(|| format!("{name} has fewer replicas than the running servers wait for"))
-    })
+        Err(error) => announcer.say(format!("no port for the live page: {error}")),
+    }
 }
 
-/// Watches the manifest for changes. An invalid file changes nothing. Never returns.
-async fn reload<K: Kind>(
+/// Watches the manifest for changes. `apply` returns the names of the fields that need no restart. An invalid file
+/// changes nothing. Never returns.
+pub(crate) async fn reload(
     path: Option<&Path>,
     mut applied: Manifest,
-    desired: &watch::Sender<Arc<K::Valid>>,
-    runtime: &ProcessRuntime,
+    apply: impl AsyncFn(&Manifest) -> Result<&'static str, Error>,
     announcer: &Announcer,
 ) {
     let Some(path) = path else {
@@ -263,10 +194,11 @@ async fn reload<K: Kind>(
         let error = match read {
             Ok(manifest) if manifest == applied => None,
             Ok(manifest) => {
-                let outcome = apply::<K>(&manifest, desired, runtime, announcer).await;
-                if outcome.is_ok() {
-                    announcer.say("the manifest has changed: members, replicas, sync.mode, fencing, hibernation, \
-                        pause, Duplications and Secrets apply now, the rest at the next start");
+                let outcome = apply(&manifest).await;
+                if let Ok(fields) = outcome {
+                    announcer.say(format!(
+                        "the manifest has changed: {fields} apply now, the rest at the next start"
+                    ));
                     applied = manifest;
                 }
                 outcome.err().map(|error| chain(&error))
@@ -278,42 +210,6 @@ async fn reload<K: Kind>(
         }
         announced = error;
     }
-}
-
-/// Validates the manifest. Failures are detected sooner on one machine than across a network, so a manifest
-/// with the default settings gets shorter timeouts.
-fn validate<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
-    let mut valid = object.validate()?;
-    let fleet = valid.as_mut();
-    if fleet.backup.is_some() {
-        return Err(Error::BackupNeedsKubernetes);
-    }
-    if fleet.restore_from.is_some() {
-        return Err(Error::RestoreNeedsKubernetes);
-    }
-    let (_, refused) = server_config::separate(&fleet.config);
-    if let Some(error) = refused.into_iter().next() {
-        return Err(error.into());
-    }
-    let timing = &mut fleet.timing;
-    if *timing == Timing::from(&Failover::default()) {
-        timing.probe_interval_ms = 100;
-        timing.hang_ms = 500;
-        timing.link_ms = 500;
-    }
-    for interval_ms in [
-        &mut timing.probe_interval_ms,
-        &mut timing.hang_ms,
-        &mut timing.link_ms,
-        &mut timing.disk_ms,
-        &mut timing.failover_cooldown_ms,
-        &mut timing.startup_grace_ms,
-        &mut timing.restart_hung_ms,
-        &mut timing.promotion_timeout_ms,
-    ] {
-        *interval_ms = interval_ms.saturating_mul(timeout_factor.max(1));
-    }
-    Ok(valid)
 }
 
 fn announce_start(
@@ -346,7 +242,12 @@ fn announce_start(
 }
 
 /// Names the objects in the manifest that have no effect on this machine.
-fn note_unused(announcer: &Announcer, manifest: &Manifest, valid: &Fleet, layout: &Layout) {
+pub(crate) fn note_unused(
+    announcer: &Announcer,
+    manifest: &Manifest,
+    valid: &Fleet,
+    layout: &Layout,
+) {
     if !manifest.skipped.is_empty() {
         let skipped = manifest.skipped.join(", ");
         announcer.say(format!(
@@ -359,55 +260,5 @@ fn note_unused(announcer: &Announcer, manifest: &Manifest, valid: &Fleet, layout
             "the file {} is used instead of Secret {name}",
             path.display()
         ));
-    }
-}
-
-/// Completes the status with what only the runtime knows.
-struct Publisher {
-    runtime: Arc<ProcessRuntime>,
-    status: watch::Sender<FleetStatus>,
-}
-
-impl<S: Status> Publish<S> for Publisher {
-    fn publish(&self, status: &mut S) {
-        let status = status.as_mut();
-        add_addresses(status, &self.runtime);
-        self.status.send_if_modified(|current| {
-            let is_new = current != status;
-            current.clone_from(status);
-            is_new
-        });
-    }
-}
-
-fn add_addresses(status: &mut FleetStatus, runtime: &ProcessRuntime) {
-    for (name, address) in runtime.ports().services() {
-        if let Some(service) = status
-            .services
-            .iter_mut()
-            .find(|service| service.name == name.as_str())
-        {
-            service.address = address.to_string();
-        }
-    }
-}
-
-async fn write_status(
-    mut latest: watch::Receiver<FleetStatus>,
-    runtime: Arc<ProcessRuntime>,
-    layout: Layout,
-) {
-    let mut ticks = interval(STATUS_PAUSE);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    while latest.changed().await.is_ok() {
-        ticks.tick().await;
-        let published = PublishedStatus {
-            updated_at_ms: unix_ms(),
-            services: runtime.services(),
-            status: latest.borrow_and_update().clone(),
-        };
-        if let Err(error) = published.write(&layout) {
-            tracing::error!(error = %chain(&error), "failed to write the status");
-        }
     }
 }

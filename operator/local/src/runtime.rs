@@ -3,7 +3,7 @@
 mod adopt;
 mod args;
 pub mod backend;
-mod directory;
+pub(crate) mod directory;
 pub mod duplications;
 mod fault;
 pub mod inventory;

@@ -81,7 +81,7 @@ pub fn kind_in(root: &Path) -> Result<String, Error> {
     Ok(kind.unwrap_or_default().to_string())
 }
 
-fn read_state(layout: &Layout) -> Result<State, Error> {
+pub(crate) fn read_state(layout: &Layout) -> Result<State, Error> {
     let missing = || {
         let text = format!(
             "`{}` is not a directory of `tandem local`",
@@ -95,9 +95,18 @@ fn read_state(layout: &Layout) -> Result<State, Error> {
 /// Prints the status of the runtime in `root`.
 pub async fn run<K: Kind>(root: PathBuf, format: Format) -> Result<(), Error> {
     let report = gather::<K>(&root).await?;
+    print(&report, format, |status| view::render(status.as_ref()))
+}
+
+/// Prints a report. `render` makes the table of its status.
+pub(crate) fn print<S: Serialize>(
+    report: &Report<S>,
+    format: Format,
+    render: impl FnOnce(&S) -> String,
+) -> Result<(), Error> {
     match format {
         Format::Json => {
-            let text = serde_json::to_string_pretty(&report).map_err(|source| Error::Encode {
+            let text = serde_json::to_string_pretty(report).map_err(|source| Error::Encode {
                 what: "the status",
                 source,
             })?;
@@ -113,7 +122,7 @@ pub async fn run<K: Kind>(root: PathBuf, format: Format) -> Result<(), Error> {
                 report.name,
                 report.directory.display()
             );
-            view::put(&format!("{head}{}", view::render(report.status.as_ref())));
+            view::put(&format!("{head}{}", render(&report.status)));
         }
     }
     Ok(())
@@ -143,7 +152,7 @@ fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
 }
 
 /// Queries all instances.
-async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
+pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
     let layout = Layout::new(root);
     let state = read_state(&layout)?;
     let object: K =

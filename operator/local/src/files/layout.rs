@@ -11,7 +11,17 @@
 //!              secrets/        passwords, readable by their owner
 //!              instances/dm-a-0/data/  server.log  server.conf
 //! ```
+//!
+//! A `ShardedCluster` has neither claims nor instances of its own:
+//!
+//! ```text
+//! .tandem/sc/  lock  state.json  status.json  runtime.log  secrets/
+//!              map.json        the map of the partitions
+//!              shards/sc-0/    a directory as above, whose secrets/ is a link to that of the cluster
+//!              removed/        a shard that is being deleted
+//! ```
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use tandem_api::{GroupName, InstanceName};
@@ -41,7 +51,7 @@ impl Layout {
             self.log(),
             self.claims(),
             self.failovers(),
-            self.root.join("secrets"),
+            self.secrets(),
             self.root.join("instances"),
         ];
         // The temporary file of an atomic write has the same stem.
@@ -90,9 +100,47 @@ impl Layout {
         self.root.join("failovers")
     }
 
+    /// Directory of the secrets.
+    pub fn secrets(&self) -> PathBuf {
+        self.root.join("secrets")
+    }
+
+    /// Map of a sharded cluster.
+    pub fn map(&self) -> PathBuf {
+        self.root.join("map.json")
+    }
+
+    /// Directory of the shard with this name.
+    pub fn shard(&self, name: &str) -> PathBuf {
+        self.root.join("shards").join(name)
+    }
+
+    /// Returns the shards that have a directory, by number.
+    pub fn shards(&self) -> BTreeMap<u32, Self> {
+        let entries = std::fs::read_dir(self.root.join("shards"))
+            .into_iter()
+            .flatten();
+        let numbered = entries.flatten().filter_map(|entry| {
+            let number = entry
+                .file_name()
+                .to_str()?
+                .rsplit_once('-')?
+                .1
+                .parse()
+                .ok()?;
+            Some((number, Self::new(entry.path())))
+        });
+        numbered.collect()
+    }
+
+    /// Directory to which a shard is moved before it is deleted.
+    pub fn removed(&self) -> PathBuf {
+        self.root.join("removed")
+    }
+
     /// A secret's file.
     pub fn secret(&self, name: &str) -> PathBuf {
-        self.root.join("secrets").join(name)
+        self.secrets().join(name)
     }
 
     /// Directory of all instances.

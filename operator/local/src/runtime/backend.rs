@@ -21,7 +21,7 @@ use tandem_plan::{Address, Claim, Placement};
 use tokio::sync::Notify;
 
 use super::args::{arguments, write_config};
-use super::directory::{check_contents, end_all, lock, reset};
+use super::directory::take;
 use super::duplications::Remotes;
 use super::inventory::{Inventory, Opened};
 use crate::error::Error;
@@ -81,34 +81,8 @@ impl ProcessRuntime {
         manifest: serde_json::Value,
         options: &Options,
     ) -> Result<(Self, Opened), Error> {
-        std::fs::create_dir_all(root).map_err(|source| Error::Directory {
-            path: root.into(),
-            source,
-        })?;
-        let layout = Layout::new(root);
-        check_contents(&layout)?;
-        let root = root.canonicalize().map_err(Error::read(root))?;
-        let layout = Layout::new(if layout.root() == root {
-            layout.root()
-        } else {
-            &root
-        });
-        let lock = lock(&layout)?;
-        let before = State::read(&layout)?;
-        if options.reset {
-            end_all(&layout, before.as_ref()).await?;
-            reset(&layout)?;
-        }
-        let before = before.filter(|_| !options.reset);
-        if let Some(state) = &before
-            && state.resource != valid.name.as_str()
-        {
-            return Err(Error::ForeignDirectory {
-                path: layout.root().into(),
-                found: state.resource.clone(),
-                desired: valid.name.to_string(),
-            });
-        }
+        let (layout, lock, before) =
+            take(root, valid.name.as_str(), &manifest, options.reset).await?;
         let base = options
             .base_port
             .or(before.as_ref().map(|state| state.base_port));

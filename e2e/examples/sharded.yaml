@@ -1,0 +1,15 @@
+# Two shards, each a master with two replicas. To start them on this machine, run
+#   tandem local e2e/examples/sharded.yaml
+# and connect with `redis-cli -c -p 7000`. Change `shards` while it runs, and partitions move.
+apiVersion: tandem.dev/v1alpha1
+kind: ShardedCluster
+metadata:
+  name: sc
+spec:
+  shards: 2
+  partitions: 16
+  template:
+    singleMaster:
+      replicas: 2
+      storage:
+        size: 10Gi
