@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
 import { on, once } from "node:events";
-import { appendFileSync, copyFileSync } from "node:fs";
+import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from "node:fs";
 import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
@@ -116,4 +116,20 @@ test("a resource with a password has no buttons", async (t) => {
   const { page } = await open(t, url);
   assert.equal(await page.getByRole("button").count(), 0);
   assert.equal(await statusOf(`${url}api/faults/dm-a-0/kill`, "POST", { "x-tandem-page": 1 }), 404);
+});
+
+test("a sharded cluster shows its partitions and moves above the chosen shard", async (t) => {
+  const { url } = await local(t, "sharded.yaml", 15900);
+  const { page, sees, press, master } = await open(t, url);
+  await sees("#balance", "✓ Balanced");
+  await sees("[id='shard/sc-1']", "8 partitions");
+  writeFileSync("sharded.yaml", readFileSync("sharded.yaml", "utf8").replace("shards: 2", "shards: 3"));
+  await sees("#moves", /Partition \d+ sc-\d → sc-2/);
+  await sees("[id='shard/sc-2']", "5 partitions");
+
+  await page.locator("#shards").getByRole("link", { name: "sc-2" }).click();
+  await sees("#services", "sc-2-rw");
+  const first = await master("Site a");
+  await press(`Kill ${first}`);
+  await sees("article", `replaces ${first}`);
 });

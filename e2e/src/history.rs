@@ -11,6 +11,9 @@
 //! cluster    the test cluster as a runtime
 //! faults     the sequences of faults
 //! rounds     one fault after another, each with a history of its own
+//! routed     clients of a sharded cluster, which follow `MOVED`
+//! phases     finds the masters on both sides of a move, at the moment of each phase
+//! resharding changes of the number of shards, with kills in those phases
 //! ```
 
 mod checker;
@@ -19,8 +22,11 @@ mod cluster;
 mod faults;
 mod local;
 mod network;
+mod phases;
 mod record;
+mod resharding;
 mod rounds;
+mod routed;
 mod runtime;
 mod workload;
 
@@ -28,5 +34,6 @@ pub use checker::Checker;
 pub use cluster::OnCluster;
 pub use faults::Fault;
 pub use local::OnProcesses;
+pub use resharding::Resharding;
 pub use rounds::Rounds;
 pub use runtime::{Direction, Runtime};

@@ -7,6 +7,7 @@
 //! instance   a client of one instance
 //! server     a plain `tandem server`
 //! local      a `tandem local` with its instances
+//! sharded    the same for a `ShardedCluster`
 //! proxy      a link that is delayed, throttled or cut
 //! http       stand-ins for an object store, an API server and an HTTP proxy
 //! load       many distinct keys, fast
@@ -25,6 +26,7 @@ pub mod load;
 pub mod local;
 pub mod proxy;
 pub mod server;
+pub mod sharded;
 
 pub use begin::{Story, full_size, scaled};
 pub use equal::wait_until_equal;
@@ -34,4 +36,5 @@ pub use ledger::{Ledger, Writers};
 pub use local::Local;
 pub use proxy::Proxy;
 pub use server::Server;
+pub use sharded::Sharded;
 pub use tandem_support::ports;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -15,7 +15,7 @@ use super::network::{Network, Rule};
 use super::runtime::{Direction, Peer, REPLICAS, Runtime};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, empty_directory};
-use crate::story::local::{copy_directory, send};
+use crate::story::local::send;
 use crate::story::ports::LINK_OFFSET;
 use crate::story::{Instance, Local};
 
@@ -198,8 +198,6 @@ impl Runtime for OnProcesses {
     }
 
     fn save_logs(&self, directory: &Path) -> Result<()> {
-        std::fs::write(directory.join("output"), self.local.output())?;
-        copy_directory(&self.local.data(), &directory.join("tandem"))
-            .context("failed to copy the directory of the runtime")
+        self.local.save_logs(directory)
     }
 }

@@ -11,9 +11,11 @@ use tandem_proto::value::Value;
 use super::workload::Request;
 
 /// Codes of the errors which promise that the command was not run.
-const REFUSALS: [&str; 5] = [
+const REFUSALS: [&str; 7] = [
+    "CLUSTERDOWN",
     "LOADING",
     "MASTERDOWN",
+    "MOVED",
     "NOREPLICAS",
     "READONLY",
     "TRYAGAIN",

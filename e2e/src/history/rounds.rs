@@ -55,8 +55,7 @@ impl<'a> Rounds<'a> {
         checker: &'a Checker,
         say: &'a dyn Fn(&str),
     ) -> Result<Self> {
-        let seed = number_from(SEED_VARIABLE)?.unwrap_or_else(|| fastrand::u32(..).into());
-        say(&format!("{SEED_VARIABLE}={seed}"));
+        let seed = choose_seed(say)?;
         Ok(Self {
             runtime,
             checker,
@@ -180,6 +179,13 @@ fn break_and_recover(scene: &mut Scene, fault: Fault) -> Result<Group> {
     scene.clients.history().note("the group has recovered");
     scene.clients.wait_for_progress()?;
     Ok(group)
+}
+
+/// Returns the requested seed or a random one, and prints it with `say`.
+pub(super) fn choose_seed(say: &dyn Fn(&str)) -> Result<u64> {
+    let seed = number_from(SEED_VARIABLE)?.unwrap_or_else(|| fastrand::u32(..).into());
+    say(&format!("{SEED_VARIABLE}={seed}"));
+    Ok(seed)
 }
 
 fn selected_faults() -> Result<Vec<Fault>> {

@@ -91,9 +91,9 @@ impl Request {
         self.command != self.object.read().command
     }
 
-    /// Returns the command line, on the keys of one round.
-    pub(super) fn words(&self, round: u64) -> Vec<String> {
-        let key = format!("{round}:{:?}", self.object);
+    /// Returns the command line, on the keys that begin with `prefix`.
+    pub(super) fn words(&self, prefix: impl std::fmt::Display) -> Vec<String> {
+        let key = format!("{prefix}:{:?}", self.object);
         let (second, value) = (format!("{key}:2"), self.argument.as_str());
         let words: &[&str] = match self.command {
             Command::Get => &["GET", &key],

@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
+use serde::de::DeserializeOwned;
 
 use super::instance::Instance;
 use super::{binary, ports};
@@ -234,7 +235,7 @@ impl Local {
         Ok(local)
     }
 
-    fn prepare(manifest: &Path, timeout_factor: u64) -> Result<Self> {
+    pub(super) fn prepare(manifest: &Path, timeout_factor: u64) -> Result<Self> {
         Ok(Self {
             manifest: manifest.to_owned(),
             base_port: ports::free_base()?,
@@ -290,6 +291,18 @@ impl Local {
         self.directory.path().join("tandem")
     }
 
+    /// Returns a client of the base port.
+    pub fn first_service(&self) -> Instance {
+        Instance::at(self.base_port)
+    }
+
+    /// Copies its output and its directory into `directory`.
+    pub fn save_logs(&self, directory: &Path) -> Result<()> {
+        std::fs::write(directory.join("output"), self.output())?;
+        copy_directory(&self.data(), &directory.join("tandem"))
+            .context("failed to copy the directory of the runtime")
+    }
+
     /// Returns its output.
     pub fn output(&self) -> String {
         let bytes = std::fs::read(self.directory.path().join("output")).unwrap_or_default();
@@ -298,6 +311,11 @@ impl Local {
 
     /// Asks `tandem status -o json`.
     pub fn report(&self) -> Result<Report> {
+        self.status()
+    }
+
+    /// As [`Self::report`], for any kind of resource.
+    pub(super) fn status<T: DeserializeOwned>(&self) -> Result<T> {
         let output = Command::new(binary::path()?)
             .args(["status", "-o", "json", "--dir"])
             .arg(self.data())
@@ -415,20 +433,23 @@ impl Local {
 
     /// Processes that are servers below this directory, found by their arguments.
     pub fn server_processes(&self) -> Vec<u32> {
-        let below = self.data().display().to_string();
         let Ok(entries) = std::fs::read_dir("/proc") else {
             return Vec::new();
         };
         entries
             .flatten()
             .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
-            .filter(|pid| {
-                let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-                let words: Vec<_> = words.split(|byte| *byte == 0).collect();
-                words.get(1).is_some_and(|word| *word == b"server")
-                    && words.iter().any(|word| word.starts_with(below.as_bytes()))
-            })
+            .filter(|pid| self.is_server(*pid))
             .collect()
+    }
+
+    /// Whether a process is a server below this directory.
+    pub fn is_server(&self, pid: u32) -> bool {
+        let below = self.data().display().to_string();
+        let words = std::fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+        let words: Vec<_> = words.split(|byte| *byte == 0).collect();
+        words.get(1).is_some_and(|word| *word == b"server")
+            && words.iter().any(|word| word.starts_with(below.as_bytes()))
     }
 }
 

@@ -10,8 +10,8 @@ use anyhow::{Result, bail};
 pub const LINK_OFFSET: u16 = 2000;
 const FIRST: u16 = 10_000;
 const LAST: u16 = 29_000;
-/// Number of ports that `tandem local` may use.
-const LOCAL_PORTS: u16 = 160;
+/// Number of ports that `tandem local` may use, which is enough for five shards.
+const LOCAL_PORTS: u16 = 200;
 
 /// Start of the next search, so that a program does not reuse its ports immediately.
 static NEXT: AtomicU16 = AtomicU16::new(0);

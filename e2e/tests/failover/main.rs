@@ -17,6 +17,7 @@ mod quorum;
 mod repair;
 mod runtime;
 mod rw;
+mod shards;
 mod single;
 mod stalls;
 mod status;

@@ -1,0 +1,145 @@
+//! Watches the moves of a sharded cluster. It asks the masters itself, because a phase may last only milliseconds.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde::de::DeserializeOwned;
+use tandem_proto::shards::{ArrivalPhase, Map, ShardStatus};
+use tandem_proto::status::InstanceStatus;
+
+use crate::client::Client;
+
+/// Time after which a shard is passed over, so that it does not hide the phases of others.
+const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Phase {
+    Copying,
+    Switching,
+    Serving,
+    /// The old shard removes its copy.
+    Dropping,
+}
+
+impl Phase {
+    pub(super) const ALL: [Self; 4] = [
+        Self::Copying,
+        Self::Switching,
+        Self::Serving,
+        Self::Dropping,
+    ];
+}
+
+/// A move in one of its phases.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Sighting {
+    pub(super) partition: u32,
+    /// Number of the move among those of the partition.
+    pub(super) number: u32,
+    pub(super) phase: Phase,
+    pub(super) from: u32,
+    pub(super) to: u32,
+}
+
+/// Connections to the masters of all shards.
+#[derive(Debug)]
+pub(super) struct Watcher {
+    seed: SocketAddr,
+    /// The newest map that a shard has had.
+    pub(super) map: Map,
+    /// The connection to each master, and its process.
+    masters: BTreeMap<u32, (Client, u32)>,
+}
+
+impl Watcher {
+    /// Creates a watcher. `seed` is the address of shard 0.
+    pub(super) fn new(seed: SocketAddr) -> Self {
+        Self {
+            seed,
+            map: Map::default(),
+            masters: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the numbers of the known shards.
+    pub(super) fn shards(&self) -> Vec<u32> {
+        let others = self.map.shards.keys().copied().filter(|it| *it > 0);
+        others.chain([0]).collect()
+    }
+
+    /// Returns the process of a shard's master, if that answers.
+    pub(super) fn master(&mut self, shard: u32) -> Option<u32> {
+        self.ask(shard).ok()?;
+        Some(self.masters.get(&shard)?.1)
+    }
+
+    /// Returns the moves that a shard reports.
+    pub(super) fn look_at(&mut self, shard: u32) -> Result<Vec<Sighting>> {
+        let status = self.ask(shard)?;
+        let map = status.assignment.context("there is no map")?.map;
+        let arrivals = status.arrivals.iter().filter_map(|(&partition, arrival)| {
+            let entry = map.partitions[partition as usize];
+            Some(Sighting {
+                partition,
+                number: entry.moves + 1,
+                phase: match arrival.phase {
+                    ArrivalPhase::Copying => Phase::Copying,
+                    ArrivalPhase::Switching => Phase::Switching,
+                    ArrivalPhase::Serving => Phase::Serving,
+                    ArrivalPhase::Complete => return None,
+                },
+                from: entry.shard,
+                to: shard,
+            })
+        });
+        let leftovers = status.leftovers.iter().map(|&partition| Sighting {
+            partition,
+            number: map.partitions[partition as usize].moves,
+            phase: Phase::Dropping,
+            from: shard,
+            to: map.partitions[partition as usize].shard,
+        });
+        let seen = arrivals.chain(leftovers).collect();
+        if map.epoch > self.map.epoch {
+            self.map = map;
+        }
+        Ok(seen)
+    }
+
+    fn ask(&mut self, shard: u32) -> Result<ShardStatus> {
+        let (mut client, pid) = match self.masters.remove(&shard) {
+            Some(known) => known,
+            None => self.connect(shard)?,
+        };
+        let status = json(&mut client, &["TANDEM", "SHARDS", "STATUS"])?;
+        self.masters.insert(shard, (client, pid));
+        Ok(status)
+    }
+
+    fn connect(&self, shard: u32) -> Result<(Client, u32)> {
+        let mut address = self.seed;
+        if shard > 0 {
+            address.set_port(
+                self.map
+                    .shards
+                    .get(&shard)
+                    .context("no such shard")?
+                    .primary
+                    .port,
+            );
+        }
+        let mut client = Client::connect(address)?;
+        client.stream().set_read_timeout(Some(REPLY_TIMEOUT))?;
+        let status: InstanceStatus = json(&mut client, &["TANDEM", "STATUS"])?;
+        Ok((client, status.pid))
+    }
+}
+
+fn json<T: DeserializeOwned>(client: &mut Client, words: &[&str]) -> Result<T> {
+    let reply = client.ask(words)?;
+    Ok(serde_json::from_slice(
+        reply.as_bytes().unwrap_or_default(),
+    )?)
+}

@@ -1,0 +1,113 @@
+//! A `ShardedCluster` in `tandem local`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tandem_api::ConditionStatus;
+use tandem_api::sharded_cluster::ShardedClusterStatus;
+
+use super::local::{Local, Member, Report};
+use crate::client::wait_for;
+use crate::process::ScratchDirectory;
+
+/// Time limit for a change of the number of shards.
+pub const BALANCE_TIMEOUT: Duration = Duration::from_mins(3);
+const MANIFEST: &str = "sc.yaml";
+
+/// A running cluster with the name `sc`.
+#[derive(Debug)]
+pub struct Sharded {
+    /// Its runtime.
+    pub local: Local,
+    spec: Value,
+    directory: ScratchDirectory,
+}
+
+/// The output of `tandem status -o json`.
+#[derive(Debug, Deserialize)]
+pub struct ShardedReport {
+    /// The status of the cluster.
+    #[serde(flatten)]
+    pub status: ShardedClusterStatus,
+    /// That of each shard.
+    pub resources: Vec<Report>,
+}
+
+impl Sharded {
+    /// Starts a cluster with this specification, and waits until it is ready.
+    pub fn start(spec: Value, timeout_factor: u64) -> Result<Self> {
+        let directory = ScratchDirectory::new(None)?;
+        let mut cluster = Self {
+            local: Local::prepare(&directory.path().join(MANIFEST), timeout_factor)?,
+            spec,
+            directory,
+        };
+        cluster.write()?;
+        cluster.local.start_runtime(true)?;
+        cluster.wait_until_balanced()?;
+        Ok(cluster)
+    }
+
+    /// Changes a field of the specification in the manifest.
+    pub fn set(&mut self, field: &str, value: impl Into<Value>) -> Result<()> {
+        self.spec[field] = value.into();
+        self.write()
+    }
+
+    fn write(&self) -> Result<()> {
+        let object = json!({
+            "apiVersion": "tandem.dev/v1alpha1",
+            "kind": "ShardedCluster",
+            "metadata": {"name": "sc"},
+            "spec": self.spec,
+        });
+        let path = self.directory.path().join(MANIFEST);
+        Ok(std::fs::write(path, object.to_string())?)
+    }
+
+    /// Asks `tandem status -o json`.
+    pub fn report(&self) -> Result<ShardedReport> {
+        self.local.status()
+    }
+
+    /// Fails unless exactly the specified shards exist, are ready, and have their partitions. It reads the runtime's
+    /// status file, because `tandem status` takes longer than most steps of a move.
+    pub fn check_balanced(&self) -> Result<()> {
+        let bytes = std::fs::read(self.local.data().join("status.json"))?;
+        let status: ShardedClusterStatus = serde_json::from_slice(&bytes)?;
+        let mut conditions = status.conditions.iter();
+        let is_well = conditions.all(|it| it.status == ConditionStatus::True);
+        ensure!(
+            is_well && self.spec["shards"] == status.shards.len(),
+            "the status is {status:?}"
+        );
+        Ok(())
+    }
+
+    /// Waits until [`Self::check_balanced`] succeeds.
+    pub fn wait_until_balanced(&self) -> Result<()> {
+        wait_for("a balanced cluster", BALANCE_TIMEOUT, || {
+            self.check_balanced().map(Some)
+        })
+    }
+
+    /// Waits until all instances of each shard agree on each of its partitions.
+    pub fn wait_until_equal(&self) -> Result<()> {
+        wait_for("equal digests", BALANCE_TIMEOUT, || {
+            let ShardedReport { status, resources } = self.report()?;
+            ensure!(status.shards.len() == resources.len(), "{status:?}");
+            for (shard, resource) in status.shards.iter().zip(&resources) {
+                for partition in &shard.partitions {
+                    let digest = |member: &Member| member.instance()?.digest(*partition);
+                    let all: Result<Vec<_>> = resource.members.iter().map(digest).collect();
+                    let all = all?;
+                    let is_equal = all.iter().all(|one| *one == all[0]);
+                    ensure!(is_equal, "partition {partition} of {}: {all:?}", shard.name);
+                }
+            }
+            Ok(Some(()))
+        })
+    }
+}
