@@ -2,17 +2,21 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use serde::de::DeserializeOwned;
 use tandem_proto::shards::{ArrivalPhase, Map, ShardStatus};
 use tandem_proto::status::InstanceStatus;
 
+use super::record::reply_text;
+use super::routed::{moved_to, tag_of};
 use crate::client::Client;
 
 /// Time after which a shard is passed over, so that it does not hide the phases of others.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(100);
+/// Time for which one copy is watched for its end.
+const WATCH_TIME: Duration = Duration::from_millis(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Phase {
@@ -69,10 +73,27 @@ impl Watcher {
         others.chain([0]).collect()
     }
 
-    /// Returns the process of a shard's master, if that answers.
-    pub(super) fn master(&mut self, shard: u32) -> Option<u32> {
-        self.ask(shard).ok()?;
+    /// Returns the process of a shard's master, if that has answered the last question.
+    pub(super) fn master(&self, shard: u32) -> Option<u32> {
         Some(self.masters.get(&shard)?.1)
+    }
+
+    /// Waits briefly for the end of a copy, and returns the move if neither shard serves its partition then. The new
+    /// shard alone rarely shows that, because it may get the first and the last mark together.
+    pub(super) fn await_switch(&mut self, copy: Sighting) -> Option<Sighting> {
+        let (mut client, pid) = self.masters.remove(&copy.from)?;
+        let tag = tag_of(copy.partition, self.map.partitions.len() as u32);
+        let (begun, mut has_left) = (Instant::now(), false);
+        while !has_left && begun.elapsed() < WATCH_TIME {
+            has_left = moved_to(&reply_text(&client.call(["EXISTS", &tag]).ok()?)).is_some();
+        }
+        self.masters.insert(copy.from, (client, pid));
+        let phase = self.ask(copy.to).ok()?.arrivals.get(&copy.partition)?.phase;
+        let is_due = matches!(phase, ArrivalPhase::Copying | ArrivalPhase::Switching);
+        (has_left && is_due).then_some(Sighting {
+            phase: Phase::Switching,
+            ..copy
+        })
     }
 
     /// Returns the moves that a shard reports.

@@ -107,19 +107,25 @@ impl<'a> Resharding<'a> {
         Ok(())
     }
 
+    /// Returns a sighting that has had no kill yet, with the index of the first one that is planned for its phase.
+    fn kill_for(&self, seen: Sighting) -> Option<(Sighting, usize)> {
+        let at = self.planned.iter().position(|it| it.0 == seen.phase)?;
+        (!self.hit.contains(&seen)).then_some((seen, at))
+    }
+
     /// Carries out the first planned kill that fits a move which this shard reports.
     fn strike_at(&mut self, shard: u32) -> Result<()> {
         // A shard without a master reports nothing.
         let seen = self.watcher.look_at(shard).unwrap_or_default();
-        let fitting = seen.into_iter().filter(|it| !self.hit.contains(it));
-        let mut fitting = fitting.filter_map(|it| {
-            let at = self
-                .planned
-                .iter()
-                .position(|(phase, _)| *phase == it.phase)?;
-            Some((it, at))
-        });
-        let Some((seen, at)) = fitting.next() else {
+        let mut found = seen.iter().find_map(|it| self.kill_for(*it));
+        if found.is_none()
+            && self.planned.iter().any(|it| it.0 == Phase::Switching)
+            && let Some(copy) = seen.iter().find(|it| it.phase == Phase::Copying)
+        {
+            let switch = self.watcher.await_switch(*copy);
+            found = switch.and_then(|it| self.kill_for(it));
+        }
+        let Some((seen, at)) = found else {
             return Ok(());
         };
         let (phase, victim) = self.planned[at];
@@ -131,7 +137,10 @@ impl<'a> Resharding<'a> {
         if let Some(side) = side {
             let master = self.watcher.master(side);
             let master = master.filter(|pid| self.cluster.local.is_server(*pid));
-            send(master.context("the shard has no master")?, Signal::KILL)?;
+            let Some(master) = master else {
+                return Ok(());
+            };
+            send(master, Signal::KILL)?;
         } else {
             self.cluster.local.kill_runtime();
             self.cluster.local.start_runtime(false)?;

@@ -28,6 +28,13 @@ const PROGRESS: usize = 20;
 /// Time limit of each wait.
 const LIMIT: Duration = Duration::from_mins(1);
 
+/// Returns a hash tag of a partition, in a cluster with `count` partitions.
+pub(super) fn tag_of(partition: u32, count: u32) -> String {
+    let mut tags = (0..u32::MAX).map(|at| format!("{{{at}}}"));
+    let tag = tags.find(|tag| partition_of(slot_of(tag.as_bytes()), count) == partition);
+    tag.unwrap_or_default()
+}
+
 /// The record of one partition.
 #[derive(Debug)]
 pub(super) struct Partition {
@@ -55,11 +62,9 @@ impl RoutedClients {
         let (mut partitions, mut threads) = (Vec::new(), Vec::new());
         let is_over = Arc::new(AtomicBool::new(false));
         for number in 0..count {
-            let mut tags = (0..u32::MAX).map(|at| format!("{{{at}}}"));
-            let tag = tags.find(|tag| partition_of(slot_of(tag.as_bytes()), count) == number);
             let partition = Arc::new(Partition {
                 history: History::begin(),
-                tag: tag.unwrap_or_default(),
+                tag: tag_of(number, count),
                 writes: AtomicUsize::new(0),
                 pause_us: AtomicU64::new(0),
                 unexpected: OnceLock::new(),
@@ -166,7 +171,8 @@ impl Route {
     }
 }
 
-fn moved_to(error: &str) -> Option<SocketAddr> {
+/// Returns the address in a redirection.
+pub(super) fn moved_to(error: &str) -> Option<SocketAddr> {
     error
         .strip_prefix("MOVED ")?
         .split_once(' ')?
