@@ -3,6 +3,7 @@
 
 pub mod inbox;
 pub mod listener;
+pub(crate) mod live;
 pub(crate) mod log_limiter;
 pub mod machine;
 pub(crate) mod memory;

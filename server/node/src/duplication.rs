@@ -13,7 +13,6 @@ mod control;
 mod data;
 mod gateway;
 mod group;
-mod live;
 mod status;
 mod supervise;
 mod tls;

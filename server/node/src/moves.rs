@@ -20,7 +20,7 @@ use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::shards::Place;
-use tandem_proto::shards::{Assignment, Move, ShardStatus};
+use tandem_proto::shards::{Assignment, Move, Partition, ShardStatus};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -97,8 +97,14 @@ pub(crate) fn status(server: &Server, shared: &Shared) -> ShardStatus {
     ShardStatus {
         assignment: Some(Assignment::clone(&layout.assignment)),
         arrivals: arrive::report(server, shared, &layout),
-        leftovers: discard::leftovers(shared, &layout),
+        leftovers: discard::leftovers(shared, &layout, true),
     }
+}
+
+/// Whether an entry of the map can follow another. One that goes back would make a shard discard the only copy.
+fn continues(new: &Partition, old: &Partition) -> bool {
+    let is_same_stay = (new.moves, new.shard) == (old.moves, old.shard);
+    new.moves > old.moves || (is_same_stay && old.to.is_none_or(|to| new.to == Some(to)))
 }
 
 /// Stores a map and puts it into effect, unless a newer one is stored. Blocks.
@@ -122,7 +128,12 @@ pub(crate) fn assign(shared: &Shared, new: &Assignment) -> Result<()> {
             old.shard,
             old.map.id
         );
-        for number in discard::leftovers(shared, &layout) {
+        let mut entries = map.partitions.iter().zip(&old.map.partitions);
+        ensure!(
+            map.epoch <= old.map.epoch || entries.all(|(new, old)| continues(new, old)),
+            "the map takes back a move that this shard knows of; delete the stored map, and the operator recovers it"
+        );
+        for number in discard::leftovers(shared, &layout, false) {
             ensure!(
                 map.epoch <= old.map.epoch || !map.partitions[number as usize].involves(new.shard),
                 "the previous copy of partition {number} is not removed yet; try again"

@@ -251,6 +251,11 @@ impl Store {
         residences.get(&number).copied().unwrap_or_default()
     }
 
+    /// Whether the databases are the partitions of a shard.
+    pub fn is_partitioned(&self) -> bool {
+        !self.residences.lock().is_empty()
+    }
+
     /// Sets the residence of a database, also if it is opened later.
     pub fn set_residence(&self, number: u32, residence: Residence) {
         if self.residence(number) == residence {

@@ -371,11 +371,7 @@ impl Quorum {
         (is_first, is_durable): (bool, bool),
         now_ms: u64,
     ) -> Result<(), QuorumError> {
-        let is_synced = || {
-            let standing = self.standing.lock();
-            standing.synced == standing.promised && !standing.is_doubtful
-        };
-        if is_first && (is_durable || !is_synced()) {
+        if is_first && (is_durable || !self.is_in_step()) {
             sync_logs(store)?;
         }
         self.change(|standing| {
@@ -388,6 +384,12 @@ impl Quorum {
         let leader = self.standing.lock().promised_to.clone();
         *self.granted.lock() = (leader, now_ms + LEASE_MS);
         Ok(())
+    }
+
+    /// Whether this voter is synced in the term that it has promised, and still has all that it has acknowledged.
+    pub(crate) fn is_in_step(&self) -> bool {
+        let standing = self.standing.lock();
+        standing.synced == standing.promised && !standing.is_doubtful
     }
 }
 

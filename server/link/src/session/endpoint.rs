@@ -17,6 +17,9 @@ pub struct Endpoint {
     pub reservations: ReservationTable,
     /// Limit of full resyncs that are served at the same time.
     pub full_resyncs: Slots,
+    /// Lets one voter at a time receive a partition that is arriving. Its other records wait behind that data, so the
+    /// remaining voters have to commit them.
+    pub(crate) voter_turn: Slots,
     /// Number of resyncs served since the process started.
     pub served: Served,
     /// State of quorum mode.
@@ -45,6 +48,7 @@ impl Endpoint {
             run: AtomicU64::new(run),
             reservations,
             full_resyncs: Slots::new(full_resyncs_max),
+            voter_turn: Slots::new(1),
             served: Served::default(),
             quorum: Arc::default(),
             views: Mutex::default(),

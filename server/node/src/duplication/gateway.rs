@@ -1,6 +1,6 @@
 //! State that the tasks of the gateway share.
 
-use super::live::LiveSet;
+use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::random::random_u64;
 use crate::replication::shared::Shared;

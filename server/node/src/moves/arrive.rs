@@ -114,10 +114,9 @@ impl Carrier<'_> {
             return Ok(false);
         };
         let is_due = |it: Arc<Layout>| matches!(it.places[number as usize], Place::Due { .. });
-        if instance.shards.layout().is_some_and(is_due) {
-            return Ok(true);
-        }
-        if let Some(reason) = self.obstacle(upstream, database) {
+        // Even then it asks, because the old shard may have lost its mark in a failover.
+        let is_due = instance.shards.layout().is_some_and(is_due);
+        if let Some(reason) = self.obstacle(upstream, database).filter(|_| !is_due) {
             arrivals.explain(number, &reason);
             return Ok(false);
         }
@@ -164,10 +163,13 @@ pub(super) fn report(server: &Server, shared: &Shared, layout: &Layout) -> BTree
     let (instance, assignment) = (&shared.instance, &layout.assignment);
     let is_durable = |number: u32| {
         let database = instance.store.get(number)?;
-        let reservations = &shared.endpoint.reservations;
-        let held = reservations.held_by_group(database, true, now());
-        let has_marks = held.lacks(&layout.handoff(database)?.records) == 0;
-        Some(has_marks && group::straggler(shared, database).is_none())
+        let marks = layout.handoff(database)?.records;
+        let own = shared
+            .endpoint
+            .reservations
+            .held_by_group(database, true, now());
+        let lacking = group::find_lacking(shared, |it| it.group_holds(number, &marks));
+        Some(own.lacks(&marks) == 0 && lacking.is_none())
     };
     let describe = |number: u32| {
         let (phase, reason) = match layout.places[number as usize] {

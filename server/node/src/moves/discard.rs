@@ -52,19 +52,18 @@ fn round(server: &Server, shared: &Shared) -> Result<(), StoreError> {
     discarded
 }
 
-/// Returns the absent partitions of which this instance, a replica or another master has a copy.
-pub(super) fn leftovers(shared: &Shared, layout: &Layout) -> BTreeSet<u32> {
+/// Returns the absent partitions of which this instance, a replica or another master has a copy. With `is_cautious`,
+/// an instance that is not linked counts as having all that were ever here.
+pub(super) fn leftovers(shared: &Shared, layout: &Layout, is_cautious: bool) -> BTreeSet<u32> {
     let receivers = [LinkKind::Replica, LinkKind::Peer].map(|kind| group::linked(shared, kind));
+    let is_unknown = is_cautious && group::find_lacking(shared, |_| true).is_some();
     let has_copy = |number: u32| {
         let own = shared.instance.store.get(number);
-        own.is_some_and(|it| it.is_leftover())
+        own.is_some_and(|it| is_unknown || it.is_leftover())
             || receivers.iter().flatten().any(|it| it.has_copy(number))
     };
     let is_left =
         |(number, place): &(u32, Place)| matches!(place, Place::Absent { .. }) && has_copy(*number);
-    layout
-        .numbered()
-        .filter(is_left)
-        .map(|(number, _)| number)
-        .collect()
+    let left = layout.numbered().filter(is_left);
+    left.map(|(number, _)| number).collect()
 }

@@ -13,6 +13,7 @@ use tandem_link::shards::Place;
 use tandem_link::source::{Receiver, answer_database};
 use tandem_merge::Origin;
 use tandem_proto::shards::Move;
+use tandem_store::database::Tenancy;
 use tandem_store::{Database, StoreError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
@@ -70,7 +71,15 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
             let store = &shared.instance.store;
             Ok(answer_database(store, hello, database, theirs, false)?)
         };
-        let attached = |receiver: &Arc<Receiver>| drop(known.set(Arc::clone(receiver)));
+        let attached = |receiver: &Arc<Receiver>| {
+            shared
+                .tunnels
+                .lock()
+                .entry(database)
+                .or_default()
+                .add(receiver);
+            drop(known.set(Arc::clone(receiver)));
+        };
         let (settings, name) = (single::settings(&shared), format!("shard {to}"));
         single::send(&shared, &settings, (&name, far), answer, attached).await
     };
@@ -122,6 +131,10 @@ pub(super) fn close_partitions(shared: &Shared) -> Result<(), StoreError> {
         else {
             continue;
         };
+        // Another thread may have published the layout, and not closed the database yet.
+        if database.tenancy() != Tenancy::Closing {
+            continue;
+        }
         let durable = database.log.durable();
         if database.sync()? > durable {
             instance.logs.announce_durable();

@@ -3,6 +3,7 @@
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::{accept, dialer, publish, wire};
+use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::publication::Topic;
 use crate::base::writes::Write;
@@ -219,11 +220,23 @@ impl Links {
         count(self)
     }
 
-    /// Returns the LSN from which reservations need a database's log, or `None` if none does.
+    /// Returns the LSN from which reservations or other shards need a database's log, or `None` if none does.
     pub fn horizon(&self, database: &Database) -> Option<u64> {
         let is_writer = self.shared.instance.meta().role == StoredRole::Writer;
         let reservations = &self.shared.endpoint.reservations;
-        reservations.horizon(database, is_writer)
+        let shards = self
+            .shared
+            .tunnels
+            .lock()
+            .get(&database.number)
+            .map(LiveSet::all);
+        let of_shards = shards
+            .iter()
+            .flatten()
+            .map(|it| it.durable_lsn(database.number));
+        of_shards
+            .chain(reservations.horizon(database, is_writer))
+            .min()
     }
 
     /// Describes the reservations.

@@ -6,6 +6,7 @@ use super::seen_messages::SeenMessages;
 use super::upstream::Upstream;
 use super::wire::WireError;
 use super::{reservations, scan};
+use crate::base::live::LiveSet;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
@@ -13,6 +14,7 @@ use crate::instance::Instance;
 use crate::instance::identity::Target;
 use crate::notify::Frontend;
 use parking_lot::Mutex;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -20,6 +22,7 @@ use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_link::Endpoint;
 use tandem_link::endpoint::Slots;
+use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_merge::Origin;
 use tandem_proto::status::LinkKind;
@@ -31,6 +34,8 @@ pub(crate) struct Shared {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) runtime: tokio::runtime::Handle,
     pub(crate) receivers: Mutex<Vec<Arc<Downstream>>>,
+    /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
+    pub(crate) tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
     pub(crate) dials: Mutex<Vec<Arc<Upstream>>>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
@@ -86,6 +91,7 @@ impl Shared {
             endpoint: Arc::new(endpoint),
             runtime: tokio::runtime::Handle::current(),
             receivers: Mutex::default(),
+            tunnels: Mutex::default(),
             dials: Mutex::default(),
             runs: Mutex::default(),
             unfinished: Slots::new(1),

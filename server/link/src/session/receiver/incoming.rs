@@ -42,20 +42,6 @@ impl Incoming {
         self.full_resync.is_none() && self.lacks(&self.goal) == 0
     }
 
-    /// Whether a full resync is filling a database without records.
-    pub(super) fn is_first_copy(&self) -> bool {
-        let resync = self.full_resync.as_ref();
-        let is_empty = || {
-            self.database
-                .commit()
-                .history
-                .vv
-                .rows()
-                .all(|(_, row)| row.high == 0)
-        };
-        resync.is_some_and(|it| it.mode == FullMode::Replace) && is_empty()
-    }
-
     /// Returns how many records of `vv` are missing here.
     pub(super) fn lacks(&self, vv: &VersionVector) -> u64 {
         let commit = self.database.commit();

@@ -18,7 +18,7 @@ use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
-use tandem_store::database::{Applied, OriginMap};
+use tandem_store::database::{Applied, OriginMap, Tenancy};
 use tandem_store::resync::{Chunk, FullResync};
 
 /// Changes since the last call of [`ReceiverSession::take_progress`].
@@ -243,11 +243,11 @@ impl ReceiverSession {
 
     fn has_caught_up(&self, host: &dyn Host) -> bool {
         let is_whole = |it: &Incoming| !it.database.has_holes() && it.database.log.check().is_ok();
-        // A voter that is synced in this term has all that earlier ones committed, and its acks of a database count
-        // only after the full resync. So a database that has just reached the leader need not stop the others.
-        let quorum = &self.endpoint.quorum;
-        let is_synced = quorum.synced() == quorum.promised();
-        let is_ready = |it: &Incoming| it.is_complete() || (is_synced && it.is_first_copy());
+        // A voter that is in step has all that earlier terms committed, and its acks of a database count only after the
+        // full resync. So a partition that is arriving need not stop the others.
+        let is_in_step = self.endpoint.quorum.is_in_step();
+        let is_unseen = |it: &Incoming| it.database.tenancy() >= Tenancy::Visiting;
+        let is_ready = |it: &Incoming| it.is_complete() || (is_in_step && is_unseen(it));
         self.refused.is_empty()
             && self.databases.values().all(is_ready)
             && self.databases.values().all(is_whole)

@@ -45,6 +45,11 @@ pub fn answer_databases(
         .removed()
         .remove(&hello.server_id)
         .unwrap_or_default();
+    // A new replica of a shard must not be promoted with the map but without the marks of a move. A full resync makes
+    // it ineligible until it has all databases.
+    let is_empty = |it: &HelloDatabase| it.vv.rows().all(|(_, row)| row.high == 0);
+    let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
+    let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
         if store.residence(number).tenancy == Tenancy::Absent {
@@ -56,6 +61,7 @@ pub fn answer_databases(
                 verdict: Verdict::Partial,
             });
         }
+        theirs.requested_resync = theirs.requested_resync.or(filling);
         if removed
             .get(&number)
             .is_some_and(|frontier| !frontier.is_reached_by(&theirs.origins, &theirs.vv))

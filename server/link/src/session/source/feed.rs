@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
-use tandem_store::database::Sending;
+use tandem_store::database::{Sending, Tenancy};
 use tandem_store::log::{Class, LogReader, ReadError};
 use tandem_store::resync::Source;
 use tandem_store::{Database, StoreError};
@@ -110,6 +110,8 @@ pub(super) struct Feed {
     floor: u64,
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
+    /// Held until a voter has switched to its copy of an arriving partition.
+    turn: Option<Slot>,
 }
 
 impl Feed {
@@ -156,6 +158,7 @@ impl Feed {
             audience,
             floor,
             _sending: sending,
+            turn: None,
         })
     }
 
@@ -182,6 +185,10 @@ impl Feed {
         )
     }
 
+    fn needs_turn(&self) -> bool {
+        self.audience == Audience::Follower && self.database.tenancy() == Tenancy::Visiting
+    }
+
     /// Whether data can be sent now.
     pub(super) fn is_ready(&self, endpoint: &Endpoint, receiver: &Receiver) -> bool {
         let number = self.database.number;
@@ -192,7 +199,10 @@ impl Feed {
                     .unwrap_or(false)
         };
         match self.stage {
-            Stage::Waiting(_) => endpoint.full_resyncs.is_free(),
+            Stage::Waiting(_) => {
+                endpoint.full_resyncs.is_free()
+                    && (!self.needs_turn() || endpoint.voter_turn.is_free())
+            }
             Stage::Scan { .. } => true,
             Stage::Scanned(_) => {
                 self.audience != Audience::Outsider || self.database.committed() >= self.floor
@@ -220,6 +230,12 @@ impl Feed {
                 let Some(slot) = endpoint.full_resyncs.take() else {
                     return Ok(false);
                 };
+                if self.needs_turn() {
+                    let Some(turn) = endpoint.voter_turn.take() else {
+                        return Ok(false);
+                    };
+                    self.turn = Some(turn);
+                }
                 self.begin_scan((mode, slot), receiver, begin_scan, out)?;
                 count(&endpoint.served.full);
             }
@@ -233,7 +249,7 @@ impl Feed {
                 self.stage = Stage::Log;
             }
             Stage::Log if has_switched(number, receiver) => {
-                self.stage = Stage::Stream;
+                (self.stage, self.turn) = (Stage::Stream, None);
                 let streams = LinkState::Streaming;
                 receiver.progress(number, |progress| progress.state = streams);
             }

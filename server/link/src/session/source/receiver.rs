@@ -46,6 +46,8 @@ pub(super) struct DatabaseProgress {
     /// ack.
     head_samples: VecDeque<(u64, u64)>,
     durable_ms: u64,
+    /// The last report of what the receiver's group holds durably.
+    held_by_group: Frontier,
 }
 
 impl DatabaseProgress {
@@ -70,6 +72,7 @@ impl DatabaseProgress {
             durable_lsn: start_lsn,
             head_samples: VecDeque::new(),
             durable_ms: now.uptime_ms,
+            held_by_group: Frontier::default(),
         }
     }
 
@@ -100,7 +103,8 @@ impl DatabaseProgress {
     }
 
     /// Notes that the receiver holds at least this data, perhaps from another source.
-    fn holds_frontier(&self, held: &Frontier) {
+    fn holds_frontier(&mut self, held: &Frontier) {
+        self.held_by_group.clone_from(held);
         let commit = self.database.commit();
         let mut view = self.view.lock();
         for (origin, high) in held.rows() {
@@ -361,6 +365,11 @@ impl Receiver {
             !progress.is_filling() && lag <= NEAR_BYTES && progress.view.lock().reaches(&base)
         };
         self.progress(database.number, is_near) == Some(true) || self.reaches(database)
+    }
+
+    /// Whether the receiver has reported these records as durable on all instances of its group.
+    pub fn group_holds(&self, database: u32, records: &Frontier) -> bool {
+        self.progress(database, |it| it.held_by_group.lacks(records) == 0) == Some(true)
     }
 
     pub(super) fn note_leftover(&self, database: u32) {

@@ -101,7 +101,9 @@ impl SourceSession {
             if matches!(answer.verdict, Verdict::Refused(_)) {
                 session.refused.insert(answer.number);
             } else if is_mirror(store, hello, answer) {
-                receiver.note_leftover(answer.number);
+                if answer.vv.rows().any(|(_, row)| row.high > 0) {
+                    receiver.note_leftover(answer.number);
+                }
             } else if let Some(database) = store.get(answer.number) {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;

@@ -5,15 +5,18 @@ use crate::quorum::group;
 use crate::support::{Site, converged, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use tandem_proto::shards::{ArrivalPhase, slot_of};
+use tandem_proto::shards::{ArrivalPhase, Partition, slot_of};
 use tandem_proto::value::Value;
 
 fn with_replica(server_id: &str) -> [Site; 2] {
-    let (primary, replica) = (Site::start(&words(server_id)), Site::start(&SHARD));
+    let (primary, replica) = (Site::start(&short(server_id)), Site::start(&SHARD));
     replica
         .client()
         .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
     wait_for_replica(&primary, &replica);
+    until("the replica is stored", || {
+        !primary.status().siblings.is_empty()
+    });
     [primary, replica]
 }
 
@@ -21,12 +24,29 @@ fn moved_to(site: &Site, key: &str) -> String {
     format!("MOVED {} 127.0.0.1:{}", slot_of(key.as_bytes()), site.port)
 }
 
-/// Writes so much to a partition that a move begins with a full resync.
-fn lengthen_log(site: &Site, partition: u32) {
-    let (mut client, value) = (site.client(), "x".repeat(1 << 20));
-    for key in keys_of(partition).skip(1).take(34) {
+/// Settings with which the log is soon purged.
+const SHORT_LOG: [&str; 4] = ["--binlog-file-size", "1mb", "--expire-logs-nums", "1"];
+
+fn short(server_id: &str) -> Vec<&str> {
+    [&words(server_id)[..], &SHORT_LOG].concat()
+}
+
+/// Writes to a partition until its log is purged, so that a move begins with a full resync.
+fn outgrow_log(site: &Site, partition: u32) {
+    let (mut client, value) = (site.client(), "x".repeat(16 << 10));
+    for key in keys_of(partition).skip(1).take(100) {
         client.ok(&["SET", &key, &value]);
     }
+    let database = site.database(partition);
+    until("the log is purged", || {
+        database.checkpoint().expect("a checkpoint");
+        database
+            .commit()
+            .history
+            .base
+            .rows()
+            .any(|(_, row)| row.high > 0)
+    });
 }
 
 /// Increments a counter in each of two partitions while `change` runs. Every command must count exactly once.
@@ -43,7 +63,10 @@ fn under_load(port: u16, change: impl FnOnce()) {
             scope.spawn(move || {
                 let (mut client, key) = (Follower::new(port), key_of(partition));
                 let mut longest = Duration::ZERO;
-                for count in 1.. {
+                let Value::Integer(before) = client.call(&["INCR", &key]) else {
+                    panic!("no counter in partition {partition}");
+                };
+                for count in before + 1.. {
                     let (is_last, begun) = (is_over.load(Ordering::Relaxed), Instant::now());
                     assert_eq!(client.call(&["INCR", &key]), Value::Integer(count));
                     longest = longest.max(begun.elapsed());
@@ -52,7 +75,7 @@ fn under_load(port: u16, change: impl FnOnce()) {
                     }
                     std::thread::sleep(Duration::from_millis(1));
                 }
-                println!("longest wait in partition {partition}: {longest:?}");
+                eprintln!("longest wait in partition {partition}: {longest:?}");
             });
         }
         let _stop = Stop(is_over);
@@ -66,12 +89,14 @@ fn travel(home: &[Site], away: &[Site]) {
     under_load(home[0].port, || {
         cluster.relocate(0, 1);
         cluster.relocate(0, 0);
-        lengthen_log(&home[0], 0);
+    });
+    outgrow_log(&home[0], 0);
+    under_load(home[0].port, || {
         cluster.relocate(0, 1);
         cluster.relocate(0, 0);
     });
-    let last = keys_of(0).nth(34).expect("a key");
-    assert_eq!(home[0].client().integer(&["STRLEN", &last]), 1 << 20);
+    let last = keys_of(0).nth(100).expect("a key");
+    assert_eq!(home[0].client().integer(&["STRLEN", &last]), 16 << 10);
     for shard in [home, away] {
         shard[1..]
             .iter()
@@ -92,12 +117,12 @@ fn a_partition_travels_between_primaries_with_replicas() {
 
 #[test]
 fn a_partition_travels_between_quorums() {
-    travel(&group(&words("1")), &group(&words("2")));
+    travel(&group(&short("1")), &group(&short("2")));
 }
 
 #[test]
 fn a_partition_travels_between_a_pair_and_a_single_master() {
-    let merging = [&SHARD[..], &["--on-lost-place", "merge"]].concat();
+    let merging = [&SHARD[..], &SHORT_LOG, &["--on-lost-place", "merge"]].concat();
     travel(&<[Site; 2]>::from(pair(&merging)), &with_replica("3"));
 }
 
@@ -159,7 +184,16 @@ fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
     cluster.order(0, 1);
     cluster.await_phase(0, ArrivalPhase::Complete);
     third.end();
-    cluster.complete(0);
+    cluster.map.partitions[0] = Partition {
+        shard: 1,
+        moves: 1,
+        to: None,
+    };
+    cluster.publish();
+    until("the primary's copy is gone", || {
+        primary.database(0).cells.keys() == 0
+    });
+    assert!(cluster.status(0).leftovers.contains(&0));
     third.begin();
     until("its copy is gone", || third.database(0).cells.keys() == 0);
     drop(second);
@@ -185,6 +219,8 @@ fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     assert_eq!(one.client().error(&["GET", &key]), moved_to(&two, &key));
 
     let refusal = |cluster: &Cluster| format!("{:?}", cluster.send(0));
+    cluster.map.epoch = 99;
+    assert!(refusal(&cluster).contains("takes back a move"));
     cluster.map.id = "other".to_owned();
     assert!(refusal(&cluster).contains("shard 0 of the cluster test"));
     cluster.map = newest;
@@ -192,4 +228,42 @@ fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     assert!(refusal(&cluster).contains("set `databases`"));
     cluster.map.shards.get_mut(&1).unwrap().primary = address(0);
     assert!(refusal(&cluster).contains("the address"));
+}
+
+#[test]
+fn a_new_replica_of_a_shard_gets_a_full_resync_during_which_it_cannot_be_promoted() {
+    let (primary, replica) = (Site::start(&words("1")), Site::start(&SHARD));
+    Cluster::new(&[&primary]);
+    primary.client().ok(&["SET", &key_of(0), "1"]);
+    replica
+        .client()
+        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
+    converged(&primary, &replica);
+    let mut client = primary.client();
+    assert_ne!(client.info("stats", "sync_full").unwrap(), "0");
+    assert_eq!(client.info("stats", "sync_partial_ok").unwrap(), "0");
+}
+
+#[test]
+fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
+    let (one, two) = (Site::start(&words("1")), Site::start(&words("2")));
+    let mut cluster = Cluster::new(&[&one, &two]);
+    let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).unwrap());
+    for (count, (shard, site)) in (1..).zip([(1, &one), (0, &two), (1, &one)]) {
+        assert_eq!(site.client().integer(&["INCR", &counter]), count);
+        site.client().ok(&["SET", &expiring, "1", "EX", "600"]);
+        cluster.relocate(0, shard);
+    }
+    assert_eq!(two.client().integer(&["DEL", &counter]), 1);
+    assert_eq!(two.client().integer(&["PEXPIRE", &expiring, "1"]), 1);
+    let database = two.database(0);
+    until("nothing is left of either key", || {
+        let mut objects = 0;
+        let count = |_, object: &tandem_merge::Object| {
+            objects += u32::from(!object.is_void());
+            true
+        };
+        database.cells.visit_all(count).unwrap();
+        objects == 0
+    });
 }

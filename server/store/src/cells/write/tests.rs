@@ -141,7 +141,7 @@ fn only_changed_leaves_are_written_again_and_replaced_ones_are_removed() {
     let key = name(1);
     site.command(|draft| draft.set(key.as_bytes(), b"v", tandem_merge::NEVER));
     checkpoint(&site.database);
-    assert_eq!(site.database.cells.tree().page_numbers(), []);
+    assert_eq!(site.database.cells.tree().page_numbers(), [0u64; 0]);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn pages_are_removed_in_the_same_run_as_their_key() {
     let (_directory, again) = after_crash(&site);
     assert_eq!(field(&again, 7), None);
     checkpoint(&site.database);
-    assert_eq!(site.database.cells.tree().page_numbers(), []);
+    assert_eq!(site.database.cells.tree().page_numbers(), [0u64; 0]);
 }
 
 #[test]

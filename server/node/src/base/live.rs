@@ -1,11 +1,11 @@
-//! State that connections own and the gateway reads.
+//! State that connections own and others read.
 
 use std::sync::{Arc, Weak};
 
-/// One value per open connection. There can be several, because an instance of the other cluster acts
-/// as its gateway until it learns that the role has moved.
+/// One value per open connection. There can be several, because an instance on the other side keeps its
+/// connection until it learns that its role has moved.
 #[derive(Debug)]
-pub(super) struct LiveSet<T>(Vec<Weak<T>>);
+pub(crate) struct LiveSet<T>(Vec<Weak<T>>);
 
 impl<T> Default for LiveSet<T> {
     fn default() -> Self {
@@ -15,16 +15,16 @@ impl<T> Default for LiveSet<T> {
 
 impl<T> LiveSet<T> {
     /// Lists a value until its owner drops it.
-    pub(super) fn add(&mut self, value: &Arc<T>) {
+    pub(crate) fn add(&mut self, value: &Arc<T>) {
         self.0.retain(|one| one.strong_count() > 0);
         self.0.push(Arc::downgrade(value));
     }
 
-    pub(super) fn all(&self) -> Vec<Arc<T>> {
+    pub(crate) fn all(&self) -> Vec<Arc<T>> {
         self.0.iter().filter_map(Weak::upgrade).collect()
     }
 
-    pub(super) fn newest(&self) -> Option<Arc<T>> {
+    pub(crate) fn newest(&self) -> Option<Arc<T>> {
         self.0.iter().rev().find_map(Weak::upgrade)
     }
 }
