@@ -1,5 +1,16 @@
 //! Records what concurrent clients of `-rw` see during faults, and has Porcupine check that it is linearizable.
 //!
+//! The faults are kills, pauses, cuts in one or both directions, a wiped disk, scaling, a switchover and an interrupted
+//! operator. Of the twelve clients, seven stay with the old primary, and three only read. A refused command must have
+//! no effect. After a timeout, a closed connection or `UNCERTAIN`, it may take effect at any later time. A round also
+//! fails if the search times out, writes do not resume, or the instances end with different data. It then prints where
+//! its history, drawing and logs are.
+//!
+//! Each sequence runs once, unless `TANDEM_HISTORY_ROUNDS` sets the number of rounds. `TANDEM_HISTORY_FAULT=Wipe`
+//! selects sequences by prefix. `TANDEM_HISTORY_SEED` repeats a run's faults and requests, but not their timing.
+//! `TANDEM_WITHOUT_RULE` removes a rule from a test build: `commit`, `lease`, `seal` or `discard`. Each local run has
+//! its own network namespace, so several can run at once.
+//!
 //! ```text
 //! record     the history, in the format that the checker reads
 //! workload   the objects and their commands

@@ -172,7 +172,18 @@ fn check(cases: &'static [(&str, &str)]) {
     thread.join().expect("all cases hold");
 }
 
-/// The table in docs/develop/scripts.md says how each advisory is closed.
+/// The defence against each advisory, by CVE:
+///
+/// - 2025-46817: the range of `unpack` is checked first.
+/// - 2025-46819, 2022-24834: the memory limit prevents the 2 GiB text that overflows the lexer, `cjson` or `cmsgpack`.
+/// - 2025-49844: `load` reads the whole text before parsing.
+/// - 2025-46818, 2022-24735, 2022-24736: globals, libraries and their metatables are read-only, and there is no
+///   `getfenv` or `setfenv`.
+/// - 2024-46981: there are no finalizers (`newproxy`), and scripts cannot control the collector.
+/// - 2024-31449, 2020-14147, 2018-11218, 2018-11219, 2015-8080: the Rust libraries check all sizes.
+/// - 2022-0543, 2021-32672, 2015-4335: there is no `package`, debugger or bytecode.
+/// - 2021-32626: the stack is checked, and nesting is limited.
+/// - 2014-5461: the bundled Lua has the fix.
 #[test]
 fn the_inputs_of_published_advisories_are_harmless() {
     check(&[
