@@ -156,9 +156,10 @@ impl Route {
             None => Self::connect(address).map_err(|_| Outcome::Refused)?,
         };
         let reply = connection.call(words).map_err(|_| Outcome::Unknown)?;
-        match &reply {
-            Value::Error(text) => self.shard = moved_to(text).unwrap_or(shard),
-            _ => (self.shard, self.connection) = (shard, Some(connection)),
+        if let Value::Error(text) = &reply {
+            self.shard = moved_to(text).unwrap_or(shard);
+        } else {
+            (self.shard, self.connection) = (shard, Some(connection));
         }
         Ok(reply)
     }
