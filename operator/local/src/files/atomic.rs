@@ -37,3 +37,8 @@ pub enum Durable {
     /// The file can be recreated.
     No,
 }
+
+/// Moves a directory in one step.
+pub(crate) fn move_directory(from: &Path, to: &Path) -> Result<(), Error> {
+    fs::rename(from, to).map_err(Error::write(from))
+}

@@ -23,7 +23,7 @@ use tokio::task::JoinHandle;
 
 use super::template;
 use crate::error::Error;
-use crate::files::atomic::{Durable, write_atomically};
+use crate::files::atomic::{Durable, move_directory, write_atomically};
 use crate::files::layout::Layout;
 use crate::files::state::{State, read_json, write_json};
 use crate::resource::{Resource, to_json, validate};
@@ -258,7 +258,7 @@ impl<K: Kind> ShardRuntime for Shards<K> {
             self.setting.layout.removed(),
         );
         // A crash must not leave half a directory, which the next run would start.
-        std::fs::rename(root, &removed).map_err(Error::write(root))?;
+        move_directory(root, &removed)?;
         let valid = shard.resource.specification();
         let line = format!("shard {} is removed", (*valid).as_ref().name);
         self.setting.announcer.say(line);
