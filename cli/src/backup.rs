@@ -17,5 +17,6 @@ mod location;
 pub(crate) mod log;
 pub(crate) mod restore;
 mod retry;
+mod sharded;
 mod time;
 mod until;

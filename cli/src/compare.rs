@@ -1,4 +1,5 @@
-//! `tandem compare`: compares a database of two servers, by digests if both are Tandem, and otherwise by reading it.
+//! `tandem compare`: compares a database of two servers, by digests if both are unsharded Tandem, and otherwise
+//! by reading it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,6 +12,7 @@ use tandem_operator_core::view;
 use tandem_proto::admin::AdminCommand;
 use tokio::time::{Instant, sleep};
 
+use crate::cluster::shard_status;
 use crate::keyspace::difference::{Difference, Walk, differences};
 use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};
 
@@ -48,7 +50,7 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
     let timeout = Duration::from_secs(options.timeout.into());
     let mut here = options.endpoint.connect(PASSWORD_VARIABLE).await?;
     let mut there = other.connect(OTHER_PASSWORD_VARIABLE).await?;
-    if is_tandem(&mut here).await? && is_tandem(&mut there).await? {
+    if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
         let comparison = Comparison {
             here: Side(&mut here, databases[0]),
             there: Side(&mut there, databases[1]),
@@ -56,18 +58,19 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
         };
         return comparison.run().await;
     }
-    let mut here = Remote::open(here, &options.endpoint.server, databases[0]).await?;
-    let mut there = Remote::open(there, &other.server, databases[1]).await?;
+    let mut here = Remote::open(here, (&options.endpoint, PASSWORD_VARIABLE), databases[0]).await?;
+    let mut there = Remote::open(there, (&other, OTHER_PASSWORD_VARIABLE), databases[1]).await?;
     here.ensure_distinct(&mut there).await?;
     compare_by_reading(&mut here, &mut there, timeout).await
 }
 
-async fn is_tandem(server: &mut Connection) -> Result<bool> {
+/// Whether a server is Tandem, and not a shard.
+async fn is_whole_tandem(server: &mut Connection) -> Result<bool> {
     match server
         .call(&AdminCommand::Status.to_args(), BULK_TIMEOUT)
         .await
     {
-        Ok(_) => Ok(true),
+        Ok(_) => Ok(shard_status(server).await?.is_none()),
         // Servers word "unknown command" differently. A missing password or permission has another code.
         Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(false),
         Err(error) => Err(error.into()),

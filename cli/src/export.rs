@@ -13,6 +13,8 @@ use tandem_operator_core::view;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
+use crate::cluster::shard_status;
+
 /// Longest first line of the reply to `SYNC`.
 const LINE_BYTES_MAX: u64 = 1024;
 const READ_BYTES: usize = 256 << 10;
@@ -64,6 +66,10 @@ async fn export(options: &ExportOptions, temporary: &Path) -> Result<()> {
 /// Receives a snapshot, which lies between two copies of a random mark.
 async fn download(options: &ExportOptions, file: &mut File) -> Result<()> {
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    ensure!(
+        shard_status(&mut server).await?.is_none(),
+        "a shard has only some of the keys; use `tandem copy --no-follow` into an unsharded server, and export that"
+    );
     let mut request = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
     if options.valkey {
         request.extend(["version", "9.0.0"]);

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::{self, PASSWORD_VARIABLE};
 use tandem_node::process::scratch::open_snapshot;
 use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::view;
 use tokio::runtime::Runtime;
+
+use crate::cluster::shard_status;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -73,7 +75,10 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
         })
     };
     // Reading can take longer than a connection may be idle, so this one only finds mistakes early.
-    drop(connect()?);
+    ensure!(
+        runtime.block_on(shard_status(&mut connect()?))?.is_none(),
+        "a shard takes only some of the keys; import into an unsharded server, and use `tandem copy` from there"
+    );
     let snapshot = open_snapshot(&options.file)?;
     let keys = snapshot.send(connect()?, runtime)?;
     view::put(&format!("imported {keys} keys\n"));

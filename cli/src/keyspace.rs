@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! remote       one database of a server, and its scan
+//! shards       a sharded cluster as one database
 //! part         pieces of a value, in a form that can be written or hashed
 //! stream       the steps that read a stream
 //! reading      reads many keys at once, each in parts
@@ -12,4 +13,5 @@ pub(crate) mod difference;
 pub(crate) mod part;
 pub(crate) mod reading;
 pub(crate) mod remote;
+mod shards;
 mod stream;

@@ -7,6 +7,7 @@
 
 mod allocator;
 mod backup;
+mod cluster;
 mod compare;
 mod copy;
 mod crds;
@@ -70,7 +71,7 @@ enum Command {
     Import(import::ImportOptions),
     /// Save the data of a running server as an RDB file for Redis or Valkey
     Export(export::ExportOptions),
-    /// Back up a running server to a directory or an object store
+    /// Back up a running server, or all shards of its cluster, to a directory or an object store
     Backup(backup::create::BackupOptions),
     /// Write the log of a running server to the store of its backups, until stopped
     Archive(backup::create::SaveOptions),

@@ -24,6 +24,8 @@ use tandem_proto::status::VvRow;
 use super::retry::{Outage, Retry};
 
 const FORMAT: u32 = 1;
+/// The same for a sharded cluster. Releases without shards must not restore its partitions as databases.
+const SHARDED_FORMAT: u32 = 2;
 const MANIFEST: &str = "manifest.json";
 /// Field of a manifest with the checksum of all other fields.
 const CHECKSUM: &str = "checksum";
@@ -39,7 +41,7 @@ pub(super) struct Manifest {
     #[serde(skip)]
     pub(super) id: String,
     begun_ms: i64,
-    /// Cluster id of the server.
+    /// Cluster id of the server, or the id in the map of a sharded cluster.
     pub(super) data_set: String,
     /// Number of keys when the backup began.
     pub(super) keys: u64,
@@ -53,6 +55,9 @@ pub(super) struct Manifest {
     /// Absent if the release of the server or of the tool had no archives.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) base: Option<Base>,
+    /// For each partition of a sharded cluster, the last move that its history can have. Otherwise empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) partitions: Vec<u32>,
 }
 
 /// The place of a backup in the log. Times are Unix milliseconds by the server's clock.
@@ -75,6 +80,11 @@ impl Manifest {
             data_set: data_set.to_owned(),
             ..Self::default()
         })
+    }
+
+    /// Marks the backup as one of a sharded cluster.
+    pub(super) fn set_partitions(&mut self, last_moves: Vec<u32>) {
+        (self.format, self.partitions) = (SHARDED_FORMAT, last_moves);
     }
 
     /// Whether this backup contains all writes that `other` had when it began. A later backup may not, if its server
@@ -193,7 +203,7 @@ impl Archive {
         let read =
             Manifest::decode(&bytes).with_context(|| format!("`{path}` is damaged; delete it"))?;
         ensure!(
-            read.format == FORMAT,
+            [FORMAT, SHARDED_FORMAT].contains(&read.format),
             "backup {id} needs a later release of Tandem"
         );
         Ok(Some(Manifest {

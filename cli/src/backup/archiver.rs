@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::{Batch, Position, Progress};
 use tandem_operator_core::instance_client::{Connection, full_status};
@@ -19,6 +19,7 @@ use super::archive::{Archive, Base, Manifest};
 use super::chunks::{self, Header};
 use super::create::{SaveOptions, head, keep_alive, retain, take};
 use super::retry::Outage;
+use crate::cluster::shard_status;
 use crate::telemetry;
 
 /// Pause after a read that has reached the end of the log.
@@ -47,10 +48,14 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     };
     tokio::select! {
         reason = stopped => tracing::info!(reason, "archiving ends"),
-        never = archiver.repeat() => match never {},
+        refusal = archiver.repeat() => return Err(refusal),
     }
     Ok(())
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error("the log of a sharded cluster cannot be archived; run `tandem backup` regularly instead")]
+struct Sharded;
 
 struct Archiver {
     options: SaveOptions,
@@ -65,11 +70,15 @@ struct Archiver {
 struct Read(Batch, Vec<u8>, Vec<u8>);
 
 impl Archiver {
-    async fn repeat(&self) -> Infallible {
+    /// Archives until the server turns out to be a shard.
+    async fn repeat(&self) -> anyhow::Error {
         let mut known = String::new();
         loop {
             let begun = Instant::now();
             let Err(error) = self.session().await;
+            if error.is::<Sharded>() {
+                return error;
+            }
             let error = format!("{error:#}");
             if error != known || begun.elapsed() > CHUNK_INTERVAL {
                 tracing::warn!(error, "archiving is interrupted, retrying");
@@ -82,6 +91,7 @@ impl Archiver {
     /// Archives over one connection.
     async fn session(&self) -> Result<Infallible> {
         let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
+        ensure!(in_time(shard_status(&mut server)).await?.is_none(), Sharded);
         let status = in_time(full_status(&mut server)).await?;
         let data_set = status.cluster_id;
         let last = keep_alive(&mut server, self.last_chunk(&data_set)).await?;

@@ -12,11 +12,12 @@ use tandem_operator_core::instance_client::{
 };
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
-use tandem_proto::status::{Role, SYSTEM_DATABASE};
+use tandem_proto::status::{DatabaseStatus, Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
-use super::chunks;
 use super::location::Location;
+use super::{chunks, sharded};
+use crate::cluster::Cluster;
 
 /// Size of a part before compression.
 const PART_BYTES: usize = 16 << 20;
@@ -55,9 +56,13 @@ pub(crate) async fn run(BackupOptions { options, list }: BackupOptions) -> Resul
         return Ok(());
     }
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    let cluster = Cluster::of(&mut server, &options.endpoint, PASSWORD_VARIABLE).await?;
     options.store.create()?;
     let archive = options.store.open()?;
-    let backup = take(&mut server, &archive).await?;
+    let backup = match cluster {
+        Some(mut cluster) => sharded::take(&mut cluster, &archive).await?,
+        None => take(&mut server, &archive).await?,
+    };
     show(std::slice::from_ref(&backup));
     match options.keep {
         Some(count) => retain(&archive, &backup, count)
@@ -87,14 +92,9 @@ pub(super) async fn take(server: &mut Connection, archive: &Archive) -> Result<M
         .iter()
         .filter(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty())
     {
-        let number = database.database;
-        backup.keys += database.keys;
-        backup
-            .vectors
-            .insert(number, database.version_vector.clone());
-        save(server, archive, &mut backup, number)
+        save(server, archive, &mut backup, database)
             .await
-            .with_context(|| format!("failed to back up database {number}"))?;
+            .with_context(|| format!("failed to back up database {}", database.database))?;
     }
     ensure!(
         !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
@@ -149,12 +149,18 @@ pub(super) async fn keep_alive<T>(
     }
 }
 
-async fn save(
+/// Adds a database to a backup.
+pub(super) async fn save(
     server: &mut Connection,
     archive: &Archive,
     backup: &mut Manifest,
-    number: u32,
+    database: &DatabaseStatus,
 ) -> Result<()> {
+    let number = database.database;
+    backup.keys += database.keys;
+    backup
+        .vectors
+        .insert(number, database.version_vector.clone());
     let mut part = Vec::new();
     let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
     loop {

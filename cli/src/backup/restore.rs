@@ -6,14 +6,18 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::instance_client::{Connection, Endpoint, call_for_bytes, full_status};
-use tandem_operator_core::tools::restore::{IF_MISSING_VARIABLE, Selection};
+use tandem_operator_core::tools::restore::{
+    IF_MISSING_VARIABLE, OWN_PARTITIONS_VARIABLE, Selection,
+};
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 
 use super::archive::{Archive, Listing, Manifest};
 use super::create::{has_functions, keep_alive};
 use super::location::Location;
+use super::sharded;
 use super::until::{self, Continuation, Plan};
+use crate::cluster::{Cluster, await_map};
 
 /// Bytes per command, below the smallest `client-query-buffer-limit`.
 const PIECE_BYTES: usize = 512 << 10;
@@ -29,6 +33,40 @@ pub(crate) struct RestoreOptions {
     /// Succeed if the server has seen all these writes before, as it has after an earlier attempt
     #[arg(long, env = IF_MISSING_VARIABLE)]
     if_missing: bool,
+    /// Restore only the partitions of the shard at --server, instead of the whole cluster
+    #[arg(long, env = OWN_PARTITIONS_VARIABLE)]
+    own_partitions: bool,
+}
+
+/// What a run has restored so far.
+pub(super) struct Outcome {
+    if_missing: bool,
+    /// Whether the target lacked anything.
+    pub(super) is_new: bool,
+    has_skipped: bool,
+}
+
+impl Outcome {
+    /// Reports a database or a partition.
+    pub(super) fn note(&mut self, name: &str, is_restored: bool) {
+        let how = if is_restored {
+            "restored"
+        } else {
+            "skipped, it has seen these writes before"
+        };
+        view::put(&format!("{name}: {how}\n"));
+        self.is_new |= is_restored;
+        self.has_skipped |= !is_restored;
+    }
+
+    /// Fails if the user expects data back that the target has changed or deleted since the backup.
+    pub(super) fn ensure_useful(&self) -> Result<()> {
+        ensure!(
+            self.is_new || !self.has_skipped || self.if_missing,
+            "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
+        );
+        Ok(())
+    }
 }
 
 pub(crate) async fn run(
@@ -37,46 +75,58 @@ pub(crate) async fn run(
         endpoint,
         selection,
         if_missing,
+        own_partitions,
     }: RestoreOptions,
 ) -> Result<()> {
     let archive = store.open()?;
     let mut server = endpoint.connect(PASSWORD_VARIABLE).await?;
-    let own = full_status(&mut server).await?.cluster_id;
-    let Plan {
-        backup,
-        databases,
-        functions,
-    } = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
-    view::put(&format!("restoring backup {}\n", backup.id));
-    let mut is_new = databases.is_empty();
-    for (saved, rest) in databases {
+    await_map(&mut server).await?;
+    let cluster = Cluster::of(&mut server, &endpoint, PASSWORD_VARIABLE).await?;
+    let own = if let Some(cluster) = &cluster {
+        ensure!(
+            selection.until.is_none() && selection.into.is_none(),
+            "a sharded cluster has no archived log, and its partitions keep their numbers; leave out --until and --into"
+        );
+        cluster.map.id.clone()
+    } else {
+        ensure!(
+            !own_partitions,
+            "this server is not a shard; leave out --own-partitions"
+        );
+        full_status(&mut server).await?.cluster_id
+    };
+    let plan = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
+    sharded::ensure_fits(&plan.backup, cluster.as_ref())?;
+    view::put(&format!("restoring backup {}\n", plan.backup.id));
+    let mut outcome = Outcome {
+        if_missing,
+        is_new: false,
+        has_skipped: false,
+    };
+    if let Some(mut cluster) = cluster {
+        return sharded::restore(&mut cluster, &archive, (plan, own_partitions), &mut outcome)
+            .await;
+    }
+    for (saved, rest) in plan.databases {
         let number = selection.into.unwrap_or(saved);
-        let sent = send(&mut server, &archive, (&backup, rest), (saved, number)).await;
+        let sent = send(&mut server, &archive, (&plan.backup, rest), (saved, number)).await;
         let is_restored = sent.with_context(|| format!("database {saved} was not restored"))?;
-        view::put(&format!(
-            "database {number}: {}\n",
-            if is_restored {
-                "restored"
-            } else {
-                "skipped, it has seen these writes before"
-            }
-        ));
-        is_new |= is_restored;
+        outcome.note(&format!("database {number}"), is_restored);
     }
     // An earlier run may have ended between the last database and the functions.
-    is_new |= functions.is_some() && !has_functions(&mut server).await?;
-    ensure!(
-        is_new || if_missing,
-        "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
-    );
-    if let Some(dump) = functions {
-        let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", &dump, b"REPLACE"];
-        call_for_bytes(&mut server, &command)
-            .await
-            .context("the data was restored, but not the functions; repeat the command")?;
+    outcome.is_new |= plan.functions.is_some() && !has_functions(&mut server).await?;
+    outcome.ensure_useful()?;
+    if let Some(dump) = plan.functions {
+        load_functions(&mut server, &dump).await?;
         view::put("functions: restored\n");
     }
     Ok(())
+}
+
+pub(super) async fn load_functions(server: &mut Connection, dump: &[u8]) -> Result<()> {
+    let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", dump, b"REPLACE"];
+    let loaded = call_for_bytes(server, &command).await.map(drop);
+    loaded.context("the data was restored, but not the functions; repeat the command")
 }
 
 /// Chooses what to restore into a server of the data set `own`.
@@ -147,7 +197,7 @@ fn newest(listing: Listing, own: &str) -> Result<Manifest> {
 
 /// Sends one database of a backup, and the archived records after it. Returns false if the server already has its
 /// writes.
-async fn send(
+pub(super) async fn send(
     server: &mut Connection,
     archive: &Archive,
     (backup, rest): (&Manifest, Option<Continuation>),

@@ -119,17 +119,21 @@ impl Copier {
         let connection = there.connect(OTHER_PASSWORD_VARIABLE).await?;
         let mut source = Remote::open(
             connection,
-            &there.server,
+            (&there, OTHER_PASSWORD_VARIABLE),
             options.other_database.unwrap_or(database),
         )
         .await?;
         let mut target = Remote::open(
             here.connect(PASSWORD_VARIABLE).await?,
-            &here.server,
+            (&here, PASSWORD_VARIABLE),
             database,
         )
         .await?;
         target.ensure_distinct(&mut source).await?;
+        ensure!(
+            options.no_follow || !source.is_sharded(),
+            "the changes of a sharded cluster cannot be followed; stop its writes, and add --no-follow"
+        );
 
         let path = options
             .state

@@ -1,11 +1,17 @@
 //! One database of a server: pipelined commands, the features that the server has, and the scan of its keys.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use tandem_operator_core::instance_client::{Connection, Pipeline};
+use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
+use tandem_proto::command::lookup;
+use tandem_proto::shards::slot_of;
 use tandem_proto::value::{Value, encode_command_into};
+
+use super::shards::{Router, SliceScan};
+use crate::cluster::Cluster;
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
@@ -23,12 +29,59 @@ pub(crate) type Bytes = Vec<u8>;
 pub(crate) struct Request {
     bytes: Bytes,
     pub(crate) count: usize,
+    commands: Vec<Placed>,
+    is_in_transaction: bool,
+}
+
+/// The place of a command in a request and in a sharded cluster.
+struct Placed {
+    bytes: Range<usize>,
+    slot: Option<u16>,
+    /// Whether the next command belongs to the same transaction.
+    is_continued: bool,
 }
 
 impl Request {
     pub(crate) fn push(&mut self, words: &[&[u8]]) {
+        let key = lookup(words[0]).and_then(|spec| spec.keys_in(words).next());
+        self.push_for(key.map(slot_of), words);
+    }
+
+    /// Appends a command that the shard of this slot has to run.
+    pub(super) fn push_for(&mut self, slot: Option<u16>, words: &[&[u8]]) {
+        let start = self.bytes.len();
         encode_command_into(words, &mut self.bytes);
         self.count += 1;
+        self.is_in_transaction =
+            words[0] == b"MULTI" || (self.is_in_transaction && words[0] != b"EXEC");
+        self.commands.push(Placed {
+            bytes: start..self.bytes.len(),
+            slot,
+            is_continued: self.is_in_transaction,
+        });
+    }
+
+    /// Iterates over the indexes of each transaction, and of each command outside of one.
+    pub(super) fn units(&self) -> impl Iterator<Item = Range<usize>> {
+        let units = self.commands.split_inclusive(|it| !it.is_continued);
+        units.scan(0, |end, unit| {
+            *end += unit.len();
+            Some(*end - unit.len()..*end)
+        })
+    }
+
+    /// Returns the first slot among these commands.
+    pub(super) fn slot(&self, commands: Range<usize>) -> Option<u16> {
+        self.commands[commands].iter().find_map(|it| it.slot)
+    }
+
+    /// Returns the encoding of at least one command.
+    pub(super) fn bytes(&self, commands: Range<usize>) -> &[u8] {
+        let (first, last) = (
+            &self.commands[commands.start],
+            &self.commands[commands.end - 1],
+        );
+        &self.bytes[first.bytes.start..last.bytes.end]
     }
 }
 
@@ -43,19 +96,28 @@ pub(crate) struct Dialect {
 
 pub(crate) struct Remote {
     pipeline: Pipeline,
+    /// Takes the commands with keys, if the server is a shard.
+    router: Option<Router>,
     pub(crate) address: String,
     pub(crate) database: u32,
     pub(crate) dialect: Dialect,
+    /// Identifies the process, or the sharded cluster.
     run_id: Option<String>,
     /// Size that the first part of a key is expected to have, learned from the keys before it.
     pub(super) first_part_bytes: Option<usize>,
 }
 
 impl Remote {
-    /// Selects the database, and finds out which commands the server has.
-    pub(crate) async fn open(connection: Connection, address: &str, database: u32) -> Result<Self> {
+    /// Selects the database, and finds out which commands the server has. A shard stands for its whole cluster.
+    pub(crate) async fn open(
+        connection: Connection,
+        (endpoint, password_variable): (&Endpoint, &'static str),
+        database: u32,
+    ) -> Result<Self> {
+        let address = endpoint.server.as_str();
         let mut remote = Self {
             pipeline: Pipeline::new(connection, REPLY_TIMEOUT)?,
+            router: None,
             address: address.to_owned(),
             database,
             dialect: Dialect::default(),
@@ -64,11 +126,23 @@ impl Remote {
         };
         remote.ask(&["PING"]).await?;
         let server = remote.info("server").await?;
+        remote.run_id = info_field(&server, "run_id").map(str::to_owned);
+        if info_field(&server, "tandem_version").is_some()
+            && let mut connection = endpoint.connect(password_variable).await?
+            && let Some(cluster) = Cluster::of(&mut connection, endpoint, password_variable).await?
+        {
+            ensure!(
+                database == 0,
+                "{address} is a shard, which has only database 0; choose that one"
+            );
+            remote.run_id = Some(cluster.map.id.clone());
+            remote.router = Some(Router::new(cluster));
+        }
         ensure!(
-            info_field(&remote.info("cluster").await?, "cluster_enabled") != Some("1"),
+            remote.is_sharded()
+                || info_field(&remote.info("cluster").await?, "cluster_enabled") != Some("1"),
             "{address} is a node of a cluster and has only some of the keys; use a server without cluster mode"
         );
-        remote.run_id = info_field(&server, "run_id").map(str::to_owned);
         let expiry = remote.call(&["PEXPIRETIME", PROBE_KEY]).await?;
         let field_expiry = remote
             .call(&["HPEXPIRETIME", PROBE_KEY, "FIELDS", "1", "f"])
@@ -89,6 +163,10 @@ impl Remote {
             remote.ask(&["SELECT", &database.to_string()]).await?;
         }
         Ok(remote)
+    }
+
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.router.is_some()
     }
 
     pub(crate) async fn ensure_distinct(&mut self, other: &mut Self) -> Result<()> {
@@ -125,6 +203,12 @@ impl Remote {
 
     /// Returns one reply for each command, including error replies.
     pub(crate) async fn send(&mut self, request: &Request) -> Result<Vec<Value>> {
+        if let Some(router) = &mut self.router
+            && request.slot(0..request.count).is_some()
+        {
+            let replies = router.send(request).await;
+            return replies.with_context(|| format!("the cluster of {} failed", self.address));
+        }
         let replies = self.pipeline.exchange(&request.bytes, request.count).await;
         replies.with_context(|| format!("the connection to {} failed", self.address))
     }
@@ -181,11 +265,17 @@ pub(crate) struct Scan {
     cursor: Option<Bytes>,
     /// Greatest key so far, on Kvrocks. It scans in order, and silently starts over if it has forgotten the cursor.
     last_key: Option<Bytes>,
+    /// Replaces the cursor in a sharded cluster.
+    #[serde(default)]
+    slices: SliceScan,
 }
 
 impl Scan {
     /// Returns the next keys, which may be none or repeat earlier ones; `None` at the end.
     pub(crate) async fn next(&mut self, remote: &mut Remote) -> Result<Option<Vec<Bytes>>> {
+        if let Some(router) = &mut remote.router {
+            return self.slices.next(router).await;
+        }
         let cursor = match self.cursor.as_deref() {
             Some(b"0") => return Ok(None),
             cursor => cursor.unwrap_or(b"0"),

@@ -73,7 +73,7 @@ fn a_cut_or_damaged_snapshot_leaves_the_old_file() {
         let snapshot = [format!("$EOF:{mark}\r\nREDIS0010").as_bytes(), end].concat();
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
-            for reply in [&b"+OK\r\n"[..], &snapshot] {
+            for reply in [&b"-ERR not a shard\r\n"[..], b"+OK\r\n", &snapshot] {
                 assert!(socket.read(&mut [0; 1024]).unwrap() > 0);
                 socket.write_all(reply).unwrap();
             }

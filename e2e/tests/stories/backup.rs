@@ -5,6 +5,7 @@
 mod archive;
 mod object_store;
 mod seaweed;
+mod sharded;
 
 use std::os::unix::fs::MetadataExt as _;
 

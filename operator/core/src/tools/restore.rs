@@ -4,6 +4,8 @@ use k8s_openapi::jiff::Timestamp;
 
 /// Variable for `--if-missing`. Unlike the option, it is ignored by the images of earlier releases.
 pub const IF_MISSING_VARIABLE: &str = "TANDEM_IF_MISSING";
+/// Variable for `--own-partitions`.
+pub const OWN_PARTITIONS_VARIABLE: &str = "TANDEM_OWN_PARTITIONS";
 
 /// The data to restore.
 #[derive(Debug, Clone, clap::Args)]

@@ -4,7 +4,7 @@ use super::flow::Flow;
 use crate::instance::Instance;
 use crate::notify::unblock::serve_received;
 use crate::replication::archive::{Piece, Reading};
-use crate::replication::backup::{Transfer, database};
+use crate::replication::backup::{Stay, Transfer, database};
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -88,10 +88,12 @@ fn answer(
         }
         BulkCommand::Archive(command) => archive(server, &mut transfer.lock(), command, reply)?,
         BulkCommand::Digest { database: db } => {
+            let stay = Stay::of(instance, db)?;
             let found = instance.store.get(db);
             let digest = found
                 .map(|one| one.digest(instance.clock.now()))
                 .transpose()?;
+            stay.confirm(instance)?;
             reply.bulk(hex(digest.unwrap_or_default().0).as_bytes());
         }
         BulkCommand::SliceDigests {
@@ -221,8 +223,9 @@ fn digest_slice(
     slice: usize,
     each: impl FnMut(&[u8], u128),
 ) -> Result<()> {
+    let stay = Stay::of(instance, db)?;
     if let Some(found) = instance.store.get(db) {
         found.digest_slice(slice, instance.clock.now(), each)?;
     }
-    Ok(())
+    stay.confirm(instance).map(drop)
 }

@@ -3,23 +3,78 @@
 use super::archive::Reading;
 use super::single::Tunnel;
 use crate::instance::Instance;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use std::sync::Arc;
 use tandem_link::backup::{Export, Restore, Restored};
+use tandem_link::shards::Place;
 use tandem_store::Database;
 
 /// Largest size of a reply.
 const PIECE_BYTES: usize = 1 << 20;
+
+/// A database that is served here. For a partition, this lasts until it leaves, even if it comes back.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Stay {
+    number: u32,
+    /// Number of the moves that have brought a partition here.
+    moves: u32,
+    /// Whether the map orders the next one.
+    is_ending: bool,
+}
+
+impl Stay {
+    /// Fails for a partition that is not served here, because the local copy is missing, incomplete or outdated.
+    pub(crate) fn of(instance: &Instance, number: u32) -> Result<Self> {
+        let mut stay = Self {
+            number,
+            moves: 0,
+            is_ending: false,
+        };
+        if instance.shards.is_enabled() && number < instance.store.count() {
+            let found = instance.shards.layout().map(|layout| {
+                let at = number as usize;
+                (layout.places[at], layout.assignment.map.partitions[at])
+            });
+            let Some((Place::Here { moves }, entry)) = found else {
+                bail!(not_served(number));
+            };
+            stay.moves = moves;
+            stay.is_ending = entry.to.is_some() && entry.moves == moves;
+        }
+        Ok(stay)
+    }
+
+    /// Returns the current state of the same stay. Fails if the partition has left in the meantime.
+    pub(crate) fn confirm(self, instance: &Instance) -> Result<Self> {
+        let now = Self::of(instance, self.number)?;
+        ensure!(now.moves == self.moves, not_served(self.number));
+        Ok(now)
+    }
+
+    /// Fails if the partition has left or is about to. A restore bypasses the log, so a move could leave it behind.
+    fn confirm_lasting(self, instance: &Instance) -> Result<()> {
+        ensure!(
+            !self.confirm(instance)?.is_ending,
+            "partition {} is moving; try again at its new shard",
+            self.number
+        );
+        Ok(())
+    }
+}
+
+fn not_served(number: u32) -> String {
+    format!("this shard does not serve partition {number}; try again at the one that does")
+}
 
 /// State between two commands of a client. An error resets it.
 #[derive(Default)]
 pub(crate) enum Transfer {
     #[default]
     Idle,
-    /// Number of the database, its backup, and frames that the client has not read yet.
-    Backup(u32, Box<Export>, Bytes),
-    Restore(u32, Box<Restore>),
+    /// The database, its backup, and frames that the client has not read yet.
+    Backup(Stay, Box<Export>, Bytes),
+    Restore(Stay, Box<Restore>),
     Archive(Box<Reading>),
     /// A partition that moves to the client, which is another shard.
     Partition(Box<Tunnel>),
@@ -50,9 +105,12 @@ impl Transfer {
             "the import from Redis is incomplete; repeat the backup when it has all data"
         );
         let mut frames = Vec::new();
-        let (mut export, mut unread) = match std::mem::take(self) {
-            Self::Backup(begun, export, unread) if begun == number => (export, unread),
+        let (stay, mut export, mut unread) = match std::mem::take(self) {
+            Self::Backup(stay, export, unread) if stay.number == number => {
+                (stay.confirm(instance)?, export, unread)
+            }
             _ => (
+                Stay::of(instance, number)?,
                 Export::begin(database(instance, number)?, &mut frames)?.into(),
                 Bytes::new(),
             ),
@@ -65,9 +123,10 @@ impl Transfer {
             numberings.version() == version,
             "databases were swapped since this connection was opened; repeat the backup"
         );
+        stay.confirm(instance)?;
         let piece = unread.split_to(unread.len().min(PIECE_BYTES));
         if !piece.is_empty() {
-            *self = Self::Backup(number, export, unread);
+            *self = Self::Backup(stay, export, unread);
         }
         Ok(piece)
     }
@@ -79,15 +138,17 @@ impl Transfer {
         (saved, number): (u32, u32),
         piece: &[u8],
     ) -> Result<Restored> {
-        let mut restore = match std::mem::take(self) {
-            Self::Restore(begun, restore) if begun == number => restore,
+        let (stay, mut restore) = match std::mem::take(self) {
+            Self::Restore(stay, restore) if stay.number == number => (stay, restore),
             _ => {
+                let stay = Stay::of(instance, number)?;
                 ensure!(
                     instance.catalog.known().may_restore(saved, number),
                     "database {number} is not duplicated with a database {saved}; keep the number, or add the \
                      matching duplication first"
                 );
-                Restore::new(database(instance, number)?, instance.meta().groups()).into()
+                let restore = Restore::new(database(instance, number)?, instance.meta().groups());
+                (stay, restore.into())
             }
         };
         ensure!(
@@ -98,9 +159,11 @@ impl Transfer {
             !instance.import.is_active(),
             "this instance imports from Redis; end that with TANDEM IMPORT STOP"
         );
+        stay.confirm_lasting(instance)?;
         let restored = restore.push(piece)?;
+        stay.confirm_lasting(instance)?;
         match restored {
-            Restored::Partly => *self = Self::Restore(number, restore),
+            Restored::Partly => *self = Self::Restore(stay, restore),
             Restored::Completely => tracing::info!(database = number, "backup restored"),
             Restored::Already => {}
         }

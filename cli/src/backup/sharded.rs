@@ -1,0 +1,196 @@
+//! Backups of a sharded cluster. Partition P is saved as database P, as of one moment at which its shard served it.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use jiff::Timestamp;
+use tandem_execute::dump_libraries;
+use tandem_operator_core::instance_client::{
+    BULK_TIMEOUT, Connection, call_for_bytes, full_status,
+};
+use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
+use tandem_proto::shards::Partition;
+use tandem_proto::status::Role;
+
+use super::archive::{Archive, Manifest};
+use super::create::save;
+use super::restore::{Outcome, load_functions, send};
+use super::until::Plan;
+use crate::cluster::{Cluster, Goal, Unavailable, Visit};
+use crate::keyspace::remote::field;
+
+/// The code of function libraries, by name.
+type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// Takes a complete backup.
+pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Manifest> {
+    let mut backup = Manifest::new(&cluster.map.id, Timestamp::now())?;
+    let mut functions = BTreeMap::new();
+    for number in 0..cluster.partition_count() {
+        let work = async |Visit { shard, mut server }| {
+            // A failed attempt leaves no trace in the manifest.
+            let mut extended = backup.clone();
+            save_partition(&mut server, archive, &mut extended, number).await?;
+            if let Entry::Vacant(entry) = functions.entry(shard) {
+                entry.insert(libraries(&mut server).await?);
+            }
+            Ok(extended)
+        };
+        let saved = cluster.attempt(Goal::Partition(number), work).await;
+        backup = saved.with_context(|| format!("failed to back up partition {number}"))?;
+    }
+    // A shard without partitions may be starting or ending, and must not prevent a backup.
+    let mut others: Vec<u32> = cluster.map.shards.keys().copied().collect();
+    others.retain(|shard| !functions.contains_key(shard));
+    for shard in others {
+        let read = async { libraries(&mut cluster.visit(Goal::Shard(shard)).await?.server).await };
+        match read.await {
+            Ok(found) => drop(functions.insert(shard, found)),
+            Err(error) => view::complain(&format!(
+                "warning: the functions of shard {shard}, which has no partition, are not saved: {error:#}\n"
+            )),
+        }
+    }
+    let functions = unite(functions);
+    if !functions.is_empty() {
+        let dump = dump_libraries(functions.values().map(Vec::as_slice));
+        backup.functions = Some(archive.put(&mut backup, &dump).await?);
+    }
+    backup.set_partitions(cluster.map.partitions.iter().map(last_move).collect());
+    archive.complete(&backup).await?;
+    Ok(backup)
+}
+
+/// Returns the number of the last move that the map has ordered.
+fn last_move(entry: &Partition) -> u32 {
+    entry.moves + u32::from(entry.to.is_some())
+}
+
+async fn save_partition(
+    server: &mut Connection,
+    archive: &Archive,
+    backup: &mut Manifest,
+    number: u32,
+) -> Result<()> {
+    let status = full_status(server).await?;
+    ensure!(
+        matches!(status.role, Role::Primary | Role::DoubleMaster),
+        Unavailable("the address of its shard does not lead to a master".to_owned())
+    );
+    let mut written = status.databases.iter();
+    if let Some(database) =
+        written.find(|it| it.database == number && !it.version_vector.is_empty())
+    {
+        return save(server, archive, backup, database).await;
+    }
+    // It was never written, unless the server refuses this because it has left.
+    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
+    call_for_bytes(server, &args).await.map(drop)
+}
+
+async fn libraries(server: &mut Connection) -> Result<Libraries> {
+    let command = ["FUNCTION", "LIST", "WITHCODE"];
+    let reply = server.call(&command, BULK_TIMEOUT).await?;
+    let library = |one| {
+        let text = |name| Some(field(one, name)?.as_bytes()?.to_vec());
+        text("library_name").zip(text("library_code"))
+    };
+    let all = reply.as_elements();
+    all.and_then(|all| all.iter().map(library).collect())
+        .context("the reply is not a list of libraries")
+}
+
+/// Returns the libraries that any shard has. Clients load them into each shard, so shards can differ.
+fn unite(by_shard: BTreeMap<u32, Libraries>) -> Libraries {
+    let mut all = Libraries::new();
+    for (shard, libraries) in by_shard {
+        for (name, code) in libraries {
+            if *all.entry(name.clone()).or_insert_with(|| code.clone()) != code {
+                view::complain(&format!(
+                    "warning: shard {shard} has another version of the library `{}`, which is not saved\n",
+                    name.escape_ascii()
+                ));
+            }
+        }
+    }
+    all
+}
+
+/// Refuses a target in which clients would not find the keys of a backup.
+pub(super) fn ensure_fits(backup: &Manifest, target: Option<&Cluster>) -> Result<()> {
+    let (id, saved) = (&backup.id, backup.partitions.len());
+    let Some(Cluster { map, .. }) = target else {
+        ensure!(
+            saved == 0,
+            "backup {id} is of a sharded cluster; restore it into one with {saved} partitions, and use `tandem copy` \
+             from there"
+        );
+        return Ok(());
+    };
+    match saved {
+        0 => bail!(
+            "backup {id} is not of a sharded cluster; restore it into an unsharded server, and use `tandem copy` from \
+             there"
+        ),
+        _ if saved != map.partitions.len() => bail!(
+            "backup {id} has {saved} partitions, and this cluster {}; restore it into one with {saved}, and use \
+             `tandem copy` from there",
+            map.partitions.len()
+        ),
+        _ => {}
+    }
+    // The marks of such a move would send the restored partition away (`tandem_link::shards`).
+    let mut moves = backup.partitions.iter().zip(&map.partitions);
+    ensure!(
+        backup.data_set != map.id || moves.all(|(saved, entry)| *saved <= last_move(entry)),
+        "backup {id} has moves of partitions that this cluster of the same id has not made; restore into a new resource"
+    );
+    Ok(())
+}
+
+/// Restores each partition to the shard that serves it, and the functions to every shard. With `is_own_only`, this
+/// covers only the given shard.
+pub(super) async fn restore(
+    cluster: &mut Cluster,
+    archive: &Archive,
+    (plan, is_own_only): (Plan, bool),
+    outcome: &mut Outcome,
+) -> Result<()> {
+    let mut shards: BTreeSet<u32> = cluster.map.shards.keys().copied().collect();
+    if is_own_only {
+        shards = BTreeSet::from([cluster.given_shard]);
+        cluster.keep_address();
+    }
+    let mut numbers: Vec<u32> = plan.databases.into_keys().collect();
+    let owner = |number: u32| cluster.map.partitions[number as usize].shard;
+    numbers.retain(|number| shards.contains(&owner(*number)));
+    for number in numbers {
+        let work = async |mut visit: Visit| {
+            let saved = (&plan.backup, None);
+            send(&mut visit.server, archive, saved, (number, number)).await
+        };
+        let sent = cluster.attempt(Goal::Partition(number), work).await;
+        let is_restored = sent.with_context(|| format!("partition {number} was not restored"))?;
+        outcome.note(&format!("partition {number}"), is_restored);
+    }
+    let Some(dump) = plan.functions else {
+        return outcome.ensure_useful();
+    };
+    if !is_own_only {
+        shards = cluster.map.shards.keys().copied().collect();
+    }
+    for shard in &shards {
+        let work = async |mut visit: Visit| libraries(&mut visit.server).await;
+        let present = cluster.attempt(Goal::Shard(*shard), work).await?;
+        outcome.is_new |= present.is_empty();
+    }
+    outcome.ensure_useful()?;
+    for shard in shards {
+        let work = async |mut visit: Visit| load_functions(&mut visit.server, &dump).await;
+        cluster.attempt(Goal::Shard(shard), work).await?;
+    }
+    view::put("functions: restored\n");
+    Ok(())
+}

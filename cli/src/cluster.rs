@@ -1,0 +1,246 @@
+//! A sharded cluster as the tools see it: its map, and the master that serves a partition now.
+//!
+//! The map only says where to look. A server refuses to read or restore a partition that it does not serve, so an
+//! outdated map costs another attempt, and never data.
+
+use std::io;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::join_all;
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
+use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::keyspace::remote::info_field;
+
+/// Time for which a tool waits for a failover, a move or the first map.
+const PATIENCE: Duration = Duration::from_mins(2);
+/// Attempts that are made even if they take longer than that.
+const ATTEMPTS_MIN: u32 = 5;
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+/// Time after which a silent shard is given up, because its address may lead to a new primary by then.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Parts of the refusals that a move or a failover causes.
+const TRANSIENT_REFUSALS: [&str; 7] = [
+    "try again",
+    "repeat",
+    "not a master",
+    "has not received all data",
+    "LOADING",
+    "READONLY",
+    "NOREPLICAS",
+];
+const NO_MAP: &str = "this shard has no map yet; see the status of its ShardedCluster";
+
+/// A shard that cannot do its part at the moment.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unavailable(pub(crate) String);
+
+/// What a connection is for.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Goal {
+    /// The shard that serves this partition.
+    Partition(u32),
+    Shard(u32),
+}
+
+/// A connection to a shard.
+pub(crate) struct Visit {
+    pub(crate) shard: u32,
+    pub(crate) server: Connection,
+}
+
+pub(crate) struct Cluster {
+    /// The newest map that any shard has shown.
+    pub(crate) map: Map,
+    /// The shard that the user has named.
+    pub(crate) given_shard: u32,
+    given: Endpoint,
+    /// Whether that shard is called at the user's address, because the one in the map is not open yet.
+    keeps_address: bool,
+    password_variable: &'static str,
+}
+
+/// Returns the status of a shard; `None` for any other server.
+pub(crate) async fn shard_status(server: &mut Connection) -> Result<Option<ShardStatus>> {
+    let args = AdminCommand::Shards(ShardsCommand::Status).to_args();
+    match server.call(&args, BULK_TIMEOUT).await {
+        Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(None),
+        // Users of an unsharded server need no permission for the command.
+        Err(Failure::Refused(text)) if text.starts_with("NOPERM") => {
+            let info = server.call(&["INFO", "cluster"], BULK_TIMEOUT).await.ok();
+            let info = info.as_ref().and_then(|it| it.as_str()).unwrap_or_default();
+            ensure!(info_field(info, "cluster_enabled") != Some("1"), text);
+            Ok(None)
+        }
+        reply => Ok(Some(serde_json::from_slice(
+            reply?.as_bytes().unwrap_or_default(),
+        )?)),
+    }
+}
+
+/// Waits until a shard has a map. Returns at once for any other server.
+pub(crate) async fn await_map(server: &mut Connection) -> Result<()> {
+    let (begun, mut is_first) = (Instant::now(), true);
+    let lacks_map = |status: ShardStatus| status.assignment.is_none();
+    while shard_status(server).await?.is_some_and(lacks_map) {
+        ensure!(begun.elapsed() < PATIENCE, NO_MAP);
+        if std::mem::take(&mut is_first) {
+            view::put("waiting for the map of this shard\n");
+        }
+        sleep(RETRY_INTERVAL).await;
+    }
+    Ok(())
+}
+
+impl Cluster {
+    /// Returns the cluster of the server at `given`; `None` if that is not a shard.
+    pub(crate) async fn of(
+        server: &mut Connection,
+        given: &Endpoint,
+        password_variable: &'static str,
+    ) -> Result<Option<Self>> {
+        let Some(status) = shard_status(server).await? else {
+            return Ok(None);
+        };
+        let Assignment { shard, map } = status.assignment.context(NO_MAP)?;
+        Ok(Some(Self {
+            map,
+            given_shard: shard,
+            given: given.clone(),
+            keeps_address: false,
+            password_variable,
+        }))
+    }
+
+    /// Calls the given shard at the user's address from now on.
+    pub(crate) fn keep_address(&mut self) {
+        self.keeps_address = true;
+    }
+
+    pub(crate) fn partition_count(&self) -> u32 {
+        self.map.partitions.len() as u32
+    }
+
+    /// Runs `work` on a new connection, and again while a move or a failover makes it fail.
+    pub(crate) async fn attempt<T>(
+        &mut self,
+        goal: Goal,
+        mut work: impl AsyncFnMut(Visit) -> Result<T>,
+    ) -> Result<T> {
+        let (mut first_failure, mut attempts, mut known) = (None, 0, String::new());
+        loop {
+            let outcome = match self.visit(goal).await {
+                Ok(visit) => work(visit).await,
+                Err(error) => Err(error),
+            };
+            attempts += 1;
+            let since = *first_failure.get_or_insert_with(Instant::now);
+            let is_patient = attempts < ATTEMPTS_MIN || since.elapsed() < PATIENCE;
+            let reason = match outcome {
+                Err(error) if is_patient && is_transient(&error) => format!("{error:#}"),
+                outcome => return outcome,
+            };
+            if reason != known {
+                view::complain(&format!("warning: retrying: {reason}\n"));
+                known = reason;
+            }
+            sleep(RETRY_INTERVAL).await;
+            self.refresh().await;
+        }
+    }
+
+    /// Connects once.
+    pub(crate) async fn visit(&mut self, goal: Goal) -> Result<Visit> {
+        let number = match goal {
+            Goal::Shard(shard) => return Ok(self.open(shard).await?.0),
+            Goal::Partition(number) => number,
+        };
+        // The new shard serves before the map says so.
+        if let Some(to) = self.map.partitions[number as usize].to
+            && let Ok((visit, status)) = self.open(to).await
+            && has_received(&status, number)
+        {
+            return Ok(visit);
+        }
+        let owner = self.map.partitions[number as usize].shard;
+        let (visit, status) = self.open(owner).await?;
+        ensure!(
+            has_received(&status, number),
+            Unavailable(format!("shard {owner} does not have partition {number}"))
+        );
+        Ok(visit)
+    }
+
+    async fn open(&mut self, shard: u32) -> Result<(Visit, ShardStatus)> {
+        let endpoint = self.endpoint(shard);
+        let endpoint = endpoint
+            .with_context(|| format!("shard {shard} has been removed; repeat the command"))?;
+        let (server, status) = self.ask(&endpoint).await?;
+        let found = status.assignment.as_ref();
+        let Some(found) = found.filter(|it| (&it.map.id, it.shard) == (&self.map.id, shard)) else {
+            let address = endpoint.server;
+            bail!(Unavailable(format!(
+                "{address} does not have the map of shard {shard}"
+            )));
+        };
+        self.learn(&found.map);
+        Ok((Visit { shard, server }, status))
+    }
+
+    fn endpoint(&self, shard: u32) -> Option<Endpoint> {
+        let mut endpoint = self.given.clone();
+        if !(self.keeps_address && shard == self.given_shard) {
+            endpoint.server = self.map.shards.get(&shard)?.primary.to_string();
+        }
+        Some(endpoint)
+    }
+
+    async fn ask(&self, endpoint: &Endpoint) -> Result<(Connection, ShardStatus)> {
+        let asking = async {
+            let mut server = endpoint.connect(self.password_variable).await?;
+            let status = shard_status(&mut server).await?;
+            Ok((server, status.unwrap_or_default()))
+        };
+        let silence = || Unavailable(format!("{} does not answer", endpoint.server));
+        let answer = timeout(STATUS_TIMEOUT, asking).await;
+        answer.unwrap_or_else(|_| Err(silence().into()))
+    }
+
+    /// Reads the map of every shard that answers.
+    pub(crate) async fn refresh(&mut self) {
+        let shards = self.map.shards.keys();
+        let endpoints: Vec<_> = shards.filter_map(|it| self.endpoint(*it)).collect();
+        let answers = join_all(endpoints.iter().map(|it| self.ask(it))).await;
+        for found in answers.into_iter().filter_map(|it| it.ok()?.1.assignment) {
+            self.learn(&found.map);
+        }
+    }
+
+    fn learn(&mut self, map: &Map) {
+        if map.id == self.map.id && map.epoch > self.map.epoch {
+            self.map = map.clone();
+        }
+    }
+}
+
+/// Whether a shard has begun to serve a partition. It may have given it away since.
+fn has_received(status: &ShardStatus, partition: u32) -> bool {
+    let is_owner = |it: &Assignment| it.map.owned_by(it.shard).any(|owned| owned == partition);
+    let phase = status.arrivals.get(&partition).map(|it| it.phase);
+    status.assignment.as_ref().is_some_and(is_owner)
+        || matches!(phase, Some(ArrivalPhase::Serving | ArrivalPhase::Complete))
+}
+
+fn is_transient(error: &anyhow::Error) -> bool {
+    match error.downcast_ref() {
+        Some(Failure::Refused(text)) => TRANSIENT_REFUSALS.iter().any(|it| text.contains(it)),
+        Some(failure) => matches!(failure, Failure::Io(_) | Failure::Timeout(_)),
+        // The store of backups wraps its own errors of input and output.
+        None => error.is::<Unavailable>() || error.is::<io::Error>(),
+    }
+}
