@@ -213,7 +213,7 @@ fn needed(id: CommandId, access: Access, args: &[&[u8]]) -> u8 {
     match access {
         _ if id == CommandId::Set && has(3, &["get"]) => BOTH,
         _ if id == CommandId::BitField && !has(2, &["set", "incrby"]) => READ,
-        Access::Look => 0,
+        Access::Look | Access::Channel => 0,
         Access::Read => READ,
         Access::ReadUpdate | Access::Take => BOTH,
         Access::Insert

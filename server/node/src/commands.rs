@@ -16,6 +16,7 @@ mod blocking;
 mod bulk;
 mod caching;
 mod client;
+mod cluster;
 mod command_log;
 mod compile;
 mod connection;
@@ -52,6 +53,7 @@ mod waiters;
 pub(crate) use data::access;
 pub use data::flush_stats;
 pub use flow::{Flow, Job, Wait};
+pub(crate) use pubsub::end_departed_subscriptions;
 
 use crate::state::clients::SlotKind;
 use crate::state::eviction::OUT_OF_MEMORY;
@@ -63,7 +65,6 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use store_errors::refuse;
 use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::command::{
@@ -257,7 +258,7 @@ fn admit(
         return Admission::Refused;
     }
     if server.instance.shards.is_enabled() {
-        match slots::route(server, session, spec, args) {
+        match slots::route(server, session, (spec, args), turn.lookup.slot) {
             Ok(()) => {}
             Err(Detour::Wait(time)) => return Admission::Delayed(time),
             Err(Detour::Refuse(error)) => {
@@ -399,11 +400,7 @@ fn dispatch(
     }
     done.unwrap_or_else(|error| {
         reply.rewind(start);
-        let has_left = matches!(error, StoreError::Closed(_) | StoreError::NotWriter);
-        match has_left.then(|| slots::after_departure(server, session)) {
-            Some(Some(redirection)) => reply.error(&redirection),
-            _ => refuse(&error, reply),
-        }
+        slots::refuse_or_redirect(server, session.hash_slot, &error, reply);
         Flow::Next
     })
 }
@@ -447,7 +444,6 @@ fn run_non_data(
         | Id::SPublish
         | Id::PubSub => {
             pubsub::run(server, session, spec.id, args, reply);
-            pubsub::forward_to_links(server, session.database, spec.id, args);
             Ok(Flow::Next)
         }
         Id::Ping

@@ -6,6 +6,7 @@ mod frontend;
 pub mod keyspace_events;
 pub mod monitor;
 pub mod pubsub;
+pub(crate) mod relay;
 pub mod tracking;
 pub mod unblock;
 

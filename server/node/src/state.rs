@@ -8,6 +8,7 @@ pub mod failover;
 pub mod functions;
 pub mod interpreter;
 pub mod lookup;
+mod partitions;
 pub mod pause;
 pub(crate) mod rate_limits;
 pub mod scripts;

@@ -18,15 +18,18 @@ pub const SLOTS: u32 = 16_384;
 
 static CRC16: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
 
-/// Returns the slot of a key. If the key has a non-empty tag between its first `{` and the next `}`, only that counts.
+/// Returns the hash tag of a key: the bytes between its first `{` and the next `}`, if there are any.
+#[inline]
+pub fn tag_of(key: &[u8]) -> Option<&[u8]> {
+    let rest = &key[key.iter().position(|byte| *byte == b'{')? + 1..];
+    let length = rest.iter().position(|byte| *byte == b'}')?;
+    (length > 0).then(|| &rest[..length])
+}
+
+/// Returns the slot of a key. If the key has a hash tag, only that counts.
 #[inline]
 pub fn slot_of(key: &[u8]) -> u16 {
-    let tag = key.iter().position(|byte| *byte == b'{').and_then(|open| {
-        let rest = &key[open + 1..];
-        let length = rest.iter().position(|byte| *byte == b'}')?;
-        (length > 0).then(|| &rest[..length])
-    });
-    CRC16.checksum(tag.unwrap_or(key)) % SLOTS as u16
+    CRC16.checksum(tag_of(key).unwrap_or(key)) % SLOTS as u16
 }
 
 /// Returns the partition of a slot, in a cluster with `count` partitions.

@@ -9,7 +9,7 @@ use tandem_support::reference::Redis;
 /// Groups of `COMMAND DOCS` that are left out as a whole, and why.
 const GROUPS_LEFT_OUT: &[(&str, &str)] = &[
     ("array", "there is no array type, nor a rule to merge one"),
-    ("cluster", "there is no slot cluster"),
+    ("cluster", "the operator manages the slots and nodes"),
     ("module", "there are no modules, and vector sets are one"),
 ];
 
@@ -19,7 +19,10 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
         &["MODULE LOAD", "MODULE LOADEX", "MODULE UNLOAD"],
         "there are no modules",
     ),
-    (&["RESTORE-ASKING", "TRIMSLOTS"], "there is no slot cluster"),
+    (
+        &["RESTORE-ASKING", "TRIMSLOTS"],
+        "slots move with their partition",
+    ),
     (&["PFSELFTEST"], "it tests the internals of Redis"),
     (
         &["BGSAVE CANCEL"],
@@ -27,7 +30,7 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
     ),
     (
         &["HOTKEYS START SLOTS", "SHUTDOWN FAILOVER", "SHUTDOWN SAFE"],
-        "there is no slot cluster",
+        "there are no statistics by slot, and no cluster bus",
     ),
     (
         &[

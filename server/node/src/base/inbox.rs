@@ -42,6 +42,8 @@ pub enum Message {
     Rerouted,
     /// Databases were swapped.
     Renumbered,
+    /// The layout of the partitions has changed.
+    Relocated,
     /// Health check: the worker increments the counter.
     Echo(Arc<AtomicUsize>),
     /// Ends the worker's loop.

@@ -49,9 +49,16 @@ pub enum WriteStatus {
 /// Last write of a connection to each of its databases.
 #[derive(Debug, Clone, Default)]
 pub struct Writes {
+    /// Sorted by database.
     last: SmallVec<[Write; 1]>,
-    /// Whether an unsent reply depends on any of them.
-    has_unsent: bool,
+    /// The [bits](bit_of) of the databases on whose write an unsent reply depends.
+    unsent: u64,
+}
+
+/// Returns the bit of a database, which it may share with others.
+#[inline]
+fn bit_of(database: u32) -> u64 {
+    1 << (database % u64::BITS)
 }
 
 impl Writes {
@@ -64,12 +71,19 @@ impl Writes {
     /// Records a write that another thread made for this connection.
     #[inline]
     pub fn add(&mut self, write: Write) {
-        self.has_unsent = true;
-        let mut last = self.last.iter_mut();
-        match last.find(|one| one.database == write.database) {
-            Some(one) => *one = write,
-            None => self.last.push(write),
+        self.unsent |= bit_of(write.database);
+        let found = self
+            .last
+            .binary_search_by_key(&write.database, |one| one.database);
+        match found {
+            Ok(at) => self.last[at] = write,
+            Err(at) => self.last.insert(at, write),
         }
+    }
+
+    /// Forgets the writes to some databases.
+    pub fn forget(&mut self, is_gone: impl Fn(u32) -> bool) {
+        self.last.retain(|write| !is_gone(write.database));
     }
 
     /// Returns the last write to each database; empty if there is none.
@@ -80,16 +94,17 @@ impl Writes {
     /// Whether an unsent reply depends on a write.
     #[inline]
     pub fn has_unsent(&self) -> bool {
-        self.has_unsent
+        self.unsent != 0
     }
 
     /// Returns whether replies can be sent. Costs one comparison if nothing was written.
     #[inline]
     pub fn progress(&mut self, store: &Store, durability: Durability) -> WriteStatus {
-        if !self.has_unsent {
+        if self.unsent == 0 {
             return WriteStatus::Saved;
         }
-        for write in &self.last {
+        let is_unsent = |write: &&Write| self.unsent & bit_of(write.database) != 0;
+        for write in self.last.iter().filter(is_unsent) {
             let Some(database) = store.get(write.database) else {
                 continue;
             };
@@ -105,7 +120,7 @@ impl Writes {
                 };
             }
         }
-        self.has_unsent = false;
+        self.unsent = 0;
         WriteStatus::Saved
     }
 }

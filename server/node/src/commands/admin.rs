@@ -11,6 +11,7 @@ use tandem_config::Effect;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
+use tandem_proto::shards::slot_of;
 use tandem_store::StoreError;
 
 /// Whether a command may run in a reserved administrator slot: administrative commands, and those that client libraries
@@ -45,7 +46,7 @@ pub(super) fn run(
         }
         CommandId::Module => reply.array(0),
         CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => {
-            reply.error("ERR This instance has cluster support disabled");
+            super::cluster::run(server, session, (id, args), reply, turn.now)?;
         }
         CommandId::Info => {
             let sections: Vec<String> = args[1..]
@@ -211,7 +212,17 @@ fn debug(
             reply.ok();
         }
         (b"object", [key]) => {
-            let locked = data::database(server, session.database)?.lock_one(key, turn.now)?;
+            let shards = &server.instance.shards;
+            let number = if shards.is_enabled() {
+                shards.partition_of(slot_of(key))
+            } else {
+                session.database
+            };
+            if !server.shows(number) {
+                reply.error("ERR no such key");
+                return Ok(Flow::Next);
+            }
+            let locked = data::database(server, number)?.lock_one(key, turn.now)?;
             locked.read(|view| {
                 let held = tandem_merge::Objects::object(view, key);
                 match held.filter(|object| !object.is_void()) {

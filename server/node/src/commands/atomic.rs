@@ -19,7 +19,7 @@ pub(super) use step::Step;
 use super::data::{database, note};
 use super::flow::Flow;
 use super::uses::Restored;
-use super::{caching, memory};
+use super::{caching, keyspace, memory};
 use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
@@ -99,18 +99,23 @@ pub(super) fn run(
         is_transaction,
     } = bundle;
     for step in steps {
-        needs.add(*step, server, &session.numbering);
+        needs.add(*step, server, session);
     }
     for (database, key) in watched.keys() {
         needs.add_key(*database, key);
     }
     let answers = answer_server_queries(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
+    // A script without keys selects its slot again in each run.
+    let slot = session.hash_slot;
     let (mut locks, written, outbox) = loop {
         let locks = lock(server, &needs, turn)?;
         let ran = Locked::read_all(locks.values(), |views| {
-            if is_changed(watched, views) {
+            if is_changed(server, watched, views) {
                 return Ok(None);
+            }
+            if let Some(partition) = needs.departed(server) {
+                return Err(StoreError::Closed(partition).into());
             }
             // `collect` would sort the drafts in a vector first.
             let mut drafts = BTreeMap::new();
@@ -132,10 +137,14 @@ pub(super) fn run(
             Ok(Some(output)) => output,
             Ok(None) => return Ok(Outcome::Changed),
             Err(Stop::Failed(error)) => return Err(error),
-            Err(Stop::Slow) => return Ok(Outcome::Slow),
+            Err(Stop::Slow) => {
+                session.hash_slot = slot;
+                return Ok(Outcome::Slow);
+            }
             Err(Stop::Reach(more)) => {
                 reply.rewind(start);
                 needs.extend(more);
+                session.hash_slot = slot;
                 continue;
             }
         };
@@ -164,11 +173,14 @@ pub(super) fn run(
     Ok(Outcome::Done)
 }
 
-/// Whether a watched key was modified. A flushed or expired key is detected by its absence.
-fn is_changed(watched: &Watches, views: &[LockedView<'_, '_>]) -> bool {
+/// Whether a watched key was modified, or its partition has left. A flushed or expired key is detected by its absence.
+fn is_changed(server: &Server, watched: &Watches, views: &[LockedView<'_, '_>]) -> bool {
     watched.iter().any(|((database, key), watch)| {
         let differs = |view: &LockedView<'_, '_>| view.is_shown(key) != watch.was_shown;
-        view_of(views, *database).is_some_and(differs) || watch.changed.load(Ordering::Relaxed)
+        let has_left = !server.shows(*database) || server.stay_of(*database) != watch.stay;
+        has_left
+            || view_of(views, *database).is_some_and(differs)
+            || watch.changed.load(Ordering::Relaxed)
     })
 }
 
@@ -321,7 +333,7 @@ impl AtomicRun<'_, '_, '_, '_> {
             && !has_dynamic_keys(step.spec.id, step.args);
         if !is_plain || !self.needs.cover_keys(step) {
             let mut wanted = Needs::default();
-            wanted.add(step, self.server, &self.session.numbering);
+            wanted.add(step, self.server, self.session);
             if !self.needs.cover(&wanted) {
                 return Err(Stop::Reach(wanted.widened()));
             }
@@ -369,8 +381,8 @@ impl AtomicRun<'_, '_, '_, '_> {
             self.outbox.extend(restored.map(Outgoing::Restored));
         }
         if let Some((before, draft)) = before.zip(self.drafts.get(&step.database)) {
-            let (numbering, answer) = (&self.session.numbering, &reply.written()[start..]);
-            let events = events_of(step, numbering, &before, draft, answer);
+            let answer = &reply.written()[start..];
+            let events = events_of(step, self.session, &before, draft, answer);
             self.outbox.extend(events.into_iter().map(Outgoing::event));
         }
         Ok(())
@@ -378,23 +390,13 @@ impl AtomicRun<'_, '_, '_, '_> {
 
     fn dispatch(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
         let (id, server) = (step.spec.id, self.server);
-        if copies_across(step, &self.session.numbering) {
-            copy_step(&mut self.drafts, step, &self.session.numbering, reply);
+        if copies_across(step, self.session) {
+            copy_step(&mut self.drafts, step, self.session, reply);
             return Ok(());
         }
         match mode_of(id) {
-            Some(Mode::Flush) => {
-                if super::keyspace::refuse_flush_option(step.args, reply) {
-                    return Ok(());
-                }
-                for (number, draft) in &mut self.drafts {
-                    let is_whole = id == CommandId::FlushAll || *number == step.database;
-                    if is_whole && let Some(view) = view_of(self.views, *number) {
-                        draft.flush(view.contributors());
-                    }
-                }
-                reply.ok();
-            }
+            Some(Mode::Flush) => return self.flush(step, reply),
+            Some(Mode::AllKeys) => return self.read_all_keys(step, reply),
             Some(Mode::PubSub) => match super::pubsub::published_by(id) {
                 Some(topic) => self.publish(topic, step, reply),
                 None => super::pubsub::run(server, self.session, id, step.args, reply),
@@ -409,7 +411,7 @@ impl AtomicRun<'_, '_, '_, '_> {
                 }
             }
             _ if memory::is_about_server(id, step.args) => memory::run(server, step.args, reply),
-            mode => return self.dispatch_to_data(mode, step, reply),
+            _ => self.dispatch_to_data(step, reply),
         }
         Ok(())
     }
@@ -427,25 +429,49 @@ impl AtomicRun<'_, '_, '_, '_> {
         });
     }
 
-    fn dispatch_to_data(
-        &mut self,
-        mode: Option<Mode>,
-        step: Step<'_>,
-        reply: &mut Reply<'_>,
-    ) -> Result<(), StoreError> {
-        let found = self
-            .drafts
-            .get_mut(&step.database)
-            .zip(view_of(self.views, step.database));
-        let Some((draft, view)) = found else {
-            reply.error("ERR database is not open");
+    /// Fails unless all of these databases are locked as a whole. A partition may have arrived since they were locked.
+    fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
+        let is_whole = |number| self.needs.0.get(number).is_some_and(|need| need.whole);
+        let missing = numbers.iter().find(|number| !is_whole(number));
+        missing.map_or(Ok(()), |number| Err(StoreError::Closed(*number)))
+    }
+
+    fn flush(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+        if keyspace::refuse_flush(self.server, step.args, reply) {
             return Ok(());
+        }
+        let numbers = keyspace::flushed_by(self.server, step.spec.id, step.database);
+        if self.server.instance.shards.is_enabled() {
+            self.check_whole(&numbers)?;
+        }
+        for (number, draft) in &mut self.drafts {
+            if numbers.contains(number)
+                && let Some(view) = view_of(self.views, *number)
+            {
+                draft.flush(view.contributors());
+            }
+        }
+        reply.ok();
+        Ok(())
+    }
+
+    fn read_all_keys(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+        let numbers: Vec<u32> = self.server.parts_of(step.database).collect();
+        self.check_whole(&numbers)?;
+        let overlay = |number: &u32| {
+            let (view, draft) = view_of(self.views, *number).zip(self.drafts.get(number))?;
+            Some(Overlay { view, draft })
+        };
+        let parts: Vec<_> = numbers.iter().filter_map(overlay).collect();
+        overlay::answer(self.server, &parts, step, self.turn.random.u64(..), reply)
+    }
+
+    fn dispatch_to_data(&mut self, step: Step<'_>, reply: &mut Reply<'_>) {
+        let Some(draft) = self.drafts.get_mut(&step.database) else {
+            return reply.error("ERR database is not open");
         };
         let random = &mut self.turn.random;
         let mut draw = || random.u64(..);
-        if mode == Some(Mode::AllKeys) {
-            return Overlay { view, draft }.answer(step.spec.id, step.args, draw(), reply);
-        }
         let mut env = Env {
             now: draft.now(),
             wall_ms: self.turn.wall_ms,
@@ -454,6 +480,5 @@ impl AtomicRun<'_, '_, '_, '_> {
             random: &mut draw,
         };
         execute(step.spec, step.args, draft, &mut env, reply);
-        Ok(())
     }
 }

@@ -135,6 +135,10 @@ fn archive(
     reply: &mut Reply<'_>,
 ) -> Result<()> {
     let instance = &server.instance;
+    ensure!(
+        !instance.shards.is_enabled(),
+        "the log of a shard cannot be archived, because its partitions move; take backups instead"
+    );
     let progress = match command {
         ArchiveCommand::Head => {
             let head = Head::of(&instance.store, instance.clock.now());

@@ -80,8 +80,7 @@ pub(super) fn set_tracking(
         (_, true) => {}
         (_, false) => return Err("ERR PREFIX option requires BCAST mode to be enabled".to_owned()),
     }
-    let listener = Arc::clone(&server.tracker);
-    server.instance.store.listen(listener);
+    server.track_changes();
     session.set_tracking(server, Some(Arc::new(tracking)));
     Ok(())
 }

@@ -39,7 +39,7 @@ pub(super) fn run(
         CommandId::Echo => reply.bulk(args[1]),
         CommandId::Select => match chosen_database(args[1], server.instance.store.count()) {
             Ok(number) => {
-                session.database = session.numbering.stored(number);
+                session.database = session.stored(number);
                 reply.ok();
             }
             Err(refusal) => reply.error(&refusal),
@@ -154,7 +154,7 @@ fn greet(server: &Server, session: &mut Session, hello: &Hello<'_>, reply: &mut 
     reply.bulk(b"id");
     reply.integer(session.id as i64);
     reply.bulk(b"mode");
-    reply.bulk(b"standalone");
+    reply.bulk(server.mode().as_bytes());
     reply.bulk(b"role");
     reply.bulk(if server.instance.is_writable() {
         b"master"

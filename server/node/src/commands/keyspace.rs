@@ -1,20 +1,24 @@
-//! Commands on all keys of a database.
+//! Commands on all keys of a database. In a shard, they cover the partitions that it serves.
 
 mod flush;
 mod swap;
 
 use super::data::database;
 use super::flow::Flow;
+use super::slots::check_flush;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
-use tandem_merge::{Kind, Stamp};
+use tandem_merge::Kind;
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
 use tandem_proto::number::{parse_cursor, parse_i64};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_store::StoreError;
+use tandem_store::{Database, StoreError};
+
+/// In a shard, the bits of a cursor from this one on are the partition. The cursors of a database are shorter.
+const PARTITION_SHIFT: u32 = 32;
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -24,49 +28,93 @@ pub(super) fn run(
     reply: &mut Reply<'_>,
     turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    let database = database(server, session.database)?;
-    let now = turn.now;
+    let (now, parts) = (turn.now, server.parts_of(session.database));
+    let parts = parts.map(|number| database(server, number).map(|it| &**it));
+    let parts: Vec<&Database> = parts.collect::<Result<_, _>>()?;
     match id {
-        CommandId::Scan => scan(server, session, args, reply, now)?,
+        CommandId::Scan => {
+            let step = |part: &Database, cursor, count, each: &mut dyn FnMut(&[u8], Kind)| {
+                let origins = part.commit().history.origins.clone();
+                part.scan(cursor, count, |object| {
+                    let kind = object.kind(now, &origins);
+                    kind.map(|kind| each(object.key(), kind)).is_some()
+                })
+            };
+            // Passing over an empty partition takes thousands of lookups.
+            let is_single = parts.len() == 1;
+            let parts = parts
+                .into_iter()
+                .filter(|it| is_single || it.cells.keys() > 0);
+            scan(server, args, parts.map(|it| (it.number, it)), step, reply)?;
+        }
         CommandId::Keys => {
-            let origins = database.commit().history.origins.clone();
             let mut found = FoundKeys::for_reply(reply);
-            database.cells.visit_all(|_, object| {
-                if object.kind(now, &origins).is_some() && glob::matches(args[1], object.key()) {
-                    found.push(object.key());
-                }
-                !found.is_full()
-            })?;
+            for part in parts {
+                let origins = part.commit().history.origins.clone();
+                part.cells.visit_all(|_, object| {
+                    if object.kind(now, &origins).is_some() && glob::matches(args[1], object.key())
+                    {
+                        found.push(object.key());
+                    }
+                    !found.is_full()
+                })?;
+            }
             found.answer(reply);
         }
-        CommandId::RandomKey => match database.random_key(now, &mut || turn.random.u64(..))? {
-            Some(key) => reply.bulk(&key),
-            None => reply.null(),
-        },
-        CommandId::DbSize => reply.integer(database.cells.keys()),
+        CommandId::RandomKey => {
+            let first = turn.random.u64(..);
+            let mut draw = || turn.random.u64(..);
+            random_key(&parts, first, |part| part.random_key(now, &mut draw), reply)?;
+        }
+        CommandId::DbSize => reply.integer(parts.iter().map(|it| it.cells.keys()).sum()),
         CommandId::SwapDb => return Ok(swap::run(server, session, args, reply)),
-        _ if refuse_flush_option(args, reply) => {}
-        CommandId::FlushDb => return flush::run(server, session, &[database.number], reply, turn),
+        _ if refuse_flush(server, args, reply) => {}
         _ => {
-            let open = server.instance.store.selectable();
-            let numbers: Vec<u32> = open.map(|one| one.number).collect();
+            let numbers = flushed_by(server, id, session.database);
             return flush::run(server, session, &numbers, reply, turn);
         }
     }
     Ok(Flow::Next)
 }
 
-/// Rejects invalid options of `FLUSHDB` and `FLUSHALL`. Returns whether there was one.
-pub(super) fn refuse_flush_option(args: &[&[u8]], reply: &mut Reply<'_>) -> bool {
+/// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.
+pub(super) fn flushed_by(server: &Server, id: CommandId, selected: u32) -> Vec<u32> {
+    if id == CommandId::FlushDb || server.instance.shards.is_enabled() {
+        return server.parts_of(selected).collect();
+    }
+    let open = server.instance.store.selectable();
+    open.map(|one| one.number).collect()
+}
+
+/// Rejects a `FLUSHDB` or `FLUSHALL` that is invalid or cannot run now. Returns whether it did.
+pub(super) fn refuse_flush(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) -> bool {
     let is_known = match args {
         [_] => true,
         [_, option] => matches!(option.to_ascii_lowercase().as_slice(), b"async" | b"sync"),
         _ => false,
     };
-    if !is_known {
-        reply.error("ERR syntax error");
+    let checked = if is_known {
+        check_flush(server)
+    } else {
+        Err("ERR syntax error")
+    };
+    checked.inspect_err(|refusal| reply.error(refusal)).is_err()
+}
+
+/// Answers `RANDOMKEY` from the first part that has a key, beginning with a random one.
+pub(super) fn random_key<P>(
+    parts: &[P],
+    draw: u64,
+    mut pick: impl FnMut(&P) -> Result<Option<Vec<u8>>, StoreError>,
+    reply: &mut Reply<'_>,
+) -> Result<(), StoreError> {
+    let (before, after) = parts.split_at(draw as usize % parts.len().max(1));
+    let mut parts = after.iter().chain(before);
+    match parts.find_map(|part| pick(part).transpose()).transpose()? {
+        Some(key) => reply.bulk(&key),
+        None => reply.null(),
     }
-    !is_known
+    Ok(())
 }
 
 /// Keys for an array in a reply. The length comes first and is known last, so the keys are
@@ -108,16 +156,16 @@ impl FoundKeys {
 type TypeFilter = Option<Kind>;
 
 /// Arguments of `SCAN`.
-pub(super) struct ScanRequest<'a> {
-    pub(super) cursor: u64,
-    pub(super) count: usize,
+struct ScanRequest<'a> {
+    cursor: u64,
+    count: usize,
     pattern: Option<&'a [u8]>,
     /// Value of the `TYPE` option.
     kind: Option<TypeFilter>,
 }
 
 impl<'a> ScanRequest<'a> {
-    pub(super) fn parse(args: &[&'a [u8]]) -> Result<Self, &'static str> {
+    fn parse(args: &[&'a [u8]]) -> Result<Self, &'static str> {
         let cursor = parse_cursor(args[1]).ok_or("ERR invalid cursor")?;
         let mut request = Self {
             cursor,
@@ -154,7 +202,7 @@ impl<'a> ScanRequest<'a> {
         Ok(request)
     }
 
-    pub(super) fn wants(&self, key: &[u8], kind: Kind) -> bool {
+    fn wants(&self, key: &[u8], kind: Kind) -> bool {
         self.kind.is_none_or(|wanted| wanted == Some(kind))
             && self
                 .pattern
@@ -162,30 +210,45 @@ impl<'a> ScanRequest<'a> {
     }
 }
 
-fn scan(
-    server: &Arc<Server>,
-    session: &Session,
+/// Answers `SCAN` from the parts of a database, in the order of their numbers. `step` visits about as many keys of a
+/// part as it is asked for, from a cursor on, and returns the part's next cursor.
+pub(super) fn scan<P>(
+    server: &Server,
     args: &[&[u8]],
+    parts: impl Iterator<Item = (u32, P)>,
+    step: impl Fn(P, u64, usize, &mut dyn FnMut(&[u8], Kind)) -> Result<u64, StoreError>,
     reply: &mut Reply<'_>,
-    now: Stamp,
 ) -> Result<(), StoreError> {
-    let request = match ScanRequest::parse(args) {
-        Ok(request) => request,
-        Err(refusal) => {
-            reply.error(refusal);
-            return Ok(());
-        }
+    let Ok(request) = ScanRequest::parse(args).inspect_err(|refusal| reply.error(refusal)) else {
+        return Ok(());
     };
-    let database = database(server, session.database)?;
-    let origins = database.commit().history.origins.clone();
-    let mut found = FoundKeys::for_reply(reply);
-    let next = database.scan(request.cursor, request.count, |object| {
-        let kind = object.kind(now, &origins);
-        if kind.is_some_and(|kind| request.wants(object.key(), kind)) {
-            found.push(object.key());
+    let is_sharded = server.instance.shards.is_enabled();
+    let (mut found, mut seen, mut next) = (FoundKeys::for_reply(reply), 0, 0);
+    for (number, part) in parts {
+        if is_sharded && u64::from(number) < request.cursor >> PARTITION_SHIFT {
+            continue;
         }
-        kind.is_some()
-    })?;
+        let first = if is_sharded {
+            u64::from(number) << PARTITION_SHIFT
+        } else {
+            0
+        };
+        if seen >= request.count {
+            next = first;
+            break;
+        }
+        let (cursor, count) = (request.cursor.saturating_sub(first), request.count - seen);
+        let rest = step(part, cursor, count, &mut |key, kind| {
+            seen += 1;
+            if request.wants(key, kind) {
+                found.push(key);
+            }
+        })?;
+        if rest != 0 {
+            next = first + rest;
+            break;
+        }
+    }
     reply.array(2);
     reply.bulk(next.to_string().as_bytes());
     found.answer(reply);

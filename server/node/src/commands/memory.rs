@@ -25,7 +25,10 @@ fn stats(server: &Server, reply: &mut Reply<'_>) {
     let instance = &server.instance;
     let (held, resident) = (instance.pressure.held(), resident_bytes());
     let explained = crate::report::info::explained_bytes(server, resident);
-    let databases = instance.store.selectable();
+    let databases = instance
+        .store
+        .selectable()
+        .filter(|one| server.shows(one.number));
     let keys: i64 = databases.map(|one| one.cells.reported_counts().keys).sum();
     let figures = [
         ("peak.allocated", instance.pressure.peak() as i64),

@@ -13,7 +13,7 @@ use super::atomic::{self, AtomicBatch, Needs, Outcome, Step};
 use super::data::{database, run_on};
 use super::eval::run_script;
 use super::flow::Flow;
-use super::store_errors::refuse;
+use super::slots::refuse_or_redirect;
 use crate::state::server::Server;
 use crate::state::session::{Delivery, Migration, Session, Watched, Watches};
 use crate::state::turn::Turn;
@@ -35,7 +35,7 @@ pub(super) fn run(
     if let Some(migration) = session.migration.take() {
         let (start, delivery) = (reply.written().len(), Arc::clone(&migration.delivery));
         if let Err(error) = finish(server, session, *migration, reply, turn) {
-            refuse(&error, reply);
+            refuse_or_redirect(server, session.hash_slot, &error, reply);
             name_copies(delivery.get(), reply, start);
         }
         return Ok(Flow::Next);
@@ -56,14 +56,19 @@ pub(super) fn abandon(session: &mut Session, reply: &mut Reply<'_>, start: usize
     }
 }
 
-/// Adds to the error at `start` that the target has keys. Its code stays, because clients act on it.
+/// Adds to the error at `start` that the target has keys. Its code stays, because clients act on it, except for
+/// `MOVED`, which cannot have more text.
 fn name_copies(delivery: Option<&Delivery>, reply: &mut Reply<'_>, start: usize) {
     let keys = delivery.map_or(&[][..], |delivery| &delivery.acknowledged);
     let (Some(first), Some([b'-', refusal @ ..])) = (keys.first(), reply.written().get(start..))
     else {
         return;
     };
-    let refusal = String::from_utf8_lossy(refusal).into_owned();
+    let refusal = if refusal.starts_with(b"MOVED ") {
+        "ERR the slot has moved to another node".to_owned()
+    } else {
+        String::from_utf8_lossy(refusal).into_owned()
+    };
     reply.rewind(start);
     reply.error_display(format_args!(
         "{}. The target already has {} of the keys, first '{}', and they may still be here; repeat with REPLACE \
@@ -107,6 +112,7 @@ fn begin(
         let watch = Watched {
             was_shown: true,
             changed: locked.watch(key),
+            stay: server.stay_of(session.database),
         };
         watched.insert(name, watch);
     }

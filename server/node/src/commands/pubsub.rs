@@ -5,6 +5,8 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::shards::slot_of;
+use tandem_store::SYSTEM;
 
 /// Whether a RESP2 client with subscriptions may run a command. RESP2 cannot distinguish replies
 /// from messages.
@@ -44,15 +46,54 @@ pub(super) fn run(
         CommandId::Unsubscribe => unsubscribe(server, session, Topic::Channel, args, reply),
         CommandId::PUnsubscribe => unsubscribe(server, session, Topic::Pattern, args, reply),
         CommandId::SUnsubscribe => unsubscribe(server, session, Topic::ShardChannel, args, reply),
-        CommandId::Publish => publish(server, Topic::Channel, args, reply),
-        CommandId::SPublish => publish(server, Topic::ShardChannel, args, reply),
-        _ => ask(server, args, reply),
+        _ => match published_by(id) {
+            Some(topic) => {
+                let listeners = publish(server, session.database, topic, (args[1], args[2]));
+                reply.integer(listeners as i64);
+            }
+            None => ask(server, args, reply),
+        },
     }
 }
 
-fn publish(server: &Server, topic: Topic, args: &[&[u8]], reply: &mut Reply<'_>) {
-    let listeners = server.frontend.pubsub.publish(topic, args[1], args[2]);
-    reply.integer(listeners as i64);
+/// Sends a client's message to the subscribers on all instances and shards. Returns the number of those on this one.
+pub(super) fn publish(
+    server: &Server,
+    database: u32,
+    topic: Topic,
+    message: (&[u8], &[u8]),
+) -> usize {
+    let instance = &server.instance;
+    if topic == Topic::Channel && instance.shards.is_enabled() {
+        // Cluster clients publish on any node. A replica gets its message back from its primary.
+        let is_replica = !instance.is_writable();
+        server
+            .relay
+            .forward((instance, &server.runtime), message, is_replica);
+        if is_replica {
+            return server.frontend.pubsub.reached(topic, message.0);
+        }
+    }
+    let database = if server.shows(database) {
+        database
+    } else {
+        SYSTEM
+    };
+    publish_in_group(server, database, topic, message)
+}
+
+/// Delivers a message here, and sends it to replicas and other masters after the records of `database`.
+pub(super) fn publish_in_group(
+    server: &Server,
+    database: u32,
+    topic: Topic,
+    message: (&[u8], &[u8]),
+) -> usize {
+    let listeners = server.frontend.pubsub.publish(topic, message.0, message.1);
+    if let Some(links) = server.links() {
+        links.publish(database, topic, message);
+    }
+    listeners
 }
 
 /// Returns the kind of channel that a command publishes to, if any.
@@ -64,13 +105,20 @@ pub(super) fn published_by(id: CommandId) -> Option<Topic> {
     }
 }
 
-/// Forwards a published message to other instances. In a transaction this happens after its record
-/// was written.
-pub(super) fn forward_to_links(server: &Server, database: u32, id: CommandId, args: &[&[u8]]) {
-    if let Some(topic) = published_by(id)
-        && let Some(links) = server.links()
-    {
-        links.publish(database, topic, (args[1], args[2]));
+/// Unsubscribes a client from the shard channels whose partition has left, as if it had asked for that.
+pub(crate) fn end_departed_subscriptions(
+    server: &Server,
+    session: &mut Session,
+    output: &mut Vec<u8>,
+) {
+    let shards = &server.instance.shards;
+    let subscriptions = session.subscriptions.iter();
+    let names = subscriptions.flat_map(|all| all.of(Topic::ShardChannel));
+    let departed = names.filter(|name| !shards.serves(shards.partition_of(slot_of(name))));
+    for name in departed.cloned().collect::<Vec<_>>() {
+        let mut reply = Reply::new(output, session.protocol);
+        let args = [&b"sunsubscribe"[..], &name];
+        unsubscribe(server, session, Topic::ShardChannel, &args, &mut reply);
     }
 }
 

@@ -1,6 +1,8 @@
 //! `TANDEM SHARDS`, which the operator and other shards send. Its subcommands run outside of the workers.
 
 use super::flow::Flow;
+use super::pubsub::publish_in_group;
+use crate::base::publication::Topic;
 use crate::moves::{self, leave};
 use crate::replication::backup::Transfer;
 use crate::replication::shared::Shared;
@@ -11,6 +13,7 @@ use parking_lot::Mutex;
 use std::sync::Arc;
 use tandem_proto::admin::ShardsCommand;
 use tandem_proto::reply::{Protocol, Reply};
+use tandem_store::SYSTEM;
 use tokio::task::block_in_place;
 
 pub(super) fn run(
@@ -58,6 +61,18 @@ async fn answer(
             let (tunnel, piece) = leave::pull(shared, begun, &id, &received).await?;
             *transfer.lock() = Transfer::Partition(tunnel.into());
             Ok(Some(piece))
+        }
+        ShardsCommand::Publish(cluster, messages) => {
+            let layout = server.instance.shards.layout();
+            ensure!(
+                layout.is_some_and(|it| it.assignment.map.id == cluster)
+                    && server.instance.is_writable(),
+                "this instance is not a primary of that cluster; send the messages to one"
+            );
+            for (channel, payload) in &messages {
+                publish_in_group(server, SYSTEM, Topic::Channel, (channel, payload));
+            }
+            Ok(None)
         }
         ShardsCommand::Give(id) => block_in_place(|| match &*transfer.lock() {
             Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id),

@@ -1,12 +1,22 @@
-//! Finds the partition of a command in a sharded cluster, or sends the client to another shard.
+//! Finds the partition of a command in a sharded cluster, or sends the client to another node.
 
+mod limits;
+
+pub(super) use limits::{check_flush, restriction};
+
+use super::atomic::runs_script;
+use super::store_errors::refuse;
 use crate::base::machine::uptime_ms;
+use crate::instance::identity::StoredRole;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use std::time::Duration;
+use tandem_execute::is_data_command;
 use tandem_link::shards::Place;
-use tandem_proto::command::{CommandId, CommandSpec};
+use tandem_proto::command::{CommandId, CommandSpec, Group};
+use tandem_proto::reply::Reply;
 use tandem_proto::shards::slot_of;
+use tandem_store::StoreError;
 
 /// Interval at which a command that waits for its partition is tried again.
 const RETRY_PERIOD: Duration = Duration::from_millis(1);
@@ -14,10 +24,11 @@ const RETRY_PERIOD: Duration = Duration::from_millis(1);
 const WAIT_MS_MAX: u64 = 5_000;
 
 const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
-const NO_MAP: &str =
+pub(super) const NO_MAP: &str =
     "CLUSTERDOWN this shard has no map yet; only the operator of a ShardedCluster sets one";
 const STUCK: &str =
     "CLUSTERDOWN the slot is moving, and its previous shard has not let it go yet; try again";
+const INTERRUPTED: &str = "TRYAGAIN a partition has moved while the command ran; send it again";
 
 /// Reason why a command does not run now.
 #[derive(Debug)]
@@ -28,74 +39,160 @@ pub(super) enum Detour {
     Refuse(String),
 }
 
-/// Selects the partition of a command's keys. A command without keys leaves the selection as it is.
+impl From<&str> for Detour {
+    fn from(refusal: &str) -> Self {
+        Self::Refuse(refusal.to_owned())
+    }
+}
+
+/// Returns the slot of a command's keys or shard channels, which has to equal `known` if that is given.
+fn common_slot(
+    spec: &CommandSpec,
+    args: &[&[u8]],
+    known: Option<u16>,
+) -> Result<Option<u16>, &'static str> {
+    let positions = spec.routed().iter().flat_map(|keys| keys.indexes(args));
+    let mut slots = positions.map(|at| slot_of(args[at]));
+    let first = slots.next();
+    let is_common = first.is_none() || slots.chain(known).all(|other| Some(other) == first);
+    is_common.then_some(first).ok_or(CROSS_SLOT)
+}
+
+/// Selects the slot and the partition of a command. `looked_up` is the slot of its first key, if that is known.
 #[inline]
 pub(super) fn route(
     server: &Server,
     session: &mut Session,
-    spec: &CommandSpec,
-    args: &[&[u8]],
+    (spec, args): (&CommandSpec, &[&[u8]]),
+    looked_up: Option<u16>,
 ) -> Result<(), Detour> {
+    let waiting_since_ms = session.waiting_since_ms.take();
+    if let Some(refusal) = restriction(spec, args) {
+        return Err(refusal.into());
+    }
     let queued = session.transaction.as_ref().and_then(|it| it.slot);
-    let mut slots = spec.keys_in(args).map(slot_of);
-    let of_transaction = || queued.filter(|_| spec.id == CommandId::Exec);
-    let Some(slot) = slots.next().or_else(of_transaction) else {
+    let slot = match spec.id {
+        _ if spec.only_key(args.len()).and(looked_up).is_some() && queued.is_none() => looked_up,
+        CommandId::Exec => queued,
+        // A client can always unsubscribe.
+        CommandId::SUnsubscribe => None,
+        _ => common_slot(spec, args, queued)?,
+    };
+    session.hash_slot = slot;
+    let shards = &server.instance.shards;
+    let Some(slot) = slot else {
+        let opens_database = is_data_command(spec.id) || runs_script(spec.id);
+        if (opens_database || spec.id == CommandId::Exec) && !shards.serves(session.database) {
+            if opens_database && shards.layout().is_none() {
+                return Err(NO_MAP.into());
+            }
+            // Some commands, such as `MEMORY STATS`, run in a database although they have no key.
+            session.database = server.parts_of(0).next().unwrap_or(0);
+        }
         return Ok(());
     };
-    if slots.chain(queued).any(|other| other != slot) {
-        return Err(Detour::Refuse(CROSS_SLOT.to_owned()));
-    }
-    let shards = &server.instance.shards;
     let partition = shards.partition_of(slot);
-    if !shards.serves(partition) {
-        find(server, session, slot)?;
+    if !shards.serves(partition) && !has_arrived(server, slot)? {
+        let since_ms = waiting_since_ms.unwrap_or_else(uptime_ms);
+        if uptime_ms() - since_ms > WAIT_MS_MAX {
+            return Err(STUCK.into());
+        }
+        session.waiting_since_ms = Some(since_ms);
+        return Err(Detour::Wait(RETRY_PERIOD));
+    }
+    if server.instance.is_writable() {
+        session.expects_primary = true;
+    } else {
+        check_on_replica(server, session, spec, slot)?;
     }
     if let Some(transaction) = &mut session.transaction {
         transaction.slot = Some(slot);
     }
-    (
-        session.database,
-        session.hash_slot,
-        session.waiting_since_ms,
-    ) = (partition, slot, None);
+    session.database = partition;
     Ok(())
 }
 
-/// Decides about a slot whose partition was not served a moment ago.
+/// Decides about a slot whose partition was not served a moment ago. Returns false if it is about to arrive.
 #[cold]
-fn find(server: &Server, session: &mut Session, slot: u16) -> Result<(), Detour> {
+fn has_arrived(server: &Server, slot: u16) -> Result<bool, Detour> {
     let shards = &server.instance.shards;
     // Read first: the request is forgotten only after the layout has changed.
     let partition = shards.partition_of(slot);
     let is_asked = server.arrivals.is_asked(partition);
-    let waiting_since_ms = session.waiting_since_ms.take();
-    let layout = shards.layout();
-    let layout = layout.ok_or_else(|| Detour::Refuse(NO_MAP.to_owned()))?;
+    let layout = shards.layout().ok_or(NO_MAP)?;
     let is_due = match layout.places[partition as usize] {
-        Place::Here { .. } => return Ok(()),
+        Place::Here { .. } => return Ok(true),
         Place::Arriving { .. } => is_asked,
         place => matches!(place, Place::Due { .. }),
     };
-    if !is_due && let Some(owner) = layout.shard(layout.owner(partition)) {
-        return Err(Detour::Refuse(format!("MOVED {slot} {}", owner.primary)));
+    match layout.shard(layout.owner(partition)) {
+        Some(owner) if !is_due => Err(Detour::Refuse(format!("MOVED {slot} {}", owner.primary))),
+        _ => Ok(false),
     }
-    let since_ms = waiting_since_ms.unwrap_or_else(uptime_ms);
-    if uptime_ms() - since_ms > WAIT_MS_MAX {
-        return Err(Detour::Refuse(STUCK.to_owned()));
-    }
-    session.waiting_since_ms = Some(since_ms);
-    Err(Detour::Wait(RETRY_PERIOD))
 }
 
-/// Returns the redirection for a command that has failed because its partition left while it ran.
-#[cold]
-pub(super) fn after_departure(server: &Server, session: &mut Session) -> Option<String> {
-    let shards = &server.instance.shards;
-    if !shards.is_enabled() || shards.serves(session.database) {
-        return None;
+/// Sends a client to the primary of this shard, unless it may read from a replica.
+fn check_on_replica(
+    server: &Server,
+    session: &mut Session,
+    spec: &CommandSpec,
+    slot: u16,
+) -> Result<(), Detour> {
+    let may_run = match spec.group {
+        // Messages flow from the primary to its replicas only.
+        Group::PubSub => spec.id != CommandId::SPublish,
+        _ => session.reads_replicas && !spec.is_write(),
+    };
+    // A client of the `rw-port` is at the primary's address already, and is about to be disconnected.
+    if may_run || session.is_rw || server.instance.meta().role == StoredRole::Writer {
+        return Ok(());
     }
-    match find(server, session, session.hash_slot) {
-        Err(Detour::Refuse(redirection)) => Some(redirection),
-        Ok(()) | Err(Detour::Wait(_)) => None,
+    let layout = server.instance.shards.layout().ok_or(NO_MAP)?;
+    let own = layout.shard(layout.assignment.shard).ok_or(NO_MAP)?;
+    // A failover changes no address, so a client would follow the redirection over the same connection for ever.
+    session.is_misdirected = std::mem::replace(&mut session.expects_primary, true);
+    Err(Detour::Refuse(format!("MOVED {slot} {}", own.primary)))
+}
+
+/// Checks a command of a script. If the script has no slot yet, the first key selects it.
+pub(super) fn route_in_script(
+    server: &Server,
+    session: &mut Session,
+    spec: &CommandSpec,
+    args: &[&[u8]],
+) -> Result<(), &'static str> {
+    if let Some(refusal) = restriction(spec, args) {
+        return Err(refusal);
+    }
+    let slot = common_slot(spec, args, session.hash_slot)
+        .map_err(|_| "ERR Script attempted to access keys that do not hash to the same slot")?;
+    if let Some(slot) = slot.filter(|_| session.hash_slot.is_none()) {
+        let shards = &server.instance.shards;
+        let partition = shards.partition_of(slot);
+        if !shards.serves(partition) {
+            return Err("ERR Script attempted to access a non local key in a cluster node");
+        }
+        (session.hash_slot, session.database) = (Some(slot), partition);
+    }
+    Ok(())
+}
+
+/// Writes the reply to a command on `slot` that the store has failed. That is a redirection if its partition has left.
+#[cold]
+pub(super) fn refuse_or_redirect(
+    server: &Server,
+    slot: Option<u16>,
+    error: &StoreError,
+    reply: &mut Reply<'_>,
+) {
+    let is_closed = matches!(error, StoreError::Closed(_));
+    let may_have_left = is_closed || matches!(error, StoreError::NotWriter);
+    if !server.instance.shards.is_enabled() || !may_have_left {
+        return refuse(error, reply);
+    }
+    match slot.map(|slot| has_arrived(server, slot)) {
+        Some(Err(Detour::Refuse(redirection))) => reply.error(&redirection),
+        _ if is_closed || server.instance.is_writable() => reply.error(INTERRUPTED),
+        _ => refuse(error, reply),
     }
 }

@@ -99,6 +99,7 @@ pub(super) fn run(
                     entry.insert(Watched {
                         was_shown: locked.is_shown(key)?,
                         changed: locked.watch(key),
+                        stay: server.stay_of(session.database),
                     });
                 }
             }
@@ -161,7 +162,7 @@ fn exec(
     let bundle = AtomicBatch {
         steps: &steps,
         watched: &watched,
-        needs: whole_database_locks(server, &steps),
+        needs: whole_database_locks(server, session, &steps),
         is_transaction: true,
     };
     if steps.iter().any(|step| runs_script(step.spec.id)) {
@@ -199,7 +200,7 @@ fn steps<'q>(words: &'q [Vec<&'q [u8]>], session: &Session, count: u32) -> Vec<S
         if spec.id == CommandId::Select
             && let Some(chosen) = super::connection::database_number(args[1], count)
         {
-            number = session.numbering.stored(chosen);
+            number = session.stored(chosen);
         }
     }
     steps

@@ -39,11 +39,13 @@ impl WaitRequest {
             let database = store.get(write.database);
             database.is_some_and(|database| database.log.durable() >= write.lsn)
         };
-        let local = self.writes.iter().all(is_durable);
+        let mut writes = self.writes.clone();
+        writes.retain(|write| !server.is_elsewhere(write.database));
+        let local = writes.iter().all(is_durable);
         let replicas = if self.durable {
-            links.count_durable(&self.writes)
+            links.count_durable(&writes)
         } else {
-            links.count_applied(&self.writes)
+            links.count_applied(&writes)
         };
         (usize::from(local), replicas)
     }

@@ -49,6 +49,9 @@ impl<'s> Control<'s> {
     pub(crate) fn start(&mut self, source: Source, replaces: bool) -> Result<(), ImportError> {
         let instance = &self.server.instance;
         let meta = instance.meta();
+        if instance.shards.is_enabled() {
+            return Err(ImportError::Sharded);
+        }
         if !instance.is_writable() || instance.config.read().hub {
             return Err(ImportError::NotMaster);
         }
@@ -234,6 +237,9 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
     let (mut control, instance) = (Control::lock(server), &server.instance);
     if instance.generation() != generation {
         return Ok(());
+    }
+    if instance.shards.is_enabled() {
+        return Err(ImportError::Sharded.into_line());
     }
     let is_requested = instance.import.requested.lock().as_ref() == Some(&target);
     if !is_requested && instance.import.marker().is_none() && has_keys(instance) {

@@ -31,6 +31,10 @@ pub(crate) enum ImportError {
     #[error("this instance is not a master that accepts writes; run the import on one")]
     NotMaster,
     #[error(
+        "a shard cannot import from Redis, because it holds only some slots; use `tandem copy`"
+    )]
+    Sharded,
+    #[error(
         "an import deletes all keys on all masters, and there are keys; add REPLACE to confirm"
     )]
     NotEmpty,

@@ -6,16 +6,18 @@ use crate::base::inbox::{Inbox, Message};
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
+use crate::instance::Instance;
 use crate::state::lookup::Lookup;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
-use tandem_config::CommandNames;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
-use tandem_store::cells::ReadAhead;
+use tandem_proto::shards::slot_of;
+use tandem_store::cells::{Cells, ReadAhead};
 use tandem_store::{Access, Database};
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
@@ -51,18 +53,27 @@ impl Batch {
         turn: &mut Turn,
         limits: &Limits,
     ) -> bool {
-        if !self.parse(connection, limits, turn.request_bytes_max, &server.names) {
+        if !self.parse(connection, limits, turn.request_bytes_max, server) {
             return false;
         }
-        if let Some(database) = server.instance.store.get(connection.session.database) {
+        let (instance, mut number) = (&server.instance, connection.session.database);
+        if instance.shards.is_enabled() {
+            let slot = self.commands[..self.count]
+                .iter()
+                .find_map(|it| it.lookup.slot);
+            number = slot.map_or(number, |slot| instance.shards.partition_of(slot));
+        }
+        if let Some(database) = instance.store.get(number) {
             if connection.loaded > 0 {
                 self.count = self.count.min(connection.loaded);
-            } else if let Some(ahead) = database.cells.read_ahead()
-                && self.begin_loading(server, ahead, connection, inbox)
+            } else if database.cells.read_ahead().is_some()
+                && self.begin_loading(server, connection, inbox)
             {
                 return false;
             }
-            if self.count > 1 {
+            if self.count > 1 && instance.shards.is_enabled() {
+                self.fetch_from_partitions(instance, &database.cells, connection.parts().0);
+            } else if self.count > 1 {
                 self.fetch(database, connection.parts().0);
             }
         }
@@ -140,8 +151,9 @@ impl Batch {
         connection: &mut Connection,
         limits: &Limits,
         request_bytes_max: usize,
-        names: &CommandNames,
+        server: &Server,
     ) -> bool {
+        let (names, is_sharded) = (&server.names, server.instance.shards.is_enabled());
         let (input, session, output) = connection.parts();
         session.buffered = input.len();
         // `AUTH` changes the limits for the requests after it.
@@ -161,7 +173,8 @@ impl Batch {
                 Ok(Parsed::Complete { consumed }) => {
                     command.length = consumed;
                     if !command.args.is_empty() {
-                        command.lookup = Lookup::new(command.args.view(&input[at..]), names);
+                        command.lookup =
+                            Lookup::new(command.args.view(&input[at..]), names, is_sharded);
                     }
                     at += consumed;
                     self.count += 1;
@@ -196,16 +209,32 @@ impl Batch {
     fn begin_loading(
         &self,
         server: &Server,
-        mut ahead: ReadAhead<'_>,
         connection: &mut Connection,
         inbox: &Arc<Inbox>,
     ) -> bool {
         let (mut input, session, _) = connection.parts();
+        let (store, shards) = (&server.instance.store, &server.instance.shards);
+        let mut lists: BTreeMap<u32, Option<ReadAhead<'_>>> = BTreeMap::new();
         for command in &self.commands[..self.count] {
             let args = command.args.view(input);
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
                 for key in spec.keys_in(&words) {
+                    let number = if shards.is_enabled() {
+                        shards.partition_of(slot_of(key))
+                    } else {
+                        session.database
+                    };
+                    let begin = || {
+                        store
+                            .get(number)
+                            .filter(|_| server.shows(number))?
+                            .cells
+                            .read_ahead()
+                    };
+                    let Some(ahead) = lists.entry(number).or_insert_with(begin) else {
+                        continue;
+                    };
                     match commands::access(server, spec, args.len()) {
                         Access::Any => ahead.add(key, command.lookup.element(args)),
                         Access::Replace => ahead.add_replaced(key),
@@ -214,11 +243,20 @@ impl Batch {
             }
             input = &input[command.length..];
         }
-        if ahead.is_empty() || !session.login.is_valid() {
+        let lists = lists.into_values().flatten();
+        let lists: Vec<_> = lists.filter(|ahead| !ahead.is_empty()).collect();
+        if lists.is_empty() || !session.login.is_valid() {
             return false;
         }
-        let (inbox, ticket) = (Arc::clone(inbox), session.ticket());
-        ahead.start(move || inbox.send(Message::Loaded(ticket)));
+        // The list that ends last wakes the connection.
+        let address = Arc::new((Arc::clone(inbox), session.ticket()));
+        for (share, ahead) in std::iter::repeat_n(address, lists.len()).zip(lists) {
+            ahead.start(move || {
+                if let Some((inbox, ticket)) = Arc::into_inner(share) {
+                    inbox.send(Message::Loaded(ticket));
+                }
+            });
+        }
         (connection.hold, connection.loaded) = (Hold::Loading, self.count);
         true
     }
@@ -234,6 +272,24 @@ impl Batch {
             input = &input[command.length..];
         }
         database.cells.prefetch(&keys[..count]);
+    }
+
+    /// Like [`Self::fetch`], with each key in its own partition. `any` only fills unused entries.
+    fn fetch_from_partitions(&self, instance: &Instance, any: &Cells, mut input: &[u8]) {
+        let (mut keys, mut cells, mut count) = ([(0, None); COMMANDS_MAX], [any; COMMANDS_MAX], 0);
+        for command in &self.commands[..self.count] {
+            if let Some((hash, slot)) = command.lookup.hash.zip(command.lookup.slot)
+                && let Some(database) = instance.store.get(instance.shards.partition_of(slot))
+            {
+                keys[count] = (hash, command.lookup.element(command.args.view(input)));
+                cells[count] = &database.cells;
+                count += 1;
+            }
+            input = &input[command.length..];
+        }
+        for (key, cells) in keys[..count].chunks(1).zip(cells) {
+            cells.prefetch(key);
+        }
     }
 }
 

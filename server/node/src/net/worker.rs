@@ -312,6 +312,7 @@ impl Worker {
             self.close(slot);
             return;
         }
+        connection.leaving |= connection.session.is_misdirected;
         // Directly after a reply, no request of the client can be lost.
         connection.closing |=
             connection.leaving && connection.unsent() > unsent && connection.is_between_commands();

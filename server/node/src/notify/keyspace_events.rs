@@ -30,8 +30,8 @@ pub struct Notifier {
     /// Enabled classes as bits; 0 if notifications are disabled.
     classes: AtomicU16,
     pubsub: Arc<PubSub>,
-    /// Translates the stored numbers in events to those of clients.
-    numbering: RwLock<Arc<Numbering>>,
+    /// Translates the stored numbers in events to those of clients; `None` in a shard, which has database 0 only.
+    numbering: RwLock<Option<Arc<Numbering>>>,
 }
 
 impl Notifier {
@@ -46,7 +46,7 @@ impl Notifier {
 
     /// Sets the numbers of the databases in the names of channels.
     pub fn set_numbering(&self, numbering: Arc<Numbering>) {
-        *self.numbering.write() = numbering;
+        *self.numbering.write() = Some(numbering);
     }
 
     /// Sets the enabled classes.
@@ -107,7 +107,8 @@ impl Notifier {
             if !classes.contains(event.class) {
                 continue;
             }
-            let database = self.numbering.read().number_of(database);
+            let number_of = |numbering: &Arc<Numbering>| numbering.number_of(database);
+            let database = self.numbering.read().as_ref().map_or(0, number_of);
             if classes.contains(EventClasses::BY_KEY) {
                 let channel = format!("__keyspace@{database}__:").into_bytes();
                 let channel = [&channel, key].concat();

@@ -143,6 +143,11 @@ impl Tracker {
             .store(if max == 0 { usize::MAX } else { max }, Relaxed);
     }
 
+    /// Whether any client has tracking enabled.
+    pub fn has_clients(&self) -> bool {
+        self.has_clients.load(Relaxed)
+    }
+
     /// Sets the options of a client; `None` disables tracking.
     pub fn set(&self, id: u64, tracking: Option<&Arc<Tracking>>) {
         let mut clients = self.clients.write();
@@ -249,7 +254,7 @@ impl Tracker {
 
 impl Listener for Tracker {
     fn changed(&self, hash: u64, key: &[u8]) {
-        if !self.has_clients.load(Relaxed) {
+        if !self.has_clients() {
             return;
         }
         let (clients, writer) = (self.clients.read(), WRITER.get());

@@ -174,10 +174,8 @@ fn serve_key(
         let is_refused = (request.is_rw && !instance.routing.serves())
             || (request.spec.is_write()
                 && (!instance.is_writable() || instance.import.is_active()));
-        // The worker of a client whose database was swapped is about to repeat its command.
-        let numbering = instance.store.numberings().current();
         if is_refused
-            || numbering.stored(request.selected) != locked.number()
+            || has_moved(instance, &request, locked.number())
             || !(locked.read(|view| has_content(view, key, request.spec))?
                 || fails_on_removal(request.spec))
         {
@@ -239,6 +237,7 @@ fn serve_key(
             }
             // An error, such as a target of the wrong type.
             Ok((_, reply, None)) => request.answer(reply, None),
+            Err(_) if has_moved(instance, &request, locked.number()) => request.repeat(),
             Err(error @ StoreError::Closed(_)) => {
                 request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
             }
@@ -246,6 +245,15 @@ fn serve_key(
         }
     }
     Ok(Next::Key)
+}
+
+/// Whether the database of a blocked client was swapped or has left. Its worker is then about to repeat the command.
+fn has_moved(instance: &Instance, request: &BlockedRequest, database: u32) -> bool {
+    if instance.shards.is_enabled() {
+        return !instance.shards.serves(database);
+    }
+    let numbering = instance.store.numberings().current();
+    numbering.stored(request.selected) != database
 }
 
 /// Tells the worker of a client that keeps waiting when the entries that are pending now can be claimed.

@@ -51,7 +51,10 @@ impl Host for Applier {
     }
 
     fn applied(&self, database: u32, record: &[u8]) {
-        self.shared.frontend.notifier.received(database, record);
+        let shards = &self.shared.instance.shards;
+        if !shards.is_enabled() || shards.serves(database) {
+            self.shared.frontend.notifier.received(database, record);
+        }
     }
 
     fn has_unfinished_resync(&self) -> bool {

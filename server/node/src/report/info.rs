@@ -80,7 +80,11 @@ fn one(server: &Server, section: &str, out: &mut String) {
         "latencystats" => commands::latency(server, out),
         "cluster" => {
             line(out, "# Cluster");
-            field(out, "cluster_enabled", 0);
+            field(
+                out,
+                "cluster_enabled",
+                u8::from(server.instance.shards.is_enabled()),
+            );
         }
         "tandem" => about_tandem(server, out),
         "keyspace" => about_keyspace(server, out),
@@ -95,7 +99,7 @@ fn about_server(server: &Server, out: &mut String) {
     let executable = std::env::current_exe().map(|path| path.display().to_string());
     line(out, "# Server");
     field(out, "redis_version", REDIS_VERSION);
-    field(out, "redis_mode", "standalone");
+    field(out, "redis_mode", server.mode());
     field(out, "tandem_version", env!("CARGO_PKG_VERSION"));
     field(out, "os", std::env::consts::OS);
     field(out, "arch_bits", usize::BITS);
@@ -298,14 +302,17 @@ fn about_keyspace(server: &Server, out: &mut String) {
     line(out, "# Keyspace");
     let store = &server.instance.store;
     let numbering = store.numberings().current();
-    for number in 0..store.count() {
-        let database = store.get(numbering.stored(number));
-        let counts = database.map(|one| one.cells.reported_counts());
-        if let Some(counts) = counts.filter(|counts| counts.keys > 0) {
-            let name = format!("db{number}");
-            let (keys, expires) = (counts.keys, counts.expires);
+    let is_sharded = server.instance.shards.is_enabled();
+    for number in 0..if is_sharded { 1 } else { store.count() } {
+        let parts = server.parts_of(numbering.stored(number));
+        let (mut keys, mut expires) = (0, 0);
+        for database in parts.filter_map(|part| store.get(part)) {
+            let counts = database.cells.reported_counts();
+            (keys, expires) = (keys + counts.keys, expires + counts.expires);
+        }
+        if keys > 0 {
             let text = format!("keys={keys},expires={expires},avg_ttl=0");
-            field(out, &name, text);
+            field(out, &format!("db{number}"), text);
         }
     }
 }

@@ -5,6 +5,7 @@ use tandem_config::CommandNames;
 use tandem_merge::{Side, Wanted};
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::resp::ArgsView;
+use tandem_proto::shards::slot_of;
 use tandem_store::hash::hash_key;
 
 /// Result of a lookup.
@@ -14,19 +15,22 @@ pub struct Lookup {
     pub spec: Option<&'static CommandSpec>,
     /// Hash of the key, if there is exactly one. For a script, the hash of its first key or argument.
     pub hash: Option<u64>,
+    /// Slot of the same word, in a shard.
+    pub slot: Option<u16>,
 }
 
 impl Lookup {
     /// Looks up a command, which has at least a name.
     #[inline]
-    pub fn new(args: ArgsView<'_>, names: &CommandNames) -> Self {
+    pub fn new(args: ArgsView<'_>, names: &CommandNames, is_sharded: bool) -> Self {
         let spec = names.lookup(args.get(0));
         let only = spec.and_then(|spec| {
             let of_script = || (spec.group == Group::Scripting && args.len() > 3).then_some(3);
             spec.only_key(args.len()).or_else(of_script)
         });
         let hash = only.map(|at| hash_key(args.get(at)));
-        Self { spec, hash }
+        let slot = only.filter(|_| is_sharded).map(|at| slot_of(args.get(at)));
+        Self { spec, hash, slot }
     }
 
     /// Returns the element that a command on one element of a collection looks up.

@@ -21,6 +21,7 @@ use crate::instance::identity::{Peer, StoredRole};
 use crate::instance::{Instance, RoleError};
 use crate::notify::Frontend;
 use crate::notify::monitor::Monitors;
+use crate::notify::relay::Relay;
 use crate::notify::tracking::Tracker;
 use crate::replication::{Links, heartbeats};
 use crate::state::eviction::EvictionState;
@@ -69,6 +70,7 @@ pub struct Server {
     pub tracker: Arc<Tracker>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) arrivals: Arrivals,
+    pub(crate) relay: Relay,
     /// State of `CLIENT PAUSE`.
     pub pause: Pause,
     pub(crate) rate_limits: RateLimits,
@@ -114,6 +116,7 @@ impl Server {
             functions: Functions::default(),
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
+            relay: Relay::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),
             eviction: EvictionState::default(),

@@ -46,6 +46,8 @@ pub struct Watched {
     pub was_shown: bool,
     /// Set when the key is changed.
     pub changed: Arc<AtomicBool>,
+    /// In a shard, the stay of the key's partition when the watch began.
+    pub stay: u64,
 }
 
 /// A `MIGRATE` that waits for its target.
@@ -129,8 +131,16 @@ pub struct Session {
     pub name: Vec<u8>,
     /// Stored number of the selected database.
     pub database: u32,
-    /// In a sharded cluster, the slot of the last command with keys. Its partition is the selected database.
-    pub hash_slot: u16,
+    /// Whether the server is part of a shard. The client then sees every partition as database 0.
+    is_sharded: bool,
+    /// In a shard, the slot of the current command if it has keys. Its partition is the selected database.
+    pub hash_slot: Option<u16>,
+    /// Whether a replica of a shard runs the client's reads (`READONLY`).
+    pub reads_replicas: bool,
+    /// Whether this connection has reached a primary, or was told its address.
+    pub expects_primary: bool,
+    /// Set if the client has to reconnect in order to reach the primary.
+    pub is_misdirected: bool,
     /// Uptime since which the current command has waited for its partition to arrive.
     pub waiting_since_ms: Option<u64>,
     /// The numbering for the current command.
@@ -245,7 +255,11 @@ impl Session {
             is_postponed: false,
             penalty: None,
             transfer: None,
-            hash_slot: 0,
+            is_sharded: server.instance.shards.is_enabled(),
+            hash_slot: None,
+            reads_replicas: false,
+            expects_primary: false,
+            is_misdirected: false,
             waiting_since_ms: None,
             feed_options: follower::Options::default(),
             outlet: None,
@@ -265,7 +279,23 @@ impl Session {
 
     /// Returns the number that the client has selected.
     pub fn selected(&self) -> u32 {
-        self.numbering.number_of(self.database)
+        self.number_of(self.database)
+    }
+
+    /// Returns the number under which the client sees a stored database.
+    pub fn number_of(&self, stored: u32) -> u32 {
+        if self.is_sharded {
+            return 0;
+        }
+        self.numbering.number_of(stored)
+    }
+
+    /// Returns the stored database that the client means by a number. In a shard, that is the current partition.
+    pub fn stored(&self, number: u32) -> u32 {
+        if self.is_sharded {
+            return self.database;
+        }
+        self.numbering.stored(number)
     }
 
     /// Applies the swaps of databases since the last command. `MIGRATE` ends in the database in which it began.
@@ -433,8 +463,6 @@ impl Session {
             subscriptions: None,
             writes: Writes::default(),
             transfer: None,
-            hash_slot: 0,
-            waiting_since_ms: None,
             outlet: None,
             ..*self
         }
@@ -516,7 +544,7 @@ impl Session {
         self.transaction = None;
         self.watched.clear();
         self.name.clear();
-        self.is_no_touch = false;
+        (self.is_no_touch, self.reads_replicas) = (false, false);
         self.replies = Replies::On;
     }
 }

@@ -106,7 +106,9 @@ impl Server {
                 server.renumbered();
             }
         }));
-        self.frontend.notifier.set_numbering(numberings.current());
+        if !self.instance.shards.is_enabled() {
+            self.frontend.notifier.set_numbering(numberings.current());
+        }
     }
 
     /// Applies a new numbering, whichever instance made it. Returns when no command uses the old one, so that the

@@ -33,6 +33,8 @@ impl OutputLimits {
 #[derive(Debug)]
 pub struct Turn {
     pub(crate) touched: SmallVec<[(u32, u64); 2]>,
+    /// Index in `touched` by the low byte of the database. An index that leads to another database is out of date.
+    touched_at: [u16; 256],
     /// Replies to blocked clients, sent after the log was written.
     pub answers: Vec<Answer>,
     /// Current time, read after the requests have arrived.
@@ -97,6 +99,7 @@ impl Turn {
             quick: SmallVec::new(),
             quick_nanos: 0,
             touched: SmallVec::new(),
+            touched_at: [0; 256],
             answers: Vec::new(),
             now: 0,
             wall_ms: 0,
@@ -157,13 +160,13 @@ impl Turn {
     /// Notes a write, so that the log is written up to it at the end of the turn.
     #[inline]
     pub fn wrote(&mut self, database: u32, receipt: &Receipt) {
-        match self
-            .touched
-            .iter_mut()
-            .find(|(number, _)| *number == database)
-        {
-            Some((_, lsn)) => *lsn = (*lsn).max(receipt.lsn),
-            None => self.touched.push((database, receipt.lsn)),
+        let at = &mut self.touched_at[usize::from(database as u8)];
+        match self.touched.get_mut(usize::from(*at)) {
+            Some((number, lsn)) if *number == database => *lsn = (*lsn).max(receipt.lsn),
+            _ => {
+                *at = self.touched.len() as u16;
+                self.touched.push((database, receipt.lsn));
+            }
         }
     }
 }

@@ -35,7 +35,7 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
 /// the number of bytes written.
 pub(crate) fn write_logs(server: &Server, turn: &mut Turn) -> u64 {
     let mut written = 0;
-    for (number, lsn) in std::mem::take(&mut turn.touched) {
+    for (number, lsn) in turn.touched.drain(..) {
         let Some(database) = server.instance.store.get(number) else {
             continue;
         };

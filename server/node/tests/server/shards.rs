@@ -1,5 +1,8 @@
 //! Shards without an operator: the tests set the map themselves.
 
+mod clients;
+mod commands;
+mod messages;
 mod moves;
 
 use crate::support::{Client, Site, until};

@@ -70,6 +70,8 @@ pub enum ShardsCommand {
     Pull(Move, Vec<u8>),
     /// `GIVE move`: stops serving the partition, if the session on this connection has caught up.
     Give(Move),
+    /// `PUBLISH cluster (channel message)...`: delivers messages from a node of that cluster within this shard.
+    Publish(String, Vec<(Vec<u8>, Vec<u8>)>),
 }
 
 /// A master of another group with which an instance exchanges writes.

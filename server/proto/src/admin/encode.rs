@@ -135,6 +135,13 @@ impl Encoder {
             }
             ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),
             ShardsCommand::Give(id) => self.arg("GIVE").move_id(id),
+            ShardsCommand::Publish(cluster, messages) => {
+                self.arg("PUBLISH").arg(cluster);
+                for (channel, payload) in messages {
+                    self.bytes(channel.clone()).bytes(payload.clone());
+                }
+                self
+            }
         }
     }
 

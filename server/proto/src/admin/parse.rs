@@ -60,7 +60,8 @@ pub enum ParseError {
     #[error("ERR use TANDEM ARCHIVE HEAD, READ [position], STORED progress or END")]
     ArchiveUsage,
     #[error(
-        "ERR use TANDEM SHARDS STATUS, SET assignment, PULL cluster partition move bytes or GIVE cluster partition move"
+        "ERR use TANDEM SHARDS STATUS, SET assignment, PULL cluster partition move bytes, GIVE cluster partition move \
+         or PUBLISH cluster (channel message)..."
     )]
     ShardsUsage,
     #[error("ERR epoch is not a number")]
@@ -365,6 +366,11 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
         }
         [verb, cluster, partition, number] if is(verb, "give") => {
             ShardsCommand::Give(id(cluster, partition, number)?)
+        }
+        [verb, cluster, ref words @ ..] if is(verb, "publish") && words.len() % 2 == 0 => {
+            let pairs = words.chunks_exact(2);
+            let messages = pairs.map(|pair| (pair[0].to_vec(), pair[1].to_vec()));
+            ShardsCommand::Publish(text(cluster), messages.collect())
         }
         _ => return None,
     })

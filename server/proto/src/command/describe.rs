@@ -131,7 +131,7 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
     reply.integer(named.sub.map_or(spec.arity, |sub| sub.arity).into());
     reply.set(spec.flags.names().count());
     spec.flags.names().for_each(|name| reply.simple(name));
-    let ((first, last, step), _) = legacy_range(spec.keys);
+    let ((first, last, step), _) = legacy_range(spec.routed());
     reply.integer(first.into());
     reply.integer(last.into());
     reply.integer(step.into());
@@ -139,7 +139,7 @@ fn write_info(named: Named, reply: &mut Reply<'_>) {
     reply.set(categories.clone().count());
     categories.for_each(|one| reply.simple(&format!("@{}", one.name)));
     reply.array(0);
-    write_key_specifications(spec.keys, reply);
+    write_key_specifications(spec.routed(), reply);
     let subs = if named.sub.is_some() {
         &[]
     } else {

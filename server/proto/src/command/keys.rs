@@ -40,6 +40,8 @@ pub enum Access {
     Create,
     /// Removes the key.
     Remove,
+    /// Uses it as a shard channel, which has a slot but is not a key.
+    Channel,
 }
 
 impl Access {
@@ -56,6 +58,7 @@ impl Access {
             Self::Replace => &["OW", "update"],
             Self::Create => &["OW", "insert"],
             Self::Remove => &["RM", "delete"],
+            Self::Channel => &["not_key"],
         }
     }
 }

@@ -126,6 +126,18 @@ impl CommandSpec {
     ) -> impl Iterator<Item = &'k [u8]> + Clone + use<'s, 'k> {
         self.keys_with_access(args).map(|(key, _)| key)
     }
+
+    /// Returns the positions of the arguments whose slot selects a shard: the keys, or the shard channels.
+    #[inline]
+    pub fn routed(&self) -> &'static [KeySpec] {
+        match self.id {
+            CommandId::SPublish => const { &[at(1, Access::Channel)] },
+            CommandId::SSubscribe | CommandId::SUnsubscribe => {
+                const { &[from(1, Access::Channel)] }
+            }
+            _ => self.keys,
+        }
+    }
 }
 
 impl CommandId {

@@ -2,11 +2,12 @@
 
 use super::mode::{Mode, has_dynamic_keys, mode_of};
 use super::step::Step;
+use crate::commands::keyspace::flushed_by;
 use crate::state::server::Server;
+use crate::state::session::Session;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_execute::{CopyRequest, is_data_command};
 use tandem_proto::command::CommandId;
-use tandem_store::Numbering;
 
 /// The locks needed in one database.
 #[derive(Debug, Default)]
@@ -34,20 +35,20 @@ impl<'k> Needs<'k> {
     }
 
     /// Adds the locks that a command needs.
-    pub(super) fn add(&mut self, step: Step<'k>, server: &Server, numbering: &Numbering) {
+    pub(super) fn add(&mut self, step: Step<'k>, server: &Server, session: &Session) {
         let number = step.database;
         match step.spec.id {
-            CommandId::FlushAll => {
-                for database in server.instance.store.selectable() {
-                    let need = self.0.entry(database.number).or_default();
+            id @ (CommandId::FlushAll | CommandId::FlushDb) => {
+                for number in flushed_by(server, id, number) {
+                    let need = self.0.entry(number).or_default();
                     (need.whole, need.flushed) = (true, true);
                 }
             }
-            CommandId::FlushDb => {
-                let need = self.0.entry(number).or_default();
-                (need.whole, need.flushed) = (true, true);
+            id if mode_of(id) == Some(Mode::AllKeys) => {
+                server
+                    .parts_of(number)
+                    .for_each(|part| self.add_database(part));
             }
-            id if mode_of(id) == Some(Mode::AllKeys) => self.add_database(number),
             CommandId::Copy | CommandId::Move => {
                 let Some(request) = CopyRequest::parse(step.spec.id, step.args) else {
                     self.0.entry(number).or_default();
@@ -55,7 +56,7 @@ impl<'k> Needs<'k> {
                 };
                 let other = request.database.and_then(|n| u32::try_from(n).ok());
                 if let Some(other) = other.filter(|n| *n < server.instance.store.count()) {
-                    self.add_key(numbering.stored(other), request.target);
+                    self.add_key(session.stored(other), request.target);
                 }
                 self.add_key(number, request.source);
                 self.add_key(number, request.target);
@@ -66,11 +67,24 @@ impl<'k> Needs<'k> {
                 need.whole |= has_dynamic_keys(id, step.args);
             }
             id if mode_of(id) == Some(Mode::Script) => {
-                let need = self.0.entry(number).or_default();
-                need.keys.extend(step.spec.keys_in(step.args));
+                if !server.instance.shards.is_enabled() {
+                    self.0.entry(number).or_default();
+                }
+                for key in step.spec.keys_in(step.args) {
+                    self.add_key(number, key);
+                }
             }
             _ => {}
         }
+    }
+
+    /// Returns a partition whose keys are needed, and which is not served.
+    pub(super) fn departed(&self, server: &Server) -> Option<u32> {
+        let mut used = self
+            .0
+            .iter()
+            .filter(|(_, need)| need.whole || !need.keys.is_empty());
+        used.find_map(|(number, _)| (!server.shows(*number)).then_some(*number))
     }
 
     /// Whether these locks include all of `others`.

@@ -1,6 +1,7 @@
 //! Notifications of atomic commands, which are sent once their records are written.
 
 use crate::base::publication::Topic;
+use crate::commands::pubsub;
 use crate::commands::uses::Restored;
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use crate::state::server::Server;
@@ -53,10 +54,7 @@ impl Outgoing {
                 channel,
                 payload,
             } => {
-                server.frontend.pubsub.publish(*topic, channel, payload);
-                if let Some(links) = server.links() {
-                    links.publish(*database, *topic, (channel, payload));
-                }
+                pubsub::publish(server, *database, *topic, (channel, payload));
             }
         }
     }

@@ -1,7 +1,9 @@
 //! Commands on all keys inside a transaction: reads the locked database together with the changes
 //! of the transaction.
 
-use crate::commands::keyspace::{FoundKeys, ScanRequest};
+use super::step::Step;
+use crate::commands::keyspace::{FoundKeys, random_key, scan};
+use crate::state::server::Server;
 use std::collections::BTreeSet;
 use tandem_merge::{Cursors, Draft, Kind};
 use tandem_proto::command::CommandId;
@@ -19,36 +21,38 @@ pub(super) struct Overlay<'a, 'd> {
     pub(super) draft: &'a Draft<'a>,
 }
 
-impl Overlay<'_, '_> {
-    /// Runs `SCAN`, `KEYS`, `RANDOMKEY` or `DBSIZE`.
-    pub(super) fn answer(
-        &self,
-        id: CommandId,
-        args: &[&[u8]],
-        draw: u64,
-        reply: &mut Reply<'_>,
-    ) -> Result<(), StoreError> {
-        match id {
-            CommandId::DbSize => reply.integer(self.count()),
-            CommandId::Keys => {
-                let mut found = FoundKeys::for_reply(reply);
-                self.each_from(0, |_, key, _| {
+/// Runs `SCAN`, `KEYS`, `RANDOMKEY` or `DBSIZE` on the parts of a database.
+pub(super) fn answer(
+    server: &Server,
+    parts: &[Overlay<'_, '_>],
+    Step { spec, args, .. }: Step<'_>,
+    draw: u64,
+    reply: &mut Reply<'_>,
+) -> Result<(), StoreError> {
+    match spec.id {
+        CommandId::DbSize => reply.integer(parts.iter().map(Overlay::count).sum()),
+        CommandId::Keys => {
+            let mut found = FoundKeys::for_reply(reply);
+            for part in parts {
+                part.each_from(0, |_, key, _| {
                     if glob::matches(args[1], key) {
                         found.push(key);
                     }
                     !found.is_full()
                 })?;
-                found.answer(reply);
             }
-            CommandId::RandomKey => match self.random(draw)? {
-                Some(key) => reply.bulk(&key),
-                None => reply.null(),
-            },
-            _ => self.scan(args, reply)?,
+            found.answer(reply);
         }
-        Ok(())
+        CommandId::RandomKey => random_key(parts, draw, |part| part.random(draw), reply)?,
+        _ => {
+            let numbered = parts.iter().map(|part| (part.view.number(), part));
+            scan(server, args, numbered, Overlay::scan, reply)?;
+        }
     }
+    Ok(())
+}
 
+impl Overlay<'_, '_> {
     /// Calls `each` for the visible keys in the order of (hash, key), starting at a hash, until it
     /// returns false.
     fn each_from(
@@ -122,33 +126,24 @@ impl Overlay<'_, '_> {
         Ok(None)
     }
 
-    fn scan(&self, args: &[&[u8]], reply: &mut Reply<'_>) -> Result<(), StoreError> {
-        let request = match ScanRequest::parse(args) {
-            Ok(request) => request,
-            Err(refusal) => {
-                reply.error(refusal);
-                return Ok(());
-            }
-        };
-        let from = Cursors::KEYS.first_hash(request.cursor);
+    fn scan(
+        &self,
+        cursor: u64,
+        count: usize,
+        each: &mut dyn FnMut(&[u8], Kind),
+    ) -> Result<u64, StoreError> {
         let (mut seen, mut last, mut next) = (0usize, 0u64, 0u64);
-        let mut found = FoundKeys::for_reply(reply);
-        self.each_from(from, |hash, key, kind| {
+        self.each_from(Cursors::KEYS.first_hash(cursor), |hash, key, kind| {
             let here = Cursors::KEYS.of(hash);
-            if seen >= request.count && here != last {
+            if seen >= count && here != last {
                 next = here;
                 return false;
             }
-            if request.wants(key, kind) {
-                found.push(key);
-            }
+            each(key, kind);
             seen += 1;
             last = here;
             true
         })?;
-        reply.array(2);
-        reply.bulk(next.to_string().as_bytes());
-        found.answer(reply);
-        Ok(())
+        Ok(next)
     }
 }

@@ -1,12 +1,12 @@
 //! A single command of a transaction: copies to other databases, and keyspace events.
 
 use crate::notify::keyspace_events::{KeyEvent, KeyStates, Ran, transfer};
+use crate::state::session::Session;
 use std::collections::BTreeMap;
 use tandem_execute::{CopyRequest, copy_across};
 use tandem_merge::Draft;
 use tandem_proto::command::CommandSpec;
 use tandem_proto::reply::Reply;
-use tandem_store::Numbering;
 
 /// A command with the stored number of the database it runs in.
 #[derive(Debug, Clone, Copy)]
@@ -17,24 +17,24 @@ pub(crate) struct Step<'q> {
 }
 
 /// Whether a step copies or moves a key into another database.
-pub(super) fn copies_across(step: Step<'_>, numbering: &Numbering) -> bool {
+pub(super) fn copies_across(step: Step<'_>, session: &Session) -> bool {
     CopyRequest::parse(step.spec.id, step.args)
         .and_then(|request| request.database)
-        .is_some_and(|target| i64::from(target) != i64::from(numbering.number_of(step.database)))
+        .is_some_and(|target| i64::from(target) != i64::from(session.number_of(step.database)))
 }
 
 /// Runs a `COPY` or `MOVE` into another database.
 pub(super) fn copy_step(
     drafts: &mut BTreeMap<u32, Draft<'_>>,
     step: Step<'_>,
-    numbering: &Numbering,
+    session: &Session,
     reply: &mut Reply<'_>,
 ) {
     let request = CopyRequest::parse(step.spec.id, step.args);
     let target = request
         .and_then(|r| r.database)
         .and_then(|n| u32::try_from(n).ok())
-        .map(|number| numbering.stored(number));
+        .map(|number| session.stored(number));
     let Some((request, target)) = request.zip(target) else {
         reply.error("ERR DB index is out of range");
         return;
@@ -53,7 +53,7 @@ pub(super) fn copy_step(
 /// existence of its keys and the number of earlier changes.
 pub(super) fn events_of<'q>(
     step: Step<'q>,
-    numbering: &Numbering,
+    session: &Session,
     (before, changes): &(KeyStates, usize),
     draft: &Draft<'_>,
     answer: &[u8],
@@ -61,11 +61,11 @@ pub(super) fn events_of<'q>(
     if answer.starts_with(b"-") {
         return Vec::new();
     }
-    if copies_across(step, numbering) {
+    if copies_across(step, session) {
         let request = CopyRequest::parse(step.spec.id, step.args).filter(|_| answer == b":1\r\n");
         let events = request.and_then(|request| {
             let target = u32::try_from(request.database?).ok()?;
-            Some(transfer(&request, step.database, numbering.stored(target)))
+            Some(transfer(&request, step.database, session.stored(target)))
         });
         return events.unwrap_or_default();
     }

@@ -7,7 +7,7 @@ use crate::commands::caching;
 use crate::commands::compile::interpreter;
 use crate::commands::data::flush_stats;
 use crate::commands::flow::Flow;
-use crate::commands::store_errors::refuse;
+use crate::commands::slots::refuse_or_redirect;
 use crate::state::interpreter::Limit;
 use crate::state::scripts::BusyScript;
 use crate::state::server::Server;
@@ -90,7 +90,7 @@ fn run(
         Ok(Outcome::Done | Outcome::Changed) => {}
         Err(error) => {
             reply.rewind(0);
-            refuse(&error, &mut reply);
+            refuse_or_redirect(server, session.hash_slot, &error, &mut reply);
         }
     }
     caching::end(session, Some(spec));

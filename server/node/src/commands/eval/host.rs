@@ -3,7 +3,7 @@
 use super::growth::Growth;
 use super::invocation::Invocation;
 use crate::commands::atomic::{AtomicRun, Mode, Step, Stop, mode_of};
-use crate::commands::{caching, connection, data, pubsub};
+use crate::commands::{caching, cluster, connection, data, pubsub, slots};
 use std::time::Instant;
 use tandem_execute::may_wait;
 use tandem_proto::command::{Chosen, CommandId, Flags, Group, Named};
@@ -47,8 +47,12 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
     /// Returns the error that rejects a command, with the order of checks and the wording of Redis's `scriptCall`.
     fn refusal(&mut self, named: Named, args: &[&[u8]]) -> Option<String> {
         let (server, spec) = (self.running.server, named.spec);
-        let is_reset = spec.id == CommandId::Cluster && args[1].eq_ignore_ascii_case(b"reset");
-        if spec.flags.contains(Flags::NOSCRIPT) || is_reset || mode_of(spec.id).is_none() {
+        let is_sharded = server.instance.shards.is_enabled();
+        // Reading the keys of a slot would wait for the script's own locks.
+        let is_barred = spec.id == CommandId::Cluster
+            && (args[1].eq_ignore_ascii_case(b"reset")
+                || (is_sharded && cluster::reads_keys(args)));
+        if spec.flags.contains(Flags::NOSCRIPT) || is_barred || mode_of(spec.id).is_none() {
             return Some("ERR This Redis command is not allowed from script".to_owned());
         }
         if let Err(refusal) = self.running.session.authorize(server, (named, args), "lua") {
@@ -66,6 +70,13 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         }
         if server.is_stale() && !spec.flags.contains(Flags::STALE) {
             return Some("ERR Can not execute the command on a stale replica".to_owned());
+        }
+        if is_sharded {
+            let session = &mut *self.running.session;
+            if let Err(refusal) = slots::route_in_script(server, session, spec, args) {
+                return Some(refusal.to_owned());
+            }
+            self.database = session.database;
         }
         let writes = spec.is_write();
         if self.is_read_only && (writes || pubsub::published_by(spec.id).is_some()) {
@@ -90,7 +101,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             let count = self.running.server.instance.store.count();
             match connection::chosen_database(args[1], count) {
                 Ok(number) => {
-                    self.database = self.running.session.numbering.stored(number);
+                    self.database = self.running.session.stored(number);
                     reply.ok();
                 }
                 Err(refusal) => reply.error(&refusal),
@@ -135,7 +146,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
         }
         let server = self.running.server;
         if server.monitors.is_active() && mode_of(spec.id) != Some(Mode::ServerQuery) {
-            let number = self.running.session.numbering.number_of(self.database);
+            let number = self.running.session.number_of(self.database);
             server.monitors.show(number, "lua", args);
         }
         let begun = Instant::now();

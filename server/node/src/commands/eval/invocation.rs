@@ -125,6 +125,9 @@ impl<'q> Invocation<'q> {
         };
         let flags = body.flags();
         let has = |flag| flags.is_some_and(|flags| flags.contains(flag));
+        if has(ScriptFlags::NO_CLUSTER) && server.instance.shards.is_enabled() {
+            return Err("ERR Can not run script on cluster, 'no-cluster' flag is set.".to_owned());
+        }
         let says_so = has(ScriptFlags::NO_WRITES);
         let is_ro_command = step.spec.name.ends_with("_ro");
         if server.is_stale() && !has(ScriptFlags::ALLOW_STALE) {

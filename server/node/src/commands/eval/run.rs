@@ -43,7 +43,7 @@ pub(super) fn run_alone(
     let bundle = AtomicBatch {
         steps: &steps,
         watched: &crate::state::session::Watches::new(),
-        needs: whole_database_locks(server, &steps),
+        needs: whole_database_locks(server, session, &steps),
         is_transaction: false,
     };
     atomic::run(server, session, bundle, run_script, reply, turn)
@@ -71,8 +71,16 @@ pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bo
 }
 
 /// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.
-pub(crate) fn whole_database_locks(server: &Server, steps: &[Step<'_>]) -> Needs<'static> {
+pub(crate) fn whole_database_locks(
+    server: &Server,
+    session: &Session,
+    steps: &[Step<'_>],
+) -> Needs<'static> {
     let mut needs = Needs::default();
+    if server.instance.shards.is_enabled() && session.hash_slot.is_none() {
+        // The first key that a script uses will select the partition.
+        return needs;
+    }
     for step in steps.iter().filter(|step| runs_script(step.spec.id)) {
         let known = Body::known(server, *step);
         if known.is_some_and(|body| body.uses_undeclared_keys().load(Ordering::Relaxed)) {
@@ -96,7 +104,7 @@ pub(crate) fn run_script(
     if server.monitors.is_active() {
         // `MONITOR` shows the script before its commands.
         let monitors = &server.monitors;
-        let number = running.session.numbering.number_of(step.database);
+        let number = running.session.number_of(step.database);
         monitors.show(number, running.session.peer, step.args);
     }
     if let Err(refusal) = interpreter(turn) {

@@ -5,7 +5,7 @@ use crate::base::inbox::Message;
 use crate::base::writes::Write;
 use crate::commands::data::{database, note};
 use crate::commands::flow::Flow;
-use crate::commands::store_errors::refuse;
+use crate::commands::slots::refuse_or_redirect;
 use crate::commands::waiters::serve_waiting;
 use crate::notify::unblock::serve_received;
 use crate::state::server::Server;
@@ -60,7 +60,7 @@ fn run_in_background(server: &Arc<Server>, session: &Session, databases: Vec<Arc
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
         match done {
             Ok(()) => reply.ok(),
-            Err(error) => refuse(&error, &mut reply),
+            Err(error) => refuse_or_redirect(&shared, None, &error, &mut reply),
         }
         inbox.send(Message::Reply(ticket, bytes, writes));
         // The reply waits for a sync if `appendfsync` says so.

@@ -3,6 +3,7 @@
 use super::Worker;
 use crate::base::inbox::{ListenerKind, Message, Ticket};
 use crate::base::publication::Publication;
+use crate::commands::end_departed_subscriptions;
 use crate::net::admit::admit;
 use crate::net::connection::Hold;
 use std::sync::atomic::Ordering;
@@ -37,6 +38,7 @@ impl Worker {
                 }
                 Message::Rerouted => self.dismiss_rw_clients(),
                 Message::Renumbered => self.repeat_moved_waits(),
+                Message::Relocated => self.follow_layout(),
                 Message::Publication(publication, listeners) => {
                     self.deliver(&publication, &listeners);
                 }
@@ -120,12 +122,31 @@ impl Worker {
         }
     }
 
-    /// Repeats the blocked commands whose database was swapped, oldest first.
+    /// Ends the waits and subscriptions in partitions that have left, and forgets the writes to them.
+    fn follow_layout(&mut self) {
+        self.repeat_moved_waits();
+        for (slot, connection) in &mut self.connections {
+            let (_, session, output) = connection.parts();
+            session.writes.forget(|it| self.server.is_elsewhere(it));
+            let before = output.len();
+            end_departed_subscriptions(&self.server, session, output);
+            if output.len() > before {
+                session.show();
+                self.sending.push(slot);
+            }
+        }
+    }
+
+    /// Repeats the blocked commands whose database was swapped or has left, oldest first.
     fn repeat_moved_waits(&self) {
         let numbering = self.server.instance.store.numberings().current();
         let moved = self.connections.iter().filter_map(|(_, one)| {
             let (wait, session) = (one.wait.as_ref()?, &one.session);
-            let has_moved = numbering.stored(session.selected()) != wait.database;
+            let has_moved = if self.server.instance.shards.is_enabled() {
+                !self.server.shows(wait.database)
+            } else {
+                numbering.stored(session.selected()) != wait.database
+            };
             has_moved.then_some((wait.position, session.id, wait.deadline))
         });
         let mut moved: Vec<_> = moved.collect();

@@ -29,15 +29,15 @@ macro_rules! connection_commands {
         Asking "asking" 1 [FAST] []
             "3.0.0" "O(1)"
             ""
-            "Returns an error: there is no slot cluster.",
+            "Has no effect: a shard never answers with ASK.",
         ReadOnly "readonly" 1 [LOADING STALE FAST] []
             "3.0.0" "O(1)"
             ""
-            "Returns an error: there is no slot cluster.",
+            "Lets the connection read from a replica of a shard.",
         ReadWrite "readwrite" 1 [LOADING STALE FAST] []
             "3.0.0" "O(1)"
             ""
-            "Returns an error: there is no slot cluster.",
+            "Ends the effect of READONLY.",
         Quit "quit" -1 [NOSCRIPT LOADING STALE FAST NO_AUTH] []
             "1.0.0" "O(1)"
             ""

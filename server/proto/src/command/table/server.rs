@@ -33,7 +33,7 @@ macro_rules! server_commands {
         Cluster "cluster" -2 [STALE CONTAINER] []
             "3.0.0" "O(1)"
             ""
-            "Tells clients that this server is not part of a slot cluster.",
+            "Describes the slots and nodes of a sharded cluster.",
         Info "info" -1 [LOADING STALE] []
             "1.0.0" "O(N) for N sections"
             "[section...]"

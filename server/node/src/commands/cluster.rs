@@ -1,0 +1,127 @@
+//! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`.
+
+use super::keyspace::FoundKeys;
+use super::slots::NO_MAP;
+use crate::report::topology::Topology;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use tandem_merge::Stamp;
+use tandem_proto::command::CommandId;
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::Reply;
+use tandem_proto::shards::{SLOTS, slot_of};
+use tandem_store::StoreError;
+
+const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
+
+pub(super) fn run(
+    server: &Server,
+    session: &mut Session,
+    (id, args): (CommandId, &[&[u8]]),
+    reply: &mut Reply<'_>,
+    now: Stamp,
+) -> Result<(), StoreError> {
+    match id {
+        _ if !server.instance.shards.is_enabled() => {
+            reply.error("ERR This instance has cluster support disabled");
+        }
+        CommandId::Cluster if reads_keys(args) => return keys_in_slot(server, args, reply, now),
+        CommandId::Cluster => describe(server, args, reply),
+        CommandId::Asking => reply.ok(),
+        _ => {
+            session.reads_replicas = id == CommandId::ReadOnly;
+            reply.ok();
+        }
+    }
+    Ok(())
+}
+
+/// Whether a subcommand of `CLUSTER` reads the keys of a partition.
+pub(super) fn reads_keys(args: &[&[u8]]) -> bool {
+    let names = [&b"countkeysinslot"[..], b"getkeysinslot"];
+    names.iter().any(|name| args[1].eq_ignore_ascii_case(name))
+}
+
+fn describe(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
+    let topology = Topology::of(server);
+    let name = args[1].to_ascii_lowercase();
+    match name.as_slice() {
+        b"keyslot" => reply.integer(slot_of(args[2]).into()),
+        b"info" => reply.verbatim(*b"txt", topology.summary().as_bytes()),
+        b"nodes" => reply.verbatim(*b"txt", topology.lines().as_bytes()),
+        b"slots" => topology.write_slots(reply),
+        b"shards" => topology.write_shards(reply),
+        b"links" => reply.array(0),
+        b"myid" | b"myshardid" => match topology.myself() {
+            Some((_, node)) if name == b"myid" => reply.bulk(&node.id),
+            Some((shard, _)) => reply.bulk(&shard.id),
+            None => reply.error(NO_MAP),
+        },
+        b"replicas" | b"slaves" | b"count-failure-reports" => match topology.shard_of(args[2]) {
+            None => {
+                let id = String::from_utf8_lossy(&args[2][..args[2].len().min(128)]);
+                reply.error_display(format_args!("ERR Unknown node {}", id.escape_debug()));
+            }
+            Some(_) if name == b"count-failure-reports" => reply.integer(0),
+            Some(shard) if shard.nodes[0].id != args[2] => {
+                reply.error("ERR The specified node is not a master");
+            }
+            Some(shard) => {
+                reply.array(shard.nodes.len() - 1);
+                for node in &shard.nodes[1..] {
+                    reply.bulk(topology.line(shard, node).as_bytes());
+                }
+            }
+        },
+        b"failover" => reply.error(
+            "ERR the operator chooses the primary of a shard; switch over its SingleMaster or DoubleMaster",
+        ),
+        _ => reply.error(
+            "ERR the operator manages the nodes and slots of this cluster; change `spec.shards` of the ShardedCluster",
+        ),
+    }
+}
+
+/// Runs `COUNTKEYSINSLOT` or `GETKEYSINSLOT`. There is no index by slot, so both read the partition.
+fn keys_in_slot(
+    server: &Server,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    now: Stamp,
+) -> Result<(), StoreError> {
+    let Ok((slot, wanted)) = parse_slot(args).inspect_err(|refusal| reply.error(refusal)) else {
+        return Ok(());
+    };
+    let (instance, mut found, mut count) = (&server.instance, FoundKeys::for_reply(reply), 0);
+    let partition = instance.shards.partition_of(slot);
+    let database = instance.store.get(partition);
+    if let Some(database) = database.filter(|_| server.shows(partition) && wanted != Some(0)) {
+        let origins = database.commit().history.origins.clone();
+        database.cells.visit_all(|_, object| {
+            if slot_of(object.key()) == slot && object.kind(now, &origins).is_some() {
+                count += 1;
+                if wanted.is_some() {
+                    found.push(object.key());
+                }
+            }
+            Some(count) != wanted && !found.is_full()
+        })?;
+    }
+    match wanted {
+        Some(_) => found.answer(reply),
+        None => reply.integer(count),
+    }
+    Ok(())
+}
+
+/// Returns the slot, and the number of keys if the subcommand takes one.
+fn parse_slot(args: &[&[u8]]) -> Result<(u16, Option<i64>), &'static str> {
+    let slot = parse_i64(args[2]).ok_or(NOT_INTEGER)?;
+    let wanted = args.get(3).map(|word| parse_i64(word).ok_or(NOT_INTEGER));
+    let is_slot = (0..i64::from(SLOTS)).contains(&slot);
+    match wanted.transpose()? {
+        None if !is_slot => Err("ERR Invalid slot"),
+        Some(wanted) if !is_slot || wanted < 0 => Err("ERR Invalid slot or number of keys"),
+        wanted => Ok((slot as u16, wanted)),
+    }
+}

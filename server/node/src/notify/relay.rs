@@ -1,0 +1,128 @@
+//! Forwards the messages of `PUBLISH` to the other shards, in order and at most once.
+//!
+//! ```text
+//! PUBLISH ─▶ one queue per shard ─ TANDEM SHARDS PUBLISH ─▶ its primary ─▶ subscribers, replicas, other masters
+//! ```
+//! A shard never forwards what it has received. A publisher never waits: a full queue drops its message.
+
+use crate::base::log_limiter::LogLimiter;
+use crate::instance::Instance;
+use crate::instance::caller::Caller;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tandem_proto::Address;
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tokio::runtime::Handle;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// Limit of the messages that wait for one shard, in bytes. The queues share their messages.
+const WAITING_BYTES_MAX: usize = 32 << 20;
+/// Bytes that a waiting message takes besides channel and payload.
+const OVERHEAD_BYTES: usize = 128;
+/// Size at which no further message is added to a command.
+const BATCH_BYTES: usize = 1 << 20;
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Delay after a failed command.
+const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+static DROPPED: LogLimiter = LogLimiter::new();
+
+/// Channel and payload, with their share of a queue's limit.
+type Waiting = (Arc<(Vec<u8>, Vec<u8>)>, OwnedSemaphorePermit);
+
+/// The sending end of a queue. Dropping it ends the task that empties the queue.
+#[derive(Debug)]
+struct Queue {
+    sender: UnboundedSender<Waiting>,
+    /// One permit for each free byte.
+    room: Arc<Semaphore>,
+}
+
+/// The queues by the address of their shard.
+#[derive(Debug, Default)]
+pub(crate) struct Relay(Mutex<BTreeMap<Address, Queue>>);
+
+impl Relay {
+    /// Queues a message for all other shards, and with `includes_own` also for the primary of this one.
+    pub(crate) fn forward(
+        &self,
+        (instance, runtime): (&Arc<Instance>, &Handle),
+        (channel, payload): (&[u8], &[u8]),
+        includes_own: bool,
+    ) {
+        let Some(layout) = instance.shards.layout() else {
+            return;
+        };
+        let (own, map) = (layout.assignment.shard, &layout.assignment.map);
+        let message = Arc::new((channel.to_vec(), payload.to_vec()));
+        let bytes = channel.len() + payload.len() + OVERHEAD_BYTES;
+        let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let mut queues = self.0.lock();
+        if queues.len() > map.shards.len() {
+            queues.retain(|address, _| map.shards.values().any(|it| it.primary == *address));
+        }
+        for (_, shard) in map.shards.iter().filter(|it| includes_own || *it.0 != own) {
+            let queue = queues
+                .entry(shard.primary.clone())
+                .or_insert_with_key(|to| {
+                    let (sender, receiver) = unbounded_channel();
+                    let route = (map.id.clone(), to.clone());
+                    runtime.spawn(deliver(Arc::clone(instance), route, receiver));
+                    let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
+                    Queue { sender, room }
+                });
+            match Arc::clone(&queue.room).try_acquire_many_owned(bytes) {
+                Ok(share) => drop(queue.sender.send((Arc::clone(&message), share))),
+                Err(_) => report_loss(&shard.primary, "its queue is full"),
+            }
+        }
+    }
+}
+
+/// Sends the messages of one queue.
+async fn deliver(
+    instance: Arc<Instance>,
+    (cluster, address): (String, Address),
+    mut queue: UnboundedReceiver<Waiting>,
+) {
+    let mut caller = Caller::new(address.clone(), None);
+    loop {
+        let mut next = tokio::select! {
+            biased;
+            () = caller.closed() => continue,
+            next = queue.recv() => next,
+        };
+        let (mut messages, mut bytes) = (Vec::new(), 0);
+        while let Some((message, share)) = next {
+            bytes += share.num_permits();
+            messages.push(Arc::unwrap_or_clone(message));
+            next = (bytes < BATCH_BYTES)
+                .then(|| queue.try_recv().ok())
+                .flatten();
+        }
+        if messages.is_empty() {
+            return;
+        }
+        let args =
+            AdminCommand::Shards(ShardsCommand::Publish(cluster.clone(), messages)).to_args();
+        let mut sent = caller.call(&instance, &args, CALL_TIMEOUT).await;
+        if sent.as_ref().is_err_and(|error| error.refusal().is_some()) {
+            // Nothing was delivered. After a failover, a new connection leads to the new primary.
+            caller = Caller::new(address.clone(), None);
+            sent = caller.call(&instance, &args, CALL_TIMEOUT).await;
+        }
+        if let Err(error) = sent {
+            report_loss(&address, &error.to_string());
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
+    }
+}
+
+fn report_loss(shard: &Address, reason: &str) {
+    if let Some(omitted) = DROPPED.admit() {
+        tracing::warn!(%shard, reason, omitted, "published messages for another shard dropped");
+    }
+}
