@@ -2,8 +2,7 @@
 
 use super::commands::{moved, replica_of, two_shards};
 use super::{key_of, keys_of};
-use crate::support::{Site, until};
-use std::io::{Read as _, Write as _};
+use crate::support::{Client, Site, until};
 use std::net::TcpListener;
 use tandem_proto::shards::slot_of;
 
@@ -62,7 +61,6 @@ fn blocked_clients_and_subscribers_learn_that_their_partition_has_left() {
     }
     cluster.relocate(0, 1);
     assert_eq!(leaving.next_line(), moved(&key, &two));
-    crate::support::wait_for_replica(&one, &replica);
     one.client().expect(&[
         (&format!("SPUBLISH {key} x"), &moved(&key, &two)),
         (&format!("SPUBLISH {staying} x"), "1"),
@@ -99,7 +97,10 @@ fn a_copy_causes_no_events_and_a_departure_empties_caches() {
         listener.next_line(),
         format!("[pmessage * __keyevent@0__:set {own}]")
     );
-    assert_eq!(watcher.next_line(), format!("[invalidate [{own}]]"));
+    // A copy that begins with a full resync names no key.
+    let mut lines = std::iter::repeat_with(|| watcher.next_line());
+    let named = lines.find(|line| line != "[invalidate nil]");
+    assert_eq!(named, Some(format!("[invalidate [{own}]]")));
 }
 
 #[test]
@@ -125,11 +126,12 @@ fn migrate_keeps_a_key_whose_partition_leaves_meanwhile() {
     let port = target.local_addr().unwrap().port().to_string();
     client.ok(&["SET", &key, "1"]);
     client.ask(&["MIGRATE", "127.0.0.1", &port, &key, "0", "20000"]);
-    let (mut socket, _) = target.accept().unwrap();
+    let mut target = Client::over(target.accept().unwrap().0);
+    assert_eq!(target.next_line(), "[SELECT 0]");
+    target.send(b"+OK\r\n");
+    target.reply();
     cluster.relocate(0, 1);
-    // One reply for `SELECT`, and one for `RESTORE`.
-    socket.write_all(b"+OK\r\n+OK\r\n").unwrap();
-    socket.read_to_end(&mut Vec::new()).ok();
+    target.send(b"+OK\r\n");
     let refusal = client.next_line();
     assert!(refusal.starts_with("ERR the slot has moved"), "{refusal}");
     let count = format!("CLUSTER COUNTKEYSINSLOT {}", slot_of(key.as_bytes()));
