@@ -4,7 +4,6 @@ mod limits;
 
 pub(super) use limits::{check_flush, restriction};
 
-use super::atomic::runs_script;
 use super::store_errors::refuse;
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::StoredRole;
@@ -46,7 +45,7 @@ impl From<&str> for Detour {
 }
 
 /// Returns the slot of a command's keys or shard channels, which has to equal `known` if that is given.
-fn common_slot(
+fn only_slot(
     spec: &CommandSpec,
     args: &[&[u8]],
     known: Option<u16>,
@@ -76,12 +75,13 @@ pub(super) fn route(
         CommandId::Exec => queued,
         // A client can always unsubscribe.
         CommandId::SUnsubscribe => None,
-        _ => common_slot(spec, args, queued)?,
+        _ => only_slot(spec, args, queued)?,
     };
     session.hash_slot = slot;
     let shards = &server.instance.shards;
     let Some(slot) = slot else {
-        let opens_database = is_data_command(spec.id) || runs_script(spec.id);
+        let runs_script = spec.group == Group::Scripting && !spec.keys.is_empty();
+        let opens_database = runs_script || is_data_command(spec.id);
         if (opens_database || spec.id == CommandId::Exec) && !shards.serves(session.database) {
             if opens_database && shards.layout().is_none() {
                 return Err(NO_MAP.into());
@@ -164,7 +164,7 @@ pub(super) fn route_in_script(
     if let Some(refusal) = restriction(spec, args) {
         return Err(refusal);
     }
-    let slot = common_slot(spec, args, session.hash_slot)
+    let slot = only_slot(spec, args, session.hash_slot)
         .map_err(|_| "ERR Script attempted to access keys that do not hash to the same slot")?;
     if let Some(slot) = slot.filter(|_| session.hash_slot.is_none()) {
         let shards = &server.instance.shards;

@@ -70,14 +70,14 @@ fn a_shard_describes_the_cluster_with_stable_ids() {
     let ids = |sites: [&Site; 3]| sites.map(|it| it.client().text(&["CLUSTER", "MYID"]));
     let [a, b, r] = ids([&one, &two, &replica]);
     assert!(a.len() == 40 && a != b && a != r, "{a} {b} {r}");
-    let (p, q, epoch) = (one.port, two.port, cluster.map.epoch);
+    let (first, second, epoch) = (one.port, two.port, cluster.map.epoch);
     let of_replica = format!("{r} shop-0-ro.svc:6379@0 slave {a} 0 0 {epoch} connected");
     let nodes = format!(
-        "{a} 127.0.0.1:{p}@0 master - 0 0 {epoch} connected 0-12287\n{of_replica}\n\
-         {b} 127.0.0.1:{q}@0 myself,master - 0 0 {epoch} connected 12288-16383\n"
+        "{a} 127.0.0.1:{first}@0 master - 0 0 {epoch} connected 0-12287\n{of_replica}\n\
+         {b} 127.0.0.1:{second}@0 myself,master - 0 0 {epoch} connected 12288-16383\n"
     );
     let slots = format!(
-        "[[0 12287 [127.0.0.1 {p} {a} []] [shop-0-ro.svc 6379 {r} []]] [12288 16383 [127.0.0.1 {q} {b} []]]]"
+        "[[0 12287 [127.0.0.1 {first} {a} []] [shop-0-ro.svc 6379 {r} []]] [12288 16383 [127.0.0.1 {second} {b} []]]]"
     );
     let mut client = two.client();
     client.expect(&[
