@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result};
 use kube::CustomResourceExt;
-use tandem_api::Duplication;
+use tandem_api::{Duplication, ShardedCluster};
 use tandem_operator_core::resource::kinds::{self, PerKind};
 use tandem_operator_core::resource::yaml;
 use tandem_plan::Kind;
@@ -38,7 +38,10 @@ impl PerKind for KindDefinition {
 fn definitions() -> Result<Vec<Definition>> {
     let with_instances = kinds::all().map(|KindDefinition(definition)| definition);
     with_instances
-        .chain([Definition::new::<Duplication>()])
+        .chain([
+            Definition::new::<Duplication>(),
+            Definition::new::<ShardedCluster>(),
+        ])
         .collect()
 }
 

@@ -22,10 +22,11 @@ use super::wait::wait_until;
 pub const RELEASE: &str = "tandem";
 /// Container of its pods.
 pub const CONTAINER: &str = "operator";
-const DEFINITIONS: [&str; 4] = [
+const DEFINITIONS: [&str; 5] = [
     "doublemasters",
     "duplications",
     "hubclusters",
+    "shardedclusters",
     "singlemasters",
 ];
 

@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use std::time::Instant;
 
 use serde_json::json;
-use tandem_proto::admin::{AdminCommand, Context};
+use tandem_proto::admin::{AdminCommand, Context, ShardsCommand};
+use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, ShardStatus};
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReceiverStatus, Role, VvRow,
 };
@@ -61,6 +62,7 @@ struct Topology {
     pods: Vec<String>,
     origins: Vec<VvRow>,
     written: u64,
+    shard: ShardStatus,
 }
 
 impl Default for Instances {
@@ -138,6 +140,10 @@ impl Instances {
             }
             AdminCommand::Members(members) => self.with(pod, |instance| instance.members = members),
             AdminCommand::Demote { epoch } => self.demote(pod, epoch),
+            AdminCommand::Shards(ShardsCommand::Status) => serde_json::to_string(self.shard(pod)?)
+                .ok()
+                .map(Answer::Text),
+            AdminCommand::Shards(ShardsCommand::Set(new)) => self.assign(pod, &new),
             AdminCommand::Instances(_) | AdminCommand::Disconnect => Some(Answer::Ok),
             _ => None,
         }
@@ -145,6 +151,29 @@ impl Instances {
 
     fn with(&mut self, pod: &str, change: impl FnOnce(&mut Instance)) -> Option<Answer> {
         change(self.by_pod.get_mut(pod)?);
+        Some(Answer::Ok)
+    }
+
+    fn shard(&mut self, pod: &str) -> Option<&mut ShardStatus> {
+        let name = &self.by_pod.get(pod)?.topology;
+        Some(&mut self.topologies.get_mut(name)?.shard)
+    }
+
+    /// Stores a map. Partitions arrive at once.
+    fn assign(&mut self, pod: &str, new: &Assignment) -> Option<Answer> {
+        let complete = Arrival {
+            phase: ArrivalPhase::Complete,
+            reason: String::new(),
+        };
+        let arriving = new
+            .map
+            .numbered()
+            .filter(|(_, it)| it.to == Some(new.shard));
+        let shard = self.shard(pod)?;
+        shard.arrivals = arriving
+            .map(|(number, _)| (number, complete.clone()))
+            .collect();
+        shard.assignment = Some(new.clone());
         Some(Answer::Ok)
     }
 

@@ -43,6 +43,7 @@ mod scale;
 mod scale_replicas;
 mod secrets;
 mod security;
+mod sharded;
 mod smoke;
 mod starved;
 mod support;

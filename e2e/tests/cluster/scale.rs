@@ -10,9 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
+use serde_json::json;
 use tandem_e2e::cluster::operator::install_definitions;
 use tandem_e2e::cluster::{Stage, wait_until};
 use tandem_e2e::scale::{Instances, Kubelet, Memory, Network, Operator, STORAGE_CLASS, Use};
+use tokio::runtime::Runtime;
+
+use crate::sharded;
 
 /// Number of resources.
 const COUNT_VARIABLE: &str = "TANDEM_SCALE";
@@ -131,15 +135,8 @@ impl Drop for Remove<'_> {
     }
 }
 
-#[test]
-#[ignore = "needs a cluster"]
-fn an_operator_with_many_resources_is_small_and_silent() {
-    let stage = Stage::begin("scale").unwrap();
-    // The story adds a simulated node.
-    stage.cluster().ensure_own().unwrap();
-    let count = number(COUNT_VARIABLE, USUAL_COUNT);
-    let length = Duration::from_secs(number(WINDOW_VARIABLE, USUAL_WINDOW));
-    let settle = Duration::from_secs(number(SETTLE_VARIABLE, USUAL_SETTLE));
+/// Starts the simulated node and instances, with the runtime that drives them.
+fn simulate(stage: &Stage) -> (Runtime, Network, Kubelet) {
     let world = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
         .enable_all()
@@ -152,7 +149,20 @@ fn an_operator_with_many_resources_is_small_and_silent() {
         let kubelet = Kubelet::begin(&client, stage.namespace(), network.instances()).await?;
         Ok((network, kubelet))
     });
-    let (network, _kubelet) = begun.unwrap();
+    let (network, kubelet) = begun.unwrap();
+    (world, network, kubelet)
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn an_operator_with_many_resources_is_small_and_silent() {
+    let stage = Stage::begin("scale").unwrap();
+    // The story adds a simulated node.
+    stage.cluster().ensure_own().unwrap();
+    let count = number(COUNT_VARIABLE, USUAL_COUNT);
+    let length = Duration::from_secs(number(WINDOW_VARIABLE, USUAL_WINDOW));
+    let settle = Duration::from_secs(number(SETTLE_VARIABLE, USUAL_SETTLE));
+    let (_world, network, _kubelet) = simulate(&stage);
     let _remove = Remove(&stage);
 
     install_definitions(&stage).unwrap();
@@ -211,6 +221,49 @@ fn an_operator_with_many_resources_is_small_and_silent() {
     assert!(
         rest.rounds <= 1.2 * count as f64,
         "more than a round for each resource and second at rest"
+    );
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn an_operator_balances_64_shards_and_is_silent_afterwards() {
+    let stage = Stage::begin("many shards").unwrap();
+    stage.cluster().ensure_own().unwrap();
+    let _simulation = simulate(&stage);
+    let _remove = Remove(&stage);
+    install_definitions(&stage).unwrap();
+    let mut operator = Operator::start(stage.cluster().kubeconfig(), stage.namespace()).unwrap();
+    for shards in [32, 64] {
+        let template = json!({
+            "replicasPerMaster": 0,
+            "storage": {"size": "1Gi", "className": STORAGE_CLASS},
+            "scheduling": {"nodeSelector": {"tandem.dev/simulated": "true"}},
+            "auth": {"enabled": false},
+            "failover": {"hangTimeoutMs": 3000, "linkTimeoutMs": 3000},
+            "reclaimPolicy": "Delete",
+        });
+        let spec =
+            json!({"shards": shards, "partitions": 256, "template": {"doubleMaster": template}});
+        let begun = Instant::now();
+        sharded::apply(&stage, &spec).unwrap();
+        wait_until_all_ready(&mut operator, shards);
+        let formed = begun.elapsed().as_secs_f64();
+        let status = sharded::wait_until_balanced(&stage).unwrap();
+        stage.says(format_args!(
+            "{shards} shards: ready after {formed:.1} s, balanced after {:.1} s, with map {}",
+            begun.elapsed().as_secs_f64(),
+            status.map_epoch,
+        ));
+    }
+    std::thread::sleep(Duration::from_secs(number(SETTLE_VARIABLE, USUAL_SETTLE)));
+    let rest = window(
+        &operator,
+        Duration::from_secs(number(WINDOW_VARIABLE, USUAL_WINDOW)),
+    );
+    stage.says(row("at rest", &rest, 64));
+    assert!(
+        rest.calls <= 2.0 * 64.0,
+        "more calls than the heartbeats of the shards"
     );
 }
 

@@ -12,6 +12,11 @@ pub fn definition<K: CustomResourceExt>() -> serde_json::Result<(String, Value)>
     drop_unknown_formats(&mut crd);
     if let Some(schema) = crd.pointer_mut("/spec/versions/0/schema/openAPIV3Schema") {
         default_spec(schema);
+        let templates = schema.pointer_mut("/properties/spec/properties/template/properties");
+        let templates = templates.and_then(Value::as_object_mut).into_iter();
+        for template in templates.flat_map(|all| all.values_mut()) {
+            drop_descriptions(&mut template["properties"]);
+        }
     }
     Ok((format!("{}.yaml", K::api_resource().plural), crd))
 }
@@ -29,6 +34,14 @@ fn default_spec(schema: &mut Value) {
         .collect();
     if let Some(schema) = schema.as_object_mut() {
         schema.remove("required");
+    }
+}
+
+/// Removes the descriptions in a template, which the definition of its kind has already.
+fn drop_descriptions(value: &mut Value) {
+    if let Value::Object(fields) = value {
+        fields.retain(|key, value| key != "description" || !value.is_string());
+        fields.values_mut().for_each(drop_descriptions);
     }
 }
 
@@ -51,13 +64,14 @@ fn drop_unknown_formats(value: &mut Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{DoubleMaster, Duplication, HubCluster, SingleMaster};
+    use crate::{DoubleMaster, Duplication, HubCluster, ShardedCluster, SingleMaster};
 
     #[test]
     fn definitions_are_structural_and_small() {
         check::<DoubleMaster>("doublemasters.yaml");
         check::<Duplication>("duplications.yaml");
         check::<HubCluster>("hubclusters.yaml");
+        check::<ShardedCluster>("shardedclusters.yaml");
         check::<SingleMaster>("singlemasters.yaml");
     }
 

@@ -24,6 +24,9 @@ pub const SECURED: &str = "tandem.dev/secured";
 /// Annotation: uid of the resource that the object was created for. It identifies the owner after the
 /// owner references were removed.
 pub const OWNER: &str = "tandem.dev/owner";
+/// Name of the `ShardedCluster` that a shard and its objects belong to. It is passed on through
+/// `spec.commonMetadata`, which refuses [`PREFIX`] itself.
+pub const CLUSTER: &str = "shards.tandem.dev/cluster";
 /// Recommended Kubernetes label for the tool that manages an object.
 pub const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 /// Value of [`MANAGED_BY`].

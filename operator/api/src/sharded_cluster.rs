@@ -9,6 +9,7 @@
     reason = "the text of a field is its description in the definition, which has no Markdown"
 )]
 
+use kube::core::Rule;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -35,6 +36,8 @@ pub const PARTITIONS_MAX: u16 = 256;
         .message("the name can have at most 36 characters, because suffixes are added to it"),
     validation = Rule::new("self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')")
         .message("the name must consist of lower-case letters, digits and `-`, and start with a letter"),
+    validation = Rule::new("!self.metadata.name.matches('-(a|b|ro|rw)$')")
+        .message("the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"),
     printcolumn(name = "Ready", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].status"#),
     printcolumn(name = "Shards", type_ = "integer", json_path = ".spec.shards"),
     printcolumn(name = "Moves", type_ = "integer", json_path = ".status.movesLeft"),
@@ -73,23 +76,46 @@ fn default_partitions() -> u16 {
 /// Specification of each shard.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("!has(self.singleMaster) || !has(self.doubleMaster)")
-    .message("set either singleMaster or doubleMaster"))]
+#[x_kube(
+    validation = Rule::new("!has(self.singleMaster) || !has(self.doubleMaster)")
+        .message("set either singleMaster or doubleMaster"),
+    validation = Rule::new("has(self.singleMaster) == has(oldSelf.singleMaster) || \
+                            [self, oldSelf].all(t, !has(t.singleMaster) || \
+                            !has(t.singleMaster.tls) && !has(t.singleMaster.restoreFrom))")
+        .message("tls and restoreFrom can only be set when the resource is created; restore the previous value"),
+    validation = Rule::new("!has(self.doubleMaster) || !has(self.doubleMaster.serverIds)")
+        .message("every shard needs its own server ids; remove serverIds"),
+    validation = no_archive("singleMaster"),
+    validation = no_archive("doubleMaster"),
+)]
 pub struct Template {
-    /// Makes each shard a SingleMaster with this specification.
+    /// Makes each shard a SingleMaster with this specification. `kubectl explain singlemaster.spec` describes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub single_master: Option<SingleMasterSpec>,
 
-    /// Makes each shard a DoubleMaster with this specification.
+    /// Makes each shard a DoubleMaster with this specification. `kubectl explain doublemaster.spec` describes it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub double_master: Option<DoubleMasterSpec>,
+}
+
+/// Message for a template with `backup.archive` or `restoreFrom.until`.
+pub const NO_ARCHIVE: &str =
+    "a ShardedCluster has no log archive; remove backup.archive and restoreFrom.until";
+
+fn no_archive(field: &str) -> Rule {
+    let spec = format!("self.{field}");
+    let archives =
+        format!("has({spec}.backup) && has({spec}.backup.archive) && {spec}.backup.archive");
+    let replays = format!("has({spec}.restoreFrom) && has({spec}.restoreFrom.until)");
+    Rule::new(format!("!has({spec}) || !({archives} || {replays})")).message(NO_ARCHIVE)
 }
 
 /// Status of a ShardedCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardedClusterStatus {
-    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move.
+    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move. Reconciled: present only
+    /// while the operator fails to read or write an object.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Generation of the resource that this status describes.
@@ -138,4 +164,10 @@ pub struct MoveStatus {
 /// Returns the name of the resource of a shard.
 pub fn shard_name(cluster: &str, number: u32) -> String {
     format!("{cluster}-{number}")
+}
+
+/// Returns the number of the shard with this name, if a cluster can have such a shard.
+pub fn shard_number(cluster: &str, name: &str) -> Option<u32> {
+    let number = name.rsplit_once('-')?.1.parse().ok()?;
+    (shard_name(cluster, number) == name).then_some(number)
 }

@@ -130,7 +130,8 @@ impl<R: ShardRuntime> ShardController<R> {
         let is_settled = conditions.all(|it| it.status == tandem_api::ConditionStatus::True);
         self.conditions.clone_from(&status.conditions);
         self.runtime.publish(status);
-        self.runtime.keep(&wanted, &plan.shards).await?;
+        // A shard that cannot be written must not keep others from being removed.
+        let kept = self.runtime.keep(&wanted, &plan.shards).await;
         let is_unwanted =
             |number: &u32| views.contains_key(number) && !plan.shards.contains(number);
         self.unwanted.retain(|number, _| is_unwanted(number));
@@ -145,7 +146,7 @@ impl<R: ShardRuntime> ShardController<R> {
                 self.runtime.remove(number).await?;
             }
         }
-        Ok(is_settled)
+        kept.map(|()| is_settled)
     }
 
     /// Asks all shards for their status at once, and sends the stored map to those that lack it.

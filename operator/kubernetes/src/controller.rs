@@ -15,6 +15,7 @@ mod leader;
 mod metrics;
 mod publish;
 mod secured;
+mod sharded;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -98,6 +99,7 @@ impl PerKind for KindDispatch {
 pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) -> Result<(), Error> {
     let mut dispatchers: Vec<Dispatch> = kinds::all().map(|KindDispatch(run)| run).collect();
     dispatchers.push(|shared, scope| Box::pin(watch_duplications(shared, scope)));
+    dispatchers.push(|shared, scope| Box::pin(sharded::dispatch(shared, scope)));
     let is_everywhere = options.metrics_address.ip().is_unspecified();
     if is_everywhere && options.advertise_ip.is_some_and(|ip| ip.is_ipv6()) {
         let port = options.metrics_address.port();

@@ -68,6 +68,12 @@ impl Desired {
         Ok((valid, desired))
     }
 
+    /// Returns the name of the `ShardedCluster` that the resource is a shard of.
+    pub fn cluster(&self) -> Option<&str> {
+        let labels = &self.valid.common_metadata.labels;
+        labels.get(tandem_api::labels::CLUSTER).map(String::as_str)
+    }
+
     /// Returns the instance with this name, if its group is in the specification.
     pub fn instance(&self, name: &InstanceName) -> Option<DesiredInstance> {
         let group = self.valid.group_of(name)?;

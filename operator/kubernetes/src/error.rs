@@ -80,6 +80,13 @@ pub enum Error {
         #[source]
         source: IdentityError,
     },
+    /// A Secret that the shards need is unusable.
+    #[error("{0}")]
+    Secret(String),
+    #[error(
+        "ConfigMap `{0}` holds no valid map; delete it, and the operator restores it from the shards"
+    )]
+    InvalidMap(String),
     #[error("failed to generate a password")]
     Random {
         #[source]

@@ -12,7 +12,7 @@
 //! | `watch` | The watches that fill the caches, and their health |
 //! | `write`, `backups` | Writes with backoff; the status of backups |
 //! | `archive`, `restore` | The archiver and its status; `spec.restoreFrom` |
-//! | `runtime` | The implementation of `Runtime` |
+//! | `runtime` | The implementations of `Runtime` and `ShardRuntime` |
 //! | `controller` | Leader election, one controller per resource, status, events and metrics |
 
 #![expect(

@@ -137,6 +137,18 @@ pub fn selector(resource: &ResourceName) -> BTreeMap<String, String> {
     labels
 }
 
+/// Returns the labels that select the instances of all shards of a cluster.
+pub fn cluster_selector(cluster: &str) -> BTreeMap<String, String> {
+    [(NAME, labels::MANAGER), (labels::CLUSTER, cluster)]
+        .map(|(key, value)| (key.to_string(), value.to_string()))
+        .into()
+}
+
+/// Returns the name of the `ConfigMap` with the map of a sharded cluster.
+pub fn shard_map(cluster: &str) -> String {
+    format!("{cluster}-map")
+}
+
 /// Returns the labels that select one pod, or none.
 pub fn pod_selector(
     resource: &ResourceName,

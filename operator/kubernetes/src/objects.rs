@@ -10,6 +10,7 @@ pub mod pod;
 mod resources;
 mod security;
 mod service;
+pub mod shards;
 pub mod volume;
 
 pub(crate) use connection::connection;

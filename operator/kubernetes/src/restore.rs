@@ -25,9 +25,10 @@ use tokio::time::{sleep, timeout};
 use self::marks::Stage;
 use crate::backups::outcome::Found;
 use crate::backups::reading::{READ_TIMEOUT, add_causes, list};
+use crate::cache::store::Key;
 use crate::desired::Desired;
 use crate::error::{Error, sentence};
-use crate::names::{RESTORE_OF, create_params};
+use crate::names::{RESTORE_OF, create_params, shard_map};
 use crate::objects::backup::{restore, restore_name};
 use crate::observe::volumes::Volumes;
 use crate::watch::world::World;
@@ -185,7 +186,7 @@ async fn check_job(world: &World, desired: &Desired, may_create: bool) -> Result
     found.jobs = list(world, key, &of_resource).await?;
     found.jobs.retain(|job| job.name_any() == name);
     if found.jobs.is_empty() {
-        let Some(job) = restore(desired).filter(|_| may_create) else {
+        let Some(job) = restore(desired).filter(|_| may_create && has_map(world, desired)) else {
             return Ok(Progress::Waiting);
         };
         let jobs = world.api::<Job>(Some(&key.namespace));
@@ -207,6 +208,15 @@ async fn check_job(world: &World, desired: &Desired, may_create: bool) -> Result
             "{cause} Correct the cause, and delete the Job to try again. To change spec.restoreFrom, delete the \
                  resource and its volume claims."
         ))
+    })
+}
+
+/// Whether the resource knows its partitions. The first map is stored only when all shards run.
+fn has_map(world: &World, desired: &Desired) -> bool {
+    desired.cluster().is_none_or(|cluster| {
+        let key = Key::new(&desired.key.namespace, cluster);
+        let maps = world.children.get("ConfigMap");
+        maps.is_some_and(|maps| maps.get(&key, &shard_map(cluster)).is_some())
     })
 }
 

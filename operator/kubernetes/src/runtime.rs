@@ -12,4 +12,5 @@ mod pod_actions;
 pub mod repair;
 pub mod reports;
 mod secret;
+pub(crate) mod shards;
 mod specification;

@@ -84,6 +84,10 @@ pub enum Reason {
     DuplicationRemoved,
     /// Another cluster accepts the writes.
     WriterChanged,
+    /// A partition starts to move to another shard.
+    MoveStarted,
+    /// A partition belongs to its new shard.
+    MoveCompleted,
 }
 
 impl Reason {
@@ -121,6 +125,8 @@ impl Reason {
             | Self::DuplicationReady
             | Self::DuplicationRemoved
             | Self::WriterChanged
+            | Self::MoveStarted
+            | Self::MoveCompleted
             | Self::PasswordChanging
             | Self::PasswordChanged => Severity::Normal,
         }

@@ -4,6 +4,9 @@
 //! themselves, and each shard fails over as a resource of its own. The next map follows from the stored one and from
 //! what the shards report, so an operator can stop at any point.
 //!
+//! The stored map can be lost, or restored from a backup, so the shards' copies count too. A map therefore changes
+//! only while every shard in it has confirmed it.
+//!
 //! ```text
 //! shard answers ─▶ in the map ─▶ move ordered ─▶ new shard reports Complete ─▶ new owner ─▶ old shard drops its copy
 //! ```
@@ -13,7 +16,7 @@ mod status;
 mod validate;
 
 pub use map::{MapPlan, plan};
-pub use status::status;
+pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 
 use std::collections::BTreeMap;

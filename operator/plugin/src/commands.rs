@@ -12,5 +12,6 @@ pub(crate) mod page;
 pub(crate) mod rebuild;
 pub(crate) mod report;
 pub(crate) mod request;
+pub(crate) mod sharded;
 pub(crate) mod status;
 pub(crate) mod volume;

@@ -31,6 +31,8 @@ pub(crate) enum Error {
     Connect(#[source] kube::Error),
     #[error("there is no {} `{name}` in namespace `{namespace}`", kind_names())]
     Missing { name: String, namespace: String },
+    #[error("`{0}` is a ShardedCluster, and this command applies to one shard")]
+    Sharded(String),
     /// The definitions are not installed.
     #[error("the API server does not know the kind {}", kind_names())]
     NotInstalled,
@@ -150,6 +152,11 @@ impl Error {
             }
             Self::Missing { .. } => {
                 "use -n to set its namespace; `kubectl get tandem -A` lists them"
+            }
+            Self::Sharded(name) => {
+                return Some(format!(
+                    "use the name of a shard, such as {name}-0; `kubectl tandem status {name}` lists them"
+                ));
             }
             Self::NotInstalled => "install the chart tandem-crds, then the chart tandem",
             Self::Forbidden { .. } => {

@@ -48,7 +48,7 @@ pub struct Shared {
     pub(super) world: Arc<World>,
     is_duplication_enabled: bool,
     board: Board,
-    image: String,
+    pub(super) image: String,
     pub(super) metrics: Arc<Metrics>,
     lease: Option<String>,
     pub(super) recorder: Recorder,
@@ -329,7 +329,7 @@ fn secrets_of(desired: &Desired) -> Vec<String> {
         .collect()
 }
 
-fn key_of(object: &impl ResourceExt) -> Key {
+pub(super) fn key_of(object: &impl ResourceExt) -> Key {
     Key::new(object.namespace().unwrap_or_default(), object.name_any())
 }
 

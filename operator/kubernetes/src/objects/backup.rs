@@ -100,6 +100,7 @@ pub(crate) fn restore(desired: &Desired) -> Option<Job> {
     let mut arguments = vec!["restore".to_string()];
     arguments.extend(from.backup.map(|id| format!("--backup={id}")));
     arguments.extend(from.until.map(|time| format!("--until={time}")));
+    arguments.extend(desired.cluster().map(|_| "--own-partitions".into()));
     let mut pod = pod_template(desired, &settings, SUFFIX_ARCHIVE, &arguments)?;
     // Clients are kept away, so only an attempt that was stopped before its end can have brought the data.
     let variables = pod["spec"]["containers"][0]["env"].as_array_mut()?;

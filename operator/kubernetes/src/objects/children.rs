@@ -195,7 +195,7 @@ fn account(desired: &Desired) -> ServiceAccount {
     }
 }
 
-fn child<K>(object: &K) -> Option<Child>
+pub(super) fn child<K>(object: &K) -> Option<Child>
 where
     K: kube::Resource<DynamicType = ()> + k8s_openapi::Resource + Serialize,
 {

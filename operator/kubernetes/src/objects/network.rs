@@ -13,7 +13,7 @@ use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
     PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, PORT_SENTINEL, backup_policy,
-    backup_selector, selector,
+    backup_selector, cluster_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
@@ -46,7 +46,8 @@ fn instances(desired: &Desired) -> LabelSelector {
     }
 }
 
-/// Returns rules that allow DNS, the `internal` ports of the instances, and the `external` ports of any address.
+/// Returns rules that allow DNS, the `internal` ports of the instances, the client ports of other shards, and the
+/// `external` ports of any address.
 fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkPolicyEgressRule> {
     let tcp = |ports: &[u16]| ports.iter().copied().map(numbered).collect::<Vec<_>>();
     let udp = PORTS_DNS.map(|port| NetworkPolicyPort {
@@ -57,7 +58,7 @@ fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkP
         pod_selector: Some(instances(desired)),
         ..NetworkPolicyPeer::default()
     };
-    vec![
+    let mut rules = vec![
         NetworkPolicyEgressRule {
             ports: Some(tcp(internal)),
             to: Some(vec![own]),
@@ -66,7 +67,18 @@ fn egress(desired: &Desired, internal: &[u16], external: &[u16]) -> Vec<NetworkP
             ports: Some([udp.to_vec(), tcp(&PORTS_DNS), tcp(external)].concat()),
             to: None,
         },
-    ]
+    ];
+    rules.extend(desired.cluster().map(|cluster| NetworkPolicyEgressRule {
+        ports: Some(tcp(&[PORT_REDIS, PORT_RW])),
+        to: Some(vec![NetworkPolicyPeer {
+            pod_selector: Some(LabelSelector {
+                match_labels: Some(cluster_selector(cluster)),
+                ..LabelSelector::default()
+            }),
+            ..NetworkPolicyPeer::default()
+        }]),
+    }));
+    rules
 }
 
 /// Returns the policy of the pods that back up, archive and restore, if they need one.

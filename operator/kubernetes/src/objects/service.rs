@@ -12,7 +12,7 @@ use crate::names::{
     selector,
 };
 
-fn port(name: &str, number: u16) -> ServicePort {
+pub(super) fn port(name: &str, number: u16) -> ServicePort {
     ServicePort {
         name: Some(name.into()),
         protocol: Some("TCP".into()),

@@ -6,6 +6,7 @@ use kube::Api;
 use tandem_operator_core::instance_client::{AUTHORITIES_KEY, Identity};
 
 use super::backend::KubernetesRuntime;
+use super::owned::Owned;
 use crate::cache::store::Key;
 use crate::error::Error;
 
@@ -20,17 +21,27 @@ pub(crate) struct Certificate {
 impl Certificate {
     /// Reads the Secret if it has changed. A renewed certificate is used for new connections.
     pub(crate) async fn keep(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
-        let desired = runtime.desired();
+        if let Some(identity) = self.read(runtime.own(&runtime.desired())).await? {
+            runtime.set_identity(identity);
+        }
+        Ok(())
+    }
+
+    /// Returns the certificate if it has changed since the last call.
+    pub(crate) async fn read(
+        &mut self,
+        Owned { world, desired }: Owned<'_>,
+    ) -> Result<Option<Identity>, Error> {
         let Some(tls) = &desired.valid.tls else {
-            return Ok(());
+            return Ok(None);
         };
         let (name, namespace) = (&tls.secret_name, &desired.key.namespace);
         let key = Key::new(namespace.clone(), name.clone());
-        let version = runtime.world().secret_version(&key);
+        let version = world.secret_version(&key);
         if version.is_some() && version == self.version {
-            return Ok(());
+            return Ok(None);
         }
-        let api: Api<Secret> = runtime.world().api(Some(namespace));
+        let api: Api<Secret> = world.api(Some(namespace));
         let found = api.get_opt(name).await;
         let secret = found.map_err(Error::api("get secret", name))?;
         let secret = secret.ok_or_else(|| Error::NoCertificate {
@@ -42,9 +53,8 @@ impl Certificate {
             secret: name.clone(),
             source,
         })?;
-        runtime.set_identity(identity);
         self.authorities = files.remove(AUTHORITIES_KEY);
         self.version = secret.metadata.resource_version;
-        Ok(())
+        Ok(Some(identity))
     }
 }

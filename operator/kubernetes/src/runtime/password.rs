@@ -336,7 +336,7 @@ impl Passwords {
     }
 }
 
-fn random() -> Result<String, Error> {
+pub(super) fn random() -> Result<String, Error> {
     random_password().map_err(|source| Error::Random { source })
 }
 

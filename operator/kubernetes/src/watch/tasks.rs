@@ -75,7 +75,11 @@ impl Watching {
     }
 }
 
-fn dynamic<K>(world: &World, kind: &ApiResource, namespace: Option<&str>) -> Api<Decoded<K>>
+pub(super) fn dynamic<K>(
+    world: &World,
+    kind: &ApiResource,
+    namespace: Option<&str>,
+) -> Api<Decoded<K>>
 where
     K: Resource<DynamicType = ApiResource, Scope = DynamicResourceScope>,
 {

@@ -171,7 +171,7 @@ impl Writes {
 
     /// Checks with the API server that the resource exists and is not being deleted. The cache can be behind, and
     /// an object that is adopted during an orphaning delete would be garbage collected.
-    async fn check_resource(&self, desired: &Desired) -> Result<(), Error> {
+    pub(crate) async fn check_resource(&self, desired: &Desired) -> Result<(), Error> {
         let Key { namespace, name } = &desired.key;
         let kind = World::resource(desired.kind);
         let api = self.world.api_of(&kind, Some(namespace));

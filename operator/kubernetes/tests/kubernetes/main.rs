@@ -20,6 +20,7 @@ mod reports;
 mod restore;
 mod secrets;
 mod server;
+mod sharded_cluster;
 mod single_master;
 mod validation;
 mod watches;

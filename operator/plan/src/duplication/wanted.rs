@@ -85,6 +85,16 @@ fn invitation<'a>(
 }
 
 fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
+    if fleet
+        .config
+        .get("cluster-enabled")
+        .is_some_and(|it| it == "yes")
+    {
+        return Err(format!(
+            "{} is a shard, which cannot be duplicated; delete this Duplication",
+            fleet.name
+        ));
+    }
     check_cluster_name(&spec.remote.name).map_err(|why| format!("spec.remote.name {why}"))?;
     if spec.writer != ANY {
         check_cluster_name(&spec.writer).map_err(|why| format!("spec.writer {why}"))?;

@@ -20,26 +20,24 @@ pub struct MapPlan {
 /// Plans the next step. `stored` is the map that was stored last.
 pub fn plan(wanted: &Sharding, stored: Option<&Map>, seen: &SeenShards) -> MapPlan {
     let current = newest(stored, seen);
-    let conflict = current.and_then(|map| conflict(wanted, map, seen));
-    let has_answered = |number: u32| seen.get(&number).is_some_and(|it| it.status.is_some());
-    // Without a stored map, any shard may have the newest one.
-    let mut all = seen.keys().copied().chain(0..wanted.shards);
+    let listed = current.iter().flat_map(|it| it.shards.keys().copied());
+    let needed: BTreeSet<u32> = listed.chain(0..wanted.shards).collect();
+    let conflict = current
+        .as_ref()
+        .and_then(|map| conflict(wanted, map, seen, &needed));
+    let mut shards: BTreeSet<u32> = needed.iter().chain(seen.keys()).copied().collect();
+    let has_answered = |number| seen.get(number).is_some_and(|it| it.status.is_some());
     let map = match current {
         _ if conflict.is_some() => stored.cloned(),
-        _ if stored.is_none() && !all.all(has_answered) => None,
-        Some(current) if Some(current) == stored => Some(advance(wanted, current, seen)),
-        Some(adopted) => Some(adopted.clone()),
+        // Without a stored map, any shard may have the newest one.
+        _ if stored.is_none() && !shards.iter().all(has_answered) => None,
         None => Some(first(wanted, seen)),
+        Some(map) if Some(&map) != stored || !may_change(wanted, &map, seen) => Some(map),
+        Some(map) => {
+            shards = needed;
+            Some(advance(wanted, &map, seen))
+        }
     };
-    let listed = map
-        .as_ref()
-        .or(current)
-        .into_iter()
-        .flat_map(|it| it.shards.keys());
-    let mut shards: BTreeSet<u32> = listed.copied().chain(0..wanted.shards).collect();
-    if map.is_none() || conflict.is_some() {
-        shards.extend(seen.keys());
-    }
     MapPlan {
         map,
         shards,
@@ -47,30 +45,64 @@ pub fn plan(wanted: &Sharding, stored: Option<&Map>, seen: &SeenShards) -> MapPl
     }
 }
 
-/// Returns the stored map, or a newer one of a shard. Those survive the loss of the Kubernetes objects.
-fn newest<'a>(stored: Option<&'a Map>, seen: &'a SeenShards) -> Option<&'a Map> {
-    let held = seen.values().filter_map(map_of);
-    let held = held.filter(|it| stored.is_none_or(|stored| stored.id == it.id));
-    held.chain(stored).max_by_key(|it| it.epoch)
+/// Returns the stored map, or a newer one of a shard.
+fn newest(stored: Option<&Map>, seen: &SeenShards) -> Option<Map> {
+    let held = || seen.values().filter_map(map_of);
+    let id = &stored.or_else(|| held().max_by_key(|it| it.epoch))?.id;
+    let all = || held().chain(stored).filter(|it| it.id == *id);
+    let newest = all().max_by_key(|it| it.epoch)?;
+    let mut map = newest.clone();
+    // A shard that was added just before the stored map was lost can have another map of the same epoch.
+    for other in all().filter(|it| it.epoch == newest.epoch && *it != newest) {
+        map.epoch = newest.epoch + 1;
+        map.shards.extend(other.shards.clone());
+        for (own, other) in map.partitions.iter_mut().zip(&other.partitions) {
+            *own = std::cmp::max_by_key(*other, *own, |it| (it.moves, it.to.is_some()));
+        }
+    }
+    Some(map)
 }
 
 fn map_of(shard: &SeenShard) -> Option<&Map> {
     Some(&shard.status.as_ref()?.assignment.as_ref()?.map)
 }
 
-fn conflict(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Option<String> {
+fn conflict(
+    wanted: &Sharding,
+    map: &Map,
+    seen: &SeenShards,
+    needed: &BTreeSet<u32>,
+) -> Option<String> {
     let count = map.partitions.len();
     if count != wanted.partitions as usize {
         return Some(format!(
-            "the data has {count} partitions; set spec.partitions to that number"
+            "the data has {count} partitions; create the resource again with that number in spec.partitions"
         ));
     }
-    let is_foreign = |shard: &SeenShard| map_of(shard).is_some_and(|it| it.id != map.id);
-    let (number, _) = seen.iter().find(|(_, shard)| is_foreign(shard))?;
-    let name = wanted.shard_name(*number);
+    let is_foreign = |number: &&u32| {
+        let status = seen.get(number).and_then(|it| it.status.as_ref());
+        let held = status.and_then(|it| it.assignment.as_ref());
+        held.is_some_and(|it| it.map.id != map.id || it.shard != **number)
+    };
+    let name = wanted.shard_name(*needed.iter().find(is_foreign)?);
     Some(format!(
-        "the volumes of {name} belong to another cluster; delete them, or choose another name"
+        "the volumes of {name} belong to another cluster or shard; delete them, or choose another name"
     ))
+}
+
+/// Whether no shard can have acted on a newer map, and all have reported their leftovers under this one.
+fn may_change(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
+    let has_confirmed = |number: &u32| match seen.get(number).and_then(SeenShard::epoch) {
+        // A new shard that refuses the map can be taken out again.
+        Some(0) => *number >= wanted.shards && !is_used(map, *number),
+        epoch => epoch == Some(map.epoch),
+    };
+    !wanted.template.is_paused() && map.shards.keys().all(has_confirmed)
+}
+
+/// Whether a shard owns or receives a partition.
+pub(super) fn is_used(map: &Map, shard: u32) -> bool {
+    map.partitions.iter().any(|it| it.involves(shard))
 }
 
 fn first(wanted: &Sharding, seen: &SeenShards) -> Map {
@@ -112,14 +144,13 @@ fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
             };
         }
     }
-    // A shard with an older map would report neither its leftovers nor a move that a lost map has ordered.
-    let is_informed =
-        |number: &u32| seen.get(number).and_then(SeenShard::epoch) == Some(current.epoch);
-    if map == *current && map.shards.keys().all(is_informed) {
+    // The old shard reports its leftovers only once it has the map that completes the move.
+    if map == *current {
         while start_move(wanted, &mut map, seen) {}
-        let is_used = |number: u32| map.partitions.iter().any(|it| it.involves(number));
         map.shards.retain(|number, _| {
-            *number < wanted.shards || is_used(*number) || !leftovers(seen, *number).is_empty()
+            *number < wanted.shards
+                || is_used(current, *number)
+                || !leftovers(seen, *number).is_empty()
         });
     }
     map.epoch += u64::from(map != *current);

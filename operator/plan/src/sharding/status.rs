@@ -5,8 +5,9 @@ use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::Map;
 
-use super::map::{MapPlan, surplus};
+use super::map::{MapPlan, is_used, surplus};
 use super::{SeenShards, Sharding};
+use crate::events::{Event, Reason};
 
 /// Whether a condition holds, its reason and its message.
 type Verdict = (bool, &'static str, String);
@@ -62,6 +63,26 @@ pub fn status(
     }
 }
 
+/// Returns the moves that a change of the map has ordered or completed.
+pub fn events(wanted: &Sharding, old: &Map, new: &Map) -> Vec<Event> {
+    let entries = new.numbered().zip(&old.partitions);
+    let changed = entries.filter(|((_, new), old)| new != old);
+    let events = changed.map(|((number, new), _)| {
+        let owner = wanted.shard_name(new.shard);
+        match new.to.map(|to| wanted.shard_name(to)) {
+            Some(to) => Event::new(
+                Reason::MoveStarted,
+                format!("partition {number} moves from {owner} to {to}"),
+            ),
+            None => Event::new(
+                Reason::MoveCompleted,
+                format!("partition {number} belongs to {owner}"),
+            ),
+        }
+    });
+    events.collect()
+}
+
 fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
     let moving = map.numbered().filter_map(|(partition, entry)| {
         let to = entry.to?;
@@ -99,7 +120,7 @@ fn ready(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards, moves_left: u32) 
     }
     let is_needed = |number: &&u32| {
         let map = plan.map.as_ref();
-        map.is_none_or(|map| map.partitions.iter().any(|it| it.involves(**number)))
+        map.is_none_or(|map| is_used(map, **number))
     };
     let mut needed = plan.shards.iter().filter(is_needed);
     match (needed.find_map(|it| trouble(wanted, seen, *it)), moves_left) {
@@ -122,10 +143,18 @@ fn balanced(
     seen: &SeenShards,
     (moves, moves_left): (&[MoveStatus], u32),
 ) -> Verdict {
+    if let Some(conflict) = &plan.conflict {
+        return (false, "Conflict", conflict.clone());
+    }
     let mut all = plan.shards.iter();
     let is_exact = seen.keys().copied().eq(0..wanted.shards);
     match (moves.first(), all.find_map(|it| trouble(wanted, seen, *it))) {
-        (Some(one), _) => {
+        _ if moves_left > 0 && wanted.template.is_paused() => (
+            false,
+            "Paused",
+            "no move starts or ends while the template has `pause`".into(),
+        ),
+        (Some(one), None) => {
             let (partition, to) = (one.partition, &one.to);
             (
                 false,
@@ -133,7 +162,7 @@ fn balanced(
                 format!("partition {partition} moves to {to}; {moves_left} left"),
             )
         }
-        (None, Some(trouble)) if moves_left > 0 || plan.map.is_none() => {
+        (_, Some(trouble)) if moves_left > 0 || plan.map.is_none() || !is_exact => {
             (false, "Waiting", trouble)
         }
         _ if moves_left > 0 => (false, "Moving", format!("{moves_left} left")),

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tandem_api::sharded_cluster::{PARTITIONS_MAX, shard_name};
+use tandem_api::instances::{Backup, RestoreFrom};
+use tandem_api::sharded_cluster::{NO_ARCHIVE, PARTITIONS_MAX, shard_name};
 use tandem_api::{DoubleMasterSpec, ShardedCluster, SingleMasterSpec};
 
 /// A valid `ShardedCluster`.
@@ -63,6 +64,10 @@ impl Sharding {
             (Some(single), None) => ShardSpec::Single(single),
             (None, None) => ShardSpec::Single(SingleMasterSpec::with_defaults()),
         };
+        let (backup, restore) = template.backups();
+        if backup.is_some_and(|it| it.archive) || restore.is_some_and(|it| it.until.is_some()) {
+            return Err(format!("spec.template: {NO_ARCHIVE}"));
+        }
         let partitions = spec.partitions.to_string();
         for (key, value) in [("cluster-enabled", "yes"), ("databases", &partitions)] {
             if template
@@ -98,6 +103,28 @@ impl Sharding {
 }
 
 impl ShardSpec {
+    /// Whether a shard has replicas.
+    pub fn has_replicas(&self) -> bool {
+        match self {
+            Self::Single(spec) => spec.replicas > 0,
+            Self::Double(spec) => spec.replicas_per_master > 0,
+        }
+    }
+
+    pub(super) fn is_paused(&self) -> bool {
+        match self {
+            Self::Single(spec) => spec.pause,
+            Self::Double(spec) => spec.pause,
+        }
+    }
+
+    fn backups(&self) -> (Option<&Backup>, Option<&RestoreFrom>) {
+        match self {
+            Self::Single(spec) => (spec.backup.as_ref(), spec.restore_from.as_ref()),
+            Self::Double(spec) => (spec.backup.as_ref(), spec.restore_from.as_ref()),
+        }
+    }
+
     fn config_mut(&mut self) -> &mut BTreeMap<String, String> {
         match self {
             Self::Single(spec) => &mut spec.config,

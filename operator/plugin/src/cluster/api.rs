@@ -12,11 +12,11 @@ use kube::core::Object;
 use kube::{Api, Client};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tandem_api::Duplication;
 use tandem_api::hub_cluster::Member;
 use tandem_api::instances::{
     Auth, FailoverSummary, FleetStatus, Maintenance, Resources, Sync, Tls, secret_name,
 };
+use tandem_api::{Duplication, ShardedCluster};
 use tandem_config::deployment::password_in;
 use tandem_operator_core::instance_client::{Access, Identity};
 use tandem_operator_core::resource::kinds;
@@ -98,6 +98,17 @@ impl Cluster {
         self.of_any_kind("get", name, get).await
     }
 
+    /// Returns the `ShardedCluster` with this name, unless the name is that of a resource with instances.
+    pub(crate) async fn sharded(&self, name: &str) -> Result<Option<ShardedCluster>, Error> {
+        match self.resource(name).await {
+            Err(Error::Sharded(_)) => {
+                let found = self.api().get_opt(name).await;
+                found.map_err(Error::api(format!("get shardedclusters/{name}")))
+            }
+            other => other.map(|_| None),
+        }
+    }
+
     /// Calls the API for the resource with this name. Names are unique across kinds.
     async fn of_any_kind(
         &self,
@@ -119,6 +130,9 @@ impl Cluster {
                     return Err(Error::api(what)(error));
                 }
             }
+        }
+        if let Ok(Some(_)) = self.api::<ShardedCluster>().get_metadata_opt(name).await {
+            return Err(Error::Sharded(name.into()));
         }
         Err(if is_installed {
             Error::Missing {
@@ -231,7 +245,8 @@ impl Cluster {
             .await
             .map_err(Error::api("list events"))?
             .items;
-        let kinds: Vec<String> = kinds::resources().map(|kind| kind.kind).collect();
+        let mut kinds: Vec<String> = kinds::resources().map(|kind| kind.kind).collect();
+        kinds.push("ShardedCluster".into());
         let is_ours = |kind: Option<&String>| kind.is_some_and(|kind| kinds.contains(kind));
         found.retain(|event| is_ours(event.involved_object.kind.as_ref()));
         found.sort_by_key(last_seen_ms);

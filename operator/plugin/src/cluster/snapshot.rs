@@ -37,6 +37,20 @@ pub(crate) struct EventSnapshot {
     pub(crate) message: String,
 }
 
+impl EventSnapshot {
+    /// Reads the events of a resource, oldest first.
+    pub(crate) async fn all(cluster: &Cluster, name: &str) -> Result<Vec<Self>, Error> {
+        let events = cluster.events(name).await?.into_iter();
+        let events = events.map(|event| Self {
+            at: rfc3339(last_seen_ms(&event).unsigned_abs()),
+            severity: event.type_.unwrap_or_default(),
+            reason: event.reason.unwrap_or_default(),
+            message: event.message.unwrap_or_default(),
+        });
+        Ok(events.collect())
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Snapshot {
@@ -135,17 +149,7 @@ impl Snapshot {
     /// Reads everything.
     pub(crate) async fn take_with_events(cluster: &Cluster, name: &str) -> Result<Self, Error> {
         let mut snapshot = Self::take_with_operator(cluster, name).await?;
-        snapshot.events = cluster
-            .events(name)
-            .await?
-            .iter()
-            .map(|event| EventSnapshot {
-                at: rfc3339(last_seen_ms(event).unsigned_abs()),
-                severity: event.type_.clone().unwrap_or_default(),
-                reason: event.reason.clone().unwrap_or_default(),
-                message: event.message.clone().unwrap_or_default(),
-            })
-            .collect();
+        snapshot.events = EventSnapshot::all(cluster, name).await?;
         Ok(snapshot)
     }
 

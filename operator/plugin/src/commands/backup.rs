@@ -6,6 +6,7 @@ use std::time::Duration;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use kube::api::{ListParams, LogParams, ObjectMeta, PostParams};
 use kube::{Resource as _, ResourceExt as _};
+use tandem_api::sharded_cluster::shard_name;
 use tandem_kubernetes::names::{self, BACKUP_OF, CONTAINER, JOB_NAME};
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
@@ -53,7 +54,11 @@ async fn run(
     arguments: Option<Vec<String>>,
     timeout: Duration,
 ) -> Result<(), Error> {
-    let name = create(cluster, resource, arguments).await?;
+    // The Job of the first shard follows the map to all others.
+    let name = match cluster.sharded(resource).await? {
+        Some(_) => create(cluster, &shard_name(resource, 0), arguments).await?,
+        None => create(cluster, resource, arguments).await?,
+    };
     view::complain(&format!("waiting for job/{name}\n"));
     let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
     let has_succeeded = loop {
@@ -109,7 +114,7 @@ async fn create(
     let schedule = found.filter(is_own).ok_or_else(|| {
         Error::invalid(
             format!("`{resource}` has no store for backups"),
-            "set spec.backup; docs/operations/backup.md has examples",
+            "set spec.backup, or backup in the template of a ShardedCluster; docs/operations/backup.md has examples",
         )
     })?;
     let owner_references = Some(schedule.owner_ref(&()).into_iter().collect());

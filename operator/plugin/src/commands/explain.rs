@@ -3,6 +3,7 @@
 
 use std::fmt::Write as _;
 
+use tandem_api::Condition;
 use tandem_api::hub_cluster::HUB;
 use tandem_api::instances::{MemberStatus, SyncMode};
 use tandem_operator_core::view;
@@ -10,13 +11,17 @@ use tandem_plan::report::FailoverReport;
 use tandem_proto::status::quorum::majority_of;
 
 use crate::cluster::api::Cluster;
-use crate::cluster::snapshot::Snapshot;
+use crate::cluster::snapshot::{EventSnapshot, Snapshot};
 use crate::error::Error;
 
 /// Number of recent events to show.
 const EVENTS_SHOWN: usize = 15;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {
+    if let Some(object) = cluster.sharded(name).await? {
+        view::put(&super::sharded::explain(cluster, &object).await?);
+        return Ok(());
+    }
     let snapshot = Snapshot::take_with_events(cluster, name).await?;
     view::put(&render(&snapshot));
     Ok(())
@@ -29,7 +34,7 @@ pub(crate) fn render(snapshot: &Snapshot) -> String {
         "{} in namespace {}, as of {}",
         snapshot.name, snapshot.namespace, snapshot.status.observed_at
     );
-    conditions(&mut text, snapshot);
+    conditions(&mut text, &snapshot.status.conditions);
     waiting(&mut text, snapshot);
     for slot in snapshot.status.group_names() {
         outlook(&mut text, snapshot, slot);
@@ -56,13 +61,13 @@ pub(crate) fn render(snapshot: &Snapshot) -> String {
     if let Some(report) = &snapshot.earlier_failure_report {
         failover(&mut text, "LAST FAILURE", report);
     }
-    events(&mut text, snapshot);
+    events(&mut text, &snapshot.events);
     text
 }
 
-fn conditions(text: &mut String, snapshot: &Snapshot) {
+pub(super) fn conditions(text: &mut String, conditions: &[Condition]) {
     text.push_str("\nCONDITIONS\n");
-    for condition in &snapshot.status.conditions {
+    for condition in conditions {
         let _ = write!(
             text,
             "  {:<16} {:<8} {:<20} since {}",
@@ -254,17 +259,17 @@ fn failover(text: &mut String, title: &str, report: &FailoverReport) {
     }
 }
 
-fn events(text: &mut String, snapshot: &Snapshot) {
+pub(super) fn events(text: &mut String, events: &[EventSnapshot]) {
     text.push_str("\nEVENTS\n");
-    let skipped = snapshot.events.len().saturating_sub(EVENTS_SHOWN);
-    for event in snapshot.events.iter().skip(skipped) {
+    let skipped = events.len().saturating_sub(EVENTS_SHOWN);
+    for event in events.iter().skip(skipped) {
         let _ = writeln!(
             text,
             "  {} {:<7} {:<18} {}",
             event.at, event.severity, event.reason, event.message
         );
     }
-    if snapshot.events.is_empty() {
+    if events.is_empty() {
         text.push_str("  none are kept\n");
     }
 }

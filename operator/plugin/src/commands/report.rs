@@ -13,14 +13,14 @@ use kube::api::{ApiResource, DynamicObject, ListParams, LogParams};
 use kube::{Api, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
-use tandem_api::{Duplication, InstanceName};
+use tandem_api::{Duplication, InstanceName, ShardedCluster, labels};
 use tandem_kubernetes::names::{self, CONTAINER};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
 use tandem_operator_core::resource::{kinds, yaml};
 use tandem_operator_core::view;
 
-use super::explain;
+use super::{explain, sharded};
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Snapshot;
 use crate::cluster::tunnel::Tunnel;
@@ -40,7 +40,7 @@ struct Report<'c> {
 
 pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> Result<(), Error> {
     if let Some(name) = only {
-        cluster.resource(name).await?;
+        cluster.sharded(name).await?;
     }
     let mut report = Report {
         cluster,
@@ -59,7 +59,9 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
     };
     report.add("Kubernetes", version).await;
     let mut outcome = Ok(());
-    for kind in kinds::resources().chain([ApiResource::erase::<Duplication>(&())]) {
+    let sharded = ApiResource::erase::<ShardedCluster>(&());
+    let others = [ApiResource::erase::<Duplication>(&()), sharded.clone()];
+    for kind in kinds::resources().chain(others) {
         let api = Api::<DynamicObject>::namespaced_with(
             cluster.client.clone(),
             &cluster.namespace,
@@ -70,7 +72,10 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
             Err(error) => {
                 let note = format!("not available: {}", chain(&error));
                 report.add(&kind.plural, async { Ok(note) }).await;
-                outcome = Err(error);
+                // Definitions and Roles of earlier releases lack this kind.
+                if kind != sharded {
+                    outcome = Err(error);
+                }
                 continue;
             }
         };
@@ -83,7 +88,8 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
                 object.name_any(),
                 object.data["spec"]["source"]["name"].as_str(),
             );
-            if only.is_some_and(|only| only != source.unwrap_or(&name)) {
+            let owner = object.labels().get(labels::CLUSTER).map(String::as_str);
+            if only.is_some_and(|only| only != source.unwrap_or(&name) && Some(only) != owner) {
                 continue;
             }
             let title = format!("{} {name}", kind.kind);
@@ -131,6 +137,11 @@ impl Report<'_> {
 
     async fn add_resource(&mut self, name: &str) -> Result<(), Error> {
         let cluster = self.cluster;
+        if let Some(object) = cluster.sharded(name).await? {
+            let title = format!("{name}: explanation");
+            self.add(&title, sharded::explain(cluster, &object)).await;
+            return Ok(());
+        }
         let snapshot = Snapshot::take_with_events(cluster, name).await?;
         view::put(&snapshot.warning().unwrap_or_default());
         self.add(&format!("{name}: explanation"), async {

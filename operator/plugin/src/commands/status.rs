@@ -2,24 +2,41 @@
 
 use std::fmt::Write as _;
 
+use serde::Serialize;
 use tandem_operator_core::resource::yaml;
 use tandem_operator_core::view;
 
+use super::sharded::Overview;
 use crate::args::Output;
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Snapshot;
 use crate::error::Error;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result<(), Error> {
-    let snapshot = Snapshot::take_with_operator(cluster, name).await?;
+    if let Some(object) = cluster.sharded(name).await? {
+        let overview = Overview::take(cluster, &object).await?;
+        return print(&overview, output, Overview::render);
+    }
+    print(
+        &Snapshot::take_with_operator(cluster, name).await?,
+        output,
+        render,
+    )
+}
+
+fn print<T: Serialize>(
+    snapshot: &T,
+    output: Output,
+    render: fn(&T) -> String,
+) -> Result<(), Error> {
     let text = match output {
-        Output::Table => render(&snapshot),
+        Output::Table => render(snapshot),
         Output::Json => {
-            let mut text = serde_json::to_string_pretty(&snapshot).map_err(Error::Json)?;
+            let mut text = serde_json::to_string_pretty(snapshot).map_err(Error::Json)?;
             text.push('\n');
             text
         }
-        Output::Yaml => yaml::to_string(&snapshot).map_err(Error::Yaml)?,
+        Output::Yaml => yaml::to_string(snapshot).map_err(Error::Yaml)?,
     };
     view::put(&text);
     Ok(())

@@ -1,0 +1,204 @@
+//! Starts, updates and stops one controller per `ShardedCluster`, and writes its status.
+//!
+//! The health of the operator does not depend on this watch, so the definition of the kind may be missing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::{join, join_all};
+use kube::runtime::watcher::Event;
+use kube::{Api, Resource as _, ResourceExt as _};
+use tandem_api::condition::rfc3339;
+use tandem_api::sharded_cluster::ShardedClusterStatus;
+use tandem_api::{Condition, ConditionStatus, ShardedCluster};
+use tandem_operator_core::error::chain;
+use tandem_operator_core::sharding::ShardController;
+use tandem_operator_core::system::clock::unix_ms;
+use tandem_operator_core::view::Announcer;
+use tandem_plan::sharding::Sharding;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use super::announce;
+use super::dispatch::{Shared, key_of};
+use super::publish::patch;
+use crate::cache::store::Key;
+use crate::objects::shards::Cluster;
+use crate::runtime::shards::{KubernetesShards, Report};
+use crate::watch::decoded::Decoded;
+use crate::watch::shards::Shards;
+use crate::watch::stream;
+use crate::watch::world::Scope;
+
+/// Minimum interval between writes of a status.
+const WRITE_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+/// Type of the condition that is present while an operation fails.
+const RECONCILED: &str = "Reconciled";
+/// Length of a message in characters. That of the API server can quote a whole specification.
+const MESSAGE_MAX: usize = 1000;
+
+/// The inputs of a controller and of its runtime.
+type Inputs = (watch::Sender<Arc<Sharding>>, watch::Sender<Arc<Cluster>>);
+
+/// A managed cluster. Dropping it aborts its tasks.
+struct Running {
+    uid: Option<String>,
+    report: watch::Sender<Report>,
+    /// `None` until a specification has been valid.
+    inputs: Option<Inputs>,
+    tasks: JoinSet<()>,
+}
+
+/// Runs the controllers of the clusters in `scope`. Never returns.
+pub(super) async fn dispatch(shared: Shared, scope: Scope) {
+    let shards = Arc::new(Shards::new());
+    let streams = scope.streams().into_iter();
+    let clusters = join_all(streams.map(|only| follow(&shared, &shards, only)));
+    join(shards.watch(&shared.world, &scope), clusters).await;
+}
+
+async fn follow(shared: &Shared, shards: &Arc<Shards>, only: Option<String>) {
+    let mut events = stream::watch::<ShardedCluster>(shared.world.api(only.as_deref()), None);
+    let (mut all, mut listed) = (BTreeMap::<Key, Running>::new(), BTreeSet::new());
+    while let Some(event) = events.next().await {
+        match event {
+            Ok(Event::Init) => listed.clear(),
+            Ok(Event::InitApply(one) | Event::Apply(one)) => {
+                let key = key_of(&one);
+                let known = all.remove(&key).filter(|it| it.uid == one.uid());
+                if one.meta().deletion_timestamp.is_none() {
+                    let mut running = known.unwrap_or_else(|| Running::new(shared, &one));
+                    running.take(shared, shards, &one);
+                    listed.insert(key.clone());
+                    all.insert(key, running);
+                }
+            }
+            Ok(Event::InitDone) => all.retain(|key, _| listed.contains(key)),
+            Ok(Event::Delete(one)) => {
+                all.remove(&key_of(&one));
+                listed.remove(&key_of(&one));
+            }
+            Err(_) => {}
+        }
+    }
+}
+
+impl Running {
+    fn new(shared: &Shared, decoded: &Decoded<ShardedCluster>) -> Self {
+        let key = key_of(decoded);
+        let object = decoded.object.as_ref().ok();
+        let written = object.and_then(|it| it.status.clone()).unwrap_or_default();
+        let (report, reports) = watch::channel(Report {
+            status: written.clone(),
+            ..Report::default()
+        });
+        let mut tasks = JoinSet::new();
+        let api = shared.world.api(Some(&key.namespace));
+        tasks.spawn(write_status(api, key, reports, written));
+        Self {
+            uid: decoded.uid(),
+            report,
+            inputs: None,
+            tasks,
+        }
+    }
+
+    /// Applies a version of the resource. If it is invalid, the last valid one stays in effect.
+    fn take(&mut self, shared: &Shared, shards: &Arc<Shards>, decoded: &Decoded<ShardedCluster>) {
+        let generation = decoded.meta().generation.unwrap_or(1);
+        if self.report.borrow().generation == generation {
+            return;
+        }
+        let cluster = read(decoded, &shared.image).map(Arc::new);
+        self.report.send_modify(|report| {
+            (report.generation, report.invalid) = (generation, cluster.as_ref().err().cloned());
+        });
+        let Ok(cluster) = cluster else {
+            return;
+        };
+        let wanted = Arc::new(cluster.wanted.clone());
+        if let Some((of_controller, of_runtime)) = &self.inputs {
+            of_runtime.send_replace(cluster);
+            of_controller.send_replace(wanted);
+            return;
+        }
+        tracing::info!(resource = %cluster.shared.key, "managing resource");
+        let inputs = (watch::Sender::new(wanted), watch::Sender::new(cluster));
+        let (announcer, events) = Announcer::channel();
+        let about = decoded.object_ref(&());
+        self.tasks
+            .spawn(announce::publish(shared.recorder.clone(), about, events));
+        let caches = (Arc::clone(&shared.world), Arc::clone(shards));
+        let runtime =
+            KubernetesShards::new(caches, inputs.1.subscribe(), self.report.clone(), announcer);
+        let conditions = self.report.borrow().status.conditions.clone();
+        let mut controller =
+            ShardController::new(inputs.0.subscribe(), Arc::new(runtime), conditions);
+        self.tasks.spawn(async move { controller.run().await });
+        self.inputs = Some(inputs);
+    }
+}
+
+fn read(decoded: &Decoded<ShardedCluster>, image: &str) -> Result<Cluster, String> {
+    let (Ok(object), None) = (&decoded.object, &decoded.problem) else {
+        let problem = decoded.problem.as_deref().unwrap_or_default();
+        return Err(format!("{problem}; correct it"));
+    };
+    let cluster = Cluster::read(object, Sharding::of(object)?, image);
+    cluster.map_err(|error| format!("spec.template: {}", chain(&error)))
+}
+
+async fn write_status(
+    api: Api<Decoded<ShardedCluster>>,
+    key: Key,
+    mut reports: watch::Receiver<Report>,
+    mut written: ShardedClusterStatus,
+) {
+    while reports.changed().await.is_ok() {
+        let status = compose(&reports.borrow_and_update(), &written.conditions);
+        if status == written {
+            continue;
+        }
+        if let Err(error) = Box::pin(patch(&api, &key.name, &status)).await {
+            tracing::warn!(resource = %key, error = %chain(&error), "failed to write the status, retrying");
+            reports.mark_changed();
+            sleep(RETRY_DELAY).await;
+        } else {
+            written = status;
+            sleep(WRITE_INTERVAL).await;
+        }
+    }
+}
+
+/// Adds the problems that the planner does not know to its status.
+fn compose(report: &Report, previous: &[Condition]) -> ShardedClusterStatus {
+    let mut status = report.status.clone();
+    let mut refuse = |kind: &str, reason: &str, message: &str| {
+        let condition = Condition {
+            kind: kind.into(),
+            status: ConditionStatus::False,
+            reason: reason.into(),
+            message: message.chars().take(MESSAGE_MAX).collect(),
+            observed_generation: report.generation,
+            last_transition_time: rfc3339(unix_ms()),
+        };
+        status.conditions.retain(|old| old.kind != kind);
+        status.conditions.push(condition.keep_transition(previous));
+    };
+    if let Some(failure) = report.failures.values().next() {
+        refuse(RECONCILED, "Failed", failure);
+        let mut planned = report.status.conditions.iter();
+        if !planned.any(|it| it.kind == "Ready" && it.status == ConditionStatus::True) {
+            refuse("Ready", "Failed", failure);
+        }
+    }
+    if let Some(problem) = &report.invalid {
+        refuse("Ready", "InvalidSpecification", problem);
+        status.observed_generation = report.generation;
+    }
+    status
+}

@@ -1,0 +1,148 @@
+//! The objects of a `ShardedCluster`: its shards, its map, and the Service for the first connection of a client.
+
+use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceSpec};
+use kube::Resource as _;
+use serde_json::{Value, json};
+use tandem_api::instances::RestoreFrom;
+use tandem_api::{DoubleMaster, Object as _, ShardedCluster, SingleMaster, labels};
+use tandem_plan::Kind;
+use tandem_plan::sharding::{ShardSpec, Sharding};
+use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
+use tandem_proto::Address;
+use tandem_proto::shards::{Map, Shard};
+
+use super::children::{Child, child};
+use super::meta::meta;
+use super::service::port;
+use crate::desired::Desired;
+use crate::error::Error;
+use crate::names::{self, PORT_REDIS, READER};
+
+/// Key of the map in its `ConfigMap`.
+pub(crate) const MAP_KEY: &str = "map.json";
+
+/// Desired state of a `ShardedCluster`.
+#[derive(Debug)]
+pub struct Cluster {
+    pub wanted: Sharding,
+    /// The template, as a resource with the name, kind and uid of the cluster. It describes what the shards share.
+    pub shared: Desired,
+}
+
+impl Cluster {
+    /// Validates the template of `object`. `image` is the default image.
+    pub fn read(object: &ShardedCluster, wanted: Sharding, image: &str) -> Result<Self, Error> {
+        fn read<K: Kind>(
+            mut of: K,
+            object: &ShardedCluster,
+            image: &str,
+        ) -> Result<Desired, Error> {
+            of.meta_mut().clone_from(&object.metadata);
+            of.meta_mut().annotations = Some([(labels::SECURED.into(), "true".into())].into());
+            Ok(Desired::read(&of, image)?.1)
+        }
+        let mut shared = match wanted.template.clone() {
+            ShardSpec::Single(spec) => read(SingleMaster::new("", spec), object, image),
+            ShardSpec::Double(spec) => read(DoubleMaster::new("", spec), object, image),
+        }?;
+        shared.kind = "ShardedCluster";
+        shared.owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
+        let common = &mut shared.valid.common_metadata.labels;
+        common.insert(labels::CLUSTER.into(), wanted.name.clone());
+        Ok(Self { wanted, shared })
+    }
+
+    /// Returns the kind of the shards.
+    pub(crate) fn shard_kind(&self) -> &'static str {
+        match self.wanted.template {
+            ShardSpec::Single(_) => SingleMaster::KIND,
+            ShardSpec::Double(_) => DoubleMaster::KIND,
+        }
+    }
+
+    /// Returns the addresses of the Services of a shard.
+    pub fn addresses(&self, number: u32) -> Shard {
+        let (name, namespace) = (self.wanted.shard_name(number), &self.shared.key.namespace);
+        let address = |suffix| Address {
+            host: format!("{name}-{suffix}.{namespace}.svc"),
+            port: PORT_REDIS,
+        };
+        Shard {
+            primary: address(SUFFIX_RW),
+            replicas: self
+                .wanted
+                .template
+                .has_replicas()
+                .then(|| address(SUFFIX_RO)),
+        }
+    }
+
+    /// Returns what a shard restores if it is created now. Only the shards of the first map restore.
+    pub fn restore_of_new(&self, number: u32, map: Option<&Map>) -> Option<&RestoreFrom> {
+        let is_original = map.is_none_or(|map| {
+            let mut partitions = map.partitions.iter();
+            partitions.any(|it| it.shard == number && it.moves == 0)
+        });
+        self.shared
+            .valid
+            .restore_from
+            .as_ref()
+            .filter(|_| is_original)
+    }
+
+    /// Builds the resource of a shard.
+    pub fn shard(&self, number: u32, restore: Option<&RestoreFrom>) -> Value {
+        let valid = &self.shared.valid;
+        let mut spec = match &self.wanted.template {
+            ShardSpec::Single(spec) => json!(spec),
+            ShardSpec::Double(spec) => json!(spec),
+        };
+        let mut auth = valid.auth.clone();
+        auth.secret_name.clone_from(&valid.secret_name);
+        // One backup has all partitions. Other shards need the settings only for the pod of their restore.
+        let mut backup = valid
+            .backup
+            .clone()
+            .filter(|_| number == 0 || restore.is_some());
+        if let Some(backup) = backup.as_mut().filter(|_| number > 0) {
+            backup.schedule = None;
+        }
+        spec["auth"] = json!(auth);
+        spec["backup"] = json!(backup);
+        spec["restoreFrom"] = json!(restore);
+        spec["commonMetadata"] = json!(valid.common_metadata);
+        if let Some(fields) = spec.as_object_mut() {
+            fields.retain(|_, value| !value.is_null());
+        }
+        json!({
+            "apiVersion": ShardedCluster::api_version(&()),
+            "kind": self.shard_kind(),
+            "metadata": meta(&self.shared, &self.wanted.shard_name(number)),
+            "spec": spec,
+        })
+    }
+
+    /// Builds the `ConfigMap`. It is deleted with the cluster: retained volumes have their own copies.
+    pub(crate) fn map(&self, map: &Map) -> ConfigMap {
+        ConfigMap {
+            metadata: meta(&self.shared, &names::shard_map(&self.wanted.name)),
+            data: Some([(MAP_KEY.into(), json!(map).to_string())].into()),
+            ..ConfigMap::default()
+        }
+    }
+
+    /// Builds the Service that leads to any shard. It selects the pods of `-ro`, which has none during a restore.
+    pub(crate) fn seed(&self) -> Option<Child> {
+        let mut selector = names::cluster_selector(&self.wanted.name);
+        selector.insert(READER.into(), "true".into());
+        child(&Service {
+            metadata: meta(&self.shared, &self.wanted.name),
+            spec: Some(ServiceSpec {
+                selector: Some(selector),
+                ports: Some(vec![port("redis", PORT_REDIS)]),
+                ..ServiceSpec::default()
+            }),
+            ..Service::default()
+        })
+    }
+}

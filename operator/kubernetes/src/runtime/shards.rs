@@ -1,0 +1,386 @@
+//! The implementation of `ShardRuntime`: shards are resources that the cluster owns, and the map is a `ConfigMap`.
+//!
+//! Shards are written by server-side apply, so fields that the template does not set, such as those of `kubectl tandem
+//! fence`, stay as they are. A steady state needs no requests.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::ResourceExt as _;
+use kube::api::{DynamicObject, Patch, PatchParams};
+use parking_lot::Mutex;
+use serde_json::json;
+use tandem_api::labels;
+use tandem_api::sharded_cluster::{ShardedClusterStatus, shard_number};
+use tandem_config::deployment::password_in;
+use tandem_operator_core::error::chain;
+use tandem_operator_core::instance_client::Access;
+use tandem_operator_core::runtime::Claimed;
+use tandem_operator_core::sharding::{ShardRuntime, ShardView};
+use tandem_operator_core::view::Announcer;
+use tandem_plan::Address;
+use tandem_plan::sharding::{self, Sharding};
+use tandem_proto::shards::Map;
+use tokio::sync::watch;
+
+use super::certificate::Certificate;
+use super::owned::Owned;
+use super::password::random;
+use super::secret::{self, Replacement, SecretValue};
+use crate::cache::store::Key;
+use crate::error::Error;
+use crate::names::{self, FIELD_OWNER, PORT_REDIS, create_params};
+use crate::objects::pod::hash;
+use crate::objects::shards::{Cluster, MAP_KEY};
+use crate::ownership;
+use crate::watch::shards::{ShardObject, Shards, Status};
+use crate::watch::world::World;
+use crate::write::failures::{Part, Target};
+use crate::write::writer::Writes;
+
+/// The parts of the status of a cluster.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub(crate) struct Report {
+    /// The status of the latest plan.
+    pub(crate) status: ShardedClusterStatus,
+    /// The latest generation of the resource.
+    pub(crate) generation: i64,
+    /// Why that generation is not applied.
+    pub(crate) invalid: Option<String>,
+    /// The operations whose latest attempt has failed, and why.
+    pub(crate) failures: BTreeMap<&'static str, String>,
+}
+
+/// The credentials that all shards share.
+#[derive(Debug, Default)]
+struct Credentials {
+    password: SecretValue,
+    certificate: Certificate,
+    access: Access,
+}
+
+/// The uid and generation that a shard had after a write, and a hash of what was written.
+type Applied = (Option<String>, Option<i64>, String);
+
+/// Runs the shards of one cluster.
+pub(crate) struct KubernetesShards {
+    world: Arc<World>,
+    shards: Arc<Shards>,
+    cluster: watch::Receiver<Arc<Cluster>>,
+    report: watch::Sender<Report>,
+    announcer: Announcer,
+    writes: Writes,
+    credentials: tokio::sync::Mutex<Credentials>,
+    applied: Mutex<BTreeMap<u32, Applied>>,
+}
+
+fn target(kind: &'static str, name: String) -> Target {
+    let part = Part::Whole;
+    Target { kind, name, part }
+}
+
+fn parse(object: &DynamicObject) -> Result<Map, Error> {
+    let text = object.data["data"][MAP_KEY].as_str().unwrap_or_default();
+    let map = serde_json::from_str(text).ok().filter(Map::is_valid);
+    map.ok_or_else(|| Error::InvalidMap(object.name_any()))
+}
+
+impl KubernetesShards {
+    pub(crate) fn new(
+        (world, shards): (Arc<World>, Arc<Shards>),
+        cluster: watch::Receiver<Arc<Cluster>>,
+        report: watch::Sender<Report>,
+        announcer: Announcer,
+    ) -> Self {
+        Self {
+            writes: Writes::new(Arc::clone(&world)),
+            world,
+            shards,
+            cluster,
+            report,
+            announcer,
+            credentials: tokio::sync::Mutex::default(),
+            applied: Mutex::default(),
+        }
+    }
+
+    fn cluster(&self) -> Arc<Cluster> {
+        Arc::clone(&self.cluster.borrow())
+    }
+
+    /// Records the outcome of an operation for the status, and returns it.
+    fn note<T>(&self, operation: &'static str, outcome: Result<T, Error>) -> Result<T, Error> {
+        let failure = outcome.as_ref().err().map(|error| chain(error));
+        self.report.send_if_modified(|report| {
+            let before = match failure.clone() {
+                Some(failure) => report.failures.insert(operation, failure),
+                None => report.failures.remove(operation),
+            };
+            before != failure
+        });
+        outcome
+    }
+
+    /// Returns a cached object of the cluster.
+    fn cached(&self, cluster: &Cluster, kind: &str, name: &str) -> Option<Arc<DynamicObject>> {
+        let object = self
+            .world
+            .children
+            .get(kind)?
+            .get(&cluster.shared.key, name)?;
+        let check = ownership::check(kind, &object.metadata, &cluster.shared);
+        check.is_ok().then_some(object)
+    }
+
+    fn stored(&self, cluster: &Cluster) -> Option<Arc<DynamicObject>> {
+        self.cached(
+            cluster,
+            "ConfigMap",
+            &names::shard_map(&cluster.wanted.name),
+        )
+    }
+
+    /// Returns the resources that the cluster owns, by number.
+    async fn own(&self, cluster: &Cluster) -> BTreeMap<u32, Arc<ShardObject>> {
+        let kind = cluster.shard_kind();
+        let all = self.shards.of(&cluster.shared.key, kind).await.into_iter();
+        all.filter(|(_, it)| ownership::check(kind, &it.metadata, &cluster.shared).is_ok())
+            .filter_map(|(name, it)| Some((shard_number(&cluster.wanted.name, &name)?, it)))
+            .collect()
+    }
+
+    /// Reads the Secrets if they have changed, and creates or restores the generated one.
+    async fn access(&self, cluster: &Cluster) -> Result<Access, Error> {
+        let (world, desired) = (&*self.world, &cluster.shared);
+        let (own, valid) = (Owned { world, desired }, &desired.valid);
+        let known = &mut *self.credentials.lock().await;
+        if let Some(identity) = known.certificate.read(own).await? {
+            known.access.identity = Some(identity);
+        }
+        let Some(name) = &valid.secret_name else {
+            return Ok(known.access.clone());
+        };
+        let passwords = &mut known.access.passwords;
+        if passwords.is_empty() {
+            passwords.extend(self.published_password(cluster).await?);
+        }
+        let is_users = valid.auth.secret_name.is_some() || known.password.is_foreign(name, desired);
+        let replacement = Replacement {
+            value: passwords.first().cloned().map_or_else(random, Ok)?,
+            annotations: BTreeMap::new(),
+        };
+        let replacement = Some(replacement).filter(|_| !is_users && !valid.pause);
+        let place = (name.as_str(), valid.auth.key());
+        known
+            .password
+            .refresh(own, &self.writes, place, replacement)
+            .await?;
+        // The shards take over a new password one by one.
+        if let Some(value) = known.password.value.as_deref().map(password_in)
+            && passwords.first().is_none_or(|first| first != value)
+        {
+            passwords.truncate(1);
+            passwords.insert(0, value.into());
+        }
+        match &known.password.problem {
+            Some(problem) if passwords.is_empty() => Err(Error::Secret(problem.clone())),
+            _ => Ok(known.access.clone()),
+        }
+    }
+
+    /// Returns the password that the first shard has. Its Secret may have been deleted while no operator was running.
+    async fn published_password(&self, cluster: &Cluster) -> Result<Option<String>, Error> {
+        let Key { namespace, name } = &cluster.shared.key;
+        let of_shard = format!("{}-connection", cluster.wanted.shard_name(0));
+        let api = self.world.api::<Secret>(Some(namespace));
+        let found = api.get_opt(&of_shard).await;
+        let found = found.map_err(Error::api("get secret", &of_shard))?;
+        let own = found.filter(|it| it.labels().get(labels::CLUSTER) == Some(name));
+        Ok(own.and_then(|it| secret::text(&it, "password")))
+    }
+
+    /// Returns the address of the pod that takes the writes of a shard.
+    fn writer(&self, shard: &ShardObject) -> Option<Address> {
+        let key = Key::new(shard.namespace()?, shard.name_any());
+        let pod = self
+            .world
+            .pods
+            .get(&key, shard.status.as_ref()?.writer(&key.name)?)?;
+        Some(Address {
+            host: pod.status.as_ref()?.pod_ip.clone()?,
+            port: PORT_REDIS,
+        })
+    }
+
+    async fn swap(&self, expected: Option<&Map>, map: &Map) -> Result<Claimed, Error> {
+        let cluster = self.cluster();
+        let (desired, mut object) = (&cluster.shared, cluster.map(map));
+        let (live, name) = (self.stored(&cluster), object.name_any());
+        if live.as_deref().map(parse).transpose()?.as_ref() != expected {
+            return Ok(Claimed::Conflict);
+        }
+        let api = self.world.api::<ConfigMap>(Some(&desired.key.namespace));
+        let written = if let Some(live) = live {
+            object.metadata.resource_version = live.resource_version();
+            api.patch(&name, &parameters(), &Patch::Merge(&object))
+                .await
+        } else {
+            api.create(&create_params(), &object).await
+        };
+        let claimed = match written {
+            Ok(_) => Claimed::Yes,
+            Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
+                Claimed::Conflict
+            }
+            Err(error) => return Err(Error::api("write", &name)(error)),
+        };
+        if let Some(old) = expected.filter(|_| claimed == Claimed::Yes) {
+            for event in sharding::events(&cluster.wanted, old, map) {
+                self.announcer.event(&event);
+            }
+        }
+        // This updates the cache, and fails if the name belongs to somebody else.
+        self.writes
+            .read(desired, &target("ConfigMap", name))
+            .await?;
+        Ok(claimed)
+    }
+
+    /// Writes a shard, unless neither it nor the template has changed since the last write.
+    async fn keep_shard(
+        &self,
+        cluster: &Cluster,
+        number: u32,
+        cached: Option<Arc<ShardObject>>,
+    ) -> Result<(), Error> {
+        let applied = |live: &ShardObject| {
+            let object = cluster.shard(number, live.spec.restore_from.as_ref());
+            (live.uid(), live.metadata.generation, hash(&object))
+        };
+        if cached.is_some_and(|it| self.applied.lock().get(&number) == Some(&applied(&it))) {
+            return Ok(());
+        }
+        let (desired, kind) = (&cluster.shared, cluster.shard_kind());
+        let (client, name) = (self.world.client.clone(), cluster.wanted.shard_name(number));
+        let api = kube::Api::<ShardObject>::namespaced_with(
+            client,
+            &desired.key.namespace,
+            &World::resource(kind),
+        );
+        let _permit = self.world.background_writes.acquire().await.ok();
+        let live = api.get_opt(&name).await.map_err(Error::api("get", &name))?;
+        let object = if let Some(live) = live {
+            ownership::check(kind, &live.metadata, desired)?;
+            let mut object = cluster.shard(number, live.spec.restore_from.as_ref());
+            object["metadata"]["uid"] = json!(live.uid());
+            object
+        } else {
+            let map = self.stored(cluster).as_deref().map(parse).transpose()?;
+            let mut object = cluster.shard(number, cluster.restore_of_new(number, map.as_ref()));
+            // No resource has this version, so the request fails if somebody else has just created one.
+            object["metadata"]["resourceVersion"] = "1".into();
+            object
+        };
+        self.writes.check_resource(desired).await?;
+        let written = api
+            .patch(&name, &parameters().force(), &Patch::Apply(&object))
+            .await;
+        let written = written.map_err(Error::api("apply", &name))?;
+        self.applied.lock().insert(number, applied(&written));
+        Ok(())
+    }
+
+    async fn keep_seed(&self, cluster: &Cluster) -> Result<(), Error> {
+        let Some(seed) = cluster.seed() else {
+            return Ok(());
+        };
+        let (desired, target) = (&cluster.shared, target(seed.kind, seed.name().into()));
+        let Some(live) = self.cached(cluster, seed.kind, seed.name()) else {
+            return self.writes.create(desired, &target, seed.value).await;
+        };
+        match seed.difference(&live, &desired.owner) {
+            Some(change) => {
+                self.writes
+                    .merge(desired, &target, &live.metadata, change)
+                    .await
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+fn parameters() -> PatchParams {
+    PatchParams::apply(FIELD_OWNER)
+}
+
+impl ShardRuntime for KubernetesShards {
+    type Error = Error;
+
+    async fn shards(&self) -> Result<BTreeMap<u32, ShardView>, Error> {
+        let cluster = self.cluster();
+        let access = self.note("secrets", Box::pin(self.access(&cluster)).await)?;
+        let view = |(number, shard): (u32, Arc<ShardObject>)| {
+            let is_staying = shard.metadata.deletion_timestamp.is_none();
+            let view = ShardView {
+                addresses: cluster.addresses(number),
+                is_ready: is_staying && shard.status.as_ref().is_some_and(Status::is_ready),
+                writer: self.writer(&shard),
+                access: access.clone(),
+            };
+            (number, view)
+        };
+        Ok(self.own(&cluster).await.into_iter().map(view).collect())
+    }
+
+    async fn map(&self) -> Result<Option<Map>, Error> {
+        let cluster = self.cluster();
+        self.world.listed(&cluster.shared.key.namespace).await;
+        self.note(
+            "map",
+            self.stored(&cluster).as_deref().map(parse).transpose(),
+        )
+    }
+
+    async fn store(&self, expected: Option<&Map>, map: &Map) -> Result<Claimed, Error> {
+        self.note("store", Box::pin(self.swap(expected, map)).await)
+    }
+
+    async fn keep(&self, _wanted: &Sharding, shards: &BTreeSet<u32>) -> Result<(), Error> {
+        let cluster = self.cluster();
+        let own = self.own(&cluster).await;
+        let keep = |number: &u32| self.keep_shard(&cluster, *number, own.get(number).cloned());
+        let kept = join_all(shards.iter().map(keep)).await;
+        let outcome: Result<(), Error> = kept.into_iter().collect();
+        // The round has got this far, so no write of the map is pending.
+        self.note("store", Ok(()))?;
+        if own.keys().all(|number| shards.contains(number)) {
+            self.note("remove", Ok(()))?;
+        }
+        self.note(
+            "keep",
+            outcome.and(Box::pin(self.keep_seed(&cluster)).await),
+        )
+    }
+
+    async fn remove(&self, shard: u32) -> Result<(), Error> {
+        let cluster = self.cluster();
+        let Some(live) = self.own(&cluster).await.remove(&shard) else {
+            return Ok(());
+        };
+        let target = target(cluster.shard_kind(), live.name_any());
+        let deleted = self
+            .writes
+            .delete(&cluster.shared, &target, &live.metadata, None);
+        self.note("remove", Box::pin(deleted).await)
+    }
+
+    fn publish(&self, status: ShardedClusterStatus) {
+        self.report.send_if_modified(|report| {
+            let is_new = report.status != status;
+            report.status = status;
+            is_new
+        });
+    }
+}
