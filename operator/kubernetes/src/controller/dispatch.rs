@@ -47,7 +47,7 @@ const CONCURRENT_STARTS: usize = 8;
 pub struct Shared {
     pub(super) world: Arc<World>,
     is_duplication_enabled: bool,
-    board: Board,
+    pub(super) board: Board,
     pub(super) image: String,
     pub(super) metrics: Arc<Metrics>,
     lease: Option<String>,

@@ -14,6 +14,7 @@ use tandem_api::condition::rfc3339;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_api::{Condition, ConditionStatus, ShardedCluster};
 use tandem_operator_core::error::chain;
+use tandem_operator_core::page::ClusterPanel;
 use tandem_operator_core::sharding::ShardController;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::Announcer;
@@ -98,7 +99,8 @@ impl Running {
         });
         let mut tasks = JoinSet::new();
         let api = shared.world.api(Some(&key.namespace));
-        tasks.spawn(write_status(api, key, reports, written));
+        let panel = shared.board.add_cluster(&key.to_string());
+        tasks.spawn(write_status(api, key, panel, reports, written));
         Self {
             uid: decoded.uid(),
             report,
@@ -155,11 +157,13 @@ fn read(decoded: &Decoded<ShardedCluster>, image: &str) -> Result<Cluster, Strin
 async fn write_status(
     api: Api<Decoded<ShardedCluster>>,
     key: Key,
+    panel: Arc<ClusterPanel>,
     mut reports: watch::Receiver<Report>,
     mut written: ShardedClusterStatus,
 ) {
     while reports.changed().await.is_ok() {
         let status = compose(&reports.borrow_and_update(), &written.conditions);
+        panel.update(&status);
         if status == written {
             continue;
         }

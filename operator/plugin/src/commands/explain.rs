@@ -3,7 +3,6 @@
 
 use std::fmt::Write as _;
 
-use tandem_api::Condition;
 use tandem_api::hub_cluster::HUB;
 use tandem_api::instances::{MemberStatus, SyncMode};
 use tandem_operator_core::view;
@@ -34,7 +33,7 @@ pub(crate) fn render(snapshot: &Snapshot) -> String {
         "{} in namespace {}, as of {}",
         snapshot.name, snapshot.namespace, snapshot.status.observed_at
     );
-    conditions(&mut text, &snapshot.status.conditions);
+    conditions(&mut text, snapshot);
     waiting(&mut text, snapshot);
     for slot in snapshot.status.group_names() {
         outlook(&mut text, snapshot, slot);
@@ -65,9 +64,9 @@ pub(crate) fn render(snapshot: &Snapshot) -> String {
     text
 }
 
-pub(super) fn conditions(text: &mut String, conditions: &[Condition]) {
+fn conditions(text: &mut String, snapshot: &Snapshot) {
     text.push_str("\nCONDITIONS\n");
-    for condition in conditions {
+    for condition in &snapshot.status.conditions {
         let _ = write!(
             text,
             "  {:<16} {:<8} {:<20} since {}",

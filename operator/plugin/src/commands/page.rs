@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 
 use futures::{StreamExt as _, stream};
 use tandem_api::FleetStatus;
+use tandem_api::sharded_cluster::shard_name;
 use tandem_operator_core::page::OPERATOR_PORT;
 use tandem_operator_core::view;
 use tokio::net::{TcpListener, TcpStream};
@@ -15,16 +16,25 @@ use crate::error::Error;
 const CONNECTIONS_MAX: usize = 32;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str, port: u16) -> Result<(), Error> {
-    let object = cluster.resource(name).await?;
+    // Only the status of a shard names the operator.
+    let (object, kind) = if cluster.sharded(name).await?.is_some() {
+        (
+            cluster.resource(&shard_name(name, 0)).await?,
+            "ShardedCluster".to_string(),
+        )
+    } else {
+        let object = cluster.resource(name).await?;
+        let kind = object.types.clone().unwrap_or_default().kind;
+        (object, kind)
+    };
     let status = status_of(&object)?;
     cluster.leader(status).await?;
     let address = SocketAddr::from(([127, 0, 0, 1], port));
     let failed = |source| Error::Listen { address, source };
     let listener = TcpListener::bind(address).await.map_err(failed)?;
     view::put(&format!(
-        "live page: http://{}/#{}/{}/{name}\nCtrl-C ends the forwarding\n",
+        "live page: http://{}/#{kind}/{}/{name}\nCtrl-C ends the forwarding\n",
         listener.local_addr().map_err(failed)?,
-        object.types.as_ref().map_or("", |types| &types.kind),
         cluster.namespace
     ));
     let browsers = stream::poll_fn(|context| listener.poll_accept(context).map(Result::ok));

@@ -8,7 +8,7 @@ use tandem_api::ShardedCluster;
 use tandem_api::sharded_cluster::{ShardedClusterStatus, shard_name};
 use tandem_operator_core::view;
 
-use super::explain::{conditions, events};
+use super::explain::events;
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::{EventSnapshot, Snapshot};
 use crate::error::Error;
@@ -56,33 +56,7 @@ impl Overview {
                 self.generation
             );
         }
-        let mut rows = vec![
-            ["SHARD", "READY", "PARTITIONS", "ADDRESS"]
-                .map(String::from)
-                .to_vec(),
-        ];
-        rows.extend(status.shards.iter().map(|shard| {
-            let (ready, count) = (
-                if shard.ready { "yes" } else { "no" },
-                shard.partitions.len(),
-            );
-            vec![
-                shard.name.clone(),
-                ready.into(),
-                count.to_string(),
-                shard.address.clone(),
-            ]
-        }));
-        let _ = write!(text, "\n{}", view::align(&rows));
-        for one in &status.moves {
-            let (partition, from, to) = (one.partition, &one.from, &one.to);
-            let line = format!(
-                "partition {partition}, {from} -> {to}: {} {}",
-                one.phase, one.message
-            );
-            let _ = writeln!(text, "{}", line.trim_end());
-        }
-        conditions(&mut text, &status.conditions);
+        let _ = write!(text, "\n{}", view::render_cluster(status));
         text
     }
 }
