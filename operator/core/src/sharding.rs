@@ -116,14 +116,20 @@ impl<R: ShardRuntime> ShardController<R> {
     pub async fn reconcile(&mut self) -> Result<bool, R::Error> {
         let wanted = Arc::clone(&self.specification.borrow_and_update());
         let (stored, views) = (self.runtime.map().await?, self.runtime.shards().await?);
-        let mut seen = self.exchange(&views, stored.as_ref()).await;
+        let mut seen = self.exchange(&views, stored.as_ref(), false).await;
         let plan = sharding::plan(&wanted, stored.as_ref(), &seen);
-        if let Some(map) = plan.map.as_ref().filter(|_| plan.map != stored) {
-            if self.runtime.store(stored.as_ref(), map).await? == Claimed::Conflict {
-                return Ok(false);
+        if let Some(map) = &plan.map {
+            let is_changed = plan.map != stored;
+            if is_changed {
+                if self.runtime.store(stored.as_ref(), map).await? == Claimed::Conflict {
+                    return Ok(false);
+                }
+                tracing::info!(cluster = wanted.name, epoch = map.epoch, "map changed");
             }
-            tracing::info!(cluster = wanted.name, epoch = map.epoch, "map changed");
-            seen = self.exchange(&views, Some(map)).await;
+            let is_newest = plan.conflict.is_none() && sharding::is_newest(map, &seen);
+            if is_changed || (is_newest && seen.values().any(|it| it.epoch() == Some(0))) {
+                seen = self.exchange(&views, Some(map), is_newest).await;
+            }
         }
         let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
         let mut conditions = status.conditions.iter();
@@ -149,11 +155,13 @@ impl<R: ShardRuntime> ShardController<R> {
         kept.map(|()| is_settled)
     }
 
-    /// Asks all shards for their status at once, and sends the stored map to those that lack it.
+    /// Asks all shards for their status at once, and sends the stored map to those with an older one. Shards without
+    /// any get it only if it [`is_newest`](sharding::is_newest).
     async fn exchange(
         &mut self,
         views: &BTreeMap<u32, ShardView>,
         map: Option<&Map>,
+        is_newest: bool,
     ) -> SeenShards {
         let (mut lines, mut calls) = (std::mem::take(&mut self.lines), JoinSet::new());
         for (&shard, view) in views {
@@ -169,7 +177,7 @@ impl<R: ShardRuntime> ShardController<R> {
                     is_ready: view.is_ready,
                     ..SeenShard::default()
                 };
-                let asked = ask(&view, &mut line, assignment, &mut seen).await;
+                let asked = ask(&view, &mut line, (assignment, is_newest), &mut seen).await;
                 seen.error = asked.err().map(|error| chain(&error));
                 (shard, seen, line)
             });
@@ -187,7 +195,7 @@ impl<R: ShardRuntime> ShardController<R> {
 async fn ask(
     view: &ShardView,
     line: &mut Option<Line>,
-    assignment: Option<Assignment>,
+    (assignment, is_newest): (Option<Assignment>, bool),
     seen: &mut SeenShard,
 ) -> Result<(), Error> {
     let Some(writer) = &view.writer else {
@@ -198,7 +206,9 @@ async fn ask(
         _ => InstanceClient::connect_with_any(writer, &view.access, COMMAND_TIMEOUT).await?,
     };
     seen.status = Some(client.shard_status().await?);
-    if let Some(assignment) = assignment.filter(|it| seen.epoch() < Some(it.map.epoch)) {
+    let older = |it: &Assignment| u64::from(!is_newest)..it.map.epoch;
+    let epoch = seen.epoch().unwrap_or_default();
+    if let Some(assignment) = assignment.filter(|it| older(it).contains(&epoch)) {
         client.assign(assignment).await?;
         seen.status = Some(client.shard_status().await?);
     }

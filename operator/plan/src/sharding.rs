@@ -15,7 +15,7 @@ mod map;
 mod status;
 mod validate;
 
-pub use map::{MapPlan, plan};
+pub use map::{MapPlan, is_newest, plan};
 pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 

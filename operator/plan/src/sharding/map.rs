@@ -100,6 +100,14 @@ fn may_change(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
     !wanted.template.is_paused() && map.shards.keys().all(has_confirmed)
 }
 
+/// Whether all shards of a map have answered, and none has a newer one. Only then may a shard without a map get it:
+/// with an outdated one, it would serve partitions that have left an earlier shard of its number.
+pub fn is_newest(map: &Map, seen: &SeenShards) -> bool {
+    let epoch = |number| seen.get(number).and_then(SeenShard::epoch);
+    let mut listed = map.shards.keys();
+    listed.all(|number| epoch(number).is_some_and(|it| it <= map.epoch))
+}
+
 /// Whether a shard owns or receives a partition.
 pub(super) fn is_used(map: &Map, shard: u32) -> bool {
     map.partitions.iter().any(|it| it.involves(shard))

@@ -6,7 +6,7 @@ use fastrand::Rng;
 use serde_json::json;
 use tandem_api::ShardedCluster;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
-use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, plan, status};
+use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, is_newest, plan, status};
 use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, Map, Partition, ShardStatus};
 
 /// Validates a specification.
@@ -110,7 +110,7 @@ impl World {
         self.shards.entry(number).or_default()
     }
 
-    fn exchange(&mut self) -> SeenShards {
+    fn exchange(&mut self, is_newest: bool) -> SeenShards {
         let mut all = SeenShards::new();
         for (&number, shard) in self.shards.iter_mut().filter(|(_, it)| it.exists) {
             let seen: &mut SeenShard = all.entry(number).or_default();
@@ -124,6 +124,7 @@ impl World {
                 .stored
                 .as_ref()
                 .filter(|it| it.shards.contains_key(&number))
+                .filter(|_| is_newest || shard.assignment.is_some())
             {
                 shard.assign(number, map);
             }
@@ -140,7 +141,7 @@ impl World {
 
     /// Runs one round of the operator, and lets the shards work. Returns the status.
     pub(super) fn round(&mut self) -> ShardedClusterStatus {
-        let seen = self.exchange();
+        let seen = self.exchange(false);
         let plan = plan(&self.wanted, self.stored.as_ref(), &seen);
         if let Some(map) = plan.map.as_ref().filter(|_| plan.map != self.stored) {
             assert!(map.is_valid(), "{map:?}");
@@ -149,6 +150,9 @@ impl World {
             self.stored = Some(map.clone());
         }
         if self.rng.f32() >= self.mishap {
+            if let Some(map) = &plan.map {
+                self.exchange(plan.conflict.is_none() && is_newest(map, &seen));
+            }
             for number in &plan.shards {
                 self.shard(*number).exists = true;
             }
