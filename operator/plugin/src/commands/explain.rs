@@ -3,12 +3,14 @@
 
 use std::fmt::Write as _;
 
+use tandem_api::ShardedCluster;
 use tandem_api::hub_cluster::HUB;
 use tandem_api::instances::{MemberStatus, SyncMode};
 use tandem_operator_core::view;
 use tandem_plan::report::FailoverReport;
 use tandem_proto::status::quorum::majority_of;
 
+use super::sharded::Overview;
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::{EventSnapshot, Snapshot};
 use crate::error::Error;
@@ -18,12 +20,38 @@ const EVENTS_SHOWN: usize = 15;
 
 pub(crate) async fn run(cluster: &Cluster, name: &str) -> Result<(), Error> {
     if let Some(object) = cluster.sharded(name).await? {
-        view::put(&super::sharded::explain(cluster, &object).await?);
+        view::put(&of_cluster(cluster, &object).await?);
         return Ok(());
     }
     let snapshot = Snapshot::take_with_events(cluster, name).await?;
     view::put(&render(&snapshot));
     Ok(())
+}
+
+/// Renders the status of a cluster, why shards are not ready, and the events.
+pub(super) async fn of_cluster(
+    cluster: &Cluster,
+    object: &ShardedCluster,
+) -> Result<String, Error> {
+    let overview = Overview::take(cluster, object).await?;
+    let mut text = overview.render();
+    for shard in overview.status.shards.iter().filter(|it| !it.ready) {
+        let (name, found) = (&shard.name, cluster.resource(&shard.name).await);
+        let why = match found.map(|it| it.status.unwrap_or_default()) {
+            Ok(status) => status.condition("Ready").map(|it| it.message.clone()),
+            Err(error) => Some(error.to_string()),
+        };
+        let why = why.unwrap_or_else(|| "it has no status yet".into());
+        let _ = writeln!(
+            text,
+            "\nNOT READY  {name}: {why}\n  `kubectl tandem explain {name}` has the details"
+        );
+    }
+    events(
+        &mut text,
+        &EventSnapshot::all(cluster, &overview.name).await?,
+    );
+    Ok(text)
 }
 
 pub(crate) fn render(snapshot: &Snapshot) -> String {
@@ -258,7 +286,7 @@ fn failover(text: &mut String, title: &str, report: &FailoverReport) {
     }
 }
 
-pub(super) fn events(text: &mut String, events: &[EventSnapshot]) {
+fn events(text: &mut String, events: &[EventSnapshot]) {
     text.push_str("\nEVENTS\n");
     let skipped = events.len().saturating_sub(EVENTS_SHOWN);
     for event in events.iter().skip(skipped) {

@@ -20,7 +20,7 @@ use tandem_operator_core::instance_client::Access;
 use tandem_operator_core::resource::{kinds, yaml};
 use tandem_operator_core::view;
 
-use super::{explain, sharded};
+use super::explain;
 use crate::cluster::api::Cluster;
 use crate::cluster::snapshot::Snapshot;
 use crate::cluster::tunnel::Tunnel;
@@ -139,7 +139,8 @@ impl Report<'_> {
         let cluster = self.cluster;
         if let Some(object) = cluster.sharded(name).await? {
             let title = format!("{name}: explanation");
-            self.add(&title, sharded::explain(cluster, &object)).await;
+            self.add(&title, explain::of_cluster(cluster, &object))
+                .await;
             return Ok(());
         }
         let snapshot = Snapshot::take_with_events(cluster, name).await?;

@@ -1,5 +1,7 @@
 //! Simulated shards, and the loop of an operator around the planner. Every step checks who serves each partition.
 
+#![expect(clippy::unwrap_used, reason = "an error fails the test")]
+
 use std::collections::BTreeMap;
 
 use fastrand::Rng;
