@@ -99,10 +99,11 @@ impl Cluster {
     }
 
     /// Returns the `ShardedCluster` with this name, unless the name is that of a resource with instances.
-    pub(crate) async fn sharded(&self, name: &str) -> Result<Option<ShardedCluster>, Error> {
-        match self.resource(name).await {
+    pub(crate) async fn sharded(&self, name: &str) -> Result<Option<Box<ShardedCluster>>, Error> {
+        match Box::pin(self.resource(name)).await {
             Err(Error::Sharded(_)) => {
-                let found = self.api().get_opt(name).await;
+                let get = async { self.api().get_opt(name).await.map(|it| it.map(Box::new)) };
+                let found = Box::pin(get).await;
                 found.map_err(Error::api(format!("get shardedclusters/{name}")))
             }
             other => other.map(|_| None),

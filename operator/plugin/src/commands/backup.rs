@@ -55,10 +55,11 @@ async fn run(
     timeout: Duration,
 ) -> Result<(), Error> {
     // The Job of the first shard follows the map to all others.
-    let name = match cluster.sharded(resource).await? {
-        Some(_) => create(cluster, &shard_name(resource, 0), arguments).await?,
-        None => create(cluster, resource, arguments).await?,
+    let resource = match cluster.sharded(resource).await? {
+        Some(_) => shard_name(resource, 0),
+        None => resource.into(),
     };
+    let name = create(cluster, &resource, arguments).await?;
     view::complain(&format!("waiting for job/{name}\n"));
     let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
     let has_succeeded = loop {

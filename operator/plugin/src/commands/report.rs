@@ -96,7 +96,7 @@ pub(crate) async fn run(cluster: &Cluster, only: Option<&str>, file: &Path) -> R
             view::put(&format!("{title}: {}\n", health(&object.data["status"])));
             report.add(&title, async { yaml(&object.data) }).await;
             if source.is_none()
-                && let Err(error) = report.add_resource(&name).await
+                && let Err(error) = Box::pin(report.add_resource(&name)).await
             {
                 report.add(&name, async { Err(error) }).await;
             }

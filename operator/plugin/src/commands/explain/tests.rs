@@ -9,7 +9,7 @@ use tandem_plan::failover_start::{FailoverKind, FailoverStart, Loss};
 use tandem_plan::report::Phase;
 
 use super::*;
-use crate::cluster::snapshot::{ClaimSnapshot, EventSnapshot};
+use crate::cluster::snapshot::ClaimSnapshot;
 
 fn instance(name: &str) -> InstanceName {
     InstanceName::parse(name).unwrap()
