@@ -13,7 +13,7 @@ mod group;
 pub(crate) mod leave;
 
 use crate::base::tasks::Tasks;
-use crate::instance::shards::{Layout, Shards};
+use crate::instance::shards::{Layout, OnChange, Shards};
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
@@ -33,6 +33,14 @@ const IDLE_PERIOD: Duration = Duration::from_secs(1);
 /// Carries out the moves of the map until the runtime stops.
 pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
     if server.instance.shards.is_enabled() {
+        let held = Arc::downgrade(server);
+        let tell_clients = move |has_left| {
+            if let Some(server) = held.upgrade() {
+                server.relocated(has_left);
+            }
+        };
+        let on_change = &server.instance.shards.on_change;
+        on_change.get_or_init(|| OnChange(Box::new(tell_clients)));
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
         server.spawn(discard::run(Arc::clone(server), Arc::clone(shared)));
     }

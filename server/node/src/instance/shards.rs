@@ -3,8 +3,8 @@
 //! Each epoch has its own field, so that a late write of an older map cannot replace a newer one.
 
 use parking_lot::{Mutex, RwLock};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use tandem_config::Config;
 use tandem_link::shards::{Handoff, Marks, Place};
 use tandem_merge::{Kind, Stamp, VersionVector};
@@ -49,6 +49,15 @@ impl Layout {
     }
 }
 
+/// Called with each new layout, and with whether a partition has stopped being served. It must not block.
+pub(crate) struct OnChange(pub(crate) Box<dyn Fn(bool) + Send + Sync>);
+
+impl std::fmt::Debug for OnChange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("OnChange")
+    }
+}
+
 /// The part of an instance in a sharded cluster.
 #[derive(Debug)]
 pub(crate) struct Shards {
@@ -59,6 +68,7 @@ pub(crate) struct Shards {
     read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
     /// Signalled when the layout has changed.
     pub(crate) changed: Notify,
+    pub(crate) on_change: OnceLock<OnChange>,
 }
 
 impl Shards {
@@ -69,6 +79,7 @@ impl Shards {
             layout: RwLock::default(),
             read: Mutex::default(),
             changed: Notify::new(),
+            on_change: OnceLock::new(),
         }
     }
 
@@ -142,10 +153,16 @@ impl Shards {
                 }
             }
         };
+        let has_left =
+            |(number, place)| self.serves(number) && !matches!(place, Place::Here { .. });
+        let has_left = layout.numbered().any(has_left);
         reside(true);
         self.publish(Some(&layout));
         reside(false);
         self.changed.notify_one();
+        if let Some(OnChange(call)) = self.on_change.get() {
+            call(has_left);
+        }
         Ok(())
     }
 

@@ -287,9 +287,7 @@ impl Batch {
             }
             input = &input[command.length..];
         }
-        for (key, cells) in keys[..count].chunks(1).zip(cells) {
-            cells.prefetch(key);
-        }
+        Cells::prefetch_each(&keys[..count], |at| cells[at]);
     }
 }
 

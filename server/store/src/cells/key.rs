@@ -72,25 +72,36 @@ impl Cells {
     /// that are locked.
     #[inline]
     pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
-        let addresses = |(hash, _): &(u64, _)| {
-            self.hints.get()?;
-            self.hint(*hash).addresses(table_hash(*hash))
+        Self::prefetch_each(keys, |_| self);
+    }
+
+    /// Like [`prefetch`](Self::prefetch), for keys of several databases. `cells` returns that of the key at an index.
+    #[inline]
+    pub fn prefetch_each<'c>(
+        keys: &[(u64, Option<Wanted<'_>>)],
+        cells: impl Fn(usize) -> &'c Self,
+    ) {
+        let addresses = |(at, (hash, _)): (usize, &(u64, _))| {
+            cells(at).hints.get()?;
+            cells(at).hint(*hash).addresses(table_hash(*hash))
         };
-        for [_, tag, _] in keys.iter().filter_map(addresses) {
+        for [_, tag, _] in keys.iter().enumerate().filter_map(addresses) {
             prefetch_address(tag);
         }
-        for [table, _, slot] in keys.iter().filter_map(addresses) {
+        for [table, _, slot] in keys.iter().enumerate().filter_map(addresses) {
             // A probe often continues in the next slots.
             for address in [table, slot, slot.wrapping_sub(2 * size_of::<Object>())] {
                 prefetch_address(address);
             }
         }
         let mut objects: SmallVec<[_; 16]> = SmallVec::new();
+        let mut at = 0;
         for same in keys.chunk_by(|one, other| one.0 == other.0) {
-            let hash = same[0].0;
+            let (hash, cells) = (same[0].0, cells(at));
+            at += same.len();
             let wanted = same.iter().filter_map(|one| one.1);
-            if let Some(shard) = self.shards[shard_of(hash)].try_lock()
-                && let Some(memory) = shard.prefetch(hash, wanted, || self.hint(hash))
+            if let Some(shard) = cells.shards[shard_of(hash)].try_lock()
+                && let Some(memory) = shard.prefetch(hash, wanted, || cells.hint(hash))
             {
                 objects.push(memory);
             }
