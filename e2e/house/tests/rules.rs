@@ -165,6 +165,7 @@ const PURE_MAY_USE: &[&str] = &[
     "crc32c",
     "hashbrown",
     "hmac",
+    "crc",
     "itoa",
     "parking_lot",
     "serde",

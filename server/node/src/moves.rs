@@ -20,7 +20,7 @@ use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::shards::Place;
-use tandem_proto::shards::{Assignment, Move, Partition, ShardStatus};
+use tandem_proto::shards::{Assignment, Partition, ShardStatus};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -84,17 +84,6 @@ fn period(server: &Server, layout: &Layout) -> Duration {
     };
     let periods = layout.numbered().map(of_partition);
     periods.min().unwrap_or(IDLE_PERIOD)
-}
-
-/// Returns the id of the move of a partition that the map orders.
-fn move_of(layout: &Layout, partition: u32) -> Option<Move> {
-    let map = &layout.assignment.map;
-    let entry = map.partitions.get(partition as usize)?;
-    entry.to.map(|_| Move {
-        cluster: map.id.clone(),
-        partition,
-        number: entry.moves + 1,
-    })
 }
 
 /// Returns the reply to `TANDEM SHARDS STATUS`.

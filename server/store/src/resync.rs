@@ -14,6 +14,7 @@
 //! parts need not be one snapshot. A crash at any point leaves the manifest's tree, old or new, with the log that
 //! belongs to it.
 
+mod discard;
 mod full_resync;
 mod image;
 mod ingest;

@@ -80,6 +80,9 @@ impl Sharding {
                 ));
             }
         }
+        // The newest segment of each partition cannot be purged, so the server's default would fill a small volume.
+        let segment = template.config_mut().entry("binlog-file-size".into());
+        segment.or_insert_with(|| "16mb".into());
         Ok(Self {
             name: meta.name.clone().unwrap_or_default(),
             uid: meta.uid.clone().unwrap_or_default(),

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_config::Config;
 use tandem_link::shards::{Handoff, Marks, Place};
 use tandem_merge::{Kind, Stamp, VersionVector};
-use tandem_proto::shards::{Assignment, Shard, partition_of};
+use tandem_proto::shards::{Assignment, Move, Shard, partition_of};
 use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
 
@@ -41,6 +41,17 @@ impl Layout {
     /// Returns the addresses of a shard; `None` if it is newer than the map.
     pub(crate) fn shard(&self, number: u32) -> Option<&Shard> {
         self.assignment.map.shards.get(&number)
+    }
+
+    /// Returns the move of a partition that the map orders.
+    pub(crate) fn move_of(&self, partition: u32) -> Option<Move> {
+        let map = &self.assignment.map;
+        let entry = map.partitions.get(partition as usize)?;
+        entry.to.map(|_| Move {
+            cluster: map.id.clone(),
+            partition,
+            number: entry.moves + 1,
+        })
     }
 
     /// Returns the last move in the local copy of a partition.

@@ -1,7 +1,7 @@
 //! The new shard's part in a move: it follows the old one, and asks for the partition when it has caught up.
 
+use super::group;
 use super::leave::PIECE_BYTES;
-use super::{group, move_of};
 use crate::base::machine::now;
 use crate::instance::caller::Caller;
 use crate::instance::shards::Layout;
@@ -33,10 +33,7 @@ pub(super) fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, Address)> {
         let (Place::Arriving { from } | Place::Due { from }) = place else {
             return None;
         };
-        Some((
-            move_of(layout, number)?,
-            layout.shard(from)?.primary.clone(),
-        ))
+        Some((layout.move_of(number)?, layout.shard(from)?.primary.clone()))
     })
 }
 

@@ -1,6 +1,6 @@
 //! The old shard's part in a move: it sends the partition, and writes the marks that give it away.
 
-use super::{group, move_of};
+use super::group;
 use crate::instance::Instance;
 use crate::instance::shards::Layout;
 use crate::replication::shared::Shared;
@@ -28,7 +28,7 @@ const PIECE_WAIT: Duration = Duration::from_millis(20);
 fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u32)> {
     ensure!(instance.is_writable(), "this instance is not a master");
     let layout = instance.shards.layout();
-    let layout = layout.filter(|it| move_of(it, id.partition).as_ref() == Some(id));
+    let layout = layout.filter(|it| it.move_of(id.partition).as_ref() == Some(id));
     let found = layout.and_then(|layout| {
         let entry = layout.assignment.map.partitions[id.partition as usize];
         let to = entry

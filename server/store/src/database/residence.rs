@@ -1,12 +1,8 @@
 //! A database as a partition of a sharded cluster: it arrives, is written for a while, leaves, and is discarded.
 
-use super::{Database, OriginMap, Retention};
-use crate::error::StoreError;
-use crate::hash::SHARDS;
-use crate::resync::{Chunk, FullResync, Mode};
-use std::sync::Arc;
+use super::Database;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
-use tandem_merge::{History, Origin, SparseVector, VersionVector};
+use tandem_merge::Origin;
 
 /// What an instance does with a database.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -78,32 +74,17 @@ impl Database {
         }
     }
 
+    /// Ends the current segment of the log, so that it can be purged.
+    pub(crate) fn begin_segment(&self) {
+        let commit = &mut *self.commit();
+        let history = &commit.history;
+        commit.frame.roll(&history.origins, &history.vv);
+    }
+
     /// Whether the database is absent, and still has records or the log of discarded ones.
     pub fn is_leftover(&self) -> bool {
         let has_records = || self.commit().history.vv.rows().any(|(_, row)| row.high > 0);
         self.tenancy() == Tenancy::Absent
             && (has_records() || self.log.oldest_lsn() < self.serve_from())
-    }
-
-    /// Removes the data, the history and the log of a database that is not a writer. After a crash, it has either all
-    /// or none of its data. Links have to repeat their handshakes, which described the old state.
-    pub fn discard(self: &Arc<Self>) -> Result<(), StoreError> {
-        let (nothing, no_origins) = (History::new(), OriginMap::default());
-        let mut empty = FullResync::begin(self, Mode::Replace, &nothing, &no_origins, 0)?;
-        let width = u64::MAX / SHARDS as u64;
-        for first in (0..SHARDS as u64).map(|shard| shard * (width + 1)) {
-            let (last, vv) = (first + width, SparseVector::from(&VersionVector::new()));
-            empty.chunk(Chunk { first, last, vv }, Vec::new())?;
-        }
-        empty.end_scan()?;
-        empty.switch()?;
-        {
-            let commit = &mut *self.commit();
-            let history = &commit.history;
-            commit.frame.roll(&history.origins, &history.vv);
-        }
-        self.sync()?;
-        self.checkpoint()?;
-        self.purge(u64::MAX, Retention::default()).map(drop)
     }
 }
