@@ -87,7 +87,7 @@ pub(crate) async fn run(
             selection.until.is_none() && selection.into.is_none(),
             "a sharded cluster has no archived log, and its partitions keep their numbers; leave out --until and --into"
         );
-        cluster.map.id.clone()
+        sharded::data_set(&cluster.map)
     } else {
         ensure!(
             !own_partitions,

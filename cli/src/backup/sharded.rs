@@ -11,7 +11,7 @@ use tandem_operator_core::instance_client::{
 };
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
-use tandem_proto::shards::Partition;
+use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
 use super::archive::{Archive, Manifest};
@@ -24,9 +24,15 @@ use crate::keyspace::remote::field;
 /// The code of function libraries, by name.
 type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 
+/// Names the data of a cluster. A copy of its volumes has the same id, and must not delete the original's backups.
+pub(super) fn data_set(map: &Map) -> String {
+    let first = map.shards.values().next().cloned().unwrap_or_default();
+    format!("{}@{}", map.id, first.primary)
+}
+
 /// Takes a complete backup.
 pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Manifest> {
-    let mut backup = Manifest::new(&cluster.map.id, Timestamp::now())?;
+    let mut backup = Manifest::new(&data_set(&cluster.map), Timestamp::now())?;
     let mut functions = BTreeMap::new();
     for number in 0..cluster.partition_count() {
         let work = async |Visit { shard, mut server }| {
@@ -144,7 +150,8 @@ pub(super) fn ensure_fits(backup: &Manifest, target: Option<&Cluster>) -> Result
     // The marks of such a move would send the restored partition away (`tandem_link::shards`).
     let mut moves = backup.partitions.iter().zip(&map.partitions);
     ensure!(
-        backup.data_set != map.id || moves.all(|(saved, entry)| *saved <= last_move(entry)),
+        !backup.data_set.starts_with(&format!("{}@", map.id))
+            || moves.all(|(saved, entry)| *saved <= last_move(entry)),
         "backup {id} has moves of partitions that this cluster of the same id has not made; restore into a new resource"
     );
     Ok(())

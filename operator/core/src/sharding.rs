@@ -164,8 +164,15 @@ impl<R: ShardRuntime> ShardController<R> {
         is_newest: bool,
     ) -> SeenShards {
         let (mut lines, mut calls) = (std::mem::take(&mut self.lines), JoinSet::new());
+        // A stored map that was copied with the volumes has the addresses of the original.
+        let mut map = map.cloned();
+        for (number, shard) in map.iter_mut().flat_map(|it| &mut it.shards) {
+            if let Some(view) = views.get(number) {
+                shard.clone_from(&view.addresses);
+            }
+        }
         for (&shard, view) in views {
-            let listed = map.filter(|it| it.shards.contains_key(&shard));
+            let listed = map.as_ref().filter(|it| it.shards.contains_key(&shard));
             let assignment = listed.map(|it| Assignment {
                 shard,
                 map: it.clone(),

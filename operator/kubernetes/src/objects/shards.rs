@@ -77,17 +77,10 @@ impl Cluster {
         }
     }
 
-    /// Returns what a shard restores if it is created now. Only the shards of the first map restore.
-    pub fn restore_of_new(&self, number: u32, map: Option<&Map>) -> Option<&RestoreFrom> {
-        let is_original = map.is_none_or(|map| {
-            let mut partitions = map.partitions.iter();
-            partitions.any(|it| it.shard == number && it.moves == 0)
-        });
-        self.shared
-            .valid
-            .restore_from
-            .as_ref()
-            .filter(|_| is_original)
+    /// Returns what a shard restores if it is created now. Only the shards from before the first map restore.
+    pub fn restore_of_new(&self, map: Option<&Map>) -> Option<&RestoreFrom> {
+        let restore = self.shared.valid.restore_from.as_ref();
+        restore.filter(|_| map.is_none())
     }
 
     /// Builds the resource of a shard.

@@ -156,8 +156,12 @@ impl KubernetesShards {
         let (world, desired) = (&*self.world, &cluster.shared);
         let (own, valid) = (Owned { world, desired }, &desired.valid);
         let known = &mut *self.credentials.lock().await;
-        if let Some(identity) = known.certificate.read(own).await? {
-            known.access.identity = Some(identity);
+        match known.certificate.read(own).await {
+            Ok(None) => {}
+            Ok(identity) => known.access.identity = identity,
+            // The shards keep their certificate too, and report the problem.
+            Err(_) if known.access.identity.is_some() => {}
+            Err(error) => return Err(error),
         }
         let Some(name) = &valid.secret_name else {
             return Ok(known.access.clone());
@@ -278,7 +282,7 @@ impl KubernetesShards {
             object
         } else {
             let map = self.stored(cluster).as_deref().map(parse).transpose()?;
-            let mut object = cluster.shard(number, cluster.restore_of_new(number, map.as_ref()));
+            let mut object = cluster.shard(number, cluster.restore_of_new(map.as_ref()));
             // No resource has this version, so the request fails if somebody else has just created one.
             object["metadata"]["resourceVersion"] = "1".into();
             object
@@ -322,7 +326,9 @@ impl ShardRuntime for KubernetesShards {
         let cluster = self.cluster();
         let access = self.note("secrets", Box::pin(self.access(&cluster)).await)?;
         let view = |(number, shard): (u32, Arc<ShardObject>)| {
-            let is_staying = shard.metadata.deletion_timestamp.is_none();
+            // A shard that was paused by hand would not fail over during a move.
+            let is_managed = !shard.spec.pause || cluster.shared.valid.pause;
+            let is_staying = is_managed && shard.metadata.deletion_timestamp.is_none();
             let view = ShardView {
                 addresses: cluster.addresses(number),
                 is_ready: is_staying && shard.status.as_ref().is_some_and(Status::is_ready),

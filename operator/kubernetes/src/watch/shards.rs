@@ -28,6 +28,7 @@ impl Cached for ShardObject {}
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct Specification {
     pub(crate) restore_from: Option<RestoreFrom>,
+    pub(crate) pause: bool,
 }
 
 #[derive(Debug, Clone, Default, Deserialize)]

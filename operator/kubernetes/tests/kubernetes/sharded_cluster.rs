@@ -7,7 +7,7 @@ use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects::children::children;
 use tandem_kubernetes::objects::shards::Cluster;
 use tandem_plan::sharding::Sharding;
-use tandem_proto::shards::{Map, Partition};
+use tandem_proto::shards::Map;
 
 fn object(spec: Value) -> ShardedCluster {
     let mut object = ShardedCluster::new("sc", serde_json::from_value(spec).unwrap());
@@ -44,18 +44,11 @@ fn all_shards_use_one_secret_unless_there_is_no_password() {
 #[test]
 fn the_first_shard_takes_the_backups_and_the_original_ones_restore() {
     let backup = json!({"url": "s3://new", "schedule": "@daily", "serviceAccountName": "store"});
-    let cluster = cluster(&json!({"backup": backup, "restoreFrom": {"url": "s3://old"}}));
-    let entry = |shard, moves| Partition {
-        shard,
-        moves,
-        to: None,
-    };
-    let map = Map {
-        partitions: vec![entry(0, 0), entry(1, 0), entry(2, 1)],
-        ..Map::default()
-    };
+    let cluster =
+        cluster(&json!({"backup": backup, "restoreFrom": {"url": "s3://old", "backup": "id"}}));
+    let map = Map::default();
     let facts = |number, map| {
-        let spec = cluster.shard(number, cluster.restore_of_new(number, map))["spec"].take();
+        let spec = cluster.shard(number, cluster.restore_of_new(map))["spec"].take();
         json!([
             spec["backup"]["schedule"],
             spec["backup"]["serviceAccountName"],
@@ -63,8 +56,8 @@ fn the_first_shard_takes_the_backups_and_the_original_ones_restore() {
         ])
     };
     assert_eq!(facts(0, None), json!(["@daily", "store", "s3://old"]));
-    assert_eq!(facts(1, Some(&map)), json!([null, "store", "s3://old"]));
-    assert_eq!(facts(2, Some(&map)), json!([null, null, null]));
+    assert_eq!(facts(1, None), json!([null, "store", "s3://old"]));
+    assert_eq!(facts(1, Some(&map)), json!([null, null, null]));
     assert_eq!(facts(3, Some(&map)), json!([null, null, null]));
 }
 

@@ -27,8 +27,8 @@ use crate::runtime::directory::take;
 pub(crate) async fn run(local: Local, manifest: Manifest) -> Result<(), Error> {
     let cluster: ShardedCluster = manifest.object()?;
     match template::kind(&cluster) {
-        DoubleMaster::KIND => run_with::<DoubleMaster>(local, manifest, cluster).await,
-        _ => run_with::<SingleMaster>(local, manifest, cluster).await,
+        DoubleMaster::KIND => Box::pin(run_with::<DoubleMaster>(local, manifest, cluster)).await,
+        _ => Box::pin(run_with::<SingleMaster>(local, manifest, cluster)).await,
     }
 }
 

@@ -68,6 +68,12 @@ impl Sharding {
         if backup.is_some_and(|it| it.archive) || restore.is_some_and(|it| it.until.is_some()) {
             return Err(format!("spec.template: {NO_ARCHIVE}"));
         }
+        if restore.is_some_and(|it| it.backup.is_none()) {
+            return Err(
+                "spec.template: set restoreFrom.backup, so that all shards restore the same backup"
+                    .into(),
+            );
+        }
         let partitions = spec.partitions.to_string();
         for (key, value) in [("cluster-enabled", "yes"), ("databases", &partitions)] {
             if template

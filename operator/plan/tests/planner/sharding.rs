@@ -147,6 +147,10 @@ fn a_template_with_what_shards_cannot_do_is_refused() {
             json!({"config": {"databases": "3"}}),
             "the operator sets `databases`",
         ),
+        (
+            json!({"restoreFrom": {"url": "s3://b"}}),
+            "set restoreFrom.backup",
+        ),
         (json!({"serverIds": {}}), "remove serverIds"),
     ] {
         let refusal =

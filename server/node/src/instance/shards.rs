@@ -5,7 +5,7 @@
 use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use tandem_config::Config;
+use tandem_config::{Config, deployment};
 use tandem_link::shards::{Handoff, Marks, Place};
 use tandem_merge::{Kind, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Move, Shard, partition_of};
@@ -13,6 +13,8 @@ use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
 
 const KEY: &[u8] = b"shards";
+/// A host name that never resolves (RFC 6761).
+const NOWHERE: &str = "copy.invalid";
 
 /// The map and the state of each partition at one moment.
 #[derive(Debug)]
@@ -191,7 +193,7 @@ impl Shards {
         let mut locked = system.lock_one(KEY, now)?;
         locked.own().ok_or(StoreError::NotWriter)?;
         if stored(&locked)?.is_none_or(|old| old.map.epoch < new.map.epoch) {
-            let value = serde_json::to_vec(new).unwrap_or_default();
+            let value = serde_json::to_vec(&(deployment::name(), new)).unwrap_or_default();
             let ((), effects) = locked.draft(|draft| {
                 draft.delete(KEY);
                 draft.put(KEY, Kind::Hash, &new.map.epoch.to_be_bytes(), &value);
@@ -208,7 +210,40 @@ fn stored(locked: &Locked<'_>) -> Result<Option<Assignment>, StoreError> {
     locked.read(|view| {
         let draft = view.draft();
         let values = draft.elements(KEY, Kind::Hash);
-        let all = values.filter_map(|(_, value)| serde_json::from_slice::<Assignment>(&value).ok());
+        let all = values.filter_map(|(_, value)| decode(&value, deployment::name().as_deref()));
         all.max_by_key(|one| one.map.epoch)
     })
+}
+
+/// Decodes a map, which is stored with the name of its deployment. In a copy of the volumes, its addresses would lead
+/// to the original, so they are replaced until the copy's operator sends its own.
+fn decode(value: &[u8], deployment: Option<&str>) -> Option<Assignment> {
+    let (home, mut assignment): (Option<String>, Assignment) =
+        serde_json::from_slice(value).ok()?;
+    if home
+        .as_deref()
+        .zip(deployment)
+        .is_some_and(|(home, own)| home != own)
+    {
+        for shard in assignment.map.shards.values_mut() {
+            (shard.primary.host, shard.replicas) = (NOWHERE.to_owned(), None);
+        }
+    }
+    Some(assignment)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_the_volumes_does_not_know_the_addresses_of_the_original() {
+        let mut original = Assignment::default();
+        let shard = original.map.shards.entry(0).or_default();
+        shard.primary.host = "shop-0-rw.production.svc".to_owned();
+        let value = serde_json::to_vec(&("production/shop-0", &original)).unwrap();
+        assert_eq!(decode(&value, Some("production/shop-0")), Some(original));
+        let copy = decode(&value, Some("staging/shop-0")).unwrap();
+        assert_eq!(copy.map.shards[&0].primary.host, NOWHERE);
+    }
 }
