@@ -169,7 +169,9 @@ pub(super) fn route_in_script(
     if let Some(slot) = slot.filter(|_| session.hash_slot.is_none()) {
         let shards = &server.instance.shards;
         let partition = shards.partition_of(slot);
-        if !shards.serves(partition) {
+        let is_replica = || server.instance.meta().role != StoredRole::Writer;
+        let may_read = server.instance.is_writable() || session.reads_replicas || !is_replica();
+        if !shards.serves(partition) || !may_read {
             return Err("ERR Script attempted to access a non local key in a cluster node");
         }
         (session.hash_slot, session.database) = (Some(slot), partition);

@@ -281,5 +281,7 @@ fn a_replica_redirects_all_but_the_reads_of_a_readonly_connection() {
         "the primary's address may lead here"
     );
     let mut client = replica.client();
+    let refusal = client.error(&["EVAL", "return redis.call('GET', 'a')", "0"]);
+    assert!(refusal.contains("non local key"), "{refusal}");
     client.expect(&[("READONLY", "OK"), ("READWRITE", "OK"), ("GET a", &moved)]);
 }
