@@ -19,4 +19,5 @@ pub(crate) mod restore;
 mod retry;
 mod sharded;
 mod time;
+mod transfer;
 mod until;

@@ -14,7 +14,7 @@ use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::keyspace::remote::info_field;
+use crate::exchange::info_field;
 
 /// Time for which a tool waits for a failover, a move or the first map.
 const PATIENCE: Duration = Duration::from_mins(2);

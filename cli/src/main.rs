@@ -11,6 +11,7 @@ mod cluster;
 mod compare;
 mod copy;
 mod crds;
+mod exchange;
 mod export;
 mod import;
 mod keyspace;

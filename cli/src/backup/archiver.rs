@@ -17,8 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::{self, Header};
-use super::create::{SaveOptions, head, keep_alive, retain, take};
+use super::create::{SaveOptions, head, retain, take};
 use super::retry::Outage;
+use super::transfer::keep_alive;
 use crate::cluster::shard_status;
 use crate::telemetry;
 

@@ -1,7 +1,6 @@
 //! `tandem backup`.
 
 use std::num::NonZeroUsize;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
@@ -12,17 +11,13 @@ use tandem_operator_core::instance_client::{
 };
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
-use tandem_proto::status::{DatabaseStatus, Role, SYSTEM_DATABASE};
+use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
 use super::location::Location;
+use super::transfer::{has_functions, save};
 use super::{chunks, sharded};
 use crate::cluster::Cluster;
-
-/// Size of a part before compression.
-const PART_BYTES: usize = 16 << 20;
-/// Interval of pings; shorter than the smallest idle `timeout` of a server.
-const PING_INTERVAL: Duration = Duration::from_millis(400);
 
 /// A server, and the store to which it is saved.
 #[derive(Debug, clap::Args)]
@@ -123,57 +118,6 @@ pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
         reply => Ok(Some(serde_json::from_slice(
             reply?.as_bytes().unwrap_or_default(),
         )?)),
-    }
-}
-
-pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
-    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
-    Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
-}
-
-/// Awaits a request to the store, and pings the server meanwhile. Otherwise the server might close the idle connection,
-/// which would end the transfer.
-pub(super) async fn keep_alive<T>(
-    server: &mut Connection,
-    request: impl Future<Output = Result<T>>,
-) -> Result<T> {
-    let mut request = Box::pin(request);
-    loop {
-        if let Ok(result) = tokio::time::timeout(PING_INTERVAL, &mut request).await {
-            return result;
-        }
-        match server.call(&["PING"], BULK_TIMEOUT).await {
-            Ok(_) | Err(Failure::Refused(_)) => {}
-            Err(error) => return Err(error).context("lost the connection to the server"),
-        }
-    }
-}
-
-/// Adds a database to a backup.
-pub(super) async fn save(
-    server: &mut Connection,
-    archive: &Archive,
-    backup: &mut Manifest,
-    database: &DatabaseStatus,
-) -> Result<()> {
-    let number = database.database;
-    backup.keys += database.keys;
-    backup
-        .vectors
-        .insert(number, database.version_vector.clone());
-    let mut part = Vec::new();
-    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
-    loop {
-        let piece = call_for_bytes(server, &args).await?;
-        if piece.is_empty() || part.len() + piece.len() > PART_BYTES {
-            let checksum = keep_alive(server, archive.put(backup, &part)).await?;
-            backup.databases.entry(number).or_default().push(checksum);
-            part.clear();
-        }
-        if piece.is_empty() {
-            return Ok(());
-        }
-        part.extend_from_slice(&piece);
     }
 }
 

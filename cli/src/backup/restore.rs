@@ -1,26 +1,19 @@
 //! `tandem restore`. Each database is restored completely or not at all, so an interrupted run can be repeated.
 
-use std::pin::pin;
-
-use anyhow::{Context as _, Result, bail, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use anyhow::{Context as _, Result, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{Connection, Endpoint, call_for_bytes, full_status};
+use tandem_operator_core::instance_client::{Endpoint, full_status};
 use tandem_operator_core::tools::restore::{
     IF_MISSING_VARIABLE, OWN_PARTITIONS_VARIABLE, Selection,
 };
 use tandem_operator_core::view;
-use tandem_proto::admin::{AdminCommand, BulkCommand};
 
 use super::archive::{Archive, Listing, Manifest};
-use super::create::{has_functions, keep_alive};
 use super::location::Location;
 use super::sharded;
-use super::until::{self, Continuation, Plan};
+use super::transfer::{Outcome, has_functions, keep_alive, load_functions, send};
+use super::until::{self, Plan};
 use crate::cluster::{Cluster, await_map};
-
-/// Bytes per command, below the smallest `client-query-buffer-limit`.
-const PIECE_BYTES: usize = 512 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreOptions {
@@ -36,37 +29,6 @@ pub(crate) struct RestoreOptions {
     /// Restore only the partitions of the shard at --server, instead of the whole cluster
     #[arg(long, env = OWN_PARTITIONS_VARIABLE)]
     own_partitions: bool,
-}
-
-/// What a run has restored so far.
-pub(super) struct Outcome {
-    if_missing: bool,
-    /// Whether the target lacked anything.
-    pub(super) is_new: bool,
-    has_skipped: bool,
-}
-
-impl Outcome {
-    /// Reports a database or a partition.
-    pub(super) fn note(&mut self, name: &str, is_restored: bool) {
-        let how = if is_restored {
-            "restored"
-        } else {
-            "skipped, it has seen these writes before"
-        };
-        view::put(&format!("{name}: {how}\n"));
-        self.is_new |= is_restored;
-        self.has_skipped |= !is_restored;
-    }
-
-    /// Fails if the user expects data back that the target has changed or deleted since the backup.
-    pub(super) fn ensure_useful(&self) -> Result<()> {
-        ensure!(
-            self.is_new || !self.has_skipped || self.if_missing,
-            "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
-        );
-        Ok(())
-    }
 }
 
 pub(crate) async fn run(
@@ -121,12 +83,6 @@ pub(crate) async fn run(
         view::put("functions: restored\n");
     }
     Ok(())
-}
-
-pub(super) async fn load_functions(server: &mut Connection, dump: &[u8]) -> Result<()> {
-    let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", dump, b"REPLACE"];
-    let loaded = call_for_bytes(server, &command).await.map(drop);
-    loaded.context("the data was restored, but not the functions; repeat the command")
 }
 
 /// Chooses what to restore into a server of the data set `own`.
@@ -193,35 +149,4 @@ fn newest(listing: Listing, own: &str) -> Result<Manifest> {
         "the newest backup cannot be read; choose one from `backup --list` with --backup"
     );
     Ok(newest)
-}
-
-/// Sends one database of a backup, and the archived records after it. Returns false if the server already has its
-/// writes.
-pub(super) async fn send(
-    server: &mut Connection,
-    archive: &Archive,
-    (backup, rest): (&Manifest, Option<Continuation>),
-    (saved, number): (u32, u32),
-) -> Result<bool> {
-    let parts = backup.databases.get(&saved).map_or(&[][..], Vec::as_slice);
-    let (opening, records) = rest.map(|rest| rest.into_frames(archive)).unzip();
-    let mut all = pin!(
-        stream::iter(opening.map(Ok))
-            .chain(stream::iter(parts).then(|part| archive.get(backup, part)))
-            .chain(stream::iter(records).flatten())
-    );
-    while let Some(bytes) = keep_alive(server, all.try_next()).await? {
-        for piece in bytes.chunks(PIECE_BYTES) {
-            let command = AdminCommand::Bulk(BulkCommand::Restore {
-                database: number,
-                saved_database: saved,
-                piece: piece.to_vec(),
-            });
-            match call_for_bytes(server, &command.to_args()).await?.as_slice() {
-                b"more" => {}
-                reply => return Ok(reply == b"done"),
-            }
-        }
-    }
-    bail!("the backup is incomplete; use another one")
 }

@@ -15,11 +15,10 @@ use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
 use super::archive::{Archive, Manifest};
-use super::create::save;
-use super::restore::{Outcome, load_functions, send};
+use super::transfer::{Outcome, load_functions, save, send};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
-use crate::keyspace::remote::field;
+use crate::exchange::field;
 
 /// The code of function libraries, by name.
 type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;

@@ -7,9 +7,8 @@ use tandem_operator_core::instance_client::{Endpoint, Failure, Pipeline};
 use tandem_proto::value::{Value, encode_command};
 
 use super::write_batch::changed_keys;
-use crate::keyspace::remote::{
-    Bytes, OTHER_PASSWORD_VARIABLE, REPLY_TIMEOUT, Remote, field, info_field, size,
-};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, field, info_field, size};
+use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};
 
 /// Size that a reply to `POLLUPDATES` should have.
 const POLL_BYTES: usize = 8 << 20;

@@ -25,8 +25,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::changes::Feed;
 use super::state::{State, StateFile};
 use super::transfer::copy_keys;
+use crate::exchange::{Bytes, Request, info_field};
 use crate::keyspace::difference::{Difference, Walk};
-use crate::keyspace::remote::{Bytes, OTHER_PASSWORD_VARIABLE, Remote, Request, Scan, info_field};
+use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote, Scan};
 
 /// Time between two polls of the source, and between two saves of the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
+use crate::exchange::{BATCH_KEYS, Bytes, Request};
 use crate::keyspace::part::Part;
 use crate::keyspace::reading::{Reading, advance};
-use crate::keyspace::remote::{BATCH_KEYS, Bytes, Remote, Request};
+use crate::keyspace::remote::Remote;
 
 /// Size up to which the parts of a key are held back for one transaction.
 const HELD_BYTES_MAX: usize = 32 << 10;

@@ -9,7 +9,7 @@
 //! element key    namespace length: 1 byte | namespace | name length: 4 bytes | name | ...
 //! ```
 
-use crate::keyspace::remote::Bytes;
+use crate::exchange::Bytes;
 
 const HEADER_BYTES: usize = 12;
 

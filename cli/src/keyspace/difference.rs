@@ -4,7 +4,8 @@ use anyhow::{Result, bail};
 
 use super::part::Digest;
 use super::reading::{Kind, Reading, advance, now_ms};
-use super::remote::{BATCH_KEYS, Bytes, Remote, Request, Scan};
+use super::remote::{Remote, Scan};
+use crate::exchange::{BATCH_KEYS, Bytes, Request};
 
 /// Allowance for clocks that differ, and for expiry times that are estimated.
 const EXPIRY_TOLERANCE_MS: i64 = 2000;

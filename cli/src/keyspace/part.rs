@@ -3,7 +3,7 @@
 
 use sha2::{Digest as _, Sha256};
 
-use super::remote::{Bytes, Request};
+use crate::exchange::{Bytes, Request};
 
 /// Size that a part should have.
 pub(super) const PART_BYTES: usize = 1 << 20;

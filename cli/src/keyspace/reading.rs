@@ -8,8 +8,9 @@ use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
 use super::part::{Digest, PART_BYTES, Part};
-use super::remote::{Bytes, Dialect, Remote, Request, list, page, size, word, words};
+use super::remote::{Dialect, Remote};
 use super::stream;
+use crate::exchange::{Bytes, Request, list, page, size, word, words};
 
 /// Expected size of the replies of one round trip.
 const ROUND_BYTES: usize = 8 << 20;

@@ -1,89 +1,18 @@
 //! One database of a server: pipelined commands, the features that the server has, and the scan of its keys.
 
-use std::ops::Range;
-use std::time::Duration;
-
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
-use tandem_proto::command::lookup;
-use tandem_proto::shards::slot_of;
-use tandem_proto::value::{Value, encode_command_into};
+use tandem_proto::value::Value;
 
 use super::shards::{Router, SliceScan};
 use crate::cluster::Cluster;
+use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, info_field, page};
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
-/// Number of keys that are read at the same time.
-pub(crate) const BATCH_KEYS: usize = 256;
-/// Longest silence of a server that owes a reply.
-pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(2);
 /// A key that is read only to learn whether the server has a command.
 const PROBE_KEY: &str = "tandem-copy:probe";
-
-pub(crate) type Bytes = Vec<u8>;
-
-/// Encoded commands that are sent together.
-#[derive(Default)]
-pub(crate) struct Request {
-    bytes: Bytes,
-    pub(crate) count: usize,
-    commands: Vec<Placed>,
-    is_in_transaction: bool,
-}
-
-/// The place of a command in a request and in a sharded cluster.
-struct Placed {
-    bytes: Range<usize>,
-    slot: Option<u16>,
-    /// Whether the next command belongs to the same transaction.
-    is_continued: bool,
-}
-
-impl Request {
-    pub(crate) fn push(&mut self, words: &[&[u8]]) {
-        let key = lookup(words[0]).and_then(|spec| spec.keys_in(words).next());
-        self.push_for(key.map(slot_of), words);
-    }
-
-    /// Appends a command that the shard of this slot has to run.
-    pub(super) fn push_for(&mut self, slot: Option<u16>, words: &[&[u8]]) {
-        let start = self.bytes.len();
-        encode_command_into(words, &mut self.bytes);
-        self.count += 1;
-        self.is_in_transaction =
-            words[0] == b"MULTI" || (self.is_in_transaction && words[0] != b"EXEC");
-        self.commands.push(Placed {
-            bytes: start..self.bytes.len(),
-            slot,
-            is_continued: self.is_in_transaction,
-        });
-    }
-
-    /// Iterates over the indexes of each transaction, and of each command outside of one.
-    pub(super) fn units(&self) -> impl Iterator<Item = Range<usize>> {
-        let units = self.commands.split_inclusive(|it| !it.is_continued);
-        units.scan(0, |end, unit| {
-            *end += unit.len();
-            Some(*end - unit.len()..*end)
-        })
-    }
-
-    /// Returns the first slot among these commands.
-    pub(super) fn slot(&self, commands: Range<usize>) -> Option<u16> {
-        self.commands[commands].iter().find_map(|it| it.slot)
-    }
-
-    /// Returns the encoding of at least one command.
-    pub(super) fn bytes(&self, commands: Range<usize>) -> &[u8] {
-        let (first, last) = (
-            &self.commands[commands.start],
-            &self.commands[commands.end - 1],
-        );
-        &self.bytes[first.bytes.start..last.bytes.end]
-    }
-}
 
 /// Optional commands and peculiarities of a server.
 #[derive(Clone, Copy, Default)]
@@ -252,12 +181,6 @@ impl Remote {
     }
 }
 
-/// Returns a field of a reply to `INFO`.
-pub(crate) fn info_field<'i>(info: &'i str, name: &str) -> Option<&'i str> {
-    info.lines()
-        .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-}
-
 /// Position in the keys of a database.
 #[derive(Default, Serialize, Deserialize)]
 pub(crate) struct Scan {
@@ -292,48 +215,4 @@ impl Scan {
         }
         Ok(Some(keys))
     }
-}
-
-/// Splits the reply of a scan into the cursor and the elements.
-pub(super) fn page(reply: Value) -> Result<(Bytes, Vec<Bytes>)> {
-    let [cursor, elements] = tuple(reply)?;
-    Ok((word(cursor)?, words(elements)?))
-}
-
-pub(super) fn list(reply: Value) -> Result<Vec<Value>> {
-    match reply {
-        Value::Array(elements) => Ok(elements),
-        Value::Null => Ok(Vec::new()),
-        _ => bail!("a reply is not a list"),
-    }
-}
-
-pub(super) fn tuple<const N: usize>(reply: Value) -> Result<[Value; N]> {
-    let elements = list(reply)?.try_into().ok();
-    elements.with_context(|| format!("a reply does not have {N} elements"))
-}
-
-pub(super) fn word(reply: Value) -> Result<Bytes> {
-    match reply {
-        Value::Bulk(bytes) => Ok(bytes),
-        Value::Simple(text) => Ok(text.into()),
-        Value::Integer(number) => Ok(number.to_string().into()),
-        _ => bail!("a reply is not a string"),
-    }
-}
-
-pub(super) fn words(reply: Value) -> Result<Vec<Bytes>> {
-    list(reply)?.into_iter().map(word).collect()
-}
-
-/// Returns a field of a list in which names and values alternate.
-pub(crate) fn field<'v>(reply: &'v Value, name: &str) -> Option<&'v Value> {
-    let mut pairs = reply.as_elements()?.as_chunks().0.iter();
-    pairs.find_map(|[found, value]| (found.as_str() == Some(name)).then_some(value))
-}
-
-/// Returns the approximate memory that a reply takes.
-pub(crate) fn size(reply: &Value) -> usize {
-    let inside: usize = reply.as_elements().into_iter().flatten().map(size).sum();
-    size_of::<Value>() + inside + reply.as_bytes().map_or(0, <[u8]>::len)
 }

@@ -15,8 +15,8 @@ use tandem_proto::status::DIGEST_SLICES;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
 
-use super::remote::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, words};
 use crate::cluster::{Cluster, Goal, Visit};
+use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, words};
 
 /// Pause before commands that were redirected are sent again.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(50);

@@ -4,7 +4,8 @@ use anyhow::{Context as _, Result};
 use tandem_proto::value::Value;
 
 use super::part::Part;
-use super::remote::{Bytes, Dialect, Request, field, list, tuple, word, words};
+use super::remote::Dialect;
+use crate::exchange::{Bytes, Request, field, list, tuple, word, words};
 
 pub(super) enum Step {
     /// Entries from this id on.

@@ -30,6 +30,7 @@ mod upkeep;
 mod view;
 mod waiting;
 
+pub use crate::residence::{Residence, Tenancy};
 pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
@@ -38,7 +39,6 @@ pub use key::{Access, KeyView, LockedKey};
 pub use locked::Locked;
 pub use open::OpenReport;
 pub use purge::Retention;
-pub use residence::{Residence, Tenancy};
 pub use sending::Sending;
 pub(crate) use upkeep::Upkeep;
 pub use view::LockedView;
@@ -209,7 +209,7 @@ pub struct Database {
     own: AtomicU32,
     /// Whether local records with effects are refused. Changes under the commit lock.
     pub(crate) closed: AtomicBool,
-    residence: residence::SharedResidence,
+    residence: crate::residence::SharedResidence,
 }
 
 impl std::fmt::Debug for Database {

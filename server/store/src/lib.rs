@@ -20,6 +20,7 @@ mod observer;
 mod prefetch;
 mod readers;
 mod record_info;
+mod residence;
 pub mod resync;
 mod shard;
 mod span;

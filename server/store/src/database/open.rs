@@ -342,7 +342,7 @@ impl Database {
             next_tree,
             sharing: Mutex::new(()),
             closed: AtomicBool::new(false),
-            residence: super::residence::SharedResidence::default(),
+            residence: crate::residence::SharedResidence::default(),
             own: AtomicU32::new(u32::MAX),
         };
         if misses_damage {

@@ -1,0 +1,140 @@
+//! Moves one database, or the functions, between a server and a backup.
+
+use std::pin::pin;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
+use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
+use tandem_proto::status::DatabaseStatus;
+
+use super::archive::{Archive, Manifest};
+use super::until::Continuation;
+
+/// Size of a part before compression.
+const PART_BYTES: usize = 16 << 20;
+/// Interval of pings; shorter than the smallest idle `timeout` of a server.
+const PING_INTERVAL: Duration = Duration::from_millis(400);
+/// Bytes per command, below the smallest `client-query-buffer-limit`.
+const PIECE_BYTES: usize = 512 << 10;
+
+pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
+    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
+    Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
+}
+
+/// Awaits a request to the store, and pings the server meanwhile. Otherwise the server might close the idle connection,
+/// which would end the transfer.
+pub(super) async fn keep_alive<T>(
+    server: &mut Connection,
+    request: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let mut request = Box::pin(request);
+    loop {
+        if let Ok(result) = tokio::time::timeout(PING_INTERVAL, &mut request).await {
+            return result;
+        }
+        match server.call(&["PING"], BULK_TIMEOUT).await {
+            Ok(_) | Err(Failure::Refused(_)) => {}
+            Err(error) => return Err(error).context("lost the connection to the server"),
+        }
+    }
+}
+
+/// Adds a database to a backup.
+pub(super) async fn save(
+    server: &mut Connection,
+    archive: &Archive,
+    backup: &mut Manifest,
+    database: &DatabaseStatus,
+) -> Result<()> {
+    let number = database.database;
+    backup.keys += database.keys;
+    backup
+        .vectors
+        .insert(number, database.version_vector.clone());
+    let mut part = Vec::new();
+    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
+    loop {
+        let piece = call_for_bytes(server, &args).await?;
+        if piece.is_empty() || part.len() + piece.len() > PART_BYTES {
+            let checksum = keep_alive(server, archive.put(backup, &part)).await?;
+            backup.databases.entry(number).or_default().push(checksum);
+            part.clear();
+        }
+        if piece.is_empty() {
+            return Ok(());
+        }
+        part.extend_from_slice(&piece);
+    }
+}
+
+/// What a run has restored so far.
+pub(super) struct Outcome {
+    pub(super) if_missing: bool,
+    /// Whether the target lacked anything.
+    pub(super) is_new: bool,
+    pub(super) has_skipped: bool,
+}
+
+impl Outcome {
+    /// Reports a database or a partition.
+    pub(super) fn note(&mut self, name: &str, is_restored: bool) {
+        let how = if is_restored {
+            "restored"
+        } else {
+            "skipped, it has seen these writes before"
+        };
+        view::put(&format!("{name}: {how}\n"));
+        self.is_new |= is_restored;
+        self.has_skipped |= !is_restored;
+    }
+
+    /// Fails if the user expects data back that the target has changed or deleted since the backup.
+    pub(super) fn ensure_useful(&self) -> Result<()> {
+        ensure!(
+            self.is_new || !self.has_skipped || self.if_missing,
+            "nothing was restored: a restore does not undo later writes or deletions; restore into a new server or resource"
+        );
+        Ok(())
+    }
+}
+
+pub(super) async fn load_functions(server: &mut Connection, dump: &[u8]) -> Result<()> {
+    let command: [&[u8]; 4] = [b"FUNCTION", b"RESTORE", dump, b"REPLACE"];
+    let loaded = call_for_bytes(server, &command).await.map(drop);
+    loaded.context("the data was restored, but not the functions; repeat the command")
+}
+
+/// Sends one database of a backup, and the archived records after it. Returns false if the server already has its
+/// writes.
+pub(super) async fn send(
+    server: &mut Connection,
+    archive: &Archive,
+    (backup, rest): (&Manifest, Option<Continuation>),
+    (saved, number): (u32, u32),
+) -> Result<bool> {
+    let parts = backup.databases.get(&saved).map_or(&[][..], Vec::as_slice);
+    let (opening, records) = rest.map(|rest| rest.into_frames(archive)).unzip();
+    let mut all = pin!(
+        stream::iter(opening.map(Ok))
+            .chain(stream::iter(parts).then(|part| archive.get(backup, part)))
+            .chain(stream::iter(records).flatten())
+    );
+    while let Some(bytes) = keep_alive(server, all.try_next()).await? {
+        for piece in bytes.chunks(PIECE_BYTES) {
+            let command = AdminCommand::Bulk(BulkCommand::Restore {
+                database: number,
+                saved_database: saved,
+                piece: piece.to_vec(),
+            });
+            match call_for_bytes(server, &command.to_args()).await?.as_slice() {
+                b"more" => {}
+                reply => return Ok(reply == b"done"),
+            }
+        }
+    }
+    bail!("the backup is incomplete; use another one")
+}
