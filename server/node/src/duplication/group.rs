@@ -1,12 +1,10 @@
 //! The report of a master about its group. Other clusters act on it, so it must stay true after a power
 //! failure and after the promotion of any instance of the group.
 
-use crate::base::machine::now;
 use crate::replication::shared::Shared;
 use std::sync::Arc;
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, GroupReport};
-use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{SYSTEM, Store, StoreError};
@@ -14,14 +12,7 @@ use tandem_store::{SYSTEM, Store, StoreError};
 /// Returns the current report. `catalog` must be in force on this instance.
 pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, StoreError> {
     let (store, meta) = (&shared.instance.store, shared.instance.meta());
-    let replicas: Vec<Arc<Receiver>> = {
-        let all = shared.receivers.lock();
-        let all = all
-            .iter()
-            .map(|downstream| Arc::clone(&downstream.receiver));
-        all.filter(|one| one.kind == LinkKind::Replica && one.idle_ms(now()) <= PRESENCE_MS)
-            .collect()
-    };
+    let replicas = shared.present(LinkKind::Replica);
     let is_linked = |id: &String| replicas.iter().any(|one| one.instance_id == *id);
     let absent = meta
         .siblings

@@ -30,7 +30,7 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>) {
 
 fn round(server: &Server, shared: &Shared) -> Result<(), StoreError> {
     let (instance, store) = (&shared.instance, &shared.instance.store);
-    let replicas = group::linked(shared, LinkKind::Replica);
+    let replicas = shared.present(LinkKind::Replica);
     let is_due = |number| !replicas.iter().any(|one| one.has_copy(number));
     let leftovers = store.leftovers().filter(|it| !it.is_resyncing());
     let due: Vec<_> = leftovers.filter(|it| is_due(it.number)).collect();
@@ -55,7 +55,7 @@ fn round(server: &Server, shared: &Shared) -> Result<(), StoreError> {
 /// Returns the absent partitions of which this instance, a replica or another master has a copy. With `is_cautious`,
 /// an instance that is not linked counts as having all that were ever here.
 pub(super) fn leftovers(shared: &Shared, layout: &Layout, is_cautious: bool) -> BTreeSet<u32> {
-    let receivers = [LinkKind::Replica, LinkKind::Peer].map(|kind| group::linked(shared, kind));
+    let receivers = [LinkKind::Replica, LinkKind::Peer].map(|kind| shared.present(kind));
     let is_unknown = is_cautious && group::find_lacking(shared, |_| true).is_some();
     let has_copy = |number: u32| {
         let own = shared.instance.store.get(number);

@@ -1,11 +1,8 @@
 //! What a master knows about the other instances of its shard.
 
-use crate::base::machine::now;
 use crate::instance::Instance;
 use crate::replication::shared::Shared;
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
@@ -23,17 +20,9 @@ pub(super) fn is_entrance(instance: &Instance) -> bool {
     meta.groups().first() == Some(&meta.server_id)
 }
 
-/// Returns the linked receivers of one kind that have answered lately.
-pub(super) fn linked(shared: &Shared, kind: LinkKind) -> Vec<Arc<Receiver>> {
-    let all = shared.receivers.lock();
-    let all = all.iter().map(|one| Arc::clone(&one.receiver));
-    all.filter(|one| one.kind == kind && one.idle_ms(now()) <= PRESENCE_MS)
-        .collect()
-}
-
 /// Returns the instance id and the name of each replica. One that has just attached is not stored as a sibling yet.
 fn replicas(shared: &Shared) -> BTreeMap<String, String> {
-    let linked = linked(shared, LinkKind::Replica).into_iter();
+    let linked = shared.present(LinkKind::Replica).into_iter();
     let linked = linked.map(|it| (it.instance_id.clone(), format!("{}:{}", it.host, it.port)));
     let known = shared.instance.meta().siblings.into_iter().map(|it| {
         let address = it.target.as_ref().map(ToString::to_string);
@@ -45,7 +34,7 @@ fn replicas(shared: &Shared) -> BTreeMap<String, String> {
 /// Names a replica or another master that is not linked, or whose link does not satisfy a condition.
 pub(super) fn find_lacking(shared: &Shared, holds: impl Fn(&Receiver) -> bool) -> Option<String> {
     let [near, peers] = [LinkKind::Replica, LinkKind::Peer].map(|kind| {
-        let mut all = linked(shared, kind);
+        let mut all = shared.present(kind);
         all.retain(|one| holds(one));
         all
     });
@@ -68,7 +57,7 @@ pub(super) fn straggler(shared: &Shared, database: &Database) -> Option<String> 
 /// power failure. The local log must be synced.
 pub(super) fn agrees_on(shared: &Shared, database: &Database) -> bool {
     let (all, end) = (replicas(shared), database.last_record());
-    let mut agreeing = linked(shared, LinkKind::Replica);
+    let mut agreeing = shared.present(LinkKind::Replica);
     agreeing.retain(|one| {
         one.reaches(database) && one.is_within(database) && one.durable_lsn(database.number) >= end
     });

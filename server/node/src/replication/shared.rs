@@ -8,7 +8,7 @@ use super::wire::WireError;
 use super::{reservations, scan};
 use crate::base::live::LiveSet;
 use crate::base::log_limiter::LogLimiter;
-use crate::base::machine::uptime_ms;
+use crate::base::machine::{now, uptime_ms};
 use crate::base::random::random_u64;
 use crate::instance::Instance;
 use crate::instance::identity::Target;
@@ -22,6 +22,7 @@ use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_link::Endpoint;
 use tandem_link::endpoint::Slots;
+use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_merge::Origin;
@@ -140,6 +141,14 @@ impl Shared {
             all.iter().map(|one| Arc::clone(&one.receiver)).collect()
         };
         reservations::review(&self.instance, &self.endpoint, &receivers)
+    }
+
+    /// Returns the linked receivers of one kind that have answered lately.
+    pub(crate) fn present(&self, kind: LinkKind) -> Vec<Arc<Receiver>> {
+        let all = self.receivers.lock();
+        let all = all.iter().map(|one| Arc::clone(&one.receiver));
+        all.filter(|one| one.kind == kind && one.idle_ms(now()) <= PRESENCE_MS)
+            .collect()
     }
 
     /// Returns the origin under which this instance writes.
