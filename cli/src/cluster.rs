@@ -40,7 +40,7 @@ const NO_MAP: &str = "this shard has no map yet; see the status of its ShardedCl
 #[error("{0}")]
 pub(crate) struct Unavailable(pub(crate) String);
 
-/// What a connection is for.
+/// The purpose of a connection.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Goal {
     /// The shard that serves this partition.

@@ -71,7 +71,7 @@ pub(super) async fn save(
     }
 }
 
-/// What a run has restored so far.
+/// The progress of a restore.
 pub(super) struct Outcome {
     pub(super) if_missing: bool,
     /// Whether the target lacked anything.

@@ -150,7 +150,7 @@ pub struct ShardStatus {
 pub struct Arrival {
     /// The current step.
     pub phase: ArrivalPhase,
-    /// What the step waits for, or why it has failed.
+    /// Reason why the step waits or has failed.
     pub reason: String,
 }
 

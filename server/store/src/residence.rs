@@ -2,7 +2,7 @@
 
 use std::sync::atomic::{AtomicU8, AtomicU64};
 
-/// What an instance does with a database.
+/// The role of a database on an instance.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Residence {
     /// The use of the database.

@@ -245,7 +245,7 @@ impl KubernetesShards {
                 self.announcer.event(&event);
             }
         }
-        // This updates the cache, and fails if the name belongs to somebody else.
+        // This updates the cache, and fails if the name belongs to another owner.
         self.writes
             .read(desired, &target("ConfigMap", name))
             .await?;
@@ -283,7 +283,7 @@ impl KubernetesShards {
         } else {
             let map = self.stored(cluster).as_deref().map(parse).transpose()?;
             let mut object = cluster.shard(number, cluster.restore_of_new(map.as_ref()));
-            // No resource has this version, so the request fails if somebody else has just created one.
+            // No resource has this version, so the request fails if one was created meanwhile.
             object["metadata"]["resourceVersion"] = "1".into();
             object
         };

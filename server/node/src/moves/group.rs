@@ -1,4 +1,4 @@
-//! What a master knows about the other instances of its shard.
+//! The state of the other instances of a shard, as its master sees it.
 
 use crate::instance::Instance;
 use crate::replication::shared::Shared;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 struct Fetch {
     /// Whether the old shard was asked for the partition, and may send its clients here.
     is_asked: bool,
-    /// What the copy waits for, or why it has failed.
+    /// Reason why the copy waits or has failed.
     reason: String,
 }
 
