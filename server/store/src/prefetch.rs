@@ -82,6 +82,13 @@ pub(crate) fn prefetch_address(address: usize) {
     line(std::ptr::without_provenance(address));
 }
 
+/// Prefetches all cache lines of a value.
+#[inline]
+pub(crate) fn prefetch_whole<T>(value: &T) {
+    let bytes = size_of::<T>();
+    lines(std::ptr::from_ref(value).cast(), bytes, 0..bytes);
+}
+
 /// Prefetches the first cache lines of `bytes` bytes at an address.
 #[inline]
 pub(crate) fn prefetch<T>(at: *const T, bytes: usize) {

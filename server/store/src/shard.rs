@@ -250,19 +250,18 @@ impl Shard {
     }
 
     /// Prefetches the `wanted` elements of the object that probably has this hash, and returns its address and size.
-    /// Calls `hint` only if the table is too large to stay in the CPU cache.
+    /// `hint` is told whether the table is large.
     #[inline]
     pub(crate) fn prefetch<'h, 'w>(
         &self,
         hash: u64,
         wanted: impl Iterator<Item = Wanted<'w>>,
-        hint: impl FnOnce() -> &'h TableHint,
+        hint: impl FnOnce(bool) -> Option<&'h TableHint>,
     ) -> Option<(*const u8, usize)> {
         let table = self.table(hash)?;
-        let object = if table.len() < HINTED_MIN {
-            table.iter_hash(table_hash(hash)).next()?
-        } else {
-            hint().look(table, table_hash(hash))?
+        let object = match hint(table.len() >= HINTED_MIN) {
+            Some(hint) => hint.look(table, table_hash(hash))?,
+            None => table.iter_hash(table_hash(hash)).next()?,
         };
         for (before, wanted) in wanted.enumerate() {
             prefetch_leaf(object.element_memory(wanted, before));
@@ -385,7 +384,7 @@ impl Shard {
         key: &[u8],
         gone: &dyn Fn(OriginIndex, Dot) -> bool,
     ) -> bool {
-        let Some(Slice { table, agenda, .. }) = self.slices.get_mut(slice_of(hash)) else {
+        let Some(Slice { table, agenda, .. }) = self.slices.schedule(slice_of(hash)) else {
             return false;
         };
         let Ok(mut slot) = table.find_entry(table_hash(hash), |object| object.key() == key) else {

@@ -72,9 +72,13 @@ impl Writes {
     #[inline]
     pub fn add(&mut self, write: Write) {
         self.unsent |= bit_of(write.database);
-        let found = self
-            .last
-            .binary_search_by_key(&write.database, |one| one.database);
+        // The partitions of a shard are mostly consecutive.
+        let first = self.last.first().map_or(0, |one| one.database);
+        let likely = write.database.wrapping_sub(first) as usize;
+        let found = match self.last.get(likely) {
+            Some(one) if one.database == write.database => Ok(likely),
+            _ => (self.last).binary_search_by_key(&write.database, |one| one.database),
+        };
         match found {
             Ok(at) => self.last[at] = write,
             Err(at) => self.last.insert(at, write),

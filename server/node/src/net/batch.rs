@@ -18,7 +18,7 @@ use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_proto::shards::slot_of;
 use tandem_store::cells::{Cells, ReadAhead};
-use tandem_store::{Access, Database};
+use tandem_store::Access;
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
 const COMMANDS_MAX: usize = 16;
@@ -71,10 +71,8 @@ impl Batch {
             {
                 return false;
             }
-            if self.count > 1 && instance.shards.is_enabled() {
-                self.fetch_from_partitions(instance, &database.cells, connection.parts().0);
-            } else if self.count > 1 {
-                self.fetch(database, connection.parts().0);
+            if self.count > 1 {
+                self.fetch(instance, &database.cells, connection.parts().0);
             }
         }
         turn.clock = Instant::now();
@@ -261,33 +259,23 @@ impl Batch {
         true
     }
 
-    /// Prefetches the memory of all keys.
-    fn fetch(&self, database: &Database, mut input: &[u8]) {
-        let (mut keys, mut count) = ([(0, None); COMMANDS_MAX], 0);
+    /// Prefetches the memory of all keys. Those without a partition are in `selected`.
+    fn fetch(&self, instance: &Instance, selected: &Cells, mut input: &[u8]) {
+        let (mut keys, mut cells) = ([(0, None); COMMANDS_MAX], [selected; COMMANDS_MAX]);
+        let (shards, mut count) = (&instance.shards, 0);
         for command in &self.commands[..self.count] {
             if let Some(hash) = command.lookup.hash {
                 keys[count] = (hash, command.lookup.element(command.args.view(input)));
+                if let Some(slot) = command.lookup.slot
+                    && let Some(database) = instance.store.get(shards.partition_of(slot))
+                {
+                    cells[count] = &database.cells;
+                }
                 count += 1;
             }
             input = &input[command.length..];
         }
-        database.cells.prefetch(&keys[..count]);
-    }
-
-    /// Like [`Self::fetch`], with each key in its own partition. `any` only fills unused entries.
-    fn fetch_from_partitions(&self, instance: &Instance, any: &Cells, mut input: &[u8]) {
-        let (mut keys, mut cells, mut count) = ([(0, None); COMMANDS_MAX], [any; COMMANDS_MAX], 0);
-        for command in &self.commands[..self.count] {
-            if let Some((hash, slot)) = command.lookup.hash.zip(command.lookup.slot)
-                && let Some(database) = instance.store.get(instance.shards.partition_of(slot))
-            {
-                keys[count] = (hash, command.lookup.element(command.args.view(input)));
-                cells[count] = &database.cells;
-                count += 1;
-            }
-            input = &input[command.length..];
-        }
-        Cells::prefetch_each(&keys[..count], |at| cells[at]);
+        Cells::prefetch_each(&keys[..count], |at| cells[at], shards.is_enabled());
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{Cells, Guards};
 use crate::error::StoreError;
 use crate::hash::{SHARDS, SLICES, shard_of, slice_of, table_hash};
-use crate::prefetch::{TableHint, prefetch_address, prefetch_objects};
+use crate::prefetch::{TableHint, prefetch_address, prefetch_objects, prefetch_whole};
 use crate::record_info::RecordInfo;
 use crate::shard::{Bucket, Shard};
 use crate::tree::ReadScope;
@@ -72,15 +72,22 @@ impl Cells {
     /// that are locked.
     #[inline]
     pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
-        Self::prefetch_each(keys, |_| self);
+        Self::prefetch_each(keys, |_| self, false);
     }
 
     /// Like [`prefetch`](Self::prefetch), for keys of several databases. `cells` returns that of the key at an index.
+    /// `is_spread` says that many databases are in use, so that not even shards and small tables stay in the CPU cache.
     #[inline]
     pub fn prefetch_each<'c>(
         keys: &[(u64, Option<Wanted<'_>>)],
         cells: impl Fn(usize) -> &'c Self,
+        is_spread: bool,
     ) {
+        if is_spread {
+            for (at, (hash, _)) in keys.iter().enumerate() {
+                prefetch_whole(&cells(at).shards[shard_of(*hash)]);
+            }
+        }
         let addresses = |(at, (hash, _)): (usize, &(u64, _))| {
             cells(at).hints.get()?;
             cells(at).hint(*hash).addresses(table_hash(*hash))
@@ -100,8 +107,9 @@ impl Cells {
             let (hash, cells) = (same[0].0, cells(at));
             at += same.len();
             let wanted = same.iter().filter_map(|one| one.1);
+            let hint = |is_large: bool| (is_large || is_spread).then(|| cells.hint(hash));
             if let Some(shard) = cells.shards[shard_of(hash)].try_lock()
-                && let Some(memory) = shard.prefetch(hash, wanted, || cells.hint(hash))
+                && let Some(memory) = shard.prefetch(hash, wanted, hint)
             {
                 objects.push(memory);
             }

@@ -166,7 +166,7 @@ impl Database {
         let mut ahead: SmallVec<[(Stamp, u64); 8]> = SmallVec::new();
         let mut shard = self.cells.lock_shard(at);
         let mut left = CHECKED_MAX;
-        for slice in slices_in(shard.occupied()) {
+        for slice in slices_in(shard.scheduled()) {
             while left > 0
                 && let Some(entry) = shard.pop_due(SliceId { shard: at, slice }, now)
             {

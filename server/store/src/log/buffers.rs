@@ -5,21 +5,31 @@ use parking_lot::Mutex;
 
 /// Maximum total capacity of the buffers in a pool.
 const KEPT_BYTES: usize = 8 << 20;
-/// Maximum number of buffers in a pool.
-const KEPT_COUNT: usize = 16;
 
-/// Buffers for entries that wait to be written. They are empty.
-pub(super) static WRITTEN: Pool = Pool(Mutex::new(Vec::new()));
+/// Buffers for entries that wait to be written. They are empty. One turn can write to every partition of a shard.
+pub(super) static WRITTEN: Pool = Pool::new(256);
 /// Buffers for reading. They keep their length, so that they are zeroed only once.
-pub(super) static READ: Pool = Pool(Mutex::new(Vec::new()));
+pub(super) static READ: Pool = Pool::new(16);
 
 /// Buffers that are not in use.
-pub(super) struct Pool(Mutex<Vec<Vec<u8>>>);
+pub(super) struct Pool {
+    count_max: usize,
+    /// The buffers, and their total capacity.
+    kept: Mutex<(Vec<Vec<u8>>, usize)>,
+}
 
 impl Pool {
+    const fn new(count_max: usize) -> Self {
+        let kept = Mutex::new((Vec::new(), 0));
+        Self { count_max, kept }
+    }
+
     /// Returns the buffer that was used last, or a new one.
     pub(super) fn take(&self) -> Vec<u8> {
-        self.0.lock().pop().unwrap_or_default()
+        let (buffers, bytes) = &mut *self.kept.lock();
+        let buffer = buffers.pop().unwrap_or_default();
+        *bytes -= buffer.capacity();
+        buffer
     }
 
     /// Keeps a buffer for the next user, or frees it.
@@ -27,10 +37,10 @@ impl Pool {
         if buffer.capacity() == 0 {
             return;
         }
-        let mut kept = self.0.lock();
-        let bytes: usize = kept.iter().map(Vec::capacity).sum();
-        if kept.len() < KEPT_COUNT && bytes + buffer.capacity() <= KEPT_BYTES {
-            kept.push(buffer);
+        let (buffers, bytes) = &mut *self.kept.lock();
+        if buffers.len() < self.count_max && *bytes + buffer.capacity() <= KEPT_BYTES {
+            *bytes += buffer.capacity();
+            buffers.push(buffer);
         }
     }
 }

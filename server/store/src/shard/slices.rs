@@ -2,8 +2,9 @@
 //! is small.
 
 use crate::agenda::Agenda;
-use crate::hash::SLICES;
+use crate::hash::{SLICES, SliceId};
 use hashbrown::HashTable;
+use std::cell::Cell;
 use tandem_merge::{NEVER, Object, Stamp};
 
 /// Index of a slice that is not allocated.
@@ -26,6 +27,10 @@ pub(super) struct Slices {
     /// For each slice number, its index in `held`.
     indexes: [u8; SLICES],
     held: Vec<Slice>,
+    /// One bit per slice whose agenda may have entries.
+    scheduled: u64,
+    /// The result of [`Self::heap_bytes`], until an allocation may have changed.
+    measured: Cell<Option<usize>>,
 }
 
 impl Default for Slices {
@@ -33,6 +38,8 @@ impl Default for Slices {
         Self {
             indexes: [ABSENT; SLICES],
             held: Vec::new(),
+            scheduled: 0,
+            measured: Cell::new(None),
         }
     }
 }
@@ -48,9 +55,33 @@ impl Slices {
         self.held.get_mut(usize::from(self.indexes[number]))
     }
 
+    /// Returns a slice in order to add to its agenda.
+    pub(super) fn schedule(&mut self, number: usize) -> Option<&mut Slice> {
+        self.scheduled |= 1 << number;
+        self.measured.take();
+        self.get_mut(number)
+    }
+
+    /// Returns the slices whose agendas may have entries, one bit each.
+    pub(super) fn scheduled(&self) -> u64 {
+        self.scheduled
+    }
+
+    /// Removes and returns the next due entry of a slice's agenda.
+    pub(super) fn pop_due(&mut self, id: SliceId, now: Stamp) -> Option<u64> {
+        match self.get_mut(id.slice) {
+            Some(slice) if slice.agenda.len() > 0 => slice.agenda.pop_due(now, id),
+            _ => {
+                self.scheduled &= !(1 << id.slice);
+                None
+            }
+        }
+    }
+
     /// Returns the table of a slice, which is created if necessary.
     #[inline]
     pub(super) fn table_for(&mut self, number: usize) -> &mut HashTable<Object> {
+        self.measured.take();
         if self.indexes[number] == ABSENT {
             self.add(number);
         }
@@ -68,8 +99,9 @@ impl Slices {
         });
     }
 
-    /// Frees a slice if it holds nothing.
+    /// Frees a slice if it holds nothing. Must follow any change that shrinks its table.
     pub(super) fn release(&mut self, number: usize) {
+        self.measured.take();
         if self.get(number).is_some_and(|slice| slice.table.is_empty()) {
             let index = std::mem::replace(&mut self.indexes[number], ABSENT);
             self.held.swap_remove(usize::from(index));
@@ -94,7 +126,11 @@ impl Slices {
         let bytes = |slice: &Slice| {
             size_of::<Slice>() + slice.table.allocation_size() + slice.agenda.heap_bytes()
         };
-        self.held.iter().map(bytes).sum()
+        let sum = || self.held.iter().map(bytes).sum();
+        let total = self.measured.get().unwrap_or_else(sum);
+        debug_assert_eq!(total, sum(), "no allocation changes unnoticed");
+        self.measured.set(Some(total));
+        total
     }
 }
 

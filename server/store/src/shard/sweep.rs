@@ -21,7 +21,7 @@ impl Shard {
     }
 
     fn push_entry(&mut self, at: Stamp, hash: u64) {
-        let Some(Slice { table, agenda, .. }) = self.slices.get_mut(slice_of(hash)) else {
+        let Some(Slice { table, agenda, .. }) = self.slices.schedule(slice_of(hash)) else {
             return;
         };
         agenda.push(at, hash);
@@ -39,7 +39,12 @@ impl Shard {
 
     /// Removes and returns the next due entry of a slice's agenda.
     pub(crate) fn pop_due(&mut self, id: SliceId, now: Stamp) -> Option<u64> {
-        self.slices.get_mut(id.slice)?.agenda.pop_due(now, id)
+        self.slices.pop_due(id, now)
+    }
+
+    /// Returns the slices whose agendas may have entries, one bit each.
+    pub(crate) fn scheduled(&self) -> u64 {
+        self.slices.scheduled()
     }
 
     /// Calls `read` with each object that an agenda entry may refer to, in a scope of its own. Yields the hash of its
