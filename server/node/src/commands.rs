@@ -52,7 +52,7 @@ mod waiters;
 
 pub(crate) use data::access;
 pub use data::flush_stats;
-pub use flow::{Flow, Job, Wait};
+pub use flow::{Flow, Job, Successor, Wait};
 pub(crate) use pubsub::end_departed_subscriptions;
 
 use crate::state::clients::SlotKind;

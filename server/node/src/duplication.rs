@@ -3,6 +3,7 @@
 //! ```text
 //! supervise ─ plan ─▶ connect: dial or listen, TLS ─┬─▶ control: summaries and positions, one per cluster
 //!     │                                             └─▶ data ─ tunnel: one per database and direction
+//!     ├─▶ shards ─ relay: the catalog and reports, one per other shard; data uses the relay for their partitions
 //!     └─▶ group: the report of the local group
 //! ```
 //!
@@ -11,8 +12,11 @@
 mod connect;
 mod control;
 mod data;
+mod facts;
 mod gateway;
 mod group;
+mod relay;
+mod shards;
 mod status;
 mod supervise;
 mod tls;
@@ -20,4 +24,5 @@ mod traffic;
 mod tunnel;
 
 pub(crate) use gateway::Gateway;
+pub(crate) use shards::serve_gateway;
 pub(crate) use supervise::start;

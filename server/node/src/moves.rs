@@ -36,6 +36,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         let held = Arc::downgrade(server);
         let tell_clients = move |has_left| {
             if let Some(server) = held.upgrade() {
+                server.instance.catalog.changed.notify_one();
                 server.relocated(has_left);
             }
         };
@@ -50,7 +51,8 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
     let (instance, mut pulls) = (&shared.instance, Tasks::new());
     loop {
         let round = || {
-            instance.refresh_shards()?;
+            // A partition that arrives may be open or closed by a duplication, depending on its contents.
+            instance.refresh_catalog()?;
             leave::close_partitions(&shared)
         };
         if let Err(error) = block_in_place(round) {
@@ -59,7 +61,7 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
         }
         let layout = instance.shards.layout();
         // A handshake is valid for one origin of this instance.
-        let origin = shared.own().filter(|_| group::is_entrance(instance));
+        let origin = shared.own().filter(|_| instance.is_entrance());
         let wanted = layout.iter().flat_map(|it| arrive::wanted(it));
         pulls.follow(
             wanted.filter_map(|(id, source)| Some((id, source, origin?))),

@@ -24,6 +24,9 @@ pub enum StoreError {
     /// Another cluster accepts the writes to this database.
     #[error("database {0} is written in another cluster; connect to that one (see DUP DETAIL)")]
     Closed(u32),
+    /// The database is a partition that this shard does not serve.
+    #[error("partition {0} has moved")]
+    Moved(u32),
     /// A record exceeds the size limit of receivers. Nothing was written.
     #[error("{}", TooLarge { bytes: *bytes })]
     TooLarge {

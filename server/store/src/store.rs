@@ -283,7 +283,7 @@ impl Store {
     /// Makes exactly these databases refuse local writes, also if they are opened later.
     pub fn set_closed(&self, numbers: BTreeSet<u32>) {
         let mut closed = self.closed.lock();
-        for database in self.selectable() {
+        for database in self.all() {
             database.set_closed(numbers.contains(&database.number));
         }
         *closed = numbers;

@@ -7,10 +7,12 @@
 //!                                           └─ the other side was removed ── Log ◀─ data has arrived
 //! ```
 
-use super::catalog::{Catalog, Promise};
+use super::catalog::Catalog;
 use super::facts::{Facts, applied};
+use super::report::Promise;
 use super::summary::{DatabaseSummary, Definition, State, Summary};
 use crate::reservations::Frontier;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::{Direction, Phase};
 
@@ -18,7 +20,7 @@ use tandem_proto::status::duplication::{Direction, Phase};
 const CLUSTERS_MAX: usize = 256;
 
 /// One direction of a duplication in which records travel.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Flow {
     /// Id of the duplication.
     pub id: u64,
@@ -79,7 +81,7 @@ impl Catalog {
 
     /// Handles a summary with this cluster's name. Its author may be another gateway whose catalog has not arrived here
     /// yet, or a cluster that had replaced this one.
-    fn receive_own(&mut self, theirs: &Summary) {
+    pub(super) fn receive_own(&mut self, theirs: &Summary) {
         let is_own = theirs.identity == self.identity;
         for removed in theirs
             .definitions()
@@ -100,8 +102,7 @@ impl Catalog {
     pub fn advance(&mut self, facts: &Facts) {
         let mut exchanged = self.databases();
         exchanged.retain(|database| self.is_exchanged(*database));
-        self.appointments
-            .retain(|database, _| exchanged.contains(database));
+        self.drop_needless_appointments();
         self.note_data(facts);
         self.summarise(facts);
         for database in exchanged {
@@ -143,12 +144,9 @@ impl Catalog {
         for (id, progress) in &mut self.progress {
             if let (Phase::Copy, None, Some(one)) =
                 (progress.phase, &progress.goal, self.definitions.get(id))
-                && let Some(there) = facts.remotes.get(&one.terms.remote)
+                && let Some((here, there)) = contents(one, facts)
             {
-                let goal = progress
-                    .goal
-                    .insert(applied(there, one.terms.target).clone());
-                goal.join(applied(&facts.own, one.terms.database));
+                progress.goal.insert(there.clone()).join(here);
             }
         }
     }
@@ -159,22 +157,17 @@ impl Catalog {
         let mirror = self.mirror(&self.name, &one.terms);
         let mirror = mirror.filter(|mirror| Some(mirror.definition.id) == partner);
         match (self.phase(one.id), mirror) {
-            (Phase::Init, _) => {
-                let mut reports = facts.groups.iter().map(|id| self.groups.get(id));
-                reports
-                    .all(|report| {
-                        report.is_some_and(|it| it.promise.duplications.contains(&one.id))
-                    })
-                    .then_some((Phase::Prepare, partner))
-            }
+            (Phase::Init, _) => self
+                .reports(facts)
+                .all(|report| report.is_some_and(|it| it.promise.duplications.contains(&one.id)))
+                .then_some((Phase::Prepare, partner)),
             (Phase::Prepare, _) => {
                 let mirror = self.check_start(one).ok()?;
                 Some((Phase::Copy, Some(mirror.definition.id)))
             }
             (_, None) => Some((Phase::Prepare, partner)),
             (Phase::Copy, Some(mirror)) if mirror.partner == Some(one.id) => {
-                let here = applied(&facts.own, one.terms.database);
-                let there = applied(facts.remotes.get(&one.terms.remote)?, one.terms.target);
+                let (here, there) = contents(one, facts)?;
                 let goal = self.progress.get(&one.id)?.goal.as_ref()?;
                 (is_copied(one, goal, here, there)
                     && is_copied(&mirror.definition, goal, there, here))
@@ -210,7 +203,7 @@ impl Catalog {
     }
 
     fn summarise(&mut self, facts: &Facts) {
-        let reports = || facts.groups.iter().map(|id| self.groups.get(id));
+        let reports = || self.reports(facts);
         let mut databases: BTreeMap<u32, DatabaseSummary> = BTreeMap::new();
         for one in self.definitions.values() {
             let database = databases.entry(one.terms.database).or_default();
@@ -222,19 +215,25 @@ impl Catalog {
                 members.cloned().unwrap_or_default()
             });
             database.members = promised.reduce(|all, one| &all & &one).unwrap_or_default();
+            let before = || self.node((&self.name, *number))?.masters.as_ref();
+            database.masters = facts.masters_of(*number).or_else(before).cloned();
             database.appointment = self.appointments.get(number).cloned();
             database.interruption = self.interruption(*number, facts);
             database.closed_at = self.closed_at(*number, facts);
         }
         let missing = reports().find_map(|report| report?.missing.as_ref());
         let obstacle = missing.map(|name| format!("{name} is not connected"));
+        let obstacle = facts.absence().cloned().or(obstacle);
         let own = self.summaries.entry(self.name.clone()).or_default();
+        let unheard = own.groups.iter().filter(|_| facts.absence().is_some());
+        let sharding = facts.sharding.as_ref();
         let summary = Summary {
             name: self.name.clone(),
             version: own.version,
             nonce: own.nonce,
             identity: self.identity,
-            groups: facts.groups.clone(),
+            groups: facts.groups.iter().chain(unheard).copied().collect(),
+            partitions: sharding.map(|it| (it.id.clone(), facts.database_count)),
             incarnations: facts
                 .origins_of(&facts.groups)
                 .map(|origin| origin.incarnation)
@@ -270,7 +269,8 @@ impl Catalog {
         let mut flows = BTreeSet::new();
         for one in self.active() {
             let terms = &one.terms;
-            let Some(there) = facts.remotes.get(&terms.remote) else {
+            let there = facts.remotes.get(&terms.remote);
+            let Some(there) = there.filter(|_| contents(one, facts).is_some()) else {
                 continue;
             };
             let flow = |is_outgoing| Flow {
@@ -286,6 +286,13 @@ impl Catalog {
         }
         flows
     }
+}
+
+/// Returns the applied records of a duplication's local and remote database, if both are known.
+fn contents<'f>(one: &Definition, facts: &'f Facts) -> Option<(&'f Frontier, &'f Frontier)> {
+    let here = facts.known(&facts.own, one.terms.database)?;
+    let there = facts.known(facts.remotes.get(&one.terms.remote)?, one.terms.target)?;
+    Some((here, there))
 }
 
 /// Whether the data that one side had at the start has arrived, as far as that side still has it.

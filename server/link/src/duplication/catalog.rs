@@ -4,6 +4,8 @@
 //! one wins. Each field therefore has a single writer, except during a failover. An older appointment must not replace
 //! a newer one even then, so each appointment has its own field.
 
+use super::facts::Facts;
+use super::report::GroupReport;
 use super::summary::{Appointment, Definition, State, Summary, Ticket};
 use crate::reservations::Frontier;
 use hmac::{Hmac, Mac as _};
@@ -80,35 +82,6 @@ impl Key {
 impl std::fmt::Debug for Key {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "Key({})", self.id())
-    }
-}
-
-/// The report of a group's primary to the gateway.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupReport {
-    /// Parts of the catalog that every instance of the group has on disk.
-    pub promise: Promise,
-    /// Contents of the databases that the promise lists as closed.
-    pub closed_at: BTreeMap<u32, Frontier>,
-    /// Name of an instance or peer that has no link to the primary.
-    pub missing: Option<String>,
-}
-
-/// Parts of the catalog that other clusters rely on.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Promise {
-    /// Duplications for which log is kept.
-    pub(super) duplications: BTreeSet<u64>,
-    /// Groups of other clusters that count as members, by database.
-    pub(super) members: BTreeMap<u32, BTreeSet<u32>>,
-    /// Databases that are closed for a switchover in progress.
-    pub(super) closed: BTreeMap<u32, Ticket>,
-}
-
-impl Promise {
-    /// Returns the databases that are closed for a switchover in progress.
-    pub fn closed(&self) -> impl Iterator<Item = u32> {
-        self.closed.keys().copied()
     }
 }
 
@@ -238,6 +211,24 @@ impl Catalog {
         if known < Some(appointment.rank()) {
             self.appointments.insert(database, appointment);
         }
+    }
+
+    /// Drops the appointments of databases that are no longer exchanged.
+    pub(super) fn drop_needless_appointments(&mut self) {
+        let mut all = std::mem::take(&mut self.appointments);
+        all.retain(|database, _| self.is_exchanged(*database));
+        self.appointments = all;
+    }
+
+    /// Iterates over the reports of all groups. `None` stands for a group or a shard that has not reported.
+    pub(super) fn reports<'a>(
+        &'a self,
+        facts: &'a Facts,
+    ) -> impl Iterator<Item = Option<&'a GroupReport>> {
+        let of_shard = |id| facts.sharding.as_ref()?.reports.get(id);
+        let known = facts.groups.iter();
+        let known = known.map(move |id| of_shard(id).or(self.groups.get(id)));
+        known.chain(facts.absence().map(|_| None))
     }
 
     /// Returns the duplications that were not removed.

@@ -2,7 +2,7 @@
 //! appointment overrides all earlier ones.
 
 use super::catalog::{Catalog, Remote};
-use super::facts::{Facts, applied};
+use super::facts::Facts;
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
@@ -47,6 +47,11 @@ pub enum CommandError {
     /// A switchover could not complete now.
     #[error("TRYAGAIN {0}; nothing was changed. Repeat the command later, or force the switchover")]
     NotNow(String),
+    /// The gateway does not know the contents of this partition.
+    #[error(
+        "TRYAGAIN the shard of partition {0} has not reported to the gateway; repeat the command"
+    )]
+    Unreported(u32),
     /// The database has no duplication with this id.
     #[error("ERR duplication {1} is not found in database {0}")]
     NotFound(u32, u64),
@@ -153,7 +158,10 @@ impl Catalog {
         }
         let last = self.definitions.keys().next_back();
         let id = last.map_or(0, |id| id + 1).max(facts.now_ms / 1000);
-        let start = applied(&facts.own, terms.database).clone();
+        let start = facts.known(&facts.own, terms.database);
+        let start = start
+            .ok_or(CommandError::Unreported(terms.database))?
+            .clone();
         // A database that was duplicated before and then emptied would empty the other one, too.
         let has_history = start
             .rows()
@@ -200,6 +208,9 @@ impl Catalog {
                 self.name,
                 facts.database_count
             );
+        }
+        if facts.sharding.is_some() && target != database {
+            refuse!("a partition holds the same keys in both clusters; leave out TARGET");
         }
         for other in self.active().map(|one| &one.terms) {
             if (&other.remote, other.target) == (remote, target) && other.database != database {

@@ -48,8 +48,10 @@ impl Catalog {
         let describe = |one: &Definition| {
             let (terms, phase) = (&one.terms, self.phase(one.id));
             let here = applied(&facts.own, terms.database);
+            let is_known = facts.known(&facts.own, terms.database).is_some();
             let report = facts.remotes.get(&terms.remote);
-            let there = report.map_or(self.confirmed(one), |all| applied(all, terms.target));
+            let there = report.and_then(|all| facts.known(all, terms.target));
+            let there = there.unwrap_or(self.confirmed(one));
             let (sends, receives) = (
                 terms.direction != Direction::In,
                 terms.direction != Direction::Out,
@@ -71,12 +73,17 @@ impl Catalog {
                 },
                 reason: self
                     .reason(one)
+                    .or_else(|| self.outage(one, facts))
                     .or_else(|| self.surplus(one, facts))
                     .unwrap_or_default(),
                 confirmed: (phase > Phase::Init)
                     .then(|| Frontier::nothing().lacks(self.confirmed(one))),
                 pending,
-                incoming: if receives { here.lacks(there) } else { 0 },
+                incoming: if receives && is_known {
+                    here.lacks(there)
+                } else {
+                    0
+                },
                 lag_ms: if pending > 0 {
                     self.stalled_ms(one, facts.now_ms)
                 } else {
@@ -91,6 +98,21 @@ impl Catalog {
         self.active().map(describe).collect()
     }
 
+    /// Names the missing shard if a partition is not reported on either side. A move causes that, too, for a moment.
+    fn outage(&self, one: &Definition, facts: &Facts) -> Option<String> {
+        let (terms, remote) = (&one.terms, &one.terms.remote);
+        if facts.known(&facts.own, terms.database).is_none() {
+            return facts.absence().cloned();
+        }
+        let is_unknown = facts
+            .known(facts.remotes.get(remote)?, terms.target)
+            .is_none();
+        let obstacle = self.summaries.get(remote)?.obstacle.as_ref();
+        obstacle
+            .filter(|_| is_unknown)
+            .map(|it| format!("in {remote}, {it}"))
+    }
+
     /// Describes records that a read-only copy has received, and that its source has lost since. A one-way duplication
     /// cannot bring them back.
     fn surplus(&self, one: &Definition, facts: &Facts) -> Option<String> {
@@ -100,7 +122,7 @@ impl Catalog {
             .get(remote)
             .filter(|_| terms.direction == Direction::Out)?;
         let writers = &facts.groups | &self.remote_members(terms.database);
-        let here = applied(&facts.own, terms.database);
+        let here = facts.known(&facts.own, terms.database)?;
         let mut sent = applied(there, terms.target)
             .rows()
             .filter(|(origin, _)| writers.contains(&origin.server_id));

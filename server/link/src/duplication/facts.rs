@@ -1,5 +1,6 @@
 //! The observations of an instance, as input for decisions about duplications.
 
+use super::report::GroupReport;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ pub struct Holding {
     pub has_keys: bool,
 }
 
-/// Contents of the databases that are in use, by number.
+/// Contents of the databases that are in use, by number. A sharded cluster lists each partition that it can reach.
 pub type Holdings = BTreeMap<u32, Holding>;
 
 /// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
@@ -26,6 +27,21 @@ pub struct Pace {
     pub records: u64,
     /// Uncompressed bytes.
     pub bytes: u64,
+}
+
+/// The shards of a cluster, as far as an instance knows them.
+#[derive(Debug, Clone, Default)]
+pub struct Sharding {
+    /// Id of the map.
+    pub id: String,
+    /// The shard that serves each partition. A partition is missing while that is unknown.
+    pub owners: BTreeMap<u32, u32>,
+    /// Server ids of the masters, by shard.
+    pub masters: BTreeMap<u32, BTreeSet<u32>>,
+    /// Reports of the groups of other shards, by server id.
+    pub reports: BTreeMap<u32, GroupReport>,
+    /// Describes a shard that is not connected to the gateway.
+    pub absence: Option<String>,
 }
 
 /// The state of this instance at one moment.
@@ -49,9 +65,28 @@ pub struct Facts {
     pub remotes: BTreeMap<String, Holdings>,
     /// Ids of the duplications whose other side is too far behind for a switchover.
     pub lagging: BTreeSet<u64>,
+    /// Present in a shard. The groups and databases above then include those of all shards that report to it.
+    pub sharding: Option<Sharding>,
 }
 
 impl Facts {
+    /// Describes a shard that is not connected to the gateway.
+    pub fn absence(&self) -> Option<&String> {
+        self.sharding.as_ref()?.absence.as_ref()
+    }
+
+    /// Like [`applied`], but returns `None` for a partition whose contents are unknown.
+    pub(super) fn known<'h>(&self, holdings: &'h Holdings, database: u32) -> Option<&'h Frontier> {
+        let is_known = self.sharding.is_none() || holdings.contains_key(&database);
+        is_known.then(|| applied(holdings, database))
+    }
+
+    /// Returns the server ids of the masters that serve a partition.
+    pub(super) fn masters_of(&self, partition: u32) -> Option<&BTreeSet<u32>> {
+        let sharding = self.sharding.as_ref()?;
+        sharding.masters.get(sharding.owners.get(&partition)?)
+    }
+
     /// Iterates over the origins of these groups that have written to any local database.
     pub(super) fn origins_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
         let rows = self.own.values().flat_map(|one| one.applied.rows());

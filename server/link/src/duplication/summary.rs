@@ -27,6 +27,9 @@ pub struct Summary {
     /// Rate limits for the data that it receives.
     #[serde(default)]
     pub pace: Pace,
+    /// The id of its map and the number of its partitions, if it is sharded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) partitions: Option<(String, u32)>,
     /// Describes an instance that is not connected.
     pub(super) obstacle: Option<String>,
     /// Databases that are or were duplicated.
@@ -51,6 +54,9 @@ pub(super) struct DatabaseSummary {
     pub(super) edges: Vec<Edge>,
     /// Describes a duplication that is not streaming.
     pub(super) interruption: Option<String>,
+    /// The groups that write to it, unless all groups of the cluster do.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) masters: Option<BTreeSet<u32>>,
     /// Groups of other clusters that all instances of this cluster count as members.
     pub(super) members: BTreeSet<u32>,
     pub(super) appointment: Option<Appointment>,

@@ -93,8 +93,16 @@ impl Catalog {
         let sources = self.reach(node, |cluster, edge| {
             edge.definition.terms.direction != Direction::Out && self.is_agreed(cluster, edge)
         });
-        let sources = sources.iter().filter_map(|node| self.summaries.get(node.0));
-        sources.flat_map(|one| &one.groups).copied().collect()
+        let groups = |node: Node<'_>| {
+            let masters = self.node(node).and_then(|one| one.masters.as_ref());
+            masters.or_else(|| Some(&self.summaries.get(node.0)?.groups))
+        };
+        sources
+            .into_iter()
+            .filter_map(groups)
+            .flatten()
+            .copied()
+            .collect()
     }
 
     /// Returns the other side if the duplication can start, or else the reason and its remedy.
@@ -106,6 +114,7 @@ impl Catalog {
             direction,
             ..
         } = &definition.terms;
+        self.check_partitions(remote)?;
         let mirror = self.mirror(&self.name, &definition.terms).ok_or_else(|| {
             format!(
                 "{remote} has no matching duplication; add it there (`DUP ADD {target} {} TARGET \
@@ -143,6 +152,31 @@ impl Catalog {
             }
         }
         Ok(mirror)
+    }
+
+    /// Refuses a cluster that would look for a key in another database.
+    fn check_partitions(&self, remote: &str) -> Result<(), String> {
+        let partitions = |name| Some(self.summaries.get(name)?.partitions.as_ref());
+        let Some((own, theirs)) = partitions(&*self.name).zip(partitions(remote)) else {
+            return Ok(());
+        };
+        let describe = |partitions: Option<&(String, u32)>| match partitions {
+            Some((_, count)) => format!("has {count} partitions"),
+            None => "is not sharded".to_owned(),
+        };
+        match own.zip(theirs) {
+            _ if own.map(|it| it.1) != theirs.map(|it| it.1) => Err(format!(
+                "this cluster {}, and {remote} {}; duplicate to a cluster of the same form, or use `tandem copy`",
+                describe(own),
+                describe(theirs)
+            )),
+            // Each would take the moves of the other for its own.
+            Some((own, theirs)) if own.0 == theirs.0 => Err(format!(
+                "{remote} has the same map id as this cluster, as a copy of its volumes has; create one of them \
+                 again, empty or from a backup"
+            )),
+            _ => Ok(()),
+        }
     }
 
     /// Refuses to connect two databases of one cluster, even through removed duplications. A master numbers its records

@@ -73,13 +73,16 @@ impl Catalog {
             .co_writers(database)
             .into_iter()
             .chain([(self.name.as_str(), database)]);
-        self.interruption(database, facts).or_else(|| {
-            nodes.find_map(|node| {
-                let missing = self.summaries.get(node.0)?.obstacle.as_ref();
-                let obstacle = missing.or(self.node(node)?.interruption.as_ref())?;
-                Some(format!("in {}, {obstacle}", node.0))
+        let absence = facts.absence().cloned();
+        absence
+            .or_else(|| self.interruption(database, facts))
+            .or_else(|| {
+                nodes.find_map(|node| {
+                    let missing = self.summaries.get(node.0)?.obstacle.as_ref();
+                    let obstacle = missing.or(self.node(node)?.interruption.as_ref())?;
+                    Some(format!("in {}, {obstacle}", node.0))
+                })
             })
-        })
     }
 
     /// Describes a duplication of a local database that should stream in both directions but does not.
@@ -169,13 +172,14 @@ impl Catalog {
     /// Returns the last writes of this cluster, once all its groups have closed the database.
     pub(super) fn closed_at(&self, database: u32, facts: &Facts) -> Option<Frontier> {
         let ticket = self.pending_appointment(database)?.ticket;
-        let mut all = Frontier::default();
-        for server_id in &facts.groups {
-            let report = self.groups.get(server_id);
+        let (mut all, mut latest) = (Frontier::default(), None);
+        for report in self.reports(facts) {
             let report = report.filter(|one| one.promise.closed.get(&database) == Some(&ticket))?;
             all.join(report.closed_at.get(&database)?);
+            latest = latest.max(report.stays.get(&database));
         }
-        Some(all)
+        // A shard that has passed the partition on no longer has its writes, and the next one may have reported earlier.
+        latest.is_none_or(|stay| stay.is_served).then_some(all)
     }
 
     pub(super) fn writer_status(&self, database: u32) -> WriterStatus {

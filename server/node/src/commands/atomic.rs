@@ -115,7 +115,7 @@ pub(super) fn run(
                 return Ok(None);
             }
             if let Some(partition) = needs.departed(server) {
-                return Err(StoreError::Closed(partition).into());
+                return Err(StoreError::Moved(partition).into());
             }
             // `collect` would sort the drafts in a vector first.
             let mut drafts = BTreeMap::new();
@@ -433,7 +433,7 @@ impl AtomicRun<'_, '_, '_, '_> {
     fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
         let is_whole = |number| self.needs.0.get(number).is_some_and(|need| need.whole);
         let missing = numbers.iter().find(|number| !is_whole(number));
-        missing.map_or(Ok(()), |number| Err(StoreError::Closed(*number)))
+        missing.map_or(Ok(()), |number| Err(StoreError::Moved(*number)))
     }
 
     fn flush(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {

@@ -13,6 +13,7 @@ use tandem_link::duplication::{Command, CommandError, Key, Remote};
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
+use tandem_store::StoreError;
 
 const USAGE: [&str; 11] = [
     "CLUSTER name",
@@ -36,6 +37,10 @@ enum DupRequest {
 }
 
 pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    if let Some(refusal) = gateway.misdirection() {
+        reply.error_display(format_args!("ERR {refusal}"));
+        return Flow::Next;
+    }
     let all = || gateway.status().unwrap_or_default().duplications;
     let find = |database, id| {
         let found = all()
@@ -69,11 +74,11 @@ pub(super) fn refuses_write(
         return false;
     }
     let database = server.instance.store.get(session.database);
-    database.is_some_and(|one| {
-        one.check_open()
-            .inspect_err(|error| refuse(error, reply))
-            .is_err()
-    })
+    let Some(Err(error @ StoreError::Closed(_))) = database.map(|one| one.check_open()) else {
+        return false;
+    };
+    refuse(&error, reply);
+    true
 }
 
 fn change(gateway: Arc<Gateway>, command: Command) -> Flow {

@@ -1,5 +1,6 @@
 //! Control flow of a connection.
 
+use crate::instance::socket::Socket;
 use std::pin::Pin;
 use std::time::Instant;
 
@@ -29,12 +30,23 @@ impl Wait {
 /// A command that runs outside of the workers. Returns the encoded reply.
 pub type Job = Pin<Box<dyn Future<Output = Vec<u8>> + Send>>;
 
+/// A task that speaks its own protocol over the socket of a client.
+pub struct Successor(pub Box<dyn FnOnce(Socket) + Send>);
+
+impl std::fmt::Debug for Successor {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Successor")
+    }
+}
+
 /// The next action of a connection after a command.
 pub enum Flow {
     /// Runs the next command.
     Next,
     /// Sends the remaining replies and closes.
     Close,
+    /// Sends the remaining replies and passes the socket on. The client must wait for them before it sends more.
+    HandOver(Successor),
     /// Waits for the reply of a job.
     Spawn(Job),
     /// Waits for a reply that another thread sends to the worker's inbox.
@@ -54,6 +66,7 @@ impl std::fmt::Debug for Flow {
         f.write_str(match self {
             Self::Next => "Next",
             Self::Close => "Close",
+            Self::HandOver(_) => "HandOver",
             Self::Spawn(_) => "Spawn",
             Self::AwaitReply => "AwaitReply",
             Self::Blocked(_) => "Blocked",

@@ -1,14 +1,15 @@
 //! `TANDEM SHARDS`, which the operator and other shards send. Its subcommands run outside of the workers.
 
-use super::flow::Flow;
+use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
 use crate::base::publication::Topic;
+use crate::duplication;
 use crate::moves::{self, leave};
 use crate::replication::backup::Transfer;
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use tandem_proto::admin::ShardsCommand;
@@ -21,7 +22,17 @@ pub(super) fn run(
     shared: &Arc<Shared>,
     session: &mut Session,
     command: ShardsCommand,
+    reply: &mut Reply<'_>,
 ) -> Flow {
+    if let (ShardsCommand::Relay(cluster, shard), Some(gateway)) = (&command, server.gateway())
+        && gateway.stands_for(cluster, *shard)
+    {
+        reply.ok();
+        let gateway = Arc::clone(gateway);
+        return Flow::HandOver(Successor(Box::new(|socket| {
+            duplication::serve_gateway(gateway, socket)
+        })));
+    }
     let (server, shared) = (Arc::clone(server), Arc::clone(shared));
     let transfer = Arc::clone(session.transfer.get_or_insert_default());
     Flow::Spawn(Box::pin(async move {
@@ -74,10 +85,13 @@ async fn answer(
             }
             Ok(None)
         }
-        ShardsCommand::Give(id) => block_in_place(|| match &*transfer.lock() {
-            Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id),
-            _ => leave::give(shared, None, &id),
+        ShardsCommand::Give(id, version) => block_in_place(|| match &*transfer.lock() {
+            Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id, version),
+            _ => leave::give(shared, None, &id, version),
         })
         .map(|()| None),
+        ShardsCommand::Relay(cluster, shard) => bail!(
+            "this instance does not take the writes of shard {shard} in the cluster {cluster}"
+        ),
     }
 }

@@ -187,14 +187,14 @@ pub(super) fn refuse_or_redirect(
     error: &StoreError,
     reply: &mut Reply<'_>,
 ) {
-    let is_closed = matches!(error, StoreError::Closed(_));
-    let may_have_left = is_closed || matches!(error, StoreError::NotWriter);
+    let has_moved = matches!(error, StoreError::Moved(_));
+    let may_have_left = has_moved || matches!(error, StoreError::NotWriter);
     if !server.instance.shards.is_enabled() || !may_have_left {
         return refuse(error, reply);
     }
     match slot.map(|slot| has_arrived(server, slot)) {
         Some(Err(Detour::Refuse(redirection))) => reply.error(&redirection),
-        _ if is_closed || server.instance.is_writable() => reply.error(INTERRUPTED),
+        _ if has_moved || server.instance.is_writable() => reply.error(INTERRUPTED),
         _ => refuse(error, reply),
     }
 }

@@ -24,7 +24,8 @@ pub(super) fn refuse(error: &StoreError, reply: &mut Reply<'_>) {
         StoreError::NotWriter => {
             reply.error("READONLY You can't write against a read only replica.");
         }
-StoreError::Closed(_) => reply.error_display(format_args!("READONLY {error}")),
+        StoreError::Closed(_) => reply.error_display(format_args!("READONLY {error}")),
+        StoreError::Moved(_) => reply.error_display(format_args!("TRYAGAIN {error}")),
         StoreError::TooLarge { .. } => reply.error_display(format_args!("ERR {error}")),
         error => {
             tracing::error!(error = error as &dyn std::error::Error, "command failed");

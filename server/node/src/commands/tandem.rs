@@ -73,7 +73,7 @@ pub(super) fn run(
         }
         (Ok(Command::Quorum(command)), Some(links)) => return quorum::run(server, links, command),
         (Ok(Command::Shards(command)), Some(links)) => {
-            return shards::run(server, &links.shared, session, command);
+            return shards::run(server, &links.shared, session, command, reply);
         }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {

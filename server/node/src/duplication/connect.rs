@@ -2,7 +2,7 @@
 //! what the connection is for; from then on it does not matter which side has dialled.
 
 use super::gateway::{Gateway, Plan};
-use super::tunnel::Line;
+use super::tunnel::{Line, OPEN_TIMEOUT};
 use super::{control, data, tls, tunnel};
 use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
 use crate::base::random::random_u64;
@@ -21,8 +21,6 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
-/// Timeout for connecting and for the handshake.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
 /// Longest delay between two attempts. A connection that has lasted longer is replaced at once.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 const PURPOSE_BYTES_MAX: usize = 4 << 10;
@@ -80,7 +78,7 @@ impl Ends {
 }
 
 /// Repeats an attempt forever.
-async fn repeat<F: Future<Output = ()>>(attempt: impl Fn() -> F) {
+pub(super) async fn repeat<F: Future<Output = ()>>(attempt: impl Fn() -> F) {
     let mut backoff = Backoff::default();
     loop {
         let begun = Instant::now();
@@ -169,7 +167,7 @@ async fn open((host, port): &(String, u16), ends: &Ends, purpose: &Purpose) -> R
         let session = connector
             .connect(tls::server_name(key, own).try_into()?, socket)
             .await;
-        let mut line = Line::from(session.map_err(|error| {
+        let mut line: Line = Box::new(session.map_err(|error| {
             anyhow!("TLS handshake failed ({error}); check that this is the gateway of {remote}, and that it has the same key for {own}")
         })?);
         tunnel::send(&mut line, &serde_json::to_vec(purpose)?, OPEN_TIMEOUT).await?;
@@ -298,5 +296,5 @@ async fn authenticate(gateway: &Gateway, socket: TcpStream) -> Result<(Ends, Lin
             .with_context(|| format!("no remote has the name and the key id in `{asked}`"))?
     };
     let config = tls::server(&ends.key, &ends.own, &ends.remote)?;
-    Ok((ends, handshake.into_stream(config).await?.into()))
+    Ok((ends, Box::new(handshake.into_stream(config).await?)))
 }

@@ -14,15 +14,15 @@ use tokio::io::{ReadHalf, WriteHalf};
 use tokio::task::block_in_place;
 
 /// Longest interval between reports.
-const REPORT_PERIOD: Duration = Duration::from_millis(200);
+pub(super) const REPORT_PERIOD: Duration = Duration::from_millis(200);
 /// Time without a report after which the other gateway counts as lost.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that a refused gateway has to read the reason.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval between corrections of the local summary. Without it, two gateways of one cluster would overwrite each
 /// other in a tight loop.
 const CORRECTION_PERIOD: Duration = Duration::from_secs(1);
-const REPORT_BYTES_MAX: usize = 16 << 20;
+pub(super) const REPORT_BYTES_MAX: usize = 16 << 20;
 
 /// A message, as JSON. Unknown fields are ignored, so clusters can be upgraded one at a time.
 #[derive(Default, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
 //! The session of one database with another cluster, in one direction. The catalog replaces the agreement of two peers
 //! on a data set and its members.
 
-use super::gateway::Gateway;
+use super::gateway::{Gateway, Site};
+use super::relay::{self, Errand};
 use super::tunnel;
 use super::tunnel::Line;
 use crate::replication::single;
@@ -13,7 +14,7 @@ use tandem_link::message::{Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
 use tandem_link::{Frontier, FullMode, Verdict};
 use tandem_proto::status::duplication::{FailMode, Phase};
-use tokio::io::DuplexStream;
+use tokio::io::{DuplexStream, copy_bidirectional_with_sizes};
 
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
@@ -21,8 +22,31 @@ const PACED_PIPE_BYTES: usize = 4 << 10;
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
 
-/// Runs a session until it fails or the plan ends it.
-pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
+/// Runs a session, here or in the shard that serves its partition, until it fails or the plan ends it.
+pub(super) async fn run(gateway: &Gateway, flow: &Flow, mut line: Line) -> Result<()> {
+    let site = gateway.plan.borrow().site_of(flow);
+    let session = async {
+        match &site {
+            None => Ok(()),
+            Some(Site::Local(_)) => run_locally(gateway, flow, line).await,
+            Some(Site::Shard(shard)) => {
+                let errand = Errand::Session(flow.clone());
+                let mut far = relay::open(gateway, *shard, &errand).await?;
+                gateway.with_sessions(flow.id, |all| all.failure.clear());
+                let size = PIPE_BYTES / 4;
+                // That shard reports why the session has ended.
+                drop(copy_bidirectional_with_sizes(&mut line, &mut far, size, size).await);
+                Ok(())
+            }
+        }
+    };
+    tokio::select! {
+        ended = session => ended,
+        () = gateway.until(|plan| plan.site_of(flow) != site) => Ok(()),
+    }
+}
+
+async fn run_locally(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
     let wanted_pace = || {
         let catalog = gateway.shared.instance.catalog.known();
         let theirs = catalog
@@ -47,7 +71,7 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()
     let both = async { tokio::join!(session, tunnel::run(gateway, flow, pace, line, far)) };
     tokio::select! {
         (session, tunnel) = both => tunnel.and(session),
-        () = gateway.until(|plan| !plan.flows.contains(flow) || wanted_pace() != pace) => Ok(()),
+        () = gateway.until(|_| wanted_pace() != pace) => Ok(()),
     }
 }
 

@@ -2,29 +2,29 @@
 
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
-use crate::base::random::random_u64;
 use crate::replication::shared::Shared;
 use crate::replication::upstream::Upstream;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::sync::Arc;
 use tandem_link::duplication::{
-    Backlog, Catalog, Command, CommandError, Facts, Flow, Holding, Holdings, Pace, Remote,
+    Backlog, Catalog, Extract, Flow, GroupReport, Holding, Holdings, Remote,
 };
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
-use tandem_proto::status::duplication::Traffic;
-use tandem_store::{Database, SYSTEM, StoreError};
+use tandem_merge::Origin;
+use tandem_proto::Address;
+use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
+use tandem_store::{Database, StoreError};
 use tokio::sync::watch;
 
 /// Largest number of samples from which the lag of a duplication is computed.
 const SAMPLES_MAX: usize = 256;
-/// Age of the last report above which commands treat a cluster as disconnected.
-const REPORT_AGE_MAX_MS: u64 = 2_000;
-/// Lag above which a switchover is refused. Clients would have no writer for about that long.
-const SWITCHOVER_LAG_MAX_MS: u64 = 2_000;
 
-/// The duplications of an instance. It has connections only while it is the gateway of its cluster.
+/// The duplications of an instance. It has connections only while it is the gateway of its cluster, or serves that
+/// gateway in another shard.
 #[derive(Debug)]
 pub(crate) struct Gateway {
     pub(super) shared: Arc<Shared>,
@@ -32,7 +32,9 @@ pub(crate) struct Gateway {
     pub(super) deployment: Option<String>,
     pub(super) plan: watch::Sender<Plan>,
     /// By name of the cluster.
-    pub(super) contacts: Mutex<BTreeMap<String, Contact>>,
+    pub(super) contacts: Mutex<BTreeMap<String, Contact<Holdings>>>,
+    /// By number of the shard.
+    pub(super) shards: Mutex<BTreeMap<u32, Contact<ShardReport>>>,
     /// By id of the duplication.
     pub(super) sessions: Mutex<BTreeMap<u64, Sessions>>,
 }
@@ -44,19 +46,71 @@ pub(super) struct Plan {
     pub(super) name: String,
     pub(super) remotes: BTreeMap<String, Remote>,
     pub(super) flows: BTreeSet<Flow>,
+    /// The other shard that serves a partition.
+    pub(super) relays: BTreeMap<u32, u32>,
+    /// The other shards, if this is their gateway.
+    pub(super) shards: BTreeMap<u32, Address>,
+    /// The origin of this instance and the run of its data. A handshake is valid for one of each.
+    pub(super) life: Option<(Origin, u64)>,
     /// Versions of the summaries, so that a change is reported at once.
     pub(super) versions: Vec<u64>,
 }
 
-/// State of the control connection to a cluster.
+/// The place at which a session runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Site {
+    /// This instance, during one [life](Plan::life).
+    Local((Origin, u64)),
+    /// The shard with this number.
+    Shard(u32),
+}
+
+impl Plan {
+    /// Returns where a session should run; `None` if it should not.
+    pub(super) fn site_of(&self, flow: &Flow) -> Option<Site> {
+        let relayed = self.relays.get(&flow.database).copied().map(Site::Shard);
+        let site = relayed.or(self.life.map(Site::Local));
+        site.filter(|_| self.flows.contains(flow))
+    }
+}
+
+/// The report of another shard to the gateway.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct ShardReport {
+    /// By server id of each of its masters.
+    pub(super) groups: BTreeMap<u32, GroupReport>,
+    /// The partitions that it serves, each with the number of its moves.
+    pub(super) partitions: BTreeMap<u32, (u32, Holding)>,
+    /// Their duplications.
+    pub(super) duplications: Vec<DuplicationStatus>,
+    /// Its catalog, if that has changes which the gateway lacks.
+    pub(super) surplus: Option<Extract>,
+}
+
+/// State of the control connection to a cluster or a shard.
 #[derive(Debug, Default)]
-pub(super) struct Contact {
-    /// The cluster's last report. The connection owns it, so it is dropped with the connection.
-    pub(super) holdings: LiveSet<Holdings>,
+pub(super) struct Contact<T> {
+    /// The last report. The connection owns it, so it is dropped with the connection.
+    pub(super) reports: LiveSet<T>,
     /// Uptime at the last report.
-    pub(super) heard_ms: u64,
+    heard_ms: u64,
     /// Why the last attempt has failed.
     pub(super) failure: String,
+}
+
+impl<T> Contact<T> {
+    pub(super) fn note(&mut self, report: &Arc<T>) {
+        self.reports.add(report);
+        self.heard_ms = uptime_ms();
+        self.failure.clear();
+    }
+
+    /// Returns the last report, unless it is older than this.
+    pub(super) fn report(&self, age_max_ms: u64) -> Option<Arc<T>> {
+        let is_recent = uptime_ms().saturating_sub(self.heard_ms) <= age_max_ms;
+        self.reports.newest().filter(|_| is_recent)
+    }
 }
 
 /// The sessions of one duplication.
@@ -105,36 +159,9 @@ impl Gateway {
             deployment: tandem_config::deployment::name(),
             plan: watch::Sender::default(),
             contacts: Mutex::default(),
+            shards: Mutex::default(),
             sessions: Mutex::default(),
         })
-    }
-
-    /// Runs a `DUP` command and syncs its change. Blocks.
-    pub(crate) fn execute(
-        &self,
-        command: Command,
-    ) -> Result<Result<Option<u64>, CommandError>, StoreError> {
-        let instance = &self.shared.instance;
-        let _no_swap = instance.swapping.lock();
-        // The records of a swap would renumber the databases of the other cluster.
-        if matches!(command, Command::Remote(..) | Command::Add { .. })
-            && instance.store.numberings().current().has_swapped()
-        {
-            let text = "a data set in which SWAPDB has run cannot be duplicated; restore a backup into a new one";
-            return Ok(Err(CommandError::Invalid(text.to_owned())));
-        }
-        let mut facts = self.facts();
-        // A switchover must not rely on the report of a gateway that has just stopped answering.
-        for (name, contact) in &*self.contacts.lock() {
-            if uptime_ms() - contact.heard_ms > REPORT_AGE_MAX_MS {
-                facts.remotes.remove(name);
-            }
-        }
-        let result = self.change(|catalog| catalog.execute(command, &facts))?;
-        if let Some(system) = self.shared.instance.store.get(SYSTEM) {
-            system.sync()?;
-        }
-        Ok(result)
     }
 
     /// Changes the catalog and lets the links send the change.
@@ -150,48 +177,13 @@ impl Gateway {
         result
     }
 
-    pub(super) fn facts(&self) -> Facts {
-        let (instance, now) = (&self.shared.instance, now());
-        let meta = instance.meta();
-        let reservations = &self.shared.endpoint.reservations;
-        let holding = |database: &Arc<Database>| {
-            let holding = Holding {
-                durable: reservations.held_by_group(database, instance.is_writable(), now),
-                applied: Frontier::of(database),
-                has_keys: database.cells.reported_counts().keys > 0,
-            };
-            (database.number, holding)
-        };
-        let own = instance.store.selectable().map(holding).collect();
-        let pace = {
-            let config = instance.config.read();
-            Pace {
-                records: config.write_throttling.lowest(),
-                bytes: config.write_throttling_by_size.lowest(),
-            }
-        };
-        let lagging = {
-            let sessions = self.sessions.lock();
-            let behind = sessions
-                .iter()
-                .filter(|(_, all)| all.lag_ms() > SWITCHOVER_LAG_MAX_MS);
-            behind.map(|(id, _)| *id).collect()
-        };
-        let contacts = self.contacts.lock();
-        let reports = contacts.iter().filter_map(|(name, contact)| {
-            Some((name.clone(), Holdings::clone(&*contact.holdings.newest()?)))
-        });
-        Facts {
-            now_ms: now.wall_ms,
-            nonce: random_u64(),
-            server_id: meta.server_id,
-            groups: meta.groups(),
-            pace,
-            database_count: instance.store.count(),
-            own,
-            remotes: reports.collect(),
-            lagging,
-        }
+    /// Like [`Self::change`], for a change that cannot be refused.
+    pub(super) fn update<T>(
+        &self,
+        change: impl FnOnce(&mut Catalog) -> T,
+    ) -> Result<T, StoreError> {
+        let Ok(result) = self.change(|catalog| Ok::<_, Infallible>(change(catalog)))?;
+        Ok(result)
     }
 
     /// Returns the LSN from which duplications need a database's log. A running session can need more
@@ -219,10 +211,10 @@ impl Gateway {
 
     pub(super) fn note_report(&self, remote: &str, holdings: &Arc<Holdings>) {
         let mut contacts = self.contacts.lock();
-        let contact = contacts.entry(remote.to_owned()).or_default();
-        contact.holdings.add(holdings);
-        contact.heard_ms = uptime_ms();
-        contact.failure.clear();
+        contacts
+            .entry(remote.to_owned())
+            .or_default()
+            .note(holdings);
     }
 
     /// Records why a cluster is not connected, and logs a new reason.
@@ -230,7 +222,7 @@ impl Gateway {
         let reason = error.to_string();
         let mut contacts = self.contacts.lock();
         let contact = contacts.entry(remote.to_owned()).or_default();
-        if contact.holdings.newest().is_some() {
+        if contact.reports.newest().is_some() {
             if let Some(omitted) = self.shared.refusals.admit() {
                 tracing::warn!(
                     remote,

@@ -7,6 +7,7 @@ use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, GroupReport};
 use tandem_link::source::Receiver;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::database::Tenancy;
 use tandem_store::{SYSTEM, Store, StoreError};
 
 /// Returns the current report. `catalog` must be in force on this instance.
@@ -34,24 +35,45 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
         None => absent_peer(shared),
     };
     let promise = catalog.promise();
-    if promise == report.promise || absent.is_some() || !is_catalog_durable(store, &replicas)? {
+    let stays = || {
+        let layout = shared.instance.shards.layout();
+        let stay = |number| Some((number, layout.as_ref()?.stay(number)?));
+        promise.closed().filter_map(stay).collect()
+    };
+    let mut next = GroupReport {
+        stays: stays(),
+        missing: report.missing.clone(),
+        ..GroupReport::default()
+    };
+    let is_current = (&promise, &next.stays) == (&report.promise, &report.stays);
+    if is_current || absent.is_some() || !is_catalog_durable(store, &replicas)? {
         return Ok(report);
     }
-    let closed = || promise.closed().filter_map(|number| store.get(number));
-    if !closed().all(|database| replicas.iter().all(|one| one.is_within(database))) {
+    let held = |number| {
+        store
+            .get(number)
+            .filter(|it| it.tenancy() != Tenancy::Absent)
+    };
+    if !promise
+        .closed()
+        .filter_map(held)
+        .all(|database| replicas.iter().all(|one| one.is_within(database)))
+    {
         return Ok(report);
     }
-    report.closed_at.clear();
     for number in promise.closed() {
-        let frontier = report.closed_at.entry(number).or_default();
-        if let Some(database) = store.get(number) {
+        let frontier = next.closed_at.entry(number).or_default();
+        if let Some(database) = held(number) {
             *frontier = Frontier::of(database);
             // The new writer waits for these records, so they must not be lost.
             database.sync()?;
         }
     }
-    report.promise = promise;
-    Ok(report)
+    // A partition may have left meanwhile.
+    if stays() != next.stays {
+        return Ok(report);
+    }
+    Ok(GroupReport { promise, ..next })
 }
 
 fn absent_peer(shared: &Shared) -> Option<String> {

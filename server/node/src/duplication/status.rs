@@ -1,8 +1,8 @@
 //! The status of duplications, combined from the catalog and the live connections.
 
-use super::gateway::Gateway;
+use super::gateway::{Gateway, ShardReport};
 use crate::base::machine::now;
-use tandem_link::duplication::{Catalog, Key, Remote};
+use tandem_link::duplication::{Catalog, Facts, Key, Remote};
 use tandem_proto::status::LinkState;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
 
@@ -10,10 +10,10 @@ use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase,
 const SILENCE_MS: u64 = 10_000;
 
 impl Gateway {
-    /// Describes this cluster; `None` until it has a name.
+    /// Describes this cluster; `None` until it has a name, and in a shard that cannot have the gateway.
     pub(crate) fn status(&self) -> Option<ClusterStatus> {
         let catalog = self.shared.instance.catalog.known();
-        if catalog.name.is_empty() {
+        if catalog.name.is_empty() || self.misdirection().is_some() {
             return None;
         }
         let facts = self.facts();
@@ -32,9 +32,8 @@ impl Gateway {
             }
         };
         let remotes: Vec<RemoteStatus> = catalog.remotes.iter().map(describe).collect();
-        let mut duplications = catalog.describe(&self.shared.instance.store, &facts);
+        let mut duplications = self.duplications(&catalog, &facts);
         for one in &mut duplications {
-            self.add_sessions(one);
             let lost = remotes
                 .iter()
                 .find(|it| it.name == one.terms.remote && !it.is_connected);
@@ -53,6 +52,41 @@ impl Gateway {
             remotes,
             duplications,
         })
+    }
+
+    /// Describes the duplications and their sessions.
+    pub(super) fn duplications(&self, catalog: &Catalog, facts: &Facts) -> Vec<DuplicationStatus> {
+        let mut all = catalog.describe(&self.shared.instance.store, facts);
+        for one in &mut all {
+            let owners = facts.sharding.as_ref().map(|it| &it.owners);
+            let owner = owners.and_then(|it| it.get(&one.terms.database));
+            let report = owner.and_then(|it| self.shards.lock().get(it)?.reports.newest());
+            match report {
+                Some(report) => self.add_relayed(one, &report),
+                None => self.add_sessions(one),
+            }
+        }
+        all
+    }
+
+    /// Adds what only the shard that runs the sessions knows. The catalog's part stays, because it is newer here.
+    fn add_relayed(&self, status: &mut DuplicationStatus, report: &ShardReport) {
+        let Some(theirs) = report.duplications.iter().find(|it| it.id == status.id) else {
+            return;
+        };
+        if (status.phase, theirs.phase) == (Phase::Log, Phase::Copy) {
+            status.phase = Phase::Copy;
+        }
+        if status.phase >= Phase::Copy {
+            let failure = self.with_sessions(status.id, |all| all.failure.clone());
+            let reasons = [failure, theirs.reason.clone()];
+            status.reason = reasons
+                .into_iter()
+                .find(|it| !it.is_empty())
+                .unwrap_or_default();
+        }
+        (status.lag_ms, status.traffic) = (theirs.lag_ms, theirs.traffic);
+        (status.log_bytes, status.needs_copy) = (theirs.log_bytes, theirs.needs_copy);
     }
 
     /// Whether this instance is currently its cluster's gateway.

@@ -1,14 +1,13 @@
 //! The loop that keeps the catalog current and starts the connections that it calls for.
 
 use super::gateway::{Gateway, Plan};
-use super::{connect, group};
+use super::{connect, group, shards};
 use crate::base::tasks::Tasks;
 use crate::replication::Links;
-use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::Frontier;
-use tandem_link::duplication::Facts;
+use tandem_link::duplication::{Catalog, Facts};
 use tandem_store::StoreError;
 use tokio::task::block_in_place;
 
@@ -28,7 +27,7 @@ pub(crate) fn start(links: &Links) -> Arc<Gateway> {
 
 async fn supervise(gateway: Arc<Gateway>) {
     let (shared, catalog) = (&gateway.shared, &gateway.shared.instance.catalog);
-    let (mut listeners, mut diallers) = (Tasks::new(), Tasks::new());
+    let (mut listeners, mut diallers, mut briefers) = (Tasks::new(), Tasks::new(), Tasks::new());
     let mut confirmed = Instant::now();
     loop {
         match block_in_place(|| round(&gateway, &mut confirmed)) {
@@ -40,9 +39,13 @@ async fn supervise(gateway: Arc<Gateway>) {
                 "failed to update the duplications"
             ),
         }
-        // A handshake is valid for one origin of this instance and one run of its data.
-        let origin = shared.own().map(|own| (own, shared.endpoint.run()));
-        let remotes = gateway.plan.borrow().remotes.clone();
+        let origin = shared.own();
+        let Plan {
+            remotes, shards, ..
+        } = gateway.plan.borrow().clone();
+        briefers.follow(shards, |(shard, _)| {
+            shards::keep_briefing(Arc::clone(&gateway), shard)
+        });
         let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());
         listeners.follow(origin.filter(|_| is_dialled), |_| {
             connect::listen(Arc::clone(&gateway))
@@ -71,9 +74,11 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
     }
     let report = group::report(&gateway.shared, &catalog)?;
     let facts = gateway.facts();
-    let Ok(()) = gateway.change(|catalog| {
+    let is_other_shard = gateway.misdirection().is_some();
+    let leads = |catalog: &Catalog| catalog.gateway == facts.server_id && !is_other_shard;
+    gateway.update(|catalog| {
         catalog.groups.insert(facts.server_id, report);
-        if catalog.gateway == facts.server_id {
+        if leads(catalog) {
             if let Some(deployment) = &gateway.deployment {
                 catalog.bind_keys(deployment);
             }
@@ -83,18 +88,27 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
                 catalog.confirm(&facts);
             }
         }
-        Ok::<_, Infallible>(())
     })?;
     let catalog = instance.catalog.known();
-    if catalog.gateway != facts.server_id || !instance.config.read().duplication_enabled {
-        return Ok(Plan::default());
-    }
-    let plan = Plan {
+    let shared = &gateway.shared;
+    let mut plan = Plan {
         name: catalog.name.clone(),
-        remotes: catalog.usable_remotes(gateway.deployment.as_deref()),
-        flows: catalog.flows(&facts),
+        life: shared.own().map(|own| (own, shared.endpoint.run())),
         versions: catalog.summaries.values().map(|one| one.version).collect(),
+        ..Plan::default()
     };
+    let layout = instance.shards.layout();
+    let is_gateway = leads(&catalog);
+    if let Some((layout, sharding)) = layout.zip(facts.sharding.as_ref()).filter(|_| is_gateway) {
+        let others = layout.assignment.map.shards.range(1..);
+        plan.shards = others.map(|(at, it)| (*at, it.primary.clone())).collect();
+        plan.relays.clone_from(&sharding.owners);
+        plan.relays.retain(|_, shard| *shard != 0);
+    }
+    if (is_gateway || is_other_shard) && instance.config.read().duplication_enabled {
+        plan.remotes = catalog.usable_remotes(gateway.deployment.as_deref());
+        plan.flows = catalog.flows(&facts);
+    }
     sample_lag(gateway, &plan, &facts);
     Ok(plan)
 }

@@ -12,15 +12,17 @@ use crate::replication::wire::{WireError, read_frame, write_bytes, write_message
 use anyhow::{Context as _, Result, bail, ensure};
 use std::io::ErrorKind;
 use std::time::Duration;
+use tandem_client::Stream;
 use tandem_link::duplication::{Flow, Pace, admit};
 use tandem_link::message::{FRAME_BYTES_MAX, put_frame};
 use tandem_link::{Message, Throttle};
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream, split};
-use tokio::net::TcpStream;
-use tokio_rustls::TlsStream;
 
-/// An authenticated connection to another cluster.
-pub(super) type Line = TlsStream<TcpStream>;
+/// Timeout for connecting and for the handshake.
+pub(super) const OPEN_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// An authenticated connection to another cluster or shard.
+pub(super) type Line = Box<dyn Stream>;
 
 /// Sends a frame. Returns its size on the wire.
 pub(super) async fn send(

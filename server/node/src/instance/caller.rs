@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::time::Duration;
-use tandem_client::{Connection, Error};
+use tandem_client::{Connection, Error, Stream};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::{Secret, Value};
@@ -110,6 +110,12 @@ impl Caller {
         Ok(reply
             .as_bytes()
             .and_then(|json| serde_json::from_slice(json).ok()))
+    }
+
+    /// Returns the connection of the last command, for another protocol.
+    pub(crate) fn into_stream(self) -> std::io::Result<Box<dyn Stream>> {
+        let connection = self.connection.ok_or(std::io::ErrorKind::NotConnected)?;
+        connection.into_stream()
     }
 
     /// Waits until the other instance closes the connection. Never completes without an open one.

@@ -6,6 +6,7 @@ use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_config::{Config, deployment};
+use tandem_link::duplication::Stay;
 use tandem_link::shards::{Handoff, Marks, Place};
 use tandem_merge::{Kind, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Move, Shard, partition_of};
@@ -54,6 +55,18 @@ impl Layout {
             partition,
             number: entry.moves + 1,
         })
+    }
+
+    /// Returns the relation of this shard to a partition.
+    pub(crate) fn stay(&self, partition: u32) -> Option<Stay> {
+        let (moves, is_served) = match *self.places.get(partition as usize)? {
+            Place::Here { moves } => (moves, true),
+            _ => (
+                self.assignment.map.partitions[partition as usize].moves,
+                false,
+            ),
+        };
+        Some(Stay { moves, is_served })
     }
 
     /// Returns the last move in the local copy of a partition.

@@ -251,6 +251,15 @@ impl Instance {
             .collect()
     }
 
+    /// Whether this instance is the one at which clients write to its shard. Other shards deal only with that one.
+    pub(crate) fn is_entrance(&self) -> bool {
+        if self.routing.status().is_some_and(|rw| rw.route.is_some()) {
+            return self.routing.is_open();
+        }
+        let meta = self.meta();
+        meta.groups().first() == Some(&meta.server_id)
+    }
+
     /// Reads the map and the marks of moves, and closes the partitions that another shard writes.
     pub(crate) fn refresh_shards(&self) -> Result<(), StoreError> {
         let server_id = self.meta.read().server_id;

@@ -20,6 +20,7 @@ use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
 use tandem_proto::status::LinkState;
 use tandem_store::Database;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
+use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 /// Timeout of a command to the old shard.
@@ -117,10 +118,12 @@ impl Carrier<'_> {
             arrivals.explain(number, &reason);
             return Ok(false);
         }
+        let catalog = block_in_place(|| instance.refresh_catalog())?;
+        let version = catalog.promised_version(&instance.meta().groups());
         // The old shard sends its clients here before its mark arrives.
         arrivals.set_asked(number, true);
         instance.shards.changed.notify_one();
-        let give = AdminCommand::Shards(ShardsCommand::Give(self.id.clone()));
+        let give = AdminCommand::Shards(ShardsCommand::Give(self.id.clone(), version));
         let answer = self
             .caller
             .call(instance, &give.to_args(), CALL_TIMEOUT)

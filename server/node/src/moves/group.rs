@@ -1,24 +1,10 @@
 //! The state of the other instances of a shard, as its master sees it.
 
-use crate::instance::Instance;
 use crate::replication::shared::Shared;
 use std::collections::BTreeMap;
 use tandem_link::source::Receiver;
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
-
-/// Whether this instance is the one at which clients write to the shard. Only that one fetches partitions.
-pub(super) fn is_entrance(instance: &Instance) -> bool {
-    if instance
-        .routing
-        .status()
-        .is_some_and(|rw| rw.route.is_some())
-    {
-        return instance.routing.is_open();
-    }
-    let meta = instance.meta();
-    meta.groups().first() == Some(&meta.server_id)
-}
 
 /// Returns the instance id and the name of each replica. One that has just attached is not stored as a sibling yet.
 fn replicas(shared: &Shared) -> BTreeMap<String, String> {

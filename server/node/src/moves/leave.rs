@@ -91,8 +91,14 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
     }
 }
 
-/// Stops serving a partition, unless its clients would have to wait long for the new shard. Blocks.
-pub(crate) fn give(shared: &Shared, tunnel: Option<&Tunnel>, id: &Move) -> Result<()> {
+/// Stops serving a partition, unless its clients would have to wait long for the new shard. `version` is that of the
+/// catalog of duplications in the new shard. Blocks.
+pub(crate) fn give(
+    shared: &Shared,
+    tunnel: Option<&Tunnel>,
+    id: &Move,
+    version: u64,
+) -> Result<()> {
     let instance = &shared.instance;
     let (layout, to) = ordered(instance, id)?;
     if !matches!(layout.places[id.partition as usize], Place::Here { .. }) {
@@ -103,6 +109,14 @@ pub(crate) fn give(shared: &Shared, tunnel: Option<&Tunnel>, id: &Move) -> Resul
     ensure!(
         receiver.is_some_and(|it| it.is_near(database)),
         "the copy has not caught up with the writes"
+    );
+    ensure!(
+        version >= instance.refresh_catalog()?.version(),
+        "waiting until all instances of the new shard have the duplications of shard 0"
+    );
+    ensure!(
+        !database.is_resyncing(),
+        "waiting for a copy from another cluster"
     );
     if let Some(name) = group::straggler(shared, database) {
         bail!("waiting for {name}");

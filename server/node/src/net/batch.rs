@@ -17,8 +17,8 @@ use std::time::Instant;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_proto::shards::slot_of;
-use tandem_store::cells::{Cells, ReadAhead};
 use tandem_store::Access;
+use tandem_store::cells::{Cells, ReadAhead};
 
 /// Largest number of commands per batch: about as many cache misses as a core can handle at a time.
 const COMMANDS_MAX: usize = 16;
@@ -120,6 +120,10 @@ impl Batch {
                 }
                 Flow::Close => {
                     connection.closing = true;
+                    return false;
+                }
+                Flow::HandOver(successor) => {
+                    (connection.closing, connection.successor) = (true, Some(successor));
                     return false;
                 }
                 Flow::Spawn(job) => {

@@ -2,7 +2,7 @@
 
 use super::socket::ClientSocket;
 use super::withheld::{UNCERTAIN, Withheld};
-use crate::commands::Wait;
+use crate::commands::{Successor, Wait};
 use crate::state::clients::SlotKind;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
@@ -10,6 +10,7 @@ use crate::state::turn::Turn;
 use std::io::{self, Read, Write};
 use std::time::{Duration, Instant};
 use tandem_proto::reply::Reply;
+use tandem_store::StoreError;
 
 /// Size of a read. Connections that have sent more than this get a larger buffer.
 const READ_BYTES: usize = 64 << 10;
@@ -95,6 +96,8 @@ pub(crate) struct Connection {
     pub runs_script: bool,
     /// Whether to close the connection after all replies were sent.
     pub closing: bool,
+    /// The task that gets the socket then.
+    pub successor: Option<Successor>,
     /// Whether to close the connection as soon as it is idle, because its client should connect to
     /// another instance.
     pub leaving: bool,
@@ -135,6 +138,7 @@ impl Connection {
             loaded: 0,
             runs_script: false,
             closing: false,
+            successor: None,
             leaving: false,
             is_withheld: false,
             is_parked: false,
@@ -265,7 +269,7 @@ impl Connection {
             instance
                 .store
                 .get(session.database)
-                .is_some_and(|it| it.check_open().is_err())
+                .is_some_and(|it| matches!(it.check_open(), Err(StoreError::Closed(_))))
         };
         let writes = || {
             server

@@ -1,6 +1,7 @@
 //! The socket of a client, with or without TLS. Both behave alike: a short read means that there is
 //! no more input, and written bytes are sent by the next flush at the latest.
 
+use crate::instance::socket::Socket;
 use mio::net::TcpStream;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustls::{ServerConfig, ServerConnection};
@@ -8,6 +9,7 @@ use std::io::{self, Read, Write};
 use std::net::Shutdown;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_rustls::TlsAcceptor;
 
 /// Longest wait for a client to close its end.
 const LINGER_MAX: Duration = Duration::from_secs(2);
@@ -25,6 +27,7 @@ pub(crate) enum ClientSocket {
 pub(crate) struct Encrypted {
     socket: TcpStream,
     session: ServerConnection,
+    config: Arc<ServerConfig>,
 }
 
 impl ClientSocket {
@@ -33,8 +36,13 @@ impl ClientSocket {
         Ok(match tls {
             None => Self::Clear(socket),
             Some(config) => {
-                let session = ServerConnection::new(config).map_err(io::Error::other)?;
-                Self::Encrypted(Box::new(Encrypted { socket, session }))
+                let session =
+                    ServerConnection::new(Arc::clone(&config)).map_err(io::Error::other)?;
+                Self::Encrypted(Box::new(Encrypted {
+                    socket,
+                    session,
+                    config,
+                }))
             }
         })
     }
@@ -59,6 +67,25 @@ impl ClientSocket {
         let mut sink = tokio::io::sink();
         let skipped = tokio::io::copy(&mut socket, &mut sink);
         tokio::time::timeout(LINGER_MAX, skipped).await?.map(drop)
+    }
+
+    /// Continues the connection in the current runtime.
+    pub(crate) async fn into_async(self) -> io::Result<Socket> {
+        let adopt = |socket: TcpStream| tokio::net::TcpStream::from_std(socket.into());
+        match self {
+            Self::Clear(socket) => Ok(Socket::Left(adopt(socket)?)),
+            Self::Encrypted(tls) => {
+                let Encrypted {
+                    socket,
+                    session,
+                    config,
+                } = *tls;
+                // The established session takes the place of a new one, so there is no second handshake.
+                let resume = |new: &mut ServerConnection| *new = session;
+                let stream = TlsAcceptor::from(config).accept_with(adopt(socket)?, resume);
+                Ok(Socket::Right(stream.await?.into()))
+            }
+        }
     }
 
     /// Closes the TLS session, if the socket can send the message at once.

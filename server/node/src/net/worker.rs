@@ -9,7 +9,7 @@ use super::withheld::Barriers;
 use crate::base::inbox::{INBOX, Inbox, Ticket};
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
-use crate::commands::Wait;
+use crate::commands::{Successor, Wait};
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, read_clocks, write_logs};
@@ -437,7 +437,9 @@ impl Worker {
 
     fn close(&mut self, slot: usize) {
         if let Some(mut connection) = self.connections.try_remove(slot) {
-            connection.socket.end();
+            if connection.successor.is_none() {
+                connection.socket.end();
+            }
             drop(self.poll.registry().deregister(connection.socket.source()));
             if let Some(wait) = connection.wait.take() {
                 let ticket = connection.session.ticket();
@@ -445,7 +447,10 @@ impl Worker {
                 self.forget_wait(ticket, wait);
             }
             connection.session.leave(&self.server);
-            if connection.session.is_rw && !connection.has_closed() {
+            if let Some(Successor(begin)) = connection.successor {
+                let socket = connection.socket.into_async();
+                self.server.spawn(async { drop(socket.await.map(begin)) });
+            } else if connection.session.is_rw && !connection.has_closed() {
                 let closed = connection.socket.linger();
                 self.server.spawn(async { drop(closed.await) });
             }

@@ -2,6 +2,7 @@
 
 mod clients;
 mod commands;
+mod duplication;
 mod messages;
 mod moves;
 
@@ -49,6 +50,10 @@ struct Cluster {
 impl Cluster {
     /// Gives the partitions to the shards with these primaries, in turn.
     fn new(primaries: &[&Site]) -> Self {
+        Self::named("test", primaries)
+    }
+
+    fn named(id: &str, primaries: &[&Site]) -> Self {
         let shard = |site: &&Site| Shard {
             primary: address(site.port),
             replicas: None,
@@ -58,7 +63,7 @@ impl Cluster {
             ..Partition::default()
         };
         let map = Map {
-            id: "test".to_owned(),
+            id: id.to_owned(),
             epoch: 0,
             shards: (0..).zip(primaries.iter().map(shard)).collect(),
             partitions: (0..PARTITIONS).map(partition).collect(),

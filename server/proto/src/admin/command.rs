@@ -68,8 +68,11 @@ pub enum ShardsCommand {
     Set(Assignment),
     /// `PULL move bytes`: exchanges bytes of the replication session that sends a partition to its new shard.
     Pull(Move, Vec<u8>),
-    /// `GIVE move`: stops serving the partition, if the session on this connection has caught up.
-    Give(Move),
+    /// `GIVE move version`: stops serving the partition, if the session on this connection has caught up, and the new
+    /// shard's version of the duplications is recent enough.
+    Give(Move, u64),
+    /// `RELAY cluster shard`: hands the connection over to the duplications of that shard.
+    Relay(String, u32),
     /// `PUBLISH cluster (channel message)...`: delivers messages from a node of that cluster within this shard.
     Publish(String, Vec<(Vec<u8>, Vec<u8>)>),
 }

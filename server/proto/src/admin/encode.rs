@@ -134,7 +134,8 @@ impl Encoder {
                 self.arg("SET").bytes(json)
             }
             ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),
-            ShardsCommand::Give(id) => self.arg("GIVE").move_id(id),
+            ShardsCommand::Give(id, version) => self.arg("GIVE").move_id(id).arg(version),
+            ShardsCommand::Relay(cluster, shard) => self.arg("RELAY").arg(cluster).arg(shard),
             ShardsCommand::Publish(cluster, messages) => {
                 self.arg("PUBLISH").arg(cluster);
                 for (channel, payload) in messages {

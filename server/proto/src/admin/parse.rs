@@ -61,7 +61,7 @@ pub enum ParseError {
     ArchiveUsage,
     #[error(
         "ERR use TANDEM SHARDS STATUS, SET assignment, PULL cluster partition move bytes, GIVE cluster partition move \
-         or PUBLISH cluster (channel message)..."
+         version, RELAY cluster shard or PUBLISH cluster (channel message)..."
     )]
     ShardsUsage,
     #[error("ERR epoch is not a number")]
@@ -364,8 +364,11 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
         [verb, cluster, partition, number, bytes] if is(verb, "pull") => {
             ShardsCommand::Pull(id(cluster, partition, number)?, bytes.to_vec())
         }
-        [verb, cluster, partition, number] if is(verb, "give") => {
-            ShardsCommand::Give(id(cluster, partition, number)?)
+        [verb, cluster, partition, number, version] if is(verb, "give") => {
+            ShardsCommand::Give(id(cluster, partition, number)?, integer(version)?)
+        }
+        [verb, cluster, shard] if is(verb, "relay") => {
+            ShardsCommand::Relay(text(cluster), integer(shard)?)
         }
         [verb, cluster, ref words @ ..] if is(verb, "publish") && words.len() % 2 == 0 => {
             let pairs = words.chunks_exact(2);

@@ -8,7 +8,10 @@ impl Database {
     /// Fails if the database is closed.
     #[inline]
     pub fn check_open(&self) -> Result<(), StoreError> {
-        if self.closed.load(Ordering::Relaxed) || self.tenancy() != Tenancy::Open {
+        if self.tenancy() != Tenancy::Open {
+            return Err(StoreError::Moved(self.number));
+        }
+        if self.closed.load(Ordering::Relaxed) {
             return Err(StoreError::Closed(self.number));
         }
         Ok(())

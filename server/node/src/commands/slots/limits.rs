@@ -21,9 +21,6 @@ pub(crate) fn restriction(spec: &CommandSpec, args: &[&[u8]]) -> Option<&'static
             .filter(|number| *number != 0)
             .map(|_| "ERR DB index is out of range"),
         CommandId::Sort | CommandId::SortRo => foreign_pattern(args),
-        CommandId::Dup => Some(
-            "ERR a shard cannot be part of a duplication; use a SingleMaster or a DoubleMaster for that data",
-        ),
         CommandId::Sync | CommandId::PSync => Some(
             "ERR a shard has no feed for followers, because its partitions move; use `tandem backup`, or SCAN and DUMP",
         ),

@@ -1,0 +1,47 @@
+//! The report of a group's primary to the gateway.
+
+use super::summary::Ticket;
+use crate::reservations::Frontier;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The state of a group, on which other clusters rely.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupReport {
+    /// Parts of the catalog that every instance of the group has on disk.
+    pub promise: Promise,
+    /// Contents of the databases that the promise lists as closed.
+    pub closed_at: BTreeMap<u32, Frontier>,
+    /// In a shard, its relation to each of those databases.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub stays: BTreeMap<u32, Stay>,
+    /// Name of an instance or peer that has no link to the primary.
+    pub missing: Option<String>,
+}
+
+/// Parts of the catalog that other clusters rely on.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Promise {
+    /// Duplications for which log is kept.
+    pub(super) duplications: BTreeSet<u64>,
+    /// Groups of other clusters that count as members, by database.
+    pub(super) members: BTreeMap<u32, BTreeSet<u32>>,
+    /// Databases that are closed for a switchover in progress.
+    pub(super) closed: BTreeMap<u32, Ticket>,
+}
+
+impl Promise {
+    /// Returns the databases that are closed for a switchover in progress.
+    pub fn closed(&self) -> impl Iterator<Item = u32> {
+        self.closed.keys().copied()
+    }
+}
+
+/// The relation of a shard to a partition. Of two stays, the later one is greater.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Stay {
+    /// Number of moves that the shard knows to be complete.
+    pub moves: u32,
+    /// Whether it serves the partition, and so has the writes of all earlier stays.
+    pub is_served: bool,
+}

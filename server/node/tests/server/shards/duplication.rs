@@ -1,0 +1,323 @@
+//! Two sharded clusters duplicate their partitions, while those move on both sides.
+
+use super::{Cluster, Follower, PARTITIONS, address, key_of, keys_of, words};
+use crate::support::{Client, Site, converged, free_port, pair, until, wait_for_replica};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tandem_proto::shards::Shard;
+use tandem_proto::status::duplication::{DuplicationStatus, Phase};
+use tandem_proto::value::Value;
+
+const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+
+fn sites<const N: usize>(server_ids: [&str; N]) -> [Site; N] {
+    server_ids.map(|id| Site::start(&words(id)))
+}
+
+/// Starts the first shard of the cluster that is dialled. Returns it with its duplication port.
+fn dialled(server_id: &str) -> (Site, String) {
+    let port = free_port().to_string();
+    let words = [&words(server_id)[..], &["--duplication-port", &port]].concat();
+    (Site::start(&words), port)
+}
+
+/// Names two clusters, and makes `east` dial `west`.
+fn introduce(east: &Site, (west, port): (&Site, &str)) {
+    east.client().ok(&["DUP", "CLUSTER", "east"]);
+    west.client().ok(&["DUP", "CLUSTER", "west"]);
+    let dial = [
+        "DUP",
+        "REMOTE",
+        "west",
+        "KEY",
+        KEY,
+        "DIAL",
+        "127.0.0.1",
+        port,
+    ];
+    east.client().ok(&dial);
+    west.client().ok(&["DUP", "REMOTE", "east", "KEY", KEY]);
+}
+
+/// Repeats a `DUP` command for each partition until it is accepted.
+fn for_all(gateway: &Site, verb: &str, rest: &[&str]) {
+    for partition in (0..PARTITIONS).map(|it| it.to_string()) {
+        let command = [&["DUP", verb, &partition], rest].concat();
+        until(&command.join(" "), || {
+            match gateway.client().call(&command) {
+                Value::Error(text) => {
+                    assert!(text.starts_with("TRYAGAIN"), "{text}");
+                    false
+                }
+                _ => true,
+            }
+        });
+    }
+}
+
+fn duplications(gateway: &Site) -> Vec<DuplicationStatus> {
+    gateway.status().cluster.expect("a name").duplications
+}
+
+fn await_streaming(gateway: &Site) {
+    until("all partitions stream", || {
+        let streams = |it: &DuplicationStatus| it.phase == Phase::Log && it.reason.is_empty();
+        duplications(gateway).iter().all(streams)
+    });
+}
+
+fn connect(east: &Site, west: (&Site, &str)) {
+    introduce(east, west);
+    for_all(east, "ADD", &["west"]);
+    for_all(west.0, "ADD", &["east"]);
+    await_streaming(east);
+    await_streaming(west.0);
+}
+
+fn add_shard(cluster: &mut Cluster, site: &Site) -> u32 {
+    let number = cluster.map.shards.len() as u32;
+    let shard = Shard {
+        primary: address(site.port),
+        replicas: None,
+    };
+    cluster.map.shards.insert(number, shard);
+    cluster.publish();
+    number
+}
+
+fn await_value(site: &Site, key: &str, value: &str) {
+    until(&format!("{key} is {value}"), || {
+        Follower::new(site.port).call(&["GET", key]).as_str() == Some(value)
+    });
+}
+
+fn is_readonly(reply: &Value) -> bool {
+    matches!(reply, Value::Error(text) if text.starts_with("READONLY"))
+}
+
+/// Repeats `step` in another thread while `change` runs.
+fn during(change: impl FnOnce(), mut step: impl FnMut() + Send) {
+    struct Stop<'a>(&'a AtomicBool);
+    impl Drop for Stop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let is_over = &AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            while !is_over.load(Ordering::Relaxed) {
+                step();
+                std::thread::sleep(Duration::from_millis(2));
+            }
+        });
+        let _stop = Stop(is_over);
+        change();
+    });
+}
+
+#[test]
+fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
+    let ([e0, e1, e2, w1, w2], (w0, port)) = (sites(["1", "2", "3", "12", "13"]), dialled("11"));
+    let mut east = Cluster::named("east", &[&e0, &e1]);
+    let mut west = Cluster::named("west", &[&w0, &w1, &w2]);
+    let keys: Vec<String> = (0..PARTITIONS).map(key_of).collect();
+    for key in &keys {
+        Follower::new(e0.port).call(&["SET", key, "100"]);
+    }
+    connect(&e0, (&w0, &port));
+    let mut clients: Vec<_> = keys
+        .iter()
+        .flat_map(|key| [e0.port, w0.port].map(|port| (key, Follower::new(port))))
+        .collect();
+    let mut sum = 100;
+    let moves = || {
+        let added = add_shard(&mut east, &e2);
+        east.relocate(1, added);
+        west.relocate(1, 0);
+        east.order(0, 1);
+        west.order(0, 2);
+        east.complete(0);
+        west.complete(0);
+        east.relocate(1, 0);
+    };
+    during(moves, || {
+        for (key, client) in &mut clients {
+            let reply = client.call(&["INCR", key]);
+            assert!(matches!(reply, Value::Integer(_)), "{reply:?}");
+        }
+        sum += 2;
+    });
+    for gateway in [&e0, &w0] {
+        for key in &keys {
+            await_value(gateway, key, &sum.to_string());
+        }
+        await_streaming(gateway);
+        until("everything is confirmed", || {
+            let is_confirmed = |it: &DuplicationStatus| it.confirmed >= Some(sum - 100);
+            duplications(gateway).iter().all(is_confirmed)
+        });
+        assert!(
+            duplications(gateway)
+                .iter()
+                .all(|it| it.traffic.copies == 0)
+        );
+    }
+
+    // Cleaning up waits for the members, which must be the shards that have the partition now.
+    let expiring = keys_of(0).nth(1).unwrap();
+    e1.client().ok(&["SET", &expiring, "1", "EX", "600"]);
+    await_value(&w2, &expiring, "1");
+    assert_eq!(e1.client().integer(&["PEXPIRE", &expiring, "1"]), 1);
+    assert_eq!(e1.client().integer(&["DEL", &keys[0]]), 1);
+    for database in [e1.database(0), w2.database(0)] {
+        until("nothing is left of either key", || {
+            let mut objects = 0;
+            let count = |_, object: &tandem_merge::Object| {
+                objects += u32::from(!object.is_void());
+                true
+            };
+            database.cells.visit_all(count).unwrap();
+            objects == 0
+        });
+    }
+}
+
+#[test]
+fn one_cluster_writes_at_a_time_through_switchovers_and_moves() {
+    let (master, other) = pair(&super::SHARD);
+    let ([e0, added, w1], (w0, port)) = (sites(["3", "4", "12"]), dialled("11"));
+    let mut east = Cluster::named("east", &[&e0, &master]);
+    let mut west = Cluster::named("west", &[&w0, &w1]);
+    connect(&e0, (&w0, &port));
+    let key = key_of(1);
+    let is_closed = |site: &Site| {
+        is_readonly(&Follower::new(site.port).call(&["DEL", &keys_of(1).nth(1).unwrap()]))
+    };
+    for_all(&e0, "WRITER", &["east"]);
+    until("west is closed", || is_closed(&w0));
+
+    // Two writers, or a new one that lacks a write, would repeat a number.
+    let (mut clients, mut count) = ([e0.port, w0.port].map(Follower::new), 0);
+    let changes = || {
+        let number = add_shard(&mut east, &added);
+        for (writer, gateway, to) in [("west", &w0, (number, 0)), ("east", &e0, (1, 1))] {
+            east.order(1, to.0);
+            west.order(1, to.1);
+            for_all(&e0, "WRITER", &[writer]);
+            east.complete(1);
+            west.complete(1);
+            until("the new writer is open", || !is_closed(gateway));
+        }
+    };
+    during(changes, || {
+        for client in &mut clients {
+            let reply = client.call(&["INCR", &key]);
+            if !is_readonly(&reply) {
+                count += 1;
+                assert_eq!(reply, Value::Integer(count));
+            }
+        }
+    });
+    assert!(is_closed(&w0));
+    for site in [&w0, &other] {
+        await_value(site, &key, &count.to_string());
+    }
+}
+
+#[test]
+fn a_new_shard_gets_no_partition_before_it_has_the_duplications() {
+    let ([mut e0, e1, e2], (w0, port)) = (sites(["1", "2", "3"]), dialled("11"));
+    let mut east = Cluster::named("east", &[&e0, &e1]);
+    Cluster::named("west", &[&w0]);
+    connect(&e0, (&w0, &port));
+    for_all(&e0, "WRITER", &["west"]);
+    let write = |site: &Site| site.client().call(&["SET", &key_of(1), "1"]);
+    until("east is closed", || is_readonly(&write(&e1)));
+    e0.end();
+    let shard = Shard {
+        primary: address(e2.port),
+        replicas: None,
+    };
+    east.map.shards.insert(2, shard);
+    east.map.partitions[1].to = Some(2);
+    east.map.epoch += 1;
+    assert_eq!(
+        [1, 2].map(|it| east.send(it).as_str() == Some("OK")),
+        [true; 2]
+    );
+    until("the move waits", || {
+        east.status(2).arrivals[&1]
+            .reason
+            .contains("the duplications")
+    });
+    e0.begin();
+    east.publish();
+    east.complete(1);
+    assert!(is_readonly(&write(&e2)));
+}
+
+#[test]
+fn a_duplication_continues_after_failovers_of_the_gateway_and_of_another_shard() {
+    let ([mut e0, mut e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
+    let replicas = [&e0, &e1].map(|primary| {
+        let replica = Site::start(&super::SHARD);
+        let port = primary.port_text();
+        replica.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
+        wait_for_replica(primary, &replica);
+        replica
+    });
+    let mut east = Cluster::named("east", &[&e0, &e1]);
+    Cluster::named("west", &[&w0]);
+    connect(&e0, (&w0, &port));
+    converged(&e1, &replicas[1]);
+    e1.end();
+    for (gateway, reason) in [(&e0, "shard 1 is not"), (&w0, "in east, shard 1 is not")] {
+        until("the shard is missed", || {
+            duplications(gateway)[1].reason.starts_with(reason)
+        });
+        let refusal = gateway.client().error(&["DUP", "WRITER", "0", "west"]);
+        assert!(refusal.contains("shard 1 is not connected"), "{refusal}");
+    }
+    w0.client().ok(&["SET", &key_of(0), "flows"]);
+    w0.client().ok(&["SET", &key_of(1), "waits"]);
+    await_value(&e0, &key_of(0), "flows");
+
+    converged(&e0, &replicas[0]);
+    e0.end();
+    for (shard, replica) in east.map.shards.values_mut().zip(&replicas) {
+        replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
+        shard.primary = address(replica.port);
+    }
+    east.publish();
+    await_value(&replicas[1], &key_of(1), "waits");
+    replicas[1].client().ok(&["SET", &key_of(3), "later"]);
+    await_value(&w0, &key_of(3), "later");
+    await_streaming(&w0);
+}
+
+#[test]
+fn clusters_that_would_misplace_keys_are_refused() {
+    let refusal = |east: &Site, west: (&Site, &str), reason: &str| {
+        introduce(east, west);
+        for_all(east, "ADD", &["west"]);
+        for_all(west.0, "ADD", &["east"]);
+        for site in [east, west.0] {
+            until(reason, || duplications(site)[0].reason.contains(reason));
+            assert_eq!(duplications(site)[0].phase, Phase::Prepare);
+        }
+    };
+    let (plain, (w0, port)) = (Site::start(&["--server-id", "1"]), dialled("11"));
+    assert!(w0.client().error(&["DUP", "LIST"]).contains("no map yet"));
+    Cluster::named("west", &[&w0]);
+    refusal(&plain, (&w0, &port), "is not sharded");
+
+    let ([e0, e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
+    Cluster::named("same", &[&e0, &e1]);
+    Cluster::named("same", &[&w0]);
+    refusal(&e0, (&w0, &port), "the same map id");
+    let error = |client: &mut Client, line: &str| client.error(&Vec::from_iter(line.split(' ')));
+    assert!(error(&mut e0.client(), "DUP ADD 0 west TARGET 1").contains("leave out TARGET"));
+    assert!(error(&mut e1.client(), "DUP CLUSTER east").contains("shard 0"));
+    assert!(error(&mut e1.client(), "TANDEM SHARDS RELAY other 1").contains("does not take"));
+}
