@@ -9,6 +9,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 
+use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, is_host};
@@ -16,7 +17,7 @@ use crate::address::{Address, is_host};
 /// Number of hash slots, as in Redis Cluster.
 pub const SLOTS: u32 = 16_384;
 
-static CRC16: crc::Crc<u16> = crc::Crc::<u16>::new(&crc::CRC_16_XMODEM);
+static CRC16: Crc<u16, Table<16>> = Crc::<u16, Table<16>>::new(&CRC_16_XMODEM);
 
 /// Returns the hash tag of a key: the bytes between its first `{` and the next `}`, if there are any.
 #[inline]
