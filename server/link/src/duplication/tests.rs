@@ -1,5 +1,6 @@
 //! Conditions for a start, and switchovers in random worlds.
 
+mod shards;
 mod world;
 
 use super::{Command, Summary, admit};

@@ -38,7 +38,7 @@ enum DupRequest {
 
 pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     if let Some(refusal) = gateway.misdirection() {
-        reply.error_display(format_args!("ERR {refusal}"));
+        reply.error(refusal);
         return Flow::Next;
     }
     let all = || gateway.status().unwrap_or_default().duplications;

@@ -5,6 +5,7 @@ use super::gateway::{Gateway, Site};
 use super::relay::{self, Errand};
 use super::tunnel;
 use super::tunnel::Line;
+use crate::base::machine::uptime_ms;
 use crate::replication::single;
 use crate::replication::upstream::Upstream;
 use anyhow::{Context as _, Result};
@@ -19,6 +20,8 @@ use tokio::io::{DuplexStream, copy_bidirectional_with_sizes};
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
+/// Time in which a session continues after a move. The end of one that has lasted longer is not shown for that long.
+const MOVE_MS: u64 = 2_000;
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
 
@@ -40,10 +43,15 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, mut line: Line) -> Resul
             }
         }
     };
-    tokio::select! {
+    let begun_ms = uptime_ms();
+    let ended = tokio::select! {
         ended = session => ended,
         () = gateway.until(|plan| plan.site_of(flow) != site) => Ok(()),
+    };
+    if gateway.shared.instance.shards.is_enabled() && uptime_ms() - begun_ms > MOVE_MS {
+        gateway.with_sessions(flow.id, |all| all.excused_until_ms = uptime_ms() + MOVE_MS);
     }
+    ended
 }
 
 async fn run_locally(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {

@@ -120,6 +120,8 @@ pub(super) struct Sessions {
     pub(super) incoming: LiveSet<Upstream>,
     /// Why the last session has ended.
     pub(super) failure: String,
+    /// Uptime until which `failure` is not shown, because a move may have caused it.
+    pub(super) excused_until_ms: u64,
     pub(super) traffic: Traffic,
     pub(super) backlog: Backlog,
     /// Full resync that the last incoming session has found necessary.
@@ -129,6 +131,12 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
+    /// Returns the failure for the status.
+    pub(super) fn shown_failure(&self) -> String {
+        let is_shown = uptime_ms() >= self.excused_until_ms;
+        if is_shown { self.failure.clone() } else { String::new() }
+    }
+
     /// Samples the local frontier, and drops the samples that the other cluster has reached.
     pub(super) fn sample(&mut self, here: &Frontier, there: &Frontier) {
         if self.samples.len() >= SAMPLES_MAX {

@@ -41,15 +41,13 @@ impl Gateway {
         is_meant && shard != 0 && instance.is_writable() && instance.is_entrance()
     }
 
-    /// Returns why this instance takes no `DUP` commands, if it is in a shard that cannot have the gateway.
-    pub(crate) fn misdirection(&self) -> Option<String> {
+    /// Returns the error for `DUP` commands, if this instance is in a shard that cannot have the gateway.
+    pub(crate) fn misdirection(&self) -> Option<&'static str> {
         let shards = &self.shared.instance.shards;
-        match shards.layout() {
-            Some(layout) if layout.assignment.shard == 0 => None,
-            Some(_) => Some("shard 0 has the gateway; send DUP commands there".to_owned()),
-            None => shards
-                .is_enabled()
-                .then(|| "this shard has no map yet; repeat the command later".to_owned()),
+        match shards.layout().map(|it| it.assignment.shard) {
+            Some(1..) => Some("ERR shard 0 has the gateway; send DUP commands there"),
+            None if shards.is_enabled() => Some("TRYAGAIN this shard has no map yet"),
+            _ => None,
         }
     }
 }

@@ -78,7 +78,7 @@ impl Gateway {
             status.phase = Phase::Copy;
         }
         if status.phase >= Phase::Copy {
-            let failure = self.with_sessions(status.id, |all| all.failure.clone());
+            let failure = self.with_sessions(status.id, |all| all.shown_failure());
             let reasons = [failure, theirs.reason.clone()];
             status.reason = reasons
                 .into_iter()
@@ -148,7 +148,7 @@ impl Gateway {
                 Some(LinkState::Streaming) if flow.is_outgoing && all.backlog.is_failing() => {
                     status.reason.clone_from(&all.failure);
                 }
-                None if status.reason.is_empty() => status.reason.clone_from(&all.failure),
+                None if status.reason.is_empty() => status.reason = all.shown_failure(),
                 _ => {}
             }
         }
