@@ -39,7 +39,8 @@ impl TableHint {
         let hint = tags | u64::from(table.num_buckets().trailing_zeros()) << Self::ADDRESS_BITS;
         // A table moves without its slots when its shard gets another slice.
         let head = std::ptr::from_ref(table).addr();
-        if self.content.load(Ordering::Relaxed) != hint || self.head.load(Ordering::Relaxed) != head {
+        if self.content.load(Ordering::Relaxed) != hint || self.head.load(Ordering::Relaxed) != head
+        {
             self.content.store(hint, Ordering::Relaxed);
             self.head.store(head, Ordering::Relaxed);
         }

@@ -8,7 +8,7 @@
 //! ```
 
 use super::catalog::Catalog;
-use super::facts::{Facts, applied};
+use super::facts::Facts;
 use super::report::Promise;
 use super::summary::{DatabaseSummary, Definition, State, Summary};
 use crate::reservations::Frontier;
@@ -129,7 +129,10 @@ impl Catalog {
                 .own
                 .get(&one.terms.database)
                 .is_some_and(|own| own.has_keys);
-            has_keys && self.mirror(&self.name, &one.terms).is_none()
+            // Until all groups have promised, a read-only copy may still be open somewhere.
+            let is_closing =
+                one.terms.direction == Direction::In && self.phase(one.id) == Phase::Init;
+            has_keys && (is_closing || self.mirror(&self.name, &one.terms).is_none())
         });
         for id in waiting.map(|one| one.id).collect::<Vec<_>>() {
             self.definitions
@@ -185,7 +188,9 @@ impl Catalog {
             let Some(one) = one.filter(|one| one.state != State::Removed) else {
                 continue;
             };
-            let here = applied(&facts.own, one.terms.database);
+            let Some(here) = facts.known(&facts.own, one.terms.database) else {
+                continue;
+            };
             let before = progress.confirmed.clone();
             let report = facts.remotes.get(&one.terms.remote);
             if let Some(there) = report.and_then(|report| report.get(&one.terms.target))

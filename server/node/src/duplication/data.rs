@@ -15,7 +15,7 @@ use tandem_link::message::{Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
 use tandem_link::{Frontier, FullMode, Verdict};
 use tandem_proto::status::duplication::{FailMode, Phase};
-use tokio::io::{DuplexStream, copy_bidirectional_with_sizes};
+use tokio::io::DuplexStream;
 
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
@@ -26,7 +26,7 @@ const MOVE_MS: u64 = 2_000;
 const PACED_BATCHES: u64 = 10;
 
 /// Runs a session, here or in the shard that serves its partition, until it fails or the plan ends it.
-pub(super) async fn run(gateway: &Gateway, flow: &Flow, mut line: Line) -> Result<()> {
+pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()> {
     let site = gateway.plan.borrow().site_of(flow);
     let session = async {
         match &site {
@@ -34,11 +34,9 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, mut line: Line) -> Resul
             Some(Site::Local(_)) => run_locally(gateway, flow, line).await,
             Some(Site::Shard(shard)) => {
                 let errand = Errand::Session(flow.clone());
-                let mut far = relay::open(gateway, *shard, &errand).await?;
+                let far = relay::open(gateway, *shard, &errand).await?;
                 gateway.with_sessions(flow.id, |all| all.failure.clear());
-                let size = PIPE_BYTES / 4;
-                // That shard reports why the session has ended.
-                drop(copy_bidirectional_with_sizes(&mut line, &mut far, size, size).await);
+                relay::pass_on(line, far, gateway.shared.settings().timeout).await;
                 Ok(())
             }
         }

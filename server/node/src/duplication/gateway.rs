@@ -120,7 +120,7 @@ pub(super) struct Sessions {
     pub(super) incoming: LiveSet<Upstream>,
     /// Why the last session has ended.
     pub(super) failure: String,
-    /// Uptime until which `failure` is not shown, because a move may have caused it.
+    /// Uptime until which an interruption is not shown, because a move may have caused it.
     pub(super) excused_until_ms: u64,
     pub(super) traffic: Traffic,
     pub(super) backlog: Backlog,
@@ -131,10 +131,10 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Returns the failure for the status.
-    pub(super) fn shown_failure(&self) -> String {
+    /// Returns a reason for the status, unless a move may have caused it a moment ago.
+    pub(super) fn shown(&self, reason: &str) -> String {
         let is_shown = uptime_ms() >= self.excused_until_ms;
-        if is_shown { self.failure.clone() } else { String::new() }
+        if is_shown { reason } else { "" }.to_owned()
     }
 
     /// Samples the local frontier, and drops the samples that the other cluster has reached.

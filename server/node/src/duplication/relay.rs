@@ -5,10 +5,16 @@
 use super::gateway::Gateway;
 use super::tunnel::{self, Line, OPEN_TIMEOUT};
 use crate::instance::caller::Caller;
+use crate::replication::wire::write_bytes;
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use tandem_link::duplication::Flow;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tokio::io::{AsyncReadExt as _, ReadHalf, WriteHalf, split};
+use tokio::time::timeout;
+
+const PIECE_BYTES: usize = 64 << 10;
 
 /// First frame of a connection, as JSON.
 #[derive(Serialize, Deserialize)]
@@ -31,6 +37,23 @@ pub(super) async fn open(gateway: &Gateway, shard: u32, errand: &Errand) -> Resu
     Ok(line)
 }
 
+/// Passes bytes in both directions, until either connection ends or stalls. The shard reports the reason.
+pub(super) async fn pass_on(one: Line, other: Line, limit: Duration) {
+    async fn copy(mut from: ReadHalf<Line>, mut to: WriteHalf<Line>, limit: Duration) {
+        let mut piece = Vec::with_capacity(PIECE_BYTES);
+        while let Ok(Ok(1..)) = timeout(limit, from.read_buf(&mut piece)).await
+            && write_bytes(&mut to, &piece, limit).await.is_ok()
+        {
+            piece.clear();
+        }
+    }
+    let ((from_one, to_one), (from_other, to_other)) = (split(one), split(other));
+    tokio::select! {
+        () = copy(from_one, to_other, limit) => {}
+        () = copy(from_other, to_one, limit) => {}
+    }
+}
+
 impl Gateway {
     /// Whether this instance answers the gateway for this shard of this cluster.
     pub(crate) fn stands_for(&self, cluster: &str, shard: u32) -> bool {
@@ -48,6 +71,29 @@ impl Gateway {
             Some(1..) => Some("ERR shard 0 has the gateway; send DUP commands there"),
             None if shards.is_enabled() => Some("TRYAGAIN this shard has no map yet"),
             _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tokio::io::{AsyncWriteExt as _, duplex};
+
+    #[tokio::test]
+    async fn a_relay_ends_when_one_side_takes_no_more_bytes() {
+        let ((one, mut talking), (other, mut deaf)) = (duplex(8), duplex(8));
+        let talk = async {
+            loop {
+                drop(deaf.write_all(b"ping").await);
+                drop(timeout(Duration::from_millis(5), talking.write_all(b"data")).await);
+                drop(timeout(Duration::from_millis(5), talking.read(&mut [0; 8])).await);
+            }
+        };
+        let relay = pass_on(Box::new(one), Box::new(other), Duration::from_millis(100));
+        tokio::select! {
+            () = talk => {}
+            ended = timeout(Duration::from_secs(20), relay) => ended.unwrap(),
         }
     }
 }

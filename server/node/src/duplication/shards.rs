@@ -17,10 +17,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::duplication::{Extract, Holdings};
 use tokio::task::block_in_place;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
-/// Interval between exchanges while clients wait for a switchover.
-const SWITCHOVER_PERIOD: Duration = Duration::from_millis(20);
+/// Shortest interval between exchanges, which applies while clients wait for a switchover.
+const PERIOD_MIN: Duration = Duration::from_millis(20);
+/// Time without progress after which a switchover gets no more exchanges than usual.
+const HURRY_TIME: Duration = Duration::from_secs(2);
 /// Longest interval between two extracts. They carry the confirmed positions, and undo those of a former gateway.
 const EXTRACT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -61,6 +63,7 @@ async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
     let mut line = relay::open(gateway, shard, &Errand::Control).await?;
     let (instance, mut plan) = (&gateway.shared.instance, gateway.plan.subscribe());
     let (mut sent, mut last_report) = (None::<(Vec<u64>, Instant)>, None);
+    let mut version = (0, Instant::now());
     loop {
         let (catalog, layout) = (instance.catalog.known(), instance.shards.layout());
         let map = &layout.as_ref().context("there is no map")?.assignment.map;
@@ -74,6 +77,9 @@ async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
         }
         let versions = catalog.summaries.values().map(|it| it.version).collect();
         sent.take_if(|(old, at)| *old != versions || at.elapsed() >= EXTRACT_PERIOD);
+        if catalog.version() != version.0 {
+            version = (catalog.version(), Instant::now());
+        }
         if sent.is_none() {
             (sent, briefing.extract) = (Some((versions, Instant::now())), Some(catalog.extract()));
         }
@@ -90,12 +96,10 @@ async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
             .or_default()
             .note(&report);
         drop(last_report.replace(report));
-        let period = if catalog.is_switching() {
-            SWITCHOVER_PERIOD
-        } else {
-            REPORT_PERIOD
-        };
-        drop(timeout(period, plan.changed()).await);
+        sleep(PERIOD_MIN).await;
+        if !catalog.is_switching() || version.1.elapsed() > HURRY_TIME {
+            drop(timeout(REPORT_PERIOD, plan.changed()).await);
+        }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::gateway::{Gateway, ShardReport};
 use crate::base::machine::now;
-use tandem_link::duplication::{Catalog, Facts, Key, Remote};
+use tandem_link::duplication::{Catalog, Facts, Holdings, Key, Remote};
 use tandem_proto::status::LinkState;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
 
@@ -65,6 +65,15 @@ impl Gateway {
                 Some(report) => self.add_relayed(one, &report),
                 None => self.add_sessions(one),
             }
+            let lacks = |all: &Holdings| !all.contains_key(&one.terms.database);
+            let there = facts.remotes.get(&one.terms.remote);
+            if owners.is_some()
+                && one.reason.is_empty()
+                && (lacks(&facts.own) || there.is_some_and(lacks))
+            {
+                let reason = "no shard serves it on one side; see the moves of both clusters";
+                one.reason = self.with_sessions(one.id, |all| all.shown(reason));
+            }
         }
         all
     }
@@ -78,7 +87,7 @@ impl Gateway {
             status.phase = Phase::Copy;
         }
         if status.phase >= Phase::Copy {
-            let failure = self.with_sessions(status.id, |all| all.shown_failure());
+            let failure = self.with_sessions(status.id, |all| all.shown(&all.failure));
             let reasons = [failure, theirs.reason.clone()];
             status.reason = reasons
                 .into_iter()
@@ -148,7 +157,7 @@ impl Gateway {
                 Some(LinkState::Streaming) if flow.is_outgoing && all.backlog.is_failing() => {
                     status.reason.clone_from(&all.failure);
                 }
-                None if status.reason.is_empty() => status.reason = all.shown_failure(),
+                None if status.reason.is_empty() => status.reason = all.shown(&all.failure),
                 _ => {}
             }
         }

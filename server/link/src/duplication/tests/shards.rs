@@ -1,11 +1,13 @@
 //! The decisions of a gateway whose cluster has shards.
 
 use super::world::World;
-use crate::duplication::{Catalog, Command, CommandError, Facts, GroupReport, Sharding, Stay};
+use crate::duplication::{
+    Catalog, Command, CommandError, Facts, GroupReport, Remote, Sharding, Stay,
+};
 use crate::reservations::Frontier;
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
-use tandem_proto::status::duplication::{Phase, Terms};
+use tandem_proto::status::duplication::{Direction, Phase, Terms};
 
 /// Returns two connected clusters in which `a` is the writer, and the id of its duplication.
 fn connected() -> (World, u64) {
@@ -52,7 +54,15 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
     let catalog = &world.instances[0].catalog;
     let report = |moves, is_served| GroupReport {
         promise: catalog.promise(),
-        closed_at: [(0, if is_served { writes(1) } else { Frontier::default() })].into(),
+        closed_at: [(
+            0,
+            if is_served {
+                writes(1)
+            } else {
+                Frontier::default()
+            },
+        )]
+        .into(),
         stays: [(0, Stay { moves, is_served })].into(),
         missing: None,
     };
@@ -72,9 +82,20 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
     let (absent, served) = (|moves| report(moves, false), |moves| report(moves, true));
     assert_eq!(closed_at(served(0), absent(0), None), Some(writes(1)));
     assert_eq!(closed_at(absent(1), served(1), None), Some(writes(1)));
-    assert_eq!(closed_at(absent(1), absent(0), None), None, "it has moved since");
-    assert_eq!(closed_at(served(0), absent(2), None), None, "it has come back since");
-    assert_eq!(closed_at(served(0), absent(0), Some("shard 2".into())), None);
+    assert_eq!(
+        closed_at(absent(1), absent(0), None),
+        None,
+        "it has moved since"
+    );
+    assert_eq!(
+        closed_at(served(0), absent(2), None),
+        None,
+        "it has come back since"
+    );
+    assert_eq!(
+        closed_at(served(0), absent(0), Some("shard 2".into())),
+        None
+    );
 }
 
 #[test]
@@ -113,7 +134,9 @@ fn a_shard_that_has_missed_a_removal_brings_back_neither_the_duplication_nor_its
     let mut shard = Catalog::default();
     shard.follow(&world.instances[0].catalog.extract());
     let old = shard.extract();
-    world.run(0, Command::Change(0, id, Phase::Removed)).unwrap();
+    world
+        .run(0, Command::Change(0, id, Phase::Removed))
+        .unwrap();
     world.run(0, add(0)).unwrap();
     let gateway = &mut world.instances[0].catalog;
     gateway.recover(&old);
@@ -122,4 +145,28 @@ fn a_shard_that_has_missed_a_removal_brings_back_neither_the_duplication_nor_its
         assert_eq!(catalog.active().count(), 1);
         assert!(!catalog.is_closed(0, |_| true));
     }
+}
+
+#[test]
+fn keys_that_are_written_before_a_read_only_copy_has_closed_count_as_its_data() {
+    let mut world = World::new(&[&[1], &[2]]);
+    world.write(0);
+    for (at, remote, direction) in [(0, "b", Direction::Out), (1, "a", Direction::In)] {
+        world
+            .run(at, Command::Remote(remote.into(), Remote::default()))
+            .unwrap();
+        world.settle();
+        let terms = Terms {
+            remote: remote.into(),
+            direction,
+            ..Terms::default()
+        };
+        let is_frozen = false;
+        world.run(at, Command::Add { terms, is_frozen }).unwrap();
+    }
+    world.write(1);
+    world.settle();
+    let catalog = &world.instances[1].catalog;
+    let reason = catalog.reason(catalog.active().next().unwrap());
+    assert!(reason.is_some_and(|it| it.contains("both have data")));
 }
