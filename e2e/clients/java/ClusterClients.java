@@ -3,7 +3,6 @@ import io.lettuce.core.RedisURI;
 import io.lettuce.core.cluster.RedisClusterClient;
 import java.time.Duration;
 import java.util.Set;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.Consumer;
 import java.util.function.ToLongFunction;
 import redis.clients.jedis.HostAndPort;
@@ -27,22 +26,11 @@ public final class ClusterClients {
     }
 
     private static void count(String name, ToLongFunction<String> increment, Consumer<String> read) {
-        new Thread(() -> {
-            String reported = "";
-            for (int turn = 0; true; turn++) {
-                String key = name + ":" + turn % COUNTERS;
-                try {
-                    long number = increment.applyAsLong(key);
-                    read.accept(key);
-                    System.out.println(key + " " + number);
-                } catch (RuntimeException error) {
-                    if (!reported.equals(error.toString())) {
-                        reported = error.toString();
-                        System.err.println(name + ": " + reported);
-                    }
-                }
-                LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
-            }
-        }).start();
+        Loop.start(name, turn -> {
+            String key = name + ":" + turn % COUNTERS;
+            long number = increment.applyAsLong(key);
+            read.accept(key);
+            return key + " " + number;
+        });
     }
 }

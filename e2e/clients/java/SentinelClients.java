@@ -5,7 +5,6 @@ import io.lettuce.core.codec.StringCodec;
 import io.lettuce.core.masterreplica.MasterReplica;
 import java.time.Duration;
 import java.util.Set;
-import java.util.concurrent.locks.LockSupport;
 import java.util.function.ToLongFunction;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.RedisSentinelClient;
@@ -33,19 +32,6 @@ public final class SentinelClients {
     }
 
     private static void count(String name, ToLongFunction<String> increment) {
-        new Thread(() -> {
-            String reported = "";
-            while (true) {
-                try {
-                    System.out.println(name + " " + increment.applyAsLong(name));
-                } catch (RuntimeException error) {
-                    if (!reported.equals(error.toString())) {
-                        reported = error.toString();
-                        System.err.println(name + ": " + reported);
-                    }
-                }
-                LockSupport.parkNanos(Duration.ofMillis(10).toNanos());
-            }
-        }).start();
+        Loop.start(name, turn -> name + " " + increment.applyAsLong(name));
     }
 }
