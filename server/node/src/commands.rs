@@ -258,7 +258,9 @@ fn admit(
         return Admission::Refused;
     }
     if server.instance.shards.is_enabled() {
-        match slots::route(server, session, (spec, args), turn.lookup.slot) {
+        let slot = turn.lookup.slot;
+        let is_writing_script = || eval::declares_writes(server, spec, args, turn) == Some(true);
+        match slots::route(server, session, (spec, args), slot, is_writing_script) {
             Ok(()) => {}
             Err(Detour::Wait(time)) => return Admission::Delayed(time),
             Err(Detour::Refuse(error)) => {

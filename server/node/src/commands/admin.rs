@@ -115,7 +115,11 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
     let text = |word: &[u8]| String::from_utf8_lossy(word).into_owned();
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"get", patterns) => {
-            let config = server.instance.current_config();
+            let mut config = server.instance.current_config();
+            if config.cluster_enabled {
+                // As in Redis Cluster: clients take it for the number of databases that they can select.
+                config.databases = 1;
+            }
             let mut found = std::collections::BTreeMap::new();
             for pattern in patterns {
                 found.extend(config.matching(pattern));

@@ -257,7 +257,10 @@ fn query_server(
     let (id, args) = (step.spec.id, step.args);
     match id {
         _ if id == CommandId::Role || changes_role(id) => {
-            super::replication::run(server, id, args, reply);
+            // The job has not begun.
+            if let Flow::Spawn(_) = super::replication::run(server, id, args, reply) {
+                reply.error("ERR this change of the role has to ask other servers; send it outside of a transaction");
+            }
         }
         CommandId::LastSave | CommandId::BgSave | CommandId::BgRewriteAof => {
             super::saving::run(server, id, args, reply);

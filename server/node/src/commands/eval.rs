@@ -6,7 +6,7 @@ mod host;
 mod invocation;
 mod run;
 
-pub(super) use run::{only_reads, run_script, set_limit, whole_database_locks};
+pub(super) use run::{declares_writes, run_script, set_limit, whole_database_locks};
 
 use super::atomic::Outcome;
 use super::flow::Flow;

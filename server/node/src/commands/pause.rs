@@ -1,6 +1,5 @@
 //! Decides which commands `CLIENT PAUSE` delays.
 
-use super::atomic::Step;
 use super::{acl, eval};
 use crate::state::pause::Paused;
 use crate::state::server::Server;
@@ -45,15 +44,7 @@ pub(super) fn writes(
     match spec.id {
         // `PFCOUNT` waits as in Redis, where it can write.
         Publish | SPublish | PfCount => true,
-        Eval | EvalSha | FCall => !eval::only_reads(
-            server,
-            Step {
-                spec,
-                args,
-                database: 0,
-            },
-            turn,
-        ),
+        Eval | EvalSha | FCall => eval::declares_writes(server, spec, args, turn).unwrap_or(true),
         _ => {
             let named = Named::of(spec, args);
             named.is_write() || acl::changes_users(named)

@@ -3,7 +3,7 @@
 use super::failover::FailoverRequest;
 use super::flow::Flow;
 use super::{duplication, failover, quorum};
-use crate::import::control::Control;
+use crate::import::control::{Control, is_redis};
 use crate::import::error::ImportError;
 use crate::instance::identity::{StoredRole, Target};
 use crate::instance::import_state::Phase;
@@ -15,11 +15,14 @@ use std::time::Duration;
 use tandem_config::is_host;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{LinkKind, LinkState};
+use tokio::task::block_in_place;
 
 /// Reply to a command that needs the links before they have started.
 pub(super) const LINKS_NOT_UP: &str = "LOADING links are not up yet; try again";
+/// Longest wait of a shard for the server that `REPLICAOF` names. One that does not answer may start later.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn run(
     server: &Arc<Server>,
@@ -44,6 +47,9 @@ pub(super) fn run(
             return quorum::promote_listed(server, links, None);
         }
         CommandId::Failover => failover(server, args, reply),
+        _ if instance.shards.is_enabled() && !is_no_one(args) => {
+            return slaveof_in_shard(server, links, args);
+        }
         _ => {
             slaveof(server, links, args, reply);
             server.refresh_link_health();
@@ -184,6 +190,27 @@ pub(super) fn ok_or_error<E: std::fmt::Display>(result: Result<(), E>, reply: &m
 
 fn is_no_one(args: &[&[u8]]) -> bool {
     matches!(args, [_, no, one] if no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one"))
+}
+
+/// Runs `REPLICAOF host port` unless that is a Redis, which a shard cannot import and would wait for without end.
+fn slaveof_in_shard(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]]) -> Flow {
+    let (server, links) = (Arc::clone(server), Arc::clone(links));
+    let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
+    Flow::Spawn(Box::pin(async move {
+        if let Some((host, port)) = host(&words[1]).zip(port(&words[2])) {
+            let target = Target { host, port };
+            let probe = is_redis(&server.instance, &target);
+            if let Ok(Ok(true)) = tokio::time::timeout(PROBE_TIMEOUT, probe).await {
+                return quorum::encode(Err(ImportError::Sharded.into_reply()));
+            }
+        }
+        let (args, mut bytes): (Vec<&[u8]>, _) =
+            (words.iter().map(Vec::as_slice).collect(), Vec::new());
+        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
+        block_in_place(|| slaveof(&server, &links, &args, &mut reply));
+        server.refresh_link_health();
+        bytes
+    }))
 }
 
 fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Reply<'_>) {

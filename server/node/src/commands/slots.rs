@@ -58,12 +58,14 @@ fn only_slot(
 }
 
 /// Selects the slot and the partition of a command. `looked_up` is the slot of its first key, if that is known.
+/// `is_writing_script` is asked only on a replica.
 #[inline]
 pub(super) fn route(
     server: &Server,
     session: &mut Session,
     (spec, args): (&CommandSpec, &[&[u8]]),
     looked_up: Option<u16>,
+    is_writing_script: impl FnOnce() -> bool,
 ) -> Result<(), Detour> {
     let waiting_since_ms = session.waiting_since_ms.take();
     if let Some(refusal) = restriction(spec, args) {
@@ -103,7 +105,7 @@ pub(super) fn route(
     if server.instance.is_writable() {
         session.expects_primary = true;
     } else {
-        check_on_replica(server, session, spec, slot)?;
+        check_on_replica(server, session, spec, slot, is_writing_script)?;
     }
     if let Some(transaction) = &mut session.transaction {
         transaction.slot = Some(slot);
@@ -137,11 +139,12 @@ fn check_on_replica(
     session: &mut Session,
     spec: &CommandSpec,
     slot: u16,
+    is_writing_script: impl FnOnce() -> bool,
 ) -> Result<(), Detour> {
     let may_run = match spec.group {
         // Messages flow from the primary to its replicas only.
         Group::PubSub => spec.id != CommandId::SPublish,
-        _ => session.reads_replicas && !spec.is_write(),
+        _ => session.reads_replicas && !spec.is_write() && !is_writing_script(),
     };
     // A client of the `rw-port` is at the primary's address already, and is about to be disconnected.
     if may_run || session.is_rw || server.instance.meta().role == StoredRole::Writer {

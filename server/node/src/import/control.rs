@@ -268,7 +268,7 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
 ///
 /// Valkey reveals that only after `AUTH`. The password is sent only to such a server: Tandem and Redis reject an
 /// unknown command without it.
-async fn is_redis(instance: &Instance, target: &Target) -> Result<bool, ClientError> {
+pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<bool, ClientError> {
     let is_encrypted = instance.config.read().tls_replication;
     let socket = socket::dial(instance, (&target.host, target.port), is_encrypted).await?;
     // Only the error replies matter, so a long status need not be read.

@@ -49,25 +49,38 @@ pub(super) fn run_alone(
     atomic::run(server, session, bundle, run_script, reply, turn)
 }
 
-/// Whether a script or function declares that it does not write.
-pub(crate) fn only_reads(server: &Server, step: Step<'_>, turn: &mut Turn) -> bool {
-    if step.spec.id == CommandId::FCall {
+/// Whether the flags of a script or function allow writes; `None` if it is unknown or declares no flags, and for other
+/// commands.
+pub(crate) fn declares_writes(
+    server: &Server,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> Option<bool> {
+    if !runs_script(spec.id) {
+        return None;
+    }
+    let step = Step {
+        spec,
+        args,
+        database: 0,
+    };
+    if matches!(step.spec.id, CommandId::FCall | CommandId::FCallRo) {
         // The libraries may have changed since the last call.
         set_limit(server, turn);
         let (store, now) = (&server.instance.store, turn.now);
-        if !interpreter(turn).is_ok_and(|one| server.functions.present(store, one, now).is_ok()) {
-            return false;
-        }
+        let interpreter = interpreter(turn).ok()?;
+        server.functions.present(store, interpreter, now).ok()?;
     }
     let flags = match Body::known(server, step) {
         Some(body) => body.flags(),
-        None if step.spec.id == CommandId::Eval => {
+        None if matches!(step.spec.id, CommandId::Eval | CommandId::EvalRo) => {
             let script = Script::parse(step.args[1]).ok();
             script.and_then(|script| script.flags)
         }
         None => None,
     };
-    flags.is_some_and(|flags| flags.contains(ScriptFlags::NO_WRITES))
+    flags.map(|flags| !flags.contains(ScriptFlags::NO_WRITES))
 }
 
 /// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.

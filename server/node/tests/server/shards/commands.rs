@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use tandem_proto::Address;
 use tandem_proto::shards::slot_of;
 use tandem_proto::value::Value;
+use tandem_support::reference::Redis;
 
 /// Starts two shards. The first one has the partitions 0 and 2.
 pub(super) fn two_shards() -> (Cluster, [Site; 2]) {
@@ -195,6 +196,7 @@ fn clients_see_database_0_only() {
     monitor.ok(&["MONITOR"]);
     client.expect(&[
         ("RPUSH {a} 1 2", "2"),
+        ("CONFIG GET databases", "[databases 1]"),
         ("SELECT 0", "OK"),
         ("SELECT 1", "ERR SELECT is not allowed in cluster mode"),
         ("MOVE {a} 1", "ERR MOVE is not allowed in cluster mode"),
@@ -284,4 +286,75 @@ fn a_replica_redirects_all_but_the_reads_of_a_readonly_connection() {
     let refusal = client.error(&["EVAL", "return redis.call('GET', 'a')", "0"]);
     assert!(refusal.contains("non local key"), "{refusal}");
     client.expect(&[("READONLY", "OK"), ("READWRITE", "OK"), ("GET a", &moved)]);
+}
+
+#[test]
+fn a_replica_redirects_scripts_and_functions_whose_flags_allow_writes() {
+    let primary = Site::start(&words("1"));
+    Cluster::new(&[&primary]);
+    let library = "#!lua name=lib
+        redis.register_function('put', function(keys) return redis.call('SET', keys[1], 2) end)
+        redis.register_function{
+            function_name = 'get', flags = {'no-writes'}, callback = function(keys) return redis.call('GET', keys[1]) end
+        }";
+    primary.client().text(&["FUNCTION", "LOAD", library]);
+    primary.client().ok(&["SET", "a", "1"]);
+    let (replica, moved) = (replica_of(&primary), moved("a", &primary));
+    crate::support::converged(&primary, &replica);
+    let reader = || {
+        let mut client = replica.client();
+        client.ok(&["READONLY"]);
+        client
+    };
+    reader().expect(&[
+        ("FCALL get 1 a", "1"),
+        ("FCALL_RO get 1 a", "1"),
+        ("FCALL other 1 a", "ERR Function not found"),
+        ("FCALL put 1 a", &moved),
+    ]);
+    reader().expect(&[("FCALL_RO put 1 a", &moved)]);
+    reader().expect(&[("MULTI", "OK"), ("FCALL put 1 a", &moved)]);
+    for (flags, expected) in [
+        ("", "1"),
+        ("#!lua flags=no-writes\n", "1"),
+        ("#!lua\n", &moved),
+    ] {
+        let script = format!("{flags}return redis.call('GET', KEYS[1])");
+        assert_eq!(eval(&mut reader(), &script, &["a"], &[]), expected);
+        let digest = reader().text(&["SCRIPT", "LOAD", &script]);
+        assert_eq!(reader().line(&format!("EVALSHA {digest} 1 a")), expected);
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_shard_refuses_to_follow_a_redis_and_stays_a_primary() {
+    let (site, redis) = (Site::start(&words("1")), Redis::start_with(&[]));
+    Cluster::new(&[&site]);
+    let (mut client, follow) = (site.client(), format!("REPLICAOF 127.0.0.1 {}", redis.port));
+    let refusal = client.line(&follow);
+    assert!(
+        refusal.starts_with("ERR a shard cannot import"),
+        "{refusal}"
+    );
+    client.expect(&[("MULTI", "OK"), (&follow, "QUEUED")]);
+    let refusal = client.line("EXEC");
+    assert!(refusal.contains("outside of a transaction"), "{refusal}");
+    client.ok(&["SET", "a", "1"]);
+}
+
+#[test]
+fn a_scan_misses_a_partition_that_moves_to_a_shard_that_it_has_passed() {
+    let (mut cluster, sites) = two_shards();
+    let mut keys = [0, 1, 2, 3].map(key_of);
+    for (site, key) in sites.iter().cycle().zip(&keys) {
+        site.client().ok(&["SET", key, "1"]);
+    }
+    let [mut first, mut second] = sites.each_ref().map(Site::client);
+    let mut found = scan(|args| first.call(args));
+    cluster.relocate(3, 0);
+    found.extend(scan(|args| second.call(args)));
+    found.sort();
+    keys[..3].sort();
+    assert_eq!(found, keys[..3]);
 }
