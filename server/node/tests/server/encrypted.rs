@@ -16,13 +16,13 @@ use tandem_support::client;
 use tempfile::TempDir;
 
 /// A certificate authority, and the files of the certificates that it has signed.
-struct Authority {
+pub(crate) struct Authority {
     directory: TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
 impl Authority {
-    fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let directory = TempDir::new().expect("a directory");
         let key = KeyPair::generate().expect("a key");
         let mut params = CertificateParams::new(Vec::new()).expect("parameters");
@@ -42,7 +42,7 @@ impl Authority {
     }
 
     /// Signs a certificate for `name`, replacing any existing one.
-    fn sign(&self, name: &str) {
+    pub(crate) fn sign(&self, name: &str) {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new(vec!["tandem.test".to_owned()]).expect("parameters");
         let certificate = params.signed_by(&key, &self.issuer).expect("signs");
@@ -55,7 +55,7 @@ impl Authority {
     }
 
     /// Returns the configuration of a server that presents the certificate of this name.
-    fn configuration(&self, name: &str) -> Vec<String> {
+    pub(crate) fn configuration(&self, name: &str) -> Vec<String> {
         let files = [
             ("--tls-cert-file", format!("{name}.crt")),
             ("--tls-key-file", format!("{name}.key")),
@@ -68,7 +68,7 @@ impl Authority {
     }
 
     /// Connects as a client that trusts this authority. With a `name`, it presents that certificate.
-    fn connect(&self, port: u16, name: Option<&str>) -> Encrypted {
+    pub(crate) fn connect(&self, port: u16, name: Option<&str>) -> Encrypted {
         let chain = |file: &Path| -> Vec<_> {
             let found = CertificateDer::pem_file_iter(file).expect("a file");
             found.map(|one| one.expect("a certificate")).collect()
@@ -101,10 +101,10 @@ impl Authority {
 }
 
 /// A client under TLS.
-struct Encrypted(client::Client<StreamOwned<ClientConnection, TcpStream>>);
+pub(crate) struct Encrypted(client::Client<StreamOwned<ClientConnection, TcpStream>>);
 
 impl Encrypted {
-    fn call(&mut self, args: &[&[u8]]) -> io::Result<Vec<u8>> {
+    pub(crate) fn call(&mut self, args: &[&[u8]]) -> io::Result<Vec<u8>> {
         self.0.call_bytes(args)
     }
 

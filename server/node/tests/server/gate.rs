@@ -4,6 +4,7 @@ use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_sim::disk::SimDisk;
 use tandem_store::disk::{Disk, DiskFile, RealDisk};
 
 #[derive(Debug, Default)]
@@ -18,11 +19,23 @@ struct State {
     room: Option<usize>,
 }
 
-/// The real disk behind a gate.
+/// A disk behind a gate: by default, the real one.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Gate(Arc<(Mutex<State>, Condvar)>);
+pub(crate) struct Gate(Arc<(Mutex<State>, Condvar)>, Option<SimDisk>);
 
 impl Gate {
+    /// Puts a gate before a simulated disk. Directories and LSM trees remain on the real one.
+    pub(crate) fn before(disk: SimDisk) -> Self {
+        Self(Arc::default(), Some(disk))
+    }
+
+    fn disk(&self) -> &dyn Disk {
+        match &self.1 {
+            Some(simulated) => simulated,
+            None => &RealDisk,
+        }
+    }
+
     /// Blocks writes to files whose path contains this text.
     pub(crate) fn hold_writes(&self, path: &'static str) {
         self.0.0.lock().held_writes = Some(path);
@@ -106,23 +119,26 @@ impl DiskFile for GatedFile {
 
 impl Disk for Gate {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(path, RealDisk.create(path)?))
+        Ok(self.file(path, self.disk().create(path)?))
     }
 
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        Ok(self.file(path, RealDisk.open(path)?))
+        Ok(self.file(path, self.disk().open(path)?))
     }
 
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        RealDisk.list(directory)
+        let mut paths = [self.disk().list(directory)?, RealDisk.list(directory)?].concat();
+        paths.sort();
+        paths.dedup();
+        Ok(paths)
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
-        RealDisk.remove(path)
+        self.disk().remove(path)
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
-        RealDisk.sync_directory(directory)
+        self.disk().sync_directory(directory)
     }
 
     fn create_dir(&self, path: &Path) -> io::Result<()> {
@@ -130,11 +146,11 @@ impl Disk for Gate {
     }
 
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
-        RealDisk.read(path)
+        self.disk().read(path)
     }
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         self.pass(path, |state| state.held_syncs);
-        RealDisk.replace(path, bytes)
+        self.disk().replace(path, bytes)
     }
 }

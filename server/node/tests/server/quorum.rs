@@ -9,6 +9,11 @@ use tandem_proto::value::Value;
 
 /// Starts three voters. The first is the primary.
 pub(crate) fn group(words: &[&str]) -> [Site; 3] {
+    group_on(words, &Default::default())
+}
+
+/// Like [`group`], with a separate machine for each voter.
+pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
     let mut sites = [(); 3].map(|()| Site::prepare(words));
     let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
     for (at, site) in sites.iter_mut().enumerate() {
@@ -21,13 +26,13 @@ pub(crate) fn group(words: &[&str]) -> [Site; 3] {
         if at > 0 {
             site.configure(&["--replicaof", &voters[0]]);
         }
-        site.begin();
+        site.begin_on(machines[at].clone());
     }
     await_voters(&sites[0], 3);
     sites
 }
 
-fn await_voters(primary: &Site, count: usize) {
+pub(crate) fn await_voters(primary: &Site, count: usize) {
     until("the voters are in sync", || {
         let status = primary.status();
         status.writable && status.leader().is_some_and(|it| it.in_sync.len() == count)
@@ -427,4 +432,14 @@ fn a_follower_receives_no_write_that_a_majority_lacks() {
     assert_eq!(tap.commands(2), ["SELECT 0", "SET confirmed 1"]);
     write_alone(&primary, "SET alone 1");
     assert_eq!(tap.next_command(), None);
+}
+
+#[test]
+fn a_promotion_inside_a_transaction_is_refused() {
+    let [primary, replica, _third] = group(&[]);
+    let mut client = replica.client();
+    client.expect(&[("MULTI", "OK"), ("REPLICAOF NO ONE", "QUEUED")]);
+    let refusal = client.line("EXEC");
+    assert!(refusal.contains("outside of a transaction"), "{refusal}");
+    set(&primary, "after");
 }

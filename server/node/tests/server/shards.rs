@@ -3,6 +3,8 @@
 mod clients;
 mod commands;
 mod duplication;
+mod encrypted;
+mod failures;
 mod messages;
 mod moves;
 

@@ -1,0 +1,74 @@
+//! Shards that have only a port for TLS, and require certificates of their clients.
+
+use super::{PARTITIONS, address, key_of, words};
+use crate::encrypted::Authority;
+use crate::support::{Site, until};
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::shards::{ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus};
+
+fn start(authority: &Authority, server_id: &str, primary: Option<&Site>) -> Site {
+    let mut site = Site::prepare(&words(server_id));
+    let files = authority.configuration("server");
+    site.configure(&files.iter().map(String::as_str).collect::<Vec<_>>());
+    site.configure(&["--port", "0", "--tls-port", &site.port_text()]);
+    site.configure(&["--tls-replication", "yes"]);
+    if let Some(primary) = primary {
+        site.configure(&["--replicaof", "127.0.0.1", &primary.port_text()]);
+    }
+    site.begin();
+    site
+}
+
+/// Returns the last line of the reply to a command.
+fn call<A: AsRef<[u8]>>(authority: &Authority, site: &Site, args: &[A]) -> String {
+    let args: Vec<&[u8]> = args.iter().map(AsRef::as_ref).collect();
+    let reply = authority.connect(site.port, Some("server")).call(&args);
+    let reply = String::from_utf8(reply.expect("a reply")).expect("a text");
+    reply.lines().next_back().expect("a line").to_owned()
+}
+
+#[test]
+fn a_partition_moves_between_shards_that_speak_only_tls() {
+    let authority = Authority::new();
+    authority.sign("server");
+    let [old, new] = ["1", "2"].map(|id| start(&authority, id, None));
+    let replica = start(&authority, "2", Some(&new));
+    let shards = [&old, &new].map(|site| Shard {
+        primary: address(site.port),
+        replicas: None,
+    });
+    let mut map = Map {
+        id: "test".to_owned(),
+        epoch: 0,
+        shards: (0..).zip(shards).collect(),
+        partitions: vec![Partition::default(); PARTITIONS as usize],
+    };
+    let mut publish = |shard, moves, to| {
+        map.epoch += 1;
+        map.partitions[0] = Partition { shard, moves, to };
+        for (shard, site) in (0..).zip([&old, &new]) {
+            let map = map.clone();
+            let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));
+            assert_eq!(call(&authority, site, &set.to_args()), "+OK");
+        }
+    };
+    let (key, value) = (key_of(0), "x".repeat(200 << 10));
+    publish(0, 0, None);
+    assert_eq!(call(&authority, &old, &["SET", &key, &value]), "+OK");
+
+    publish(0, 0, Some(1));
+    until("the move is complete", || {
+        let json = call(&authority, &new, &["TANDEM", "SHARDS", "STATUS"]);
+        let status: ShardStatus = serde_json::from_str(&json).expect("a status");
+        status.arrivals[&0].phase == ArrivalPhase::Complete
+    });
+    publish(1, 1, None);
+    assert_eq!(
+        call(&authority, &old, &["GET", &key]),
+        format!("-{}", super::commands::moved(&key, &new))
+    );
+    assert_eq!(call(&authority, &new, &["GET", &key]), value);
+    until("only the new shard has the key", || {
+        [&old, &replica].map(|site| site.database(0).cells.keys()) == [0, 1]
+    });
+}
