@@ -47,7 +47,11 @@ pub(super) fn run(
             return quorum::promote_listed(server, links, None);
         }
         CommandId::Failover => failover(server, args, reply),
-        _ if instance.shards.is_enabled() && !is_no_one(args) => {
+        // A master with peers accepts only their addresses.
+        _ if instance.shards.is_enabled()
+            && !is_no_one(args)
+            && instance.meta().peers.is_empty() =>
+        {
             return slaveof_in_shard(server, links, args);
         }
         _ => {
