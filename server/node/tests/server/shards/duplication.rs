@@ -8,14 +8,14 @@ use tandem_proto::shards::Shard;
 use tandem_proto::status::duplication::{DuplicationStatus, Phase};
 use tandem_proto::value::Value;
 
-const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
+pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
 fn sites<const N: usize>(server_ids: [&str; N]) -> [Site; N] {
     server_ids.map(|id| Site::start(&words(id)))
 }
 
 /// Starts the first shard of the cluster that is dialled. Returns it with its duplication port.
-fn dialled(server_id: &str) -> (Site, String) {
+pub(super) fn dialled(server_id: &str) -> (Site, String) {
     let port = free_port().to_string();
     let words = [&words(server_id)[..], &["--duplication-port", &port]].concat();
     (Site::start(&words), port)
@@ -40,7 +40,7 @@ fn introduce(east: &Site, (west, port): (&Site, &str)) {
 }
 
 /// Repeats a `DUP` command for each partition until it is accepted.
-fn for_all(gateway: &Site, verb: &str, rest: &[&str]) {
+pub(super) fn for_all(gateway: &Site, verb: &str, rest: &[&str]) {
     for partition in (0..PARTITIONS).map(|it| it.to_string()) {
         let command = [&["DUP", verb, &partition], rest].concat();
         until(&command.join(" "), || {
@@ -85,7 +85,7 @@ fn add_shard(cluster: &mut Cluster, site: &Site) -> u32 {
     number
 }
 
-fn await_value(site: &Site, key: &str, value: &str) {
+pub(super) fn await_value(site: &Site, key: &str, value: &str) {
     until(&format!("{key} is {value}"), || {
         Follower::new(site.port).call(&["GET", key]).as_str() == Some(value)
     });

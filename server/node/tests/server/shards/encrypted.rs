@@ -1,6 +1,7 @@
 //! Shards that have only a port for TLS, and require certificates of their clients.
 
-use super::{PARTITIONS, address, key_of, words};
+use super::duplication::{KEY, await_value, dialled, for_all};
+use super::{Cluster, PARTITIONS, address, key_of, words};
 use crate::encrypted::Authority;
 use crate::support::{Site, until};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
@@ -28,7 +29,7 @@ fn call<A: AsRef<[u8]>>(authority: &Authority, site: &Site, args: &[A]) -> Strin
 }
 
 #[test]
-fn a_partition_moves_between_shards_that_speak_only_tls() {
+fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
     let authority = Authority::new();
     authority.sign("server");
     let [old, new] = ["1", "2"].map(|id| start(&authority, id, None));
@@ -71,4 +72,16 @@ fn a_partition_moves_between_shards_that_speak_only_tls() {
     until("only the new shard has the key", || {
         [&old, &replica].map(|site| site.database(0).cells.keys()) == [0, 1]
     });
+
+    let (west, port) = dialled("11");
+    Cluster::named("west", &[&west]);
+    west.client().ok(&["DUP", "CLUSTER", "west"]);
+    west.client().ok(&["DUP", "REMOTE", "east", "KEY", KEY]);
+    for_all(&west, "ADD", &["east"]);
+    let remote = format!("DUP REMOTE west KEY {KEY} DIAL 127.0.0.1 {port}");
+    for line in ["DUP CLUSTER east", &remote, "DUP ADD 0 west"] {
+        let words: Vec<&str> = line.split(' ').collect();
+        until(line, || !call(&authority, &old, &words).starts_with('-'));
+    }
+    await_value(&west, &key, &value);
 }
