@@ -184,6 +184,11 @@ impl VersionVector {
             .filter(|(_, row)| row.high > 0)
     }
 
+    /// Whether the vector holds no record.
+    pub fn is_empty(&self) -> bool {
+        self.rows().next().is_none()
+    }
+
     /// Iterates over the rows after the shared ones.
     fn own_rows(&self) -> impl Iterator<Item = (OriginIndex, &Row)> + '_ {
         let base = self.shared().len();

@@ -15,7 +15,7 @@ use tandem_merge::effect::has_copies;
 use tandem_merge::{
     Admission, Context, History, Origin, RecordHeader, Refused, SparseVector, Stamp, VersionVector,
 };
-use tandem_store::hash::SHARDS;
+use tandem_store::resync::Chunk;
 
 /// The history of one database during a restore, without its data.
 #[derive(Debug, Clone, Default)]
@@ -38,20 +38,17 @@ impl Replay {
             history: &history,
         }
         .encode(&mut out);
-        let (vv, width) = (
-            SparseVector::from(&VersionVector::new()),
-            u64::MAX / SHARDS as u64,
-        );
-        for first in (0..SHARDS as u64).map(|shard| shard * (width + 1)) {
+        for Chunk { first, last, vv } in Chunk::of_nothing() {
             Message::FullSlice {
                 database,
                 first,
-                last: first + width,
-                vv: vv.clone(),
+                last,
+                vv,
                 packed: &[],
             }
             .encode(&mut out);
         }
+        let vv = SparseVector::from(&VersionVector::new());
         Message::FullEnd { database, vv }.encode(&mut out);
         out
     }

@@ -52,7 +52,7 @@ impl Database {
 
     /// Whether the database is absent, and still has records or the log of discarded ones.
     pub fn is_leftover(&self) -> bool {
-        let has_records = || self.commit().history.vv.rows().any(|(_, row)| row.high > 0);
+        let has_records = || !self.commit().history.vv.is_empty();
         self.tenancy() == Tenancy::Absent
             && (has_records() || self.log.oldest_lsn() < self.serve_from())
     }

@@ -5,9 +5,8 @@ use super::full_resync::FullResync;
 use super::source::Chunk;
 use crate::database::{Database, OriginMap, Retention};
 use crate::error::StoreError;
-use crate::hash::SHARDS;
 use std::sync::Arc;
-use tandem_merge::{History, SparseVector, VersionVector};
+use tandem_merge::History;
 
 impl Database {
     /// Removes the data, the history and the log of a database that is not a writer. After a crash, it has either all
@@ -15,10 +14,8 @@ impl Database {
     pub fn discard(self: &Arc<Self>) -> Result<(), StoreError> {
         let (nothing, no_origins) = (History::new(), OriginMap::default());
         let mut empty = FullResync::begin(self, Mode::Replace, &nothing, &no_origins, 0)?;
-        let width = u64::MAX / SHARDS as u64;
-        for first in (0..SHARDS as u64).map(|shard| shard * (width + 1)) {
-            let (last, vv) = (first + width, SparseVector::from(&VersionVector::new()));
-            empty.chunk(Chunk { first, last, vv }, Vec::new())?;
+        for chunk in Chunk::of_nothing() {
+            empty.chunk(chunk, Vec::new())?;
         }
         empty.end_scan()?;
         empty.switch()?;

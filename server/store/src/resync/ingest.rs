@@ -207,7 +207,7 @@ impl Merging<'_> {
                 vv: own_vv,
                 end,
             } = self.own(part, last)?;
-            let is_nothing = own_vv.rows().all(|(_, row)| row.high == 0);
+            let is_nothing = own_vv.is_empty();
             let mut own = own.into_iter().peekable();
             loop {
                 let order = match (own.peek(), &their) {

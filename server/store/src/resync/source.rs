@@ -24,6 +24,18 @@ pub struct Chunk {
     pub vv: SparseVector,
 }
 
+impl Chunk {
+    /// Iterates over the chunks of a database without records.
+    pub fn of_nothing() -> impl Iterator<Item = Self> {
+        let width = u64::MAX / SHARDS as u64;
+        (0..SHARDS as u64).map(move |shard| Self {
+            first: shard * (width + 1),
+            last: shard * (width + 1) + width,
+            vv: SparseVector::from(&VersionVector::new()),
+        })
+    }
+}
+
 /// A scan of one database.
 pub struct Source {
     database: Arc<Database>,

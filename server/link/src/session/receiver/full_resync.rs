@@ -39,10 +39,7 @@ fn begun(resync: &mut Resync) -> Result<&mut FullResync, ReceiveError> {
 /// Marks an empty instance as unfinished until its first full resync is complete, so that it is not
 /// promoted. An instance with older data can be promoted until the switch.
 fn mark_unfinished_if_empty(host: &dyn Host) -> Result<(), ReceiveError> {
-    let holds_nothing = |database: &Arc<Database>| {
-        let commit = database.commit();
-        !commit.history.vv.rows().any(|(_, row)| row.high > 0)
-    };
+    let holds_nothing = |database: &Arc<Database>| database.commit().history.vv.is_empty();
     if host.has_unfinished_resync() || !host.store().opened().all(holds_nothing) {
         return Ok(());
     }

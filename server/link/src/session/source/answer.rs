@@ -47,7 +47,7 @@ pub fn answer_databases(
         .unwrap_or_default();
     // A new replica of a shard must not be promoted with the map but without the marks of a move. A full resync makes
     // it ineligible until it has all databases.
-    let is_empty = |it: &HelloDatabase| it.vv.rows().all(|(_, row)| row.high == 0);
+    let is_empty = |it: &HelloDatabase| it.vv.is_empty();
     let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
     let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
     let answer = |(number, theirs): (u32, &HelloDatabase)| {

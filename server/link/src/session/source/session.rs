@@ -101,7 +101,7 @@ impl SourceSession {
             if matches!(answer.verdict, Verdict::Refused(_)) {
                 session.refused.insert(answer.number);
             } else if is_mirror(store, hello, answer) {
-                if answer.vv.rows().any(|(_, row)| row.high > 0) {
+                if !answer.vv.is_empty() {
                     receiver.note_leftover(answer.number);
                 }
             } else if let Some(database) = store.get(answer.number) {
