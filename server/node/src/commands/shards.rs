@@ -30,7 +30,7 @@ pub(super) fn run(
         reply.ok();
         let gateway = Arc::clone(gateway);
         return Flow::HandOver(Successor(Box::new(|socket| {
-            duplication::serve_gateway(gateway, socket)
+            duplication::serve_gateway(gateway, socket);
         })));
     }
     let (server, shared) = (Arc::clone(server), Arc::clone(shared));
