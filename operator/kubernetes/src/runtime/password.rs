@@ -317,7 +317,10 @@ impl Passwords {
                     setting("requirepass-previous", old),
                 ];
                 let give = [setting("masterauth", present)];
-                if configure_all(runtime, &take).await && configure_all(runtime, &give).await {
+                let is_taken = configure_all(runtime, &take).await;
+                // Other shards revoke the old password without waiting for an instance of this one.
+                let is_due = is_taken || runtime.desired().cluster().is_some();
+                if is_due && configure_all(runtime, &give).await && is_taken {
                     let line = "all instances use the new password";
                     announcer.event(&Event::new(Reason::PasswordChanged, line));
                     self.change = Change::Both {
