@@ -41,13 +41,15 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: Databases that a SingleMaster, DoubleMaster or HubCluster shares with another cluster.
+        description: Databases that a SingleMaster, DoubleMaster, HubCluster or ShardedCluster shares with another cluster.
         properties:
           spec:
             description: Databases that a resource shares with another cluster.
             properties:
               databases:
-                description: Databases to duplicate. Defaults to all, under the same numbers.
+                description: |-
+                  Databases to duplicate. Defaults to all, under the same numbers. Not for a `ShardedCluster`, whose partitions
+                  are all duplicated.
                 items:
                   description: A database and its counterpart.
                   properties:
@@ -164,6 +166,7 @@ spec:
                     enum:
                     - DoubleMaster
                     - HubCluster
+                    - ShardedCluster
                     - SingleMaster
                     type: string
                   name:
@@ -204,6 +207,8 @@ spec:
               rule: self.remote.name != 'any' && self.writer != 'any'
             - message: force is still set from the previous change of writer; set it to false
               rule: self.writer == oldSelf.writer || !(self.force && oldSelf.force)
+            - message: a ShardedCluster duplicates all its partitions; remove spec.databases
+              rule: self.source.kind != 'ShardedCluster' || !has(self.databases) || size(self.databases) == 0
           status:
             description: Status of a duplication.
             nullable: true

@@ -3380,8 +3380,8 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Ready: every partition is served by a ready shard. Balanced: no partition has to move. Reconciled: present only
-                  while the operator fails to read or write an object.
+                  Ready: every partition is served by a ready shard. Balanced: no partition has to move. Restored: all shards
+                  have completed restoreFrom. Reconciled: present only while the operator fails to read or write an object.
                 items:
                   description: One condition of a resource.
                   properties:
@@ -3441,7 +3441,7 @@ spec:
                       description: Name of the old shard.
                       type: string
                     message:
-                      description: What the move waits for.
+                      description: Reason why the move is waiting, if it is.
                       type: string
                     partition:
                       default: 0

@@ -12,10 +12,16 @@ use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::sharded_cluster::{self, shard_name};
+
 pub use status::{DatabaseStatus, DuplicationStatus};
 
 /// Value of `writer` with which all clusters accept writes.
 pub const ANY: &str = "Any";
+
+/// Message for a list of databases in the duplication of a `ShardedCluster`.
+pub const ALL_PARTITIONS: &str =
+    "a ShardedCluster duplicates all its partitions; remove spec.databases";
 
 /// Databases that a resource shares with another cluster.
 #[derive(CustomResource, Debug, Clone, PartialEq, Serialize, Deserialize, KubeSchema)]
@@ -29,7 +35,7 @@ pub const ANY: &str = "Any";
     namespaced,
     status = "DuplicationStatus",
     derive = "PartialEq",
-    doc = "Databases that a SingleMaster, DoubleMaster or HubCluster shares with another cluster.",
+    doc = "Databases that a SingleMaster, DoubleMaster, HubCluster or ShardedCluster shares with another cluster.",
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -62,6 +68,8 @@ pub const ANY: &str = "Any";
         .message("a cluster cannot be called `any`; choose another name, or write `Any` to let all clusters write"),
     validation = Rule::new("self.writer == oldSelf.writer || !(self.force && oldSelf.force)")
         .message("force is still set from the previous change of writer; set it to false"),
+    validation = Rule::new("self.source.kind != 'ShardedCluster' || !has(self.databases) || size(self.databases) == 0")
+        .message(ALL_PARTITIONS),
 )]
 pub struct DuplicationSpec {
     /// The resource in this namespace whose databases are duplicated. It cannot change.
@@ -70,7 +78,8 @@ pub struct DuplicationSpec {
     /// The other cluster. It needs a Duplication that mirrors this one.
     pub remote: Remote,
 
-    /// Databases to duplicate. Defaults to all, under the same numbers.
+    /// Databases to duplicate. Defaults to all, under the same numbers. Not for a `ShardedCluster`, whose partitions
+    /// are all duplicated.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 256))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["source".to_string()]),
@@ -138,11 +147,36 @@ impl DuplicationSpec {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Source {
     /// Kind of the resource.
-    #[schemars(extend("enum" = ["DoubleMaster", "HubCluster", "SingleMaster"]))]
+    #[schemars(extend("enum" = ["DoubleMaster", "HubCluster", "ShardedCluster", "SingleMaster"]))]
     pub kind: String,
     /// Name of the resource.
     #[schemars(length(min = 1, max = 40))]
     pub name: String,
+}
+
+impl Source {
+    /// Returns the `ShardedCluster` with this name.
+    pub fn sharded(name: &str) -> Self {
+        Self {
+            kind: sharded_cluster::KIND.into(),
+            name: name.into(),
+        }
+    }
+
+    /// Whether it is a `ShardedCluster`.
+    pub fn is_sharded(&self) -> bool {
+        self.kind == sharded_cluster::KIND
+    }
+
+    /// Returns the name of the resource that has the gateway and the Service for other clusters. In a
+    /// `ShardedCluster` that is the first shard, which is never removed.
+    pub fn gateway_resource(&self) -> String {
+        if self.is_sharded() {
+            shard_name(&self.name, 0)
+        } else {
+            self.name.clone()
+        }
+    }
 }
 
 /// Another cluster.
@@ -170,7 +204,8 @@ pub enum Dial {
     /// This cluster connects to the addresses in the invitation.
     #[default]
     Out,
-    /// The other cluster connects to the Service `<source>-duplication`.
+    /// The other cluster connects to the Service `<source>-duplication`, or `<source>-0-duplication` of a
+    /// `ShardedCluster`.
     In,
 }
 

@@ -16,6 +16,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Condition, DoubleMasterSpec, SingleMasterSpec};
 
+/// The kind, as in manifests.
+pub const KIND: &str = "ShardedCluster";
+
 /// Largest number of partitions, and so of shards. A partition is a database.
 pub const PARTITIONS_MAX: u16 = 256;
 
@@ -114,8 +117,8 @@ fn no_archive(field: &str) -> Rule {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardedClusterStatus {
-    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move. Reconciled: present only
-    /// while the operator fails to read or write an object.
+    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move. Restored: all shards
+    /// have completed restoreFrom. Reconciled: present only while the operator fails to read or write an object.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Generation of the resource that this status describes.
@@ -156,7 +159,7 @@ pub struct MoveStatus {
     pub to: String,
     /// Copying, Switching, Serving or Complete.
     pub phase: String,
-    /// What the move waits for.
+    /// Reason why the move is waiting, if it is.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tandem_api::instances::GatewayStatus;
-use tandem_plan::duplication::{DuplicationStep, Outcome, Planner};
+use tandem_plan::duplication::{DuplicationStep, Outcome, Planner, TRY_AGAIN};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::{Address, Observed};
@@ -110,7 +110,8 @@ async fn send(address: Address, access: Access, steps: Vec<DuplicationStep>) -> 
     outcomes
 }
 
-/// Returns the text for a condition. For a refusal, that is the message without the error code.
+/// Returns the text for a condition. For a refusal, that is the message without the error code, unless the
+/// planner needs the code.
 fn message(error: &Error) -> String {
     match error {
         Error::Command {
@@ -118,6 +119,7 @@ fn message(error: &Error) -> String {
             ..
         } => text
             .split_once(' ')
+            .filter(|_| !text.starts_with(TRY_AGAIN))
             .map_or(text.as_str(), |(_, rest)| rest)
             .into(),
         _ => chain(error),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tandem_api::Condition;
+use tandem_api::instances::RestoreFrom;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
@@ -32,6 +33,8 @@ pub struct ShardView {
     pub addresses: Shard,
     /// Whether its resource is ready.
     pub is_ready: bool,
+    /// The conditions of its resource.
+    pub conditions: Vec<Condition>,
     /// Address at which the operator reaches the instance that takes its writes, if there is one.
     pub writer: Option<Address>,
     pub access: Access,
@@ -132,7 +135,9 @@ impl<R: ShardRuntime> ShardController<R> {
             }
         }
         let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
-        let mut conditions = status.conditions.iter();
+        // A restore that was skipped stays so.
+        let conditions = status.conditions.iter();
+        let mut conditions = conditions.filter(|it| it.kind != RestoreFrom::CONDITION);
         let is_settled = conditions.all(|it| it.status == tandem_api::ConditionStatus::True);
         self.conditions.clone_from(&status.conditions);
         self.runtime.publish(status);
@@ -182,6 +187,7 @@ impl<R: ShardRuntime> ShardController<R> {
                 let mut seen = SeenShard {
                     addresses: view.addresses.clone(),
                     is_ready: view.is_ready,
+                    conditions: view.conditions.clone(),
                     ..SeenShard::default()
                 };
                 let asked = ask(&view, &mut line, (assignment, is_newest), &mut seen).await;

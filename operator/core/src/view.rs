@@ -17,8 +17,7 @@ use crate::system::clock::unix_ms;
 use crate::system::output::Output;
 
 pub use shards::render_cluster;
-pub use table::align;
-pub use table::render;
+pub use table::{align, render, render_remotes};
 
 /// Capacity of the output queue. Excess lines appear only in the log.
 const LINES_MAX: usize = 1024;

@@ -46,20 +46,16 @@ impl Commands {
     }
 }
 
-/// Reads a manifest with a resource of any kind that can be duplicated.
+/// Reads a manifest with a resource of any kind.
 pub fn read_manifest(path: &Path) -> Result<Manifest, Error> {
-    read(path, kinds::all::<Commands>())
-}
-
-fn read(path: &Path, supported: impl Iterator<Item = Commands>) -> Result<Manifest, Error> {
-    let kinds: Vec<&str> = supported.map(|commands| commands.kind).collect();
+    let kinds: Vec<&str> = Commands::all().map(|commands| commands.kind).collect();
     Manifest::read(path, &kinds)
 }
 
 /// Runs `tandem local`.
 pub async fn run_local(local: Local) -> Result<(), Error> {
     let manifest = match &local.file {
-        Some(path) => read(path, Commands::all())?,
+        Some(path) => read_manifest(path)?,
         None => Manifest::example()?,
     };
     (Commands::find(&manifest.kind)?.local)(local, manifest).await

@@ -14,7 +14,7 @@ use tandem_plan::duplication::Declared;
 
 use crate::error::Error;
 
-pub(crate) const SHARDED_CLUSTER: &str = "ShardedCluster";
+pub(crate) const SHARDED_CLUSTER: &str = tandem_api::sharded_cluster::KIND;
 const DUPLICATION: &str = "Duplication";
 const SECRET: &str = "Secret";
 
@@ -126,10 +126,6 @@ impl Manifest {
                     .invitations
                     .insert(secret.name_any(), invitation::from_secret(secret));
                 continue;
-            }
-            if self.kind == SHARDED_CLUSTER {
-                let problem = "a ShardedCluster cannot be duplicated; remove the Duplication";
-                return Err(self.invalid(problem.into()));
             }
             let object: Duplication = self.strictly(other)?;
             if object.spec.source.kind != self.kind || object.spec.source.name != name {

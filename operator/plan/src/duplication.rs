@@ -8,6 +8,8 @@
 //!
 //! The servers replicate all definitions, so every command goes to one master, the gateway. This
 //! plan is made after that of the groups and has no influence on it.
+//!
+//! The first shard of a `ShardedCluster` plans for all shards, with one database per partition.
 
 mod declared;
 mod gateway;
@@ -24,5 +26,6 @@ pub use declared::Declared;
 pub use invitation::{Invitation, SharedKey, check_cluster_name};
 pub use plan::{DuplicationPlan, Ingress, Planner};
 pub use status::Report;
-pub use step::{Command, DuplicationStep, Outcome};
+pub use step::{Command, DuplicationStep, Outcome, TRY_AGAIN};
 pub use summary::add_summary;
+pub(crate) use summary::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};

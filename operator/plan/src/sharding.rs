@@ -20,7 +20,10 @@ pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 
 use std::collections::BTreeMap;
+use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::{Shard, ShardStatus};
+
+use crate::duplication::WRITER_UNREACHABLE;
 
 /// The shards whose resources exist, by number.
 pub type SeenShards = BTreeMap<u32, SeenShard>;
@@ -32,13 +35,26 @@ pub struct SeenShard {
     pub addresses: Shard,
     /// Whether its resource is ready.
     pub is_ready: bool,
+    /// The conditions of its resource.
+    pub conditions: Vec<Condition>,
     /// The answer of the instance that takes its writes, if there was one.
     pub status: Option<ShardStatus>,
     /// Why it has not answered, or has refused the map.
     pub error: Option<String>,
 }
 
+/// Whether a shard with these conditions can serve and move partitions. The loss of the writer in another cluster
+/// does not prevent that.
+pub fn is_ready(conditions: &[Condition]) -> bool {
+    let mut ready = conditions.iter().filter(|it| it.kind == "Ready");
+    ready.any(|it| it.status == ConditionStatus::True || it.reason == WRITER_UNREACHABLE)
+}
+
 impl SeenShard {
+    fn condition(&self, kind: &str) -> Option<&Condition> {
+        self.conditions.iter().find(|it| it.kind == kind)
+    }
+
     /// Returns the epoch of its map: 0 if it has none, and `None` if it has not answered.
     pub fn epoch(&self) -> Option<u64> {
         let assignment = self.status.as_ref()?.assignment.as_ref();

@@ -263,10 +263,10 @@ pub struct Invite {
     /// Name of the resource in the other cluster [default: the same name]
     #[arg(long, value_name = "NAME")]
     pub remote_resource: Option<String>,
-    /// Kind of the resource in the other cluster
-    #[arg(long, value_name = "KIND", default_value = "DoubleMaster")]
-    #[arg(value_parser = ["DoubleMaster", "HubCluster", "SingleMaster"])]
-    pub remote_kind: String,
+    /// Kind of the resource in the other cluster [default: `DoubleMaster`, or `ShardedCluster` if this is one]
+    #[arg(long, value_name = "KIND")]
+    #[arg(value_parser = ["DoubleMaster", "HubCluster", "ShardedCluster", "SingleMaster"])]
+    pub remote_kind: Option<String>,
     /// The only cluster that accepts writes [default: both]
     #[arg(long, value_name = "CLUSTER", value_parser = cluster_name)]
     pub writer: Option<String>,

@@ -31,7 +31,7 @@ pub fn render(status: &FleetStatus) -> String {
         text.push_str(&align(&rows));
         text.push('\n');
     }
-    text.extend(status.duplication.as_ref().map(remotes));
+    text.extend(status.duplication.as_ref().map(render_remotes));
     let names = status.services.iter().map(|service| service.name.len());
     let width = names.fold(12, usize::max);
     for service in &status.services {
@@ -135,7 +135,8 @@ fn group(group: &GroupStatus) -> Vec<String> {
     ]
 }
 
-fn remotes(status: &GatewayStatus) -> String {
+/// Renders the other clusters.
+pub fn render_remotes(status: &GatewayStatus) -> String {
     let mut rows = vec![REMOTE_HEAD.map(String::from).to_vec()];
     rows.extend(status.remotes.iter().map(|remote| {
         vec![

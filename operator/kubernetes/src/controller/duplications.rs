@@ -54,7 +54,7 @@ async fn follow(shared: &Shared, only: Option<String>) {
             .object
             .unwrap_or_else(|rest| placeholder(rest.metadata));
         (object.metadata.managed_fields, object.metadata.annotations) = (None, None);
-        let source = Key::new(namespace, object.spec.source.name.clone());
+        let source = Key::new(namespace, object.spec.source.gateway_resource());
         all.put(object, decoded.problem, |object| start(shared, object));
         world.reconcile_now(&source);
     };

@@ -4,7 +4,9 @@ use k8s_openapi::api::core::v1::{ConfigMap, Service, ServiceSpec};
 use kube::Resource as _;
 use serde_json::{Value, json};
 use tandem_api::instances::RestoreFrom;
-use tandem_api::{DoubleMaster, Object as _, ShardedCluster, SingleMaster, labels};
+use tandem_api::{
+    DoubleMaster, Object as _, ShardedCluster, SingleMaster, labels, sharded_cluster,
+};
 use tandem_plan::Kind;
 use tandem_plan::sharding::{ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
@@ -45,7 +47,7 @@ impl Cluster {
             ShardSpec::Single(spec) => read(SingleMaster::new("", spec), object, image),
             ShardSpec::Double(spec) => read(DoubleMaster::new("", spec), object, image),
         }?;
-        shared.kind = "ShardedCluster";
+        shared.kind = sharded_cluster::KIND;
         shared.owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
         let common = &mut shared.valid.common_metadata.labels;
         common.insert(labels::CLUSTER.into(), wanted.name.clone());

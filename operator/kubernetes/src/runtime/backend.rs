@@ -384,7 +384,7 @@ impl Runtime for KubernetesRuntime {
 
     fn duplications(&self) -> Declared {
         let desired = self.desired();
-        let declared = self.world.duplications.of(&desired.key, desired.kind);
+        let declared = self.world.duplications.of(&desired);
         let specs = declared.objects.iter().map(|object| &object.spec);
         let specs = specs.chain(&desired.valid.external);
         let names: Vec<&String> = specs.map(|spec| &spec.remote.secret_name).collect();

@@ -35,7 +35,7 @@ use crate::names::{self, FIELD_OWNER, PORT_REDIS, create_params};
 use crate::objects::pod::hash;
 use crate::objects::shards::{Cluster, MAP_KEY};
 use crate::ownership;
-use crate::watch::shards::{ShardObject, Shards, Status};
+use crate::watch::shards::{ShardObject, Shards};
 use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
@@ -329,9 +329,12 @@ impl ShardRuntime for KubernetesShards {
             // A shard that was paused by hand would not fail over during a move.
             let is_managed = !shard.spec.pause || cluster.shared.valid.pause;
             let is_staying = is_managed && shard.metadata.deletion_timestamp.is_none();
+            let conditions = shard.status.as_ref().map(|it| it.conditions.clone());
+            let conditions = conditions.unwrap_or_default();
             let view = ShardView {
                 addresses: cluster.addresses(number),
-                is_ready: is_staying && shard.status.as_ref().is_some_and(Status::is_ready),
+                is_ready: is_staying && sharding::is_ready(&conditions),
+                conditions,
                 writer: self.writer(&shard),
                 access: access.clone(),
             };

@@ -5,13 +5,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kube::ResourceExt as _;
 use tandem_api::Duplication;
+use tandem_api::duplication::Source;
 use tandem_operator_core::system::clock::unix_ms;
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Report};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::cache::store::Key;
+use crate::desired::Desired;
 
 /// One object and the tasks that publish its status and events. Dropping the value aborts them.
 #[derive(Debug)]
@@ -114,8 +115,9 @@ impl Duplications {
         }
     }
 
-    /// Returns the objects whose source is this resource, without their invitations.
-    pub(crate) fn of(&self, key: &Key, kind: &str) -> Declared {
+    /// Returns the objects whose gateway is in this resource, without their invitations.
+    pub(crate) fn of(&self, desired: &Desired) -> Declared {
+        let (key, cluster) = (&desired.key, desired.cluster().map(Source::sharded));
         let inner = self.lock();
         let mut listed = inner.listed.iter();
         let is_complete =
@@ -126,7 +128,8 @@ impl Duplications {
         for watched in all {
             let object = watched.latest.borrow();
             let source = &object.spec.source;
-            let is_own = source.name == key.name && source.kind == kind;
+            let is_own = (source.kind == desired.kind || cluster.as_ref() == Some(source))
+                && source.gateway_resource() == key.name;
             if watched.problem.is_some() {
                 is_complete &= !is_own && !source.name.is_empty();
             } else if is_own {

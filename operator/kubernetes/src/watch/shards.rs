@@ -9,7 +9,7 @@ use kube::ResourceExt as _;
 use kube::runtime::watcher::Event;
 use serde::Deserialize;
 use tandem_api::instances::{GroupStatus, RestoreFrom, ServiceStatus};
-use tandem_api::{Condition, ConditionStatus, DoubleMaster, Object as _, SingleMaster, labels};
+use tandem_api::{Condition, DoubleMaster, Object as _, SingleMaster, labels};
 use tandem_plan::suffix::SUFFIX_RW;
 use tokio::sync::watch;
 
@@ -34,17 +34,12 @@ pub(crate) struct Specification {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(crate) struct Status {
-    conditions: Vec<Condition>,
+    pub(crate) conditions: Vec<Condition>,
     groups: Vec<GroupStatus>,
     services: Vec<ServiceStatus>,
 }
 
 impl Status {
-    pub(crate) fn is_ready(&self) -> bool {
-        let mut conditions = self.conditions.iter();
-        conditions.any(|it| it.kind == "Ready" && it.status == ConditionStatus::True)
-    }
-
     /// Returns the instance behind `-rw`, or any primary while clients are kept away.
     pub(crate) fn writer(&self, shard: &str) -> Option<&String> {
         let name = format!("{shard}-{SUFFIX_RW}");

@@ -226,6 +226,27 @@ fn the_members_of_a_hub_cluster_are_validated() {
 }
 
 #[test]
+fn the_duplication_of_a_sharded_cluster_lists_no_databases() {
+    let with = |databases: Value| {
+        let spec = json!({
+            "source": {"kind": "ShardedCluster", "name": "sc"},
+            "remote": {"name": "tj", "secretName": "s"},
+            "databases": databases,
+        });
+        validate_cel(&Duplication::new(
+            "d",
+            serde_json::from_value(spec).unwrap(),
+        ))
+    };
+    assert!(with(json!([])).is_ok());
+    let refused = with(json!([{"source": 0, "target": 0}])).unwrap_err();
+    assert!(
+        refused.to_string().contains("remove spec.databases"),
+        "{refused}"
+    );
+}
+
+#[test]
 fn a_duplication_keeps_its_ends_and_is_forced_only_once() {
     let with = |mut spec: Value| {
         spec["source"] = json!({"kind": "DoubleMaster", "name": "dm"});

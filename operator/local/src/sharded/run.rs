@@ -13,7 +13,7 @@ use tandem_plan::sharding::Sharding;
 use tokio::sync::watch;
 
 use super::runtime::{Setting, Shards};
-use super::template::{self, SHARDS_MAX};
+use super::template::{self, DUPLICATED_SHARDS_MAX, SHARDS_MAX};
 use crate::error::Error;
 use crate::files::state::{PublishedStatus, State};
 use crate::manifest::Manifest;
@@ -70,6 +70,7 @@ async fn run_with<K: Kind>(
         timeout_factor: local.timeout_factor,
         board: board.clone(),
         announcer: announcer.clone(),
+        declared: manifest.duplications()?,
     };
     let shards = Arc::new(Shards::<K>::open(setting, &wanted).await?);
     // The first shard is never removed.
@@ -79,8 +80,9 @@ async fn run_with<K: Kind>(
     let mut controller = ShardController::new(specification, Arc::clone(&shards), Vec::new());
     let apply = async |manifest: &Manifest| {
         let next = changed(manifest, &cluster, &shards)?;
+        shards.declare(manifest.duplications()?);
         desired.send_replace(Arc::new(next));
-        Ok("shards, replicas, sync.mode, fencing, hibernation and pause")
+        Ok("shards, replicas, sync.mode, fencing, hibernation, pause, Duplications and Secrets")
     };
     tokio::select! {
         biased;
@@ -100,11 +102,15 @@ fn check<K: Kind>(
     manifest: &Manifest,
     cluster: &ShardedCluster,
 ) -> Result<(Sharding, Fleet), Error> {
-    manifest.duplications()?;
+    let (shards_max, case) = if manifest.duplications()?.objects.is_empty() {
+        (SHARDS_MAX, "")
+    } else {
+        (DUPLICATED_SHARDS_MAX, " with a Duplication")
+    };
     let wanted = Sharding::of(cluster).map_err(|problem| manifest.invalid(problem))?;
-    if wanted.shards > SHARDS_MAX {
+    if wanted.shards > shards_max {
         let problem =
-            format!("`tandem local` has ports for {SHARDS_MAX} shards; lower spec.shards");
+            format!("`tandem local` has ports for {shards_max} shards{case}; lower spec.shards");
         return Err(manifest.invalid(problem));
     }
     let last: K = template::shard(&wanted, wanted.shards - 1)?;

@@ -15,7 +15,8 @@ use tandem_operator_core::runtime::{Claimed, Runtime as _};
 use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Kind;
-use tandem_plan::sharding::{ShardSpec, Sharding};
+use tandem_plan::duplication::Declared;
+use tandem_plan::sharding::{self, ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::{self, Map};
 use tokio::sync::watch;
@@ -38,6 +39,8 @@ pub(super) struct Setting {
     pub(super) timeout_factor: u64,
     pub(super) board: Board,
     pub(super) announcer: Announcer,
+    /// The duplications at the start.
+    pub(super) declared: Declared,
 }
 
 /// Runs the shards of one cluster, which are of the kind `K`.
@@ -86,6 +89,13 @@ impl<K: Kind> Shards<K> {
         let running = self.running.lock();
         let all = running.values();
         all.map(|shard| shard.resource.specification()).collect()
+    }
+
+    /// Replaces the declared duplications, which the first shard maintains.
+    pub(super) fn declare(&self, declared: Declared) {
+        if let Some(first) = self.running.lock().get(&0) {
+            first.resource.runtime.declare(declared);
+        }
     }
 
     /// Stops all shards, and keeps their data.
@@ -137,6 +147,10 @@ impl<K: Kind> Shards<K> {
         };
         let (fleet, stored) = (valid.as_ref().clone(), to_json(&object)?);
         let (runtime, opened) = ProcessRuntime::open(root, fleet, stored, &options).await?;
+        if number == 0 {
+            // A first plan without the objects would discard their status, which remembers the writer.
+            runtime.declare(setting.declared.clone());
+        }
         for instance in opened.adopted {
             let line = format!("{instance} was still running and is managed again");
             setting.announcer.say(line);
@@ -191,12 +205,14 @@ impl<K: Kind> Shard<K> {
         let (mut addresses, targets) = (ports.services(), runtime.services());
         let has_replicas = fleet.groups.iter().any(|group| group.replicas > 0);
         let writer = targets.get(&rw).and_then(|all| all.first());
+        let conditions = self.resource.status.borrow().conditions.clone();
         ShardView {
             addresses: shards::Shard {
                 primary: addresses.remove(&rw).unwrap_or_default(),
                 replicas: addresses.remove(&ro).filter(|_| has_replicas),
             },
-            is_ready: self.resource.status.borrow().holds("Ready"),
+            is_ready: sharding::is_ready(&conditions),
+            conditions,
             writer: writer.map(|name| ports.instance(name)),
             access: runtime.access(),
         }

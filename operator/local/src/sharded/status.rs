@@ -1,6 +1,5 @@
 //! `tandem status` for a `ShardedCluster`: the status that the runtime has published, and that of each shard.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
@@ -52,14 +51,16 @@ async fn status_with<K: Kind>(layout: &Layout, state: State, format: Format) -> 
     // A shard that is being added or removed has no state.
     let reports = reports.into_iter();
     let reports = reports.filter(|it| !matches!(it, Err(Error::FindDirectory(_))));
-    let resources = reports.collect::<Result<_, _>>()?;
+    let mut resources: Vec<_> = reports.collect::<Result<_, _>>()?;
+    let first = resources.first_mut();
+    let duplications = first.map(|it| std::mem::take(&mut it.duplications));
     let report = Report {
         name: state.resource,
         directory: layout.root().into(),
         running: is_running,
         runtime_pid: is_running.then_some(state.runtime.pid),
         status: Status { cluster, resources },
-        duplications: BTreeMap::new(),
+        duplications: duplications.unwrap_or_default(),
         last_failover_report: None,
     };
     print(&report, format, |status| {

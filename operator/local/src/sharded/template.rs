@@ -3,15 +3,20 @@
 use kube::Resource as _;
 use serde_json::json;
 use tandem_api::{DoubleMaster, Object as _, ShardedCluster, SingleMaster};
+use tandem_config::LINK_PORT_OFFSET;
 use tandem_plan::Kind;
 use tandem_plan::sharding::{ShardSpec, Sharding};
+use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 use crate::error::Error;
 
 /// Distance between the base ports of two shards. It has room for the instances and their Sentinel ports.
 const PORT_STRIDE: u32 = 40;
 /// Number of shards whose client ports lie below the first link port.
-pub(super) const SHARDS_MAX: u32 = tandem_config::LINK_PORT_OFFSET as u32 / PORT_STRIDE;
+pub(super) const SHARDS_MAX: u32 = LINK_PORT_OFFSET as u32 / PORT_STRIDE;
+/// Number of shards whose link ports lie below the ports for other clusters.
+pub(super) const DUPLICATED_SHARDS_MAX: u32 =
+    (DUPLICATION_PORT_OFFSET - LINK_PORT_OFFSET) as u32 / PORT_STRIDE;
 
 /// Returns the base port of a shard. One that is out of range saturates, and is refused with the shard's ports.
 pub(super) fn base_port(base: u16, shard: u32) -> u16 {

@@ -11,8 +11,8 @@ use super::gateway::{Gateway, GatewayChoice, RemoteView};
 use super::invitation::check_cluster_name;
 use super::removal::{Removal, was_member, writes_for_others};
 use super::status::{self, Report};
-use super::step::{Command, DuplicationStep, Outcome};
-use super::wanted::{Wanted, collect};
+use super::step::{Command, DuplicationStep, Outcome, TRY_AGAIN};
+use super::wanted::{Wanted, collect, misdirected};
 use super::{summary, writer};
 use crate::events::{Event, Reason};
 use crate::fleet::Fleet;
@@ -112,6 +112,12 @@ impl Planner {
             }
             self.report(&mut plan, one, found.as_ref(), now_ms);
         }
+        for object in &declared.objects {
+            if let Some(problem) = misdirected(fleet, object) {
+                plan.reports
+                    .push(Report::new(object, Some(problem), now_ms));
+            }
+        }
         match active.filter(|_| declared.is_complete) {
             Some(gateway) => self.remove_others(&mut plan, fleet, &wanted, gateway, now_ms),
             None => self.removals.clear(),
@@ -191,7 +197,9 @@ impl Planner {
             let switches = &plan.steps[first..];
             let why = self
                 .refusal(switches, remote)
-                .unwrap_or("it is being requested");
+                .map_or("it is being requested", |why| {
+                    why.trim_start_matches(TRY_AGAIN)
+                });
             let pending = (!switches.is_empty()).then_some(why);
             report.describe_writer(&spec.writer, found, pending, now_ms);
         }

@@ -8,6 +8,7 @@ use tandem_api::{Condition, ConditionStatus, Duplication};
 use tandem_proto::status::duplication::{self as server, Phase};
 
 use super::gateway::RemoteView;
+use super::step::TRY_AGAIN;
 use super::wanted::{Problem, Wanted};
 use super::writer;
 use crate::events::{Event, Reason};
@@ -50,7 +51,10 @@ pub(super) fn problem(
         (Ok(terms), Ok(_)) => terms,
     };
     if let Some(refusal) = refusal {
-        return Some(("Refused", refusal.into()));
+        return Some(match refusal.strip_prefix(TRY_AGAIN) {
+            Some(why) => ("Starting", why.into()),
+            None => ("Refused", refusal.into()),
+        });
     }
     let Some(found) = found else {
         let source = &wanted.spec.source.name;
@@ -92,7 +96,9 @@ pub(super) fn problem(
     } else {
         &worst.reason
     };
-    Some((reason, format!("Database {}: {why}", worst.terms.database)))
+    let is_sharded = wanted.spec.source.is_sharded();
+    let noun = if is_sharded { "Partition" } else { "Database" };
+    Some((reason, format!("{noun} {}: {why}", worst.terms.database)))
 }
 
 /// Returns the status of a database, keeping the fields that `previous` remembers for the same duplication.

@@ -47,7 +47,10 @@ pub struct DuplicationStep {
     pub command: Command,
 }
 
-/// A step and the answer of the gateway.
+/// Prefix of a refusal that ends without help, for example when a shard has reported.
+pub const TRY_AGAIN: &str = "TRYAGAIN ";
+
+/// A step and the answer of the gateway. A refusal has no error code, except for [`TRY_AGAIN`].
 pub type Outcome = (DuplicationStep, Result<(), String>);
 
 impl DuplicationStep {

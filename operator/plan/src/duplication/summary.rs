@@ -9,6 +9,11 @@ use super::status::{phase, writers};
 use super::wanted::Problem;
 use crate::fleet::LAGGING_MS;
 
+/// Reason of `Ready` while another cluster is the writer.
+pub(crate) const WRITER_ELSEWHERE: &str = "WriterElsewhere";
+/// Reason for which a resource without any other problem is not `Ready`, while that cluster is not connected.
+pub(crate) const WRITER_UNREACHABLE: &str = "WriterUnreachable";
+
 /// Summarises a remote, using the same states as for a group.
 pub(super) fn remote(
     name: &str,
@@ -67,12 +72,12 @@ fn add_writer(status: &mut FleetStatus, writer: &RemoteSummary, previous: &[Cond
     let name = &writer.name;
     let (reason, message) = if writer.connected {
         (
-            "WriterElsewhere",
+            WRITER_ELSEWHERE,
             format!("Duplicated databases are read-only here, because {name} is the writer."),
         )
     } else {
         (
-            "WriterUnreachable",
+            WRITER_UNREACHABLE,
             format!(
                 "Duplicated databases are read-only here, and the writer {name} is not connected. If it is lost, \
                  set `writer` and `force` in the Duplication."

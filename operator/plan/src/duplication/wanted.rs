@@ -1,7 +1,9 @@
 //! Turns objects and external members into wanted remotes, and those into the missing commands.
 
 use tandem_api::Duplication;
-use tandem_api::duplication::{ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, State};
+use tandem_api::duplication::{
+    ALL_PARTITIONS, ANY, Dial, Direction, DuplicationSpec, FailMode, OnExisting, State,
+};
 use tandem_api::instances::bytes;
 use tandem_proto::status::duplication::{self as server, Phase, Terms};
 
@@ -26,8 +28,23 @@ pub(super) struct Wanted<'a> {
     pub(super) invitation: Result<&'a Invitation, Problem>,
 }
 
-/// Validates all declarations. Returns them with the name of this cluster, which is `fixed_name` or
-/// that in the first invitation.
+/// Returns the problem of an object whose source is a single shard. Such an object has no effect.
+pub(super) fn misdirected(fleet: &Fleet, object: &Duplication) -> Option<Problem> {
+    let is_shard = fleet
+        .config
+        .get("cluster-enabled")
+        .is_some_and(|it| it == "yes");
+    (is_shard && !object.spec.source.is_sharded()).then(|| {
+        let message = format!(
+            "{} is a shard; delete this Duplication, and create one whose source is the ShardedCluster",
+            fleet.name
+        );
+        ("InvalidSpecification", message)
+    })
+}
+
+/// Validates the declarations that are not [`misdirected`]. Returns them with the name of this
+/// cluster, which is `fixed_name` or that in the first invitation.
 pub(super) fn collect<'a>(
     fleet: &'a Fleet,
     declared: &'a Declared,
@@ -35,6 +52,7 @@ pub(super) fn collect<'a>(
 ) -> (Vec<Wanted<'a>>, Option<&'a str>) {
     let members = fleet.external.iter().map(|spec| (None, spec));
     let objects = declared.objects.iter();
+    let objects = objects.filter(|object| misdirected(fleet, object).is_none());
     let objects = objects.map(|object| (Some(object), &object.spec));
     let (mut all, mut name) = (Vec::<Wanted<'a>>::new(), fixed_name);
     for (object, spec) in members.chain(objects) {
@@ -42,7 +60,7 @@ pub(super) fn collect<'a>(
         let terms = if all.iter().any(|one| one.spec.remote.name == *remote) {
             Err(format!(
                 "An older Duplication or an external member already connects {} with {remote}; delete this one",
-                fleet.name
+                spec.source.name
             ))
         } else {
             terms(fleet, spec)
@@ -85,15 +103,8 @@ fn invitation<'a>(
 }
 
 fn terms(fleet: &Fleet, spec: &DuplicationSpec) -> Result<Vec<Terms>, String> {
-    if fleet
-        .config
-        .get("cluster-enabled")
-        .is_some_and(|it| it == "yes")
-    {
-        return Err(format!(
-            "{} is a shard, which cannot be duplicated; delete this Duplication",
-            fleet.name
-        ));
+    if spec.source.is_sharded() && !spec.databases.is_empty() {
+        return Err(ALL_PARTITIONS.into());
     }
     check_cluster_name(&spec.remote.name).map_err(|why| format!("spec.remote.name {why}"))?;
     if spec.writer != ANY {

@@ -1,16 +1,18 @@
 //! The status of a `ShardedCluster`.
 
 use tandem_api::condition::rfc3339;
+use tandem_api::instances::RestoreFrom;
 use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::Map;
 
 use super::map::{MapPlan, is_used, surplus};
 use super::{SeenShards, Sharding};
+use crate::duplication::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};
 use crate::events::{Event, Reason};
 
 /// Whether a condition holds, its reason and its message.
-type Verdict = (bool, &'static str, String);
+type Verdict<'a> = (bool, &'a str, String);
 
 /// Describes a cluster whose planned map is stored. `previous` are the last published conditions.
 pub fn status(
@@ -36,7 +38,7 @@ pub fn status(
         .keys()
         .map(|shard| surplus(wanted, map, *shard).max(0));
     let moves_left = moves.len() as u32 + unordered.sum::<i64>() as u32;
-    let condition = |kind: &str, (holds, reason, message): Verdict| {
+    let condition = |kind: &str, (holds, reason, message): Verdict<'_>| {
         let condition = Condition {
             kind: kind.into(),
             status: ConditionStatus::of(holds),
@@ -47,14 +49,16 @@ pub fn status(
         };
         condition.keep_transition(previous)
     };
+    let mut conditions = vec![
+        condition("Ready", ready(wanted, plan, seen, moves_left)),
+        condition(
+            "Balanced",
+            balanced(wanted, plan, seen, (&moves, moves_left)),
+        ),
+    ];
+    conditions.extend(restored(wanted, seen).map(|it| condition(RestoreFrom::CONDITION, it)));
     ShardedClusterStatus {
-        conditions: vec![
-            condition("Ready", ready(wanted, plan, seen, moves_left)),
-            condition(
-                "Balanced",
-                balanced(wanted, plan, seen, (&moves, moves_left)),
-            ),
-        ],
+        conditions,
         observed_generation: wanted.generation,
         map_epoch: map.epoch,
         shards: plan.shards.iter().map(summary).collect(),
@@ -114,7 +118,34 @@ fn trouble(wanted: &Sharding, seen: &SeenShards, number: u32) -> Option<String> 
     }
 }
 
-fn ready(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards, moves_left: u32) -> Verdict {
+/// Returns the verdict of the first shard whose restore is not complete, or `None` if no shard restores.
+fn restored<'a>(wanted: &Sharding, seen: &'a SeenShards) -> Option<Verdict<'a>> {
+    let all = seen.iter();
+    let all = all.filter_map(|(number, it)| Some((*number, it.condition(RestoreFrom::CONDITION)?)));
+    let (number, worst) = all.min_by_key(|(_, it)| it.status == ConditionStatus::True)?;
+    Some(if worst.status == ConditionStatus::True {
+        (true, &worst.reason, "all shards are restored".into())
+    } else {
+        let name = wanted.shard_name(number);
+        (false, &worst.reason, format!("{name}: {}", worst.message))
+    })
+}
+
+/// Returns the verdict of the first shard, which has the gateway, if another cluster is the writer.
+fn writer_elsewhere(seen: &SeenShards) -> Option<Verdict<'_>> {
+    let ready = seen.get(&0)?.condition("Ready")?;
+    let (holds, reason) = (ready.status == ConditionStatus::True, ready.reason.as_str());
+    [WRITER_ELSEWHERE, WRITER_UNREACHABLE]
+        .contains(&reason)
+        .then(|| (holds, reason, ready.message.clone()))
+}
+
+fn ready<'a>(
+    wanted: &Sharding,
+    plan: &MapPlan,
+    seen: &'a SeenShards,
+    moves_left: u32,
+) -> Verdict<'a> {
     if let Some(conflict) = &plan.conflict {
         return (false, "Conflict", conflict.clone());
     }
@@ -123,18 +154,17 @@ fn ready(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards, moves_left: u32) 
         map.is_none_or(|map| is_used(map, **number))
     };
     let mut needed = plan.shards.iter().filter(is_needed);
-    match (needed.find_map(|it| trouble(wanted, seen, *it)), moves_left) {
-        (Some(trouble), _) => (false, "ShardNotReady", trouble),
-        (None, _) if plan.map.is_none() => {
-            (false, "ShardNotReady", "the map is not stored yet".into())
-        }
-        (None, 0) => (true, "Serving", "all partitions are served".into()),
-        (None, left) => (
-            true,
-            "Serving",
-            format!("all partitions are served; {left} have to move"),
-        ),
+    if let Some(trouble) = needed.find_map(|it| trouble(wanted, seen, *it)) {
+        return (false, "ShardNotReady", trouble);
     }
+    if plan.map.is_none() {
+        return (false, "ShardNotReady", "the map is not stored yet".into());
+    }
+    let message = match moves_left {
+        0 => "all partitions are served".into(),
+        left => format!("all partitions are served; {left} have to move"),
+    };
+    writer_elsewhere(seen).unwrap_or((true, "Serving", message))
 }
 
 fn balanced(
@@ -142,7 +172,7 @@ fn balanced(
     plan: &MapPlan,
     seen: &SeenShards,
     (moves, moves_left): (&[MoveStatus], u32),
-) -> Verdict {
+) -> Verdict<'static> {
     if let Some(conflict) = &plan.conflict {
         return (false, "Conflict", conflict.clone());
     }

@@ -5,7 +5,8 @@ mod world;
 use std::panic::catch_unwind;
 
 use serde_json::json;
-use tandem_plan::sharding::events;
+use tandem_api::{Condition, ConditionStatus};
+use tandem_plan::sharding::{events, is_ready, plan, status};
 
 use world::{World, sharding};
 
@@ -157,4 +158,56 @@ fn a_template_with_what_shards_cannot_do_is_refused() {
             sharding(json!({"shards": 2, "template": {"doubleMaster": template}})).unwrap_err();
         assert!(refusal.contains(remedy), "{refusal}");
     }
+}
+
+/// Returns a condition of a cluster whose two shards have it with these values and reasons.
+fn combined(kind: &str, of_shards: [(bool, &str); 2]) -> String {
+    let mut world = settled(2, 4);
+    let mut seen = world.exchange(true);
+    for (shard, (holds, reason)) in seen.values_mut().zip(of_shards) {
+        shard.conditions.push(Condition {
+            kind: kind.into(),
+            status: ConditionStatus::of(holds),
+            reason: reason.into(),
+            message: "why".into(),
+            observed_generation: 1,
+            last_transition_time: String::new(),
+        });
+        shard.is_ready = is_ready(&shard.conditions);
+    }
+    let plan = plan(&world.wanted, world.stored.as_ref(), &seen);
+    let all = status(&world.wanted, &plan, &seen, (&[], 0)).conditions;
+    let found = all.iter().filter(|it| it.kind == kind);
+    let texts = found.map(|it| format!("{:?} {}: {}", it.status, it.reason, it.message));
+    texts.collect::<Vec<_>>().join("\n")
+}
+
+#[test]
+fn a_cluster_is_restored_when_all_its_shards_are() {
+    let (done, skipped) = ((true, "RestoreComplete"), (false, "VolumesExist"));
+    assert_eq!(
+        combined("Restored", [done, skipped]),
+        "False VolumesExist: sc-1: why"
+    );
+    assert_eq!(
+        combined("Restored", [done, done]),
+        "True RestoreComplete: all shards are restored"
+    );
+}
+
+#[test]
+fn a_cluster_reports_the_writer_that_its_first_shard_knows() {
+    let (well, elsewhere) = ((true, "Serving"), (true, "WriterElsewhere"));
+    assert_eq!(
+        combined("Ready", [elsewhere, well]),
+        "True WriterElsewhere: why"
+    );
+    assert_eq!(
+        combined("Ready", [(false, "WriterUnreachable"), well]),
+        "False WriterUnreachable: why"
+    );
+    assert_eq!(
+        combined("Ready", [elsewhere, (false, "NoMaster")]),
+        "False ShardNotReady: sc-1 is not ready; see its status"
+    );
 }

@@ -16,6 +16,7 @@ use tandem_api::hub_cluster::Member;
 use tandem_api::instances::{
     Auth, FailoverSummary, FleetStatus, Maintenance, Resources, Sync, Tls, secret_name,
 };
+use tandem_api::sharded_cluster::{self, shard_name};
 use tandem_api::{Duplication, ShardedCluster};
 use tandem_config::deployment::password_in;
 use tandem_operator_core::instance_client::{Access, Identity};
@@ -96,6 +97,14 @@ impl Cluster {
     pub(crate) async fn resource(&self, name: &str) -> Result<Resource, Error> {
         let get = async |resources: Api<Resource>| resources.get(name).await;
         self.of_any_kind("get", name, get).await
+    }
+
+    /// Returns the resource with this name, or the first shard of the `ShardedCluster` with this name.
+    pub(crate) async fn resource_or_first_shard(&self, name: &str) -> Result<Resource, Error> {
+        match Box::pin(self.resource(name)).await {
+            Err(Error::Sharded(_)) => Box::pin(self.resource(&shard_name(name, 0))).await,
+            other => other,
+        }
     }
 
     /// Returns the `ShardedCluster` with this name, unless the name is that of a resource with instances.
@@ -247,7 +256,7 @@ impl Cluster {
             .map_err(Error::api("list events"))?
             .items;
         let mut kinds: Vec<String> = kinds::resources().map(|kind| kind.kind).collect();
-        kinds.push("ShardedCluster".into());
+        kinds.push(sharded_cluster::KIND.into());
         let is_ours = |kind: Option<&String>| kind.is_some_and(|kind| kinds.contains(kind));
         found.retain(|event| is_ours(event.involved_object.kind.as_ref()));
         found.sort_by_key(last_seen_ms);

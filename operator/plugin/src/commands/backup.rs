@@ -6,13 +6,12 @@ use std::time::Duration;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use kube::api::{ListParams, LogParams, ObjectMeta, PostParams};
 use kube::{Resource as _, ResourceExt as _};
-use tandem_api::sharded_cluster::shard_name;
 use tandem_kubernetes::names::{self, BACKUP_OF, CONTAINER, JOB_NAME};
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
 
 use crate::args::{Backup, Restore};
-use crate::cluster::api::Cluster;
+use crate::cluster::api::{Cluster, Resource};
 use crate::error::Error;
 
 const POLL_PERIOD: Duration = Duration::from_millis(500);
@@ -55,10 +54,7 @@ async fn run(
     timeout: Duration,
 ) -> Result<(), Error> {
     // The Job of the first shard follows the map to all others.
-    let resource = match cluster.sharded(resource).await? {
-        Some(_) => shard_name(resource, 0),
-        None => resource.into(),
-    };
+    let resource = cluster.resource_or_first_shard(resource).await?;
     let name = create(cluster, &resource, arguments).await?;
     view::complain(&format!("waiting for job/{name}\n"));
     let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
@@ -95,13 +91,11 @@ async fn run(
 
 async fn create(
     cluster: &Cluster,
-    resource: &str,
+    resource: &Resource,
     arguments: Option<Vec<String>>,
 ) -> Result<String, Error> {
-    let (uid, name) = (
-        cluster.resource(resource).await?.metadata.uid,
-        names::backup(resource),
-    );
+    let (uid, resource) = (resource.uid(), resource.name_any());
+    let name = names::backup(&resource);
     let found = cluster
         .api::<CronJob>()
         .get_opt(&name)

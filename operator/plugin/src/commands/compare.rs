@@ -1,6 +1,8 @@
 //! `kubectl tandem compare`: whether two clusters have the same data in the databases that they share.
 
+use kube::ResourceExt as _;
 use tandem_api::instances::MemberStatus;
+use tandem_api::labels;
 use tandem_operator_core::tools::compare::{Comparison, Side};
 
 use crate::args::{Compare, Target};
@@ -58,7 +60,13 @@ pub(crate) async fn run(
 
 /// Connects to the first instance of a resource that answers.
 async fn open(cluster: &Cluster, name: &str) -> Result<Tunnel, Error> {
-    let resource = cluster.resource(name).await?;
+    let resource = cluster.resource_or_first_shard(name).await?;
+    if resource.labels().contains_key(labels::CLUSTER) {
+        return Err(Error::invalid(
+            format!("`{name}` is sharded, and this command reaches only one instance"),
+            "run `tandem compare` in a pod that reaches the shards of both clusters",
+        ));
+    }
     let access = cluster.access(&resource).await?;
     let mut opened = Err(Error::NoStatus(name.into()));
     for MemberStatus { name, .. } in resource.status.iter().flat_map(|status| &status.members) {

@@ -10,6 +10,7 @@ use k8s_openapi::api::core::v1::{Secret, Service};
 use kube::api::{Patch, PatchParams, PostParams};
 use kube::runtime::wait::await_condition;
 use tandem_api::Duplication;
+use tandem_api::duplication::Source;
 use tandem_kubernetes::names::PORT_DUPLICATION;
 use tandem_local::commands::read_manifest;
 use tandem_local::net::ports::BASE_DEFAULT;
@@ -26,7 +27,7 @@ use manifests::{Host, document};
 
 /// Invites to a resource on Kubernetes.
 pub(crate) async fn run(cluster: &Cluster, options: &Invite) -> Result<(), Error> {
-    let resource = cluster.resource(&options.name).await?;
+    let resource = cluster.resource_or_first_shard(&options.name).await?;
     let host = Host::new(options, &resource, &cluster.duplications().await?)?;
     let (secrets, name) = (cluster.api::<Secret>(), &host.spec.remote.secret_name);
     let known = secrets.get_opt(name).await;
@@ -49,7 +50,8 @@ pub(crate) async fn run(cluster: &Cluster, options: &Invite) -> Result<(), Error
             .await;
         created.map_err(Error::api("create duplications"))?;
     }
-    let manifest = host.guest(&invitation, addresses(cluster, options).await?)?;
+    let addresses = addresses(cluster, &host.spec.source, options).await?;
+    let manifest = host.guest(&invitation, addresses)?;
     // Last, because a second attempt would drop the key that is still in use.
     if known.is_some_and(|known| known.keys != invitation.keys) {
         let patched = secrets
@@ -105,11 +107,15 @@ fn usable(
 }
 
 /// Returns the addresses from the command line, or waits for those of the Service.
-async fn addresses(cluster: &Cluster, options: &Invite) -> Result<Vec<(String, u16)>, Error> {
+async fn addresses(
+    cluster: &Cluster,
+    source: &Source,
+    options: &Invite,
+) -> Result<Vec<(String, u16)>, Error> {
     if !options.addresses.is_empty() {
         return Ok(options.addresses.clone());
     }
-    let name = format!("{}-{SUFFIX_DUPLICATION}", options.name);
+    let name = format!("{}-{SUFFIX_DUPLICATION}", source.gateway_resource());
     let is_ready = |service: Option<&Service>| service.and_then(load_balancer).is_some();
     let waiting = await_condition(cluster.api::<Service>(), &name, is_ready);
     let no_address = |why: String| {
@@ -121,10 +127,15 @@ async fn addresses(cluster: &Cluster, options: &Invite) -> Result<Vec<(String, u
     let service = service.map_err(|error| no_address(error.to_string()))?;
     let mut hosts = service.as_ref().and_then(load_balancer).unwrap_or_default();
     if hosts.is_empty() {
-        view::complain(
+        let place = if source.is_sharded() {
+            "the template's "
+        } else {
+            "spec."
+        };
+        view::complain(&format!(
             "The invitation works only inside this Kubernetes cluster. For another one, set \
-             spec.services.duplication.type to LoadBalancer, or use --address.\n",
-        );
+             {place}services.duplication.type to LoadBalancer, or use --address.\n",
+        ));
         hosts.push(format!("{name}.{}.svc", cluster.namespace));
     }
     Ok(hosts

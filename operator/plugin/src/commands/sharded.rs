@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use kube::ResourceExt as _;
 use serde::Serialize;
 use tandem_api::ShardedCluster;
+use tandem_api::instances::GatewayStatus;
 use tandem_api::sharded_cluster::{ShardedClusterStatus, shard_name};
 use tandem_operator_core::view;
 
@@ -22,6 +23,9 @@ pub(super) struct Overview {
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
     pub(super) status: ShardedClusterStatus,
+    /// The other clusters, from the status of the first shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    duplication: Option<GatewayStatus>,
 }
 
 impl Overview {
@@ -30,17 +34,20 @@ impl Overview {
         let Some(status) = object.status.clone() else {
             return Err(Error::NoStatus(name));
         };
-        let first = Snapshot::take_with_operator(cluster, &shard_name(&name, 0)).await;
+        let first = Snapshot::take_with_operator(cluster, &shard_name(&name, 0))
+            .await
+            .ok();
         Ok(Self {
             name,
             namespace: cluster.namespace.clone(),
             generation: object.metadata.generation.unwrap_or_default(),
-            warning: first.ok().and_then(|it| it.warning()),
+            warning: first.as_ref().and_then(Snapshot::warning),
             status,
+            duplication: first.and_then(|it| it.status.duplication),
         })
     }
 
-    /// Renders a headline, the shards, the moves and the conditions.
+    /// Renders a headline, the shards, the moves, the conditions and the other clusters.
     pub(super) fn render(&self) -> String {
         let (status, mut text) = (&self.status, self.warning.clone().unwrap_or_default());
         let _ = write!(
@@ -56,6 +63,7 @@ impl Overview {
             );
         }
         let _ = write!(text, "\n{}", view::render_cluster(status));
+        text.extend(self.duplication.as_ref().map(view::render_remotes));
         text
     }
 }

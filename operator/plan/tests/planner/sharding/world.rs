@@ -112,7 +112,7 @@ impl World {
         self.shards.entry(number).or_default()
     }
 
-    fn exchange(&mut self, is_newest: bool) -> SeenShards {
+    pub(super) fn exchange(&mut self, is_newest: bool) -> SeenShards {
         let mut all = SeenShards::new();
         for (&number, shard) in self.shards.iter_mut().filter(|(_, it)| it.exists) {
             let seen: &mut SeenShard = all.entry(number).or_default();

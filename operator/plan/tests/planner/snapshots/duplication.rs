@@ -3,7 +3,7 @@
 #![expect(clippy::unwrap_used, reason = "helpers of a test fail the test")]
 
 use serde_json::{from_value, json};
-use tandem_api::duplication::State;
+use tandem_api::duplication::{Database, Source, State};
 use tandem_api::{DoubleMaster, Duplication, HubCluster, InstanceName};
 use tandem_plan::duplication::{
     Declared, DuplicationPlan, Ingress, Invitation, Planner, SharedKey,
@@ -83,6 +83,20 @@ impl World {
         assert_eq!(world.after(0), NOTHING);
         assert_eq!(world.reason("Ready"), "Streaming");
         world
+    }
+
+    /// The first shard of the cluster `dm`, whose two partitions are to be shared with `tj`.
+    fn sharded() -> Self {
+        let mut world = Self::streaming();
+        let config = [("cluster-enabled", "yes"), ("databases", "2")];
+        world.fleet.config = config.map(|(key, value)| (key.into(), value.into())).into();
+        world.object().spec.source = Source::sharded("dm");
+        world
+    }
+
+    fn message(&self) -> &str {
+        let ready = self.last.reports[0].status.condition("Ready");
+        &ready.unwrap().message
     }
 
     /// A hub whose external member `tj` was removed from the specification.
@@ -337,4 +351,56 @@ fn an_unreachable_member_has_time_to_reconnect_to_each_gateway() {
     world.masters = vec!["dm-hub-1"];
     assert_eq!([world.after(1), world.after(6)], [NOTHING; 2]);
     assert_eq!(world.after(1), REMOVAL);
+}
+
+#[test]
+fn every_partition_is_duplicated_once_its_shard_has_reported() {
+    let mut world = World::sharded();
+    let add = "ADD 1 tj TARGET 1 DIRECTION both KEEPBYTES 0 KEEPSECONDS 0";
+    assert_eq!(world.after(1), [add]);
+    world.answer(Err("TRYAGAIN no report yet"));
+    assert_eq!(world.after(1), [add]);
+    assert_eq!(
+        (world.reason("Ready"), world.message()),
+        ("Starting", "no report yet")
+    );
+
+    let mut second = world.database().clone();
+    (second.terms.database, second.terms.target, second.phase) = (1, 1, Phase::Copy);
+    world.cluster().duplications.push(second);
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(
+        world.message(),
+        "Partition 1: the existing data is being copied"
+    );
+    world.object().spec.writer = "tj".into();
+    world.cluster().duplications[1].phase = Phase::Log;
+    assert_eq!(world.after(1), ["WRITER 0 tj", "WRITER 1 tj"]);
+}
+
+#[test]
+fn a_list_of_partitions_is_refused_and_removes_none() {
+    let mut world = World::sharded();
+    world.object().spec.databases = vec![Database {
+        source: 1,
+        target: 1,
+    }];
+    assert_eq!(world.after(10), NOTHING);
+    assert_eq!(world.reason("Ready"), "InvalidSpecification");
+    assert!(world.message().ends_with("remove spec.databases"));
+}
+
+#[test]
+fn an_object_that_names_a_shard_has_no_effect() {
+    let mut world = World::sharded();
+    let right = world.object().clone();
+    world.object().spec.source.kind = "DoubleMaster".into();
+    let cluster = world.cluster.take();
+    assert_eq!(world.after(1), NOTHING);
+    assert_eq!(world.last.ingress, Ingress::Closed);
+    assert!(world.message().starts_with("dm is a shard; "));
+
+    world.cluster = cluster;
+    world.declared.objects.push(right);
+    assert!(world.after(1)[0].starts_with("ADD 1 tj "));
 }

@@ -2,8 +2,8 @@
 
 use kube::ResourceExt as _;
 use serde::Serialize;
-use tandem_api::Duplication;
 use tandem_api::duplication::{Dial, Direction, DuplicationSpec, OnExisting, Remote, Source};
+use tandem_api::{DoubleMaster, Duplication, Object as _, labels};
 use tandem_operator_core::resource::invitation::to_secret;
 use tandem_operator_core::resource::yaml;
 use tandem_plan::duplication::{Invitation, SharedKey};
@@ -17,6 +17,8 @@ use crate::error::Error;
 pub(super) struct Host<'a> {
     options: &'a Invite,
     pub(super) spec: DuplicationSpec,
+    /// The resource in the other cluster.
+    guest: Source,
     /// Whether neither an object nor an external member declares the remote yet.
     is_new: bool,
 }
@@ -28,10 +30,8 @@ impl<'a> Host<'a> {
         resource: &Resource,
         objects: &[Duplication],
     ) -> Result<Self, Error> {
-        let source = Source {
-            kind: resource.types.clone().unwrap_or_default().kind,
-            name: resource.name_any(),
-        };
+        let source = source(options, resource)?;
+        let guest = guest(options, &source)?;
         let mut specs = objects.iter().map(|object| &object.spec);
         let known = specs.find(|spec| spec.source == source && spec.remote.name == options.to);
         if known.is_some_and(|spec| spec.remote.dial == Dial::Out) {
@@ -59,6 +59,7 @@ impl<'a> Host<'a> {
         Ok(Self {
             options,
             spec,
+            guest,
             is_new,
         })
     }
@@ -111,15 +112,7 @@ impl<'a> Host<'a> {
         own: &Invitation,
         addresses: Vec<(String, u16)>,
     ) -> Result<String, Error> {
-        let options = self.options;
-        let source = Source {
-            kind: options.remote_kind.clone(),
-            name: options
-                .remote_resource
-                .as_ref()
-                .unwrap_or(&self.spec.source.name)
-                .clone(),
-        };
+        let (options, source) = (self.options, self.guest.clone());
         let remote = Remote {
             name: own.cluster.clone(),
             secret_name: secret_name(&source.name, &own.cluster),
@@ -150,6 +143,45 @@ impl<'a> Host<'a> {
         }
         Ok(secret + &document(&object(spec))?)
     }
+}
+
+/// Returns the inviting resource. A shard stands for its cluster.
+fn source(options: &Invite, resource: &Resource) -> Result<Source, Error> {
+    match resource.labels().get(labels::CLUSTER) {
+        Some(cluster) if *cluster == options.name => Ok(Source::sharded(cluster)),
+        Some(cluster) => Err(Error::invalid(
+            format!("`{}` is a shard of {cluster}", options.name),
+            "use the name of the ShardedCluster",
+        )),
+        None => Ok(Source {
+            kind: resource.types.clone().unwrap_or_default().kind,
+            name: resource.name_any(),
+        }),
+    }
+}
+
+/// Returns the invited resource.
+fn guest(options: &Invite, host: &Source) -> Result<Source, Error> {
+    let usual = if host.is_sharded() {
+        &host.kind
+    } else {
+        DoubleMaster::KIND
+    };
+    let guest = Source {
+        kind: options.remote_kind.as_deref().unwrap_or(usual).into(),
+        name: options
+            .remote_resource
+            .as_ref()
+            .unwrap_or(&host.name)
+            .clone(),
+    };
+    if guest.is_sharded() != host.is_sharded() {
+        return Err(Error::invalid(
+            format!("a {} cannot be duplicated with a {}", host.kind, guest.kind),
+            "make both or neither a ShardedCluster, or use `tandem copy`",
+        ));
+    }
+    Ok(guest)
 }
 
 fn object(spec: DuplicationSpec) -> Duplication {
