@@ -13,7 +13,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use super::support::SOME;
 
-fn create_claim(stage: &Stage) {
+pub(super) fn create_claim(stage: &Stage) {
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},

@@ -212,7 +212,7 @@ fn check(
     Ok(())
 }
 
-fn invite(here: &Stage, there: &Stage, words: &str) -> Result<()> {
+pub(super) fn invite(here: &Stage, there: &Stage, words: &str) -> Result<()> {
     let words: Vec<&str> = ["invite"].into_iter().chain(words.split(' ')).collect();
     there.apply(&here.kubectl_tandem_says(&words)?)
 }
@@ -241,14 +241,14 @@ fn copies(pair: &Pair) -> Result<u64> {
         .sum())
 }
 
-fn has(status: &DuplicationStatus, reason: &str) -> bool {
+pub(super) fn has(status: &DuplicationStatus, reason: &str) -> bool {
     status
         .conditions
         .iter()
         .any(|condition| condition.reason == reason)
 }
 
-fn wait_for(
+pub(super) fn wait_for(
     stage: &Stage,
     name: &str,
     holds: impl Fn(&DuplicationStatus) -> bool,

@@ -1,13 +1,18 @@
-//! A `ShardedCluster` grows, shrinks, and is created again on its volumes.
+//! A `ShardedCluster` grows, shrinks, is created again on its volumes or from a backup, and is duplicated.
 
 use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tandem_api::sharded_cluster::ShardedClusterStatus;
-use tandem_api::{ConditionStatus, ShardedCluster, SingleMaster};
+use tandem_api::{ConditionStatus, Duplication, ShardedCluster, SingleMaster};
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
-use tandem_e2e::cluster::{Operator, Stage, wait_until};
+use tandem_e2e::cluster::encryption::{Authority, Tunnels};
+use tandem_e2e::cluster::{Operator, Stage, pod_address, wait_until};
 use tandem_e2e::story::Instance;
+
+use super::backup::create_claim;
+use super::duplication::{has, invite, wait_for};
 
 const KEYS: u32 = 100;
 
@@ -32,9 +37,13 @@ pub(crate) fn wait_until_balanced(stage: &Stage) -> Result<ShardedClusterStatus>
     })
 }
 
-fn resize(stage: &Stage, shards: usize) -> Result<()> {
+fn template(replicas: u8) -> Value {
     let mut template = usual_spec();
-    (template["auth"], template["replicas"]) = (json!({}), json!(1));
+    (template["auth"], template["replicas"]) = (json!({}), json!(replicas));
+    template
+}
+
+fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
     apply(
         stage,
         &json!({"shards": shards, "partitions": 6, "template": {"singleMaster": template}}),
@@ -49,20 +58,72 @@ fn password(stage: &Stage) -> Result<String> {
     Ok(String::from_utf8(data["password"].0.clone())?)
 }
 
-/// Sends a command to the Service of the cluster, and follows redirections. The test has no cluster DNS.
-fn ask(stage: &Stage, password: &'static str, words: &[&str]) -> Result<String> {
-    let mut service = "sc".to_string();
-    wait_until("a shard answers", HEAL_LIMIT, || {
-        let spec = stage.get::<Service>(&service)?.spec;
-        let host = spec.and_then(|it| it.cluster_ip).context("no address")?;
-        let instance = Instance::on(host.parse()?, 6379).with_password(Some(password));
-        instance.ask(words).inspect_err(|error| {
-            let error = error.downcast_ref::<redis::RedisError>();
-            if let Some((address, _)) = error.and_then(redis::RedisError::redirect_node) {
-                service = address.split('.').next().unwrap_or_default().into();
+/// A client of the cluster in a namespace.
+struct Client<'a> {
+    stage: &'a Stage,
+    password: &'static str,
+    tunnels: Option<Tunnels>,
+}
+
+impl<'a> Client<'a> {
+    fn new(stage: &'a Stage, tunnels: Option<Tunnels>) -> Self {
+        let password = password(stage).unwrap().leak();
+        Self {
+            stage,
+            password,
+            tunnels,
+        }
+    }
+
+    /// Sends a command to the Service of the cluster until the reply is `expected`, and follows redirections. The
+    /// test has no cluster DNS.
+    fn expect(&self, words: &[&str], expected: &str) {
+        let mut service = "sc".to_string();
+        let answered = wait_until("a shard answers", HEAL_LIMIT, || {
+            let spec = self.stage.get::<Service>(&service)?.spec;
+            let host = spec.and_then(|it| it.cluster_ip).context("no address")?;
+            let mut instance = Instance::on(host.parse()?, 6379);
+            if let Some(tunnels) = &self.tunnels {
+                instance = Instance::at(tunnels.port_to(instance.address())?);
             }
-        })
-    })
+            let reply = instance.with_password(Some(self.password)).ask(words);
+            let reply: String = reply.inspect_err(|error| {
+                let error = error.downcast_ref::<redis::RedisError>();
+                if let Some((address, _)) = error.and_then(redis::RedisError::redirect_node) {
+                    service = address.split('.').next().unwrap_or_default().into();
+                }
+            })?;
+            ensure!(reply == expected, "{words:?}: {reply}");
+            Ok(())
+        });
+        answered.unwrap();
+    }
+
+    fn set_all(&self, value: &str) {
+        for number in 0..KEYS {
+            let (key, value) = (format!("key-{number}"), format!("{value}-{number}"));
+            self.expect(&["SET", &key, &value], "OK");
+        }
+    }
+
+    fn check_all(&self, value: &str) {
+        for number in 0..KEYS {
+            self.expect(
+                &["GET", &format!("key-{number}")],
+                &format!("{value}-{number}"),
+            );
+        }
+    }
+}
+
+fn delete(stage: &Stage) {
+    stage.delete::<ShardedCluster>("sc", None).unwrap();
+    let gone = wait_until("the pods are gone", HEAL_LIMIT, || {
+        let pods = stage.list::<Pod>("shards.tandem.dev/cluster")?;
+        ensure!(pods.is_empty(), "{} are left", pods.len());
+        Ok(())
+    });
+    gone.unwrap();
 }
 
 #[test]
@@ -70,23 +131,16 @@ fn ask(stage: &Stage, password: &'static str, words: &[&str]) -> Result<String> 
 fn a_sharded_cluster_keeps_its_keys_through_growing_shrinking_and_recreation() {
     let stage = Stage::begin("shards").unwrap();
     let _operator = Operator::install(&stage).unwrap();
-    resize(&stage, 2).unwrap();
-    let secret: &'static str = password(&stage).unwrap().leak();
-    let keys = || (0..KEYS).map(|number| format!("key-{number}"));
-    for key in keys() {
-        ask(&stage, secret, &["SET", &key, &key]).unwrap();
-    }
-    let has_all_keys = || {
-        for key in keys() {
-            assert_eq!(ask(&stage, secret, &["GET", &key]).unwrap(), key);
-        }
-    };
+    let template = template(1);
+    resize(&stage, &template, 2).unwrap();
+    let client = Client::new(&stage, None);
+    client.set_all("kept");
 
     stage.delete::<ConfigMap>("sc-map", None).unwrap();
     stage.delete::<Secret>("sc-auth", None).unwrap();
-    resize(&stage, 3).unwrap();
-    assert_eq!(password(&stage).unwrap(), secret);
-    has_all_keys();
+    resize(&stage, &template, 3).unwrap();
+    assert_eq!(password(&stage).unwrap(), client.password);
+    client.check_all("kept");
     let text = stage.kubectl_tandem_says(&["explain", "sc"]).unwrap();
     assert!(
         text.contains("sc-2-rw.") && text.contains("MoveCompleted"),
@@ -95,21 +149,172 @@ fn a_sharded_cluster_keeps_its_keys_through_growing_shrinking_and_recreation() {
     let refused = stage.kubectl_tandem(&["digest", "sc"]).unwrap().stderr;
     assert!(String::from_utf8_lossy(&refused).contains("such as sc-0"));
 
-    resize(&stage, 2).unwrap();
+    resize(&stage, &template, 2).unwrap();
     assert_eq!(stage.list::<SingleMaster>("").unwrap().len(), 2);
-    has_all_keys();
+    client.check_all("kept");
 
-    let delete = || {
-        stage.delete::<ShardedCluster>("sc", None).unwrap();
-        let gone = wait_until("the pods are gone", HEAL_LIMIT, || {
-            let pods = stage.list::<Pod>("shards.tandem.dev/cluster")?;
-            ensure!(pods.is_empty(), "{} are left", pods.len());
+    delete(&stage);
+    resize(&stage, &template, 3).unwrap();
+    client.check_all("kept");
+    delete(&stage);
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn encrypted_shards_move_partitions_and_are_restored_from_a_backup() {
+    let stage = Stage::begin("shard backup").unwrap();
+    let _operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
+    create_claim(&stage);
+    let authority = Authority::new().unwrap();
+    stage
+        .apply(&authority.secret("certificate").unwrap().to_string())
+        .unwrap();
+    let client = || Client::new(&stage, Some(authority.tunnels(stage.cluster()).unwrap()));
+    let says = |words: &str| {
+        let words: Vec<_> = words.split(' ').collect();
+        stage.kubectl_tandem_says(&words).unwrap()
+    };
+    let mut template = template(1);
+    template["tls"] = json!({"secretName": "certificate"});
+    template["backup"] = json!({"claimName": "backups"});
+    template["reclaimPolicy"] = "Delete".into();
+    resize(&stage, &template, 1).unwrap();
+    client().set_all("saved");
+    resize(&stage, &template, 2).unwrap();
+    client().check_all("saved");
+    let digests = says("digest sc-1");
+    assert!(digests.ends_with("equal\n"), "{digests}");
+    stage.says(says("backup sc"));
+    let list = says("backup sc --list");
+    let newest = list.lines().last().and_then(|line| line.split(' ').next());
+
+    let delete_with_volumes = || {
+        delete(&stage);
+        let gone = wait_until("only the backups are left", HEAL_LIMIT, || {
+            ensure!(stage.list::<PersistentVolumeClaim>("")?.len() == 1);
             Ok(())
         });
         gone.unwrap();
     };
-    delete();
-    resize(&stage, 3).unwrap();
-    has_all_keys();
-    delete();
+    delete_with_volumes();
+    template["replicas"] = 0.into();
+    resize(&stage, &template, 2).unwrap();
+    stage.says(says("restore sc"));
+    client().check_all("saved");
+
+    delete_with_volumes();
+    template["restoreFrom"] = json!({"claimName": "backups", "backup": newest.unwrap()});
+    resize(&stage, &template, 3).unwrap();
+    let status = says("status sc");
+    assert!(status.contains("Restored=True"), "{status}");
+    client().check_all("saved");
+    delete(&stage);
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
+    let here = Stage::begin("shard duplication").unwrap();
+    let there = here.second_namespace().unwrap();
+    let _operators =
+        [&here, &there].map(|stage| Operator::install_with(stage, &["replicas=1"]).unwrap());
+    resize(&here, &template(1), 2).unwrap();
+    resize(&there, &template(0), 1).unwrap();
+    let [bj, tj] = [&here, &there].map(|stage| Client::new(stage, None));
+    let wait_for_writer = |writer: &str| {
+        for (stage, name) in [(&here, "sc-tj"), (&there, "sc-bj")] {
+            let found = wait_for(stage, name, |it| {
+                it.writer == writer && has(it, "Streaming")
+            });
+            assert_eq!(found.unwrap().databases.len(), 6);
+        }
+    };
+    bj.set_all("copied");
+    let refused = invite(&here, &there, "sc-0 --to tj").unwrap_err();
+    assert!(
+        refused.to_string().contains("is a shard of sc"),
+        "{refused}"
+    );
+    invite(&here, &there, "sc --as bj --to tj --writer bj").unwrap();
+    wait_for_writer("bj");
+    tj.check_all("copied");
+
+    resize(&there, &template(0), 3).unwrap();
+    bj.set_all("streamed");
+    tj.check_all("streamed");
+    let (api, change) = (
+        there.api::<Duplication>(),
+        Patch::Merge(json!({"spec": {"writer": "tj"}})),
+    );
+    there
+        .cluster()
+        .run(api.patch("sc-bj", &PatchParams::default(), &change))
+        .unwrap();
+    wait_for_writer("tj");
+    tj.set_all("switched");
+    bj.check_all("switched");
+    let status = here.kubectl_tandem_says(&["status", "sc"]).unwrap();
+    assert!(status.contains("cluster bj, gateway sc-0-a-"), "{status}");
+    here.says(status + &here.kubectl_tandem_says(&["dups"]).unwrap());
+
+    here.delete::<Duplication>("sc-tj", None).unwrap();
+    there.delete::<Duplication>("sc-bj", None).unwrap();
+    bj.set_all("alone");
+    let closed = wait_until("the Service is gone", HEAL_LIMIT, || {
+        ensure!(here.get::<Service>("sc-0-duplication").is_err());
+        Ok(())
+    });
+    closed.unwrap();
+    tj.check_all("switched");
+    delete(&here);
+    delete(&there);
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_partition_moves_after_a_password_change_that_misses_an_instance() {
+    let stage = Stage::begin("shard password").unwrap();
+    let operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
+    let mut template = template(2);
+    // A restarted instance would read the new password.
+    template["failover"]["restartHungMs"] = 600_000.into();
+    resize(&stage, &template, 2).unwrap();
+    Client::new(&stage, None).set_all("kept");
+    let address = |pod: &str| pod_address(&stage.get(pod).unwrap()).unwrap();
+    let groups = stage
+        .get::<SingleMaster>("sc-0")
+        .unwrap()
+        .status
+        .unwrap()
+        .groups;
+    let is_replica = |pod: &&str| groups[0].primary.as_deref() != Some(pod);
+    let replica = ["sc-0-a-1", "sc-0-a-2"].into_iter().find(is_replica);
+    let leader = operator.leader().unwrap();
+    stage
+        .cut_addresses(address(&leader), address(replica.unwrap()))
+        .unwrap();
+
+    let old = Instance::on(address("sc-1-a-0"), 6379)
+        .with_password(Some(password(&stage).unwrap().leak()));
+    let (api, change) = (
+        stage.api::<Secret>(),
+        Patch::Merge(json!({"stringData": {"password": "new"}})),
+    );
+    stage
+        .cluster()
+        .run(api.patch("sc-auth", &PatchParams::default(), &change))
+        .unwrap();
+    let revoked = wait_until(
+        "the other shard revokes the old password",
+        2 * HEAL_LIMIT,
+        || {
+            ensure!(old.ask::<String>(&["PING"]).is_err());
+            Ok(())
+        },
+    );
+    revoked.unwrap();
+    resize(&stage, &template, 1).unwrap();
+    Client::new(&stage, None).check_all("kept");
+    stage.heal_all().unwrap();
+    delete(&stage);
 }
