@@ -1,5 +1,6 @@
 //! A `ShardedCluster` in `tandem local`.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -56,6 +57,11 @@ impl Sharded {
         self.write()
     }
 
+    /// Returns the path of the manifest. Its first line is the cluster, and other objects may be appended.
+    pub fn manifest(&self) -> PathBuf {
+        self.directory.path().join(MANIFEST)
+    }
+
     fn write(&self) -> Result<()> {
         let object = json!({
             "apiVersion": "tandem.dev/v1alpha1",
@@ -63,8 +69,12 @@ impl Sharded {
             "metadata": {"name": "sc"},
             "spec": self.spec,
         });
-        let path = self.directory.path().join(MANIFEST);
-        Ok(std::fs::write(path, object.to_string())?)
+        let before = std::fs::read_to_string(self.manifest()).unwrap_or_default();
+        let others = before.split_once('\n').unwrap_or_default().1;
+        Ok(std::fs::write(
+            self.manifest(),
+            format!("{object}\n{others}"),
+        )?)
     }
 
     /// Asks `tandem status -o json`.

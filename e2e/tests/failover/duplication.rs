@@ -3,6 +3,7 @@
 mod copy;
 mod external;
 mod restored;
+mod sharded;
 mod soak;
 mod switchover;
 
