@@ -316,7 +316,8 @@ fn clusters_that_would_misplace_keys_are_refused() {
     Cluster::named("same", &[&e0, &e1]);
     Cluster::named("same", &[&w0]);
     refusal(&e0, (&w0, &port), "the same map id");
-    let error = |client: &mut Client, line: &str| client.error(&Vec::from_iter(line.split(' ')));
+    let error =
+        |client: &mut Client, line: &str| client.error(&line.split(' ').collect::<Vec<_>>());
     assert!(error(&mut e0.client(), "DUP ADD 0 west TARGET 1").contains("leave out TARGET"));
     assert!(error(&mut e1.client(), "DUP CLUSTER east").contains("shard 0"));
     assert!(error(&mut e1.client(), "TANDEM SHARDS RELAY other 1").contains("does not take"));
