@@ -114,7 +114,39 @@ enum Row {
     Binding(String, String),
 }
 
+type Changes = Vec<(String, Option<Vec<u8>>)>;
+
+/// Adds the rows in which one table of a new catalog differs from an old one.
+fn compare<K: Ord + Clone, V: PartialEq + Clone>(
+    changes: &mut Changes,
+    catalogs: [&Catalog; 2],
+    table: fn(&Catalog) -> &BTreeMap<K, V>,
+    row: fn(K, V) -> Row,
+) {
+    let [new, old] = catalogs.map(table);
+    let differing = |one: &BTreeMap<K, V>, other: &BTreeMap<K, V>| {
+        let entries = one
+            .iter()
+            .filter(|(key, value)| other.get(key) != Some(value));
+        let rows = entries.map(|(key, value)| row(key.clone(), value.clone()));
+        rows.map(|row| (row.field(), row))
+            .collect::<BTreeMap<_, _>>()
+    };
+    let (written, replaced) = (differing(new, old), differing(old, new));
+    let removed = replaced.into_keys().filter(|it| !written.contains_key(it));
+    changes.extend(removed.map(|field| (field, None)));
+    changes.extend(
+        written
+            .into_iter()
+            .map(|(field, row)| (field, Some(row.encode()))),
+    );
+}
+
 impl Row {
+    fn encode(&self) -> Vec<u8> {
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+
     fn field(&self) -> String {
         match self {
             Self::Cluster(..) => "cluster".to_owned(),
@@ -155,32 +187,35 @@ impl Catalog {
     }
 
     /// Returns the fields that differ from `before`, with their values; `None` removes a field.
-    pub fn changes_since(&self, before: &Self) -> Vec<(String, Option<Vec<u8>>)> {
-        let mut old = before.clone().encode();
-        let mut changes = Vec::new();
-        for (field, value) in self.clone().encode() {
-            if old.remove(&field).as_ref() != Some(&value) {
-                changes.push((field, Some(value)));
-            }
+    pub fn changes_since(&self, before: &Self) -> Changes {
+        let mut all = Changes::new();
+        let cluster = |it: &Self| Row::Cluster(it.name.clone(), it.identity, it.gateway);
+        if cluster(self).encode() != cluster(before).encode() {
+            all.push((cluster(self).field(), Some(cluster(self).encode())));
         }
-        changes.extend(old.into_keys().map(|field| (field, None)));
-        changes
-    }
-
-    fn encode(self) -> BTreeMap<String, Vec<u8>> {
-        fn rows<K, V>(map: BTreeMap<K, V>, row: fn(K, V) -> Row) -> impl Iterator<Item = Row> {
-            map.into_iter().map(move |(key, value)| row(key, value))
-        }
-        std::iter::once(Row::Cluster(self.name, self.identity, self.gateway))
-            .chain(rows(self.remotes, Row::Remote))
-            .chain(self.summaries.into_values().map(Row::Summary))
-            .chain(rows(self.bindings, Row::Binding))
-            .chain(rows(self.groups, Row::Group))
-            .chain(self.definitions.into_values().map(Row::Definition))
-            .chain(rows(self.progress, Row::Progress))
-            .chain(rows(self.appointments, Row::Appointment))
-            .map(|row| (row.field(), serde_json::to_vec(&row).unwrap_or_default()))
-            .collect()
+        compare(&mut all, [self, before], |it| &it.remotes, Row::Remote);
+        compare(
+            &mut all,
+            [self, before],
+            |it| &it.summaries,
+            |_, one| Row::Summary(one),
+        );
+        compare(&mut all, [self, before], |it| &it.bindings, Row::Binding);
+        compare(&mut all, [self, before], |it| &it.groups, Row::Group);
+        compare(
+            &mut all,
+            [self, before],
+            |it| &it.definitions,
+            |_, one| Row::Definition(one),
+        );
+        compare(&mut all, [self, before], |it| &it.progress, Row::Progress);
+        compare(
+            &mut all,
+            [self, before],
+            |it| &it.appointments,
+            Row::Appointment,
+        );
+        all
     }
 
     /// Binds new keys to this deployment.

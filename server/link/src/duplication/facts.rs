@@ -1,6 +1,7 @@
 //! The observations of an instance, as input for decisions about duplications.
 
 use super::report::GroupReport;
+use super::summary::Pace;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,15 +20,6 @@ pub struct Holding {
 
 /// Contents of the databases that are in use, by number. A sharded cluster lists each partition that it can reach.
 pub type Holdings = BTreeMap<u32, Holding>;
-
-/// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Pace {
-    /// Number of records.
-    pub records: u64,
-    /// Uncompressed bytes.
-    pub bytes: u64,
-}
 
 /// The shards of a cluster, as far as an instance knows them.
 #[derive(Debug, Clone, Default)]

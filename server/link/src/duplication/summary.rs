@@ -1,10 +1,18 @@
 //! The summary that a cluster publishes to other clusters. It contains no addresses and no keys.
 
-use super::facts::Pace;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::Terms;
+
+/// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pace {
+    /// Number of records.
+    pub records: u64,
+    /// Uncompressed bytes.
+    pub bytes: u64,
+}
 
 /// Description of one cluster. Only its gateway changes it; other gateways pass it on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,7 +1,7 @@
 //! The session of one database with another cluster, in one direction. The catalog replaces the agreement of two peers
 //! on a data set and its members.
 
-use super::gateway::{Gateway, Site};
+use super::gateway::{Gateway, MOVE_MS, Site};
 use super::relay::{self, Errand};
 use super::tunnel;
 use super::tunnel::Line;
@@ -10,6 +10,7 @@ use crate::replication::single;
 use crate::replication::upstream::Upstream;
 use anyhow::{Context as _, Result};
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_link::duplication::{Flow, Pace};
 use tandem_link::message::{Hello, WelcomeDatabase};
 use tandem_link::source::{Receiver, answer_database};
@@ -20,8 +21,8 @@ use tokio::io::DuplexStream;
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
-/// Time in which a session continues after a move. The end of one that has lasted longer is not shown for that long.
-const MOVE_MS: u64 = 2_000;
+/// Time for which the session of a partition collects records. A shard has too many sessions to wake each for every write.
+const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
 
@@ -46,6 +47,7 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()
         ended = session => ended,
         () = gateway.until(|plan| plan.site_of(flow) != site) => Ok(()),
     };
+    // A session that keeps failing at once is not excused.
     if gateway.shared.instance.shards.is_enabled() && uptime_ms() - begun_ms > MOVE_MS {
         gateway.with_sessions(flow.id, |all| all.excused_until_ms = uptime_ms() + MOVE_MS);
     }
@@ -100,6 +102,12 @@ pub(super) fn note_failure(gateway: &Gateway, flow: &Flow, error: &anyhow::Error
 
 async fn send(gateway: &Gateway, flow: &Flow, pace: Pace, pipe: DuplexStream) -> Result<()> {
     let mut settings = single::settings(&gateway.shared);
+    settings.gather_time = gateway
+        .shared
+        .instance
+        .shards
+        .is_enabled()
+        .then_some(GATHER_TIME);
     let sizes = &mut settings.source.sizes;
     if pace.records > 0 {
         sizes.records = sizes.records.min(pace.records.div_ceil(PACED_BATCHES));

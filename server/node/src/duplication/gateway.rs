@@ -20,6 +20,8 @@ use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
 use tandem_store::{Database, StoreError};
 use tokio::sync::watch;
 
+/// Time in which sessions continue after a move. The status shows no interruption for that long.
+pub(super) const MOVE_MS: u64 = 2_000;
 /// Largest number of samples from which the lag of a duplication is computed.
 const SAMPLES_MAX: usize = 256;
 
@@ -120,8 +122,10 @@ pub(super) struct Sessions {
     pub(super) incoming: LiveSet<Upstream>,
     /// Why the last session has ended.
     pub(super) failure: String,
-    /// Uptime until which an interruption is not shown, because a move may have caused it.
+    /// Uptime until which `failure` is not shown, because a move may have caused it.
     pub(super) excused_until_ms: u64,
+    /// Uptime at which the plan last had a session.
+    pub(super) planned_ms: u64,
     pub(super) traffic: Traffic,
     pub(super) backlog: Backlog,
     /// Full resync that the last incoming session has found necessary.
@@ -131,10 +135,10 @@ pub(super) struct Sessions {
 }
 
 impl Sessions {
-    /// Returns a reason for the status, unless a move may have caused it a moment ago.
-    pub(super) fn shown(&self, reason: &str) -> String {
+    /// Returns the failure for the status.
+    pub(super) fn shown_failure(&self) -> String {
         let is_shown = uptime_ms() >= self.excused_until_ms;
-        if is_shown { reason } else { "" }.to_owned()
+        if is_shown { &self.failure } else { "" }.to_owned()
     }
 
     /// Samples the local frontier, and drops the samples that the other cluster has reached.

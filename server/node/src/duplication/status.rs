@@ -1,7 +1,7 @@
 //! The status of duplications, combined from the catalog and the live connections.
 
-use super::gateway::{Gateway, ShardReport};
-use crate::base::machine::now;
+use super::gateway::{Gateway, MOVE_MS, ShardReport};
+use crate::base::machine::{now, uptime_ms};
 use tandem_link::duplication::{Catalog, Facts, Holdings, Key, Remote};
 use tandem_proto::status::LinkState;
 use tandem_proto::status::duplication::{ClusterStatus, DuplicationStatus, Phase, RemoteStatus};
@@ -69,10 +69,11 @@ impl Gateway {
             let there = facts.remotes.get(&one.terms.remote);
             if owners.is_some()
                 && one.reason.is_empty()
+                && self.with_sessions(one.id, |all| all.planned_ms + MOVE_MS < uptime_ms())
                 && (lacks(&facts.own) || there.is_some_and(lacks))
             {
-                let reason = "no shard serves it on one side; see the moves of both clusters";
-                one.reason = self.with_sessions(one.id, |all| all.shown(reason));
+                "no shard serves it on one side; see the moves of both clusters"
+                    .clone_into(&mut one.reason);
             }
         }
         all
@@ -87,7 +88,7 @@ impl Gateway {
             status.phase = Phase::Copy;
         }
         if status.phase >= Phase::Copy {
-            let failure = self.with_sessions(status.id, |all| all.shown(&all.failure));
+            let failure = self.with_sessions(status.id, |all| all.shown_failure());
             let reasons = [failure, theirs.reason.clone()];
             status.reason = reasons
                 .into_iter()
@@ -157,7 +158,7 @@ impl Gateway {
                 Some(LinkState::Streaming) if flow.is_outgoing && all.backlog.is_failing() => {
                     status.reason.clone_from(&all.failure);
                 }
-                None if status.reason.is_empty() => status.reason = all.shown(&all.failure),
+                None if status.reason.is_empty() => status.reason = all.shown_failure(),
                 _ => {}
             }
         }

@@ -2,6 +2,7 @@
 
 use super::gateway::{Gateway, Plan};
 use super::{connect, group, shards};
+use crate::base::machine::uptime_ms;
 use crate::base::tasks::Tasks;
 use crate::replication::Links;
 use std::sync::Arc;
@@ -30,6 +31,7 @@ async fn supervise(gateway: Arc<Gateway>) {
     let (mut listeners, mut diallers, mut briefers) = (Tasks::new(), Tasks::new(), Tasks::new());
     let mut confirmed = Instant::now();
     loop {
+        let begun = Instant::now();
         match block_in_place(|| round(&gateway, &mut confirmed)) {
             Ok(plan) if plan != *gateway.plan.borrow() => drop(gateway.plan.send_replace(plan)),
             Ok(_) => {}
@@ -62,6 +64,8 @@ async fn supervise(gateway: Arc<Gateway>) {
             known if known.is_switching() => SWITCHOVER_PERIOD,
             _ => PERIOD,
         };
+        // With many partitions, a round takes long enough to hold up a series of commands.
+        tokio::time::sleep((2 * begun.elapsed()).min(PERIOD)).await;
         drop(tokio::time::timeout(period, catalog.changed.notified()).await);
     }
 }
@@ -91,9 +95,11 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
     })?;
     let catalog = instance.catalog.known();
     let shared = &gateway.shared;
+    // A shard begins a run when it discards a partition, which does not concern the others.
+    let run = facts.sharding.is_none().then(|| shared.endpoint.run());
     let mut plan = Plan {
         name: catalog.name.clone(),
-        life: shared.own().map(|own| (own, shared.endpoint.run())),
+        life: shared.own().map(|own| (own, run.unwrap_or_default())),
         versions: catalog.summaries.values().map(|one| one.version).collect(),
         ..Plan::default()
     };
@@ -114,6 +120,9 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
 }
 
 fn sample_lag(gateway: &Gateway, plan: &Plan, facts: &Facts) {
+    for flow in &plan.flows {
+        gateway.with_sessions(flow.id, |all| all.planned_ms = uptime_ms());
+    }
     for flow in plan.flows.iter().filter(|flow| flow.is_outgoing) {
         let there = facts
             .remotes

@@ -30,6 +30,8 @@ impl Executor {
         let (started, stopped) = (Arc::clone(&threads), Arc::clone(&threads));
         let runtime = Builder::new_multi_thread()
             .worker_threads(2)
+            // Each incoming session keeps a thread, and a shard has one per partition and remote cluster.
+            .max_blocking_threads(8192)
             .thread_name("tandem-links")
             .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
             .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))

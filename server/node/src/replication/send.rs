@@ -10,7 +10,7 @@ use tandem_link::source::FeedError;
 use tandem_store::Store;
 use tokio::io::AsyncWrite;
 use tokio::task::block_in_place;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 /// Size above which the buffer for frames is released.
 const KEPT_BYTES: usize = 8 << 20;
@@ -76,11 +76,19 @@ pub(crate) async fn send_frames(
             };
             // A separate borrow, so that the scan need not be `Sync`.
             let waiting = &mut *session;
-            let is_ready = move || waiting.is_ready(store);
+            // A session that gathers takes any signal, so that it does not wake for each write of other databases.
+            let (gather_time, mut is_signalled) = (settings.gather_time, false);
+            let is_due = move || {
+                std::mem::replace(&mut is_signalled, gather_time.is_some())
+                    || waiting.is_ready(store)
+            };
             tokio::select! {
-                () = signal.until(is_ready) => {}
+                () = signal.until(is_due) => {}
                 () = downstream.wake.notified() => {}
                 () = sleep_until(until) => {}
+            }
+            if let Some(time) = gather_time {
+                sleep(time).await;
             }
         }
         if Instant::now() >= tick {

@@ -72,6 +72,8 @@ pub(crate) struct Settings {
     pub(crate) allows_cleartext: bool,
     pub(crate) timeout: Duration,
     pub(crate) source: SourceSettings,
+    /// Time for which a source that has caught up collects records before it sends again.
+    pub(crate) gather_time: Option<Duration>,
     pub(crate) throttle: u64,
     pub(crate) sync_always: bool,
     pub(crate) merges_lost_place: bool,
@@ -127,6 +129,7 @@ impl Shared {
                 sizes: BatchSizes::default(),
                 begin_scan: scan::begin,
             },
+            gather_time: None,
             throttle: config.throttle_bytes_per_second,
             sync_always: config.appendfsync == AppendFsync::Always,
             merges_lost_place: config.on_lost_place == OnLostPlace::Merge,

@@ -40,6 +40,19 @@ pub(crate) fn settings(shared: &Shared) -> Settings {
     }
 }
 
+/// Returns the run of a database's data. That of a partition lasts for its stay, even if others are discarded.
+fn run_of(shared: &Shared, number: Option<u32>) -> u64 {
+    let instance = &shared.instance;
+    let served = number.filter(|it| instance.shards.serves(*it));
+    match served
+        .and_then(|it| instance.store.get(it))
+        .zip(shared.own())
+    {
+        Some((database, own)) => database.origin_for(own).incarnation,
+        None => shared.endpoint.run(),
+    }
+}
+
 /// Sends the database that `answer` decides about to the receiver called `name`, until the session fails.
 pub(crate) async fn send(
     shared: &Shared,
@@ -54,7 +67,7 @@ pub(crate) async fn send(
     let Message::Hello(hello) = Message::decode(&buffer)? else {
         bail!("the session does not begin with a hello");
     };
-    let run = shared.endpoint.run();
+    let run = run_of(shared, hello.databases.first().map(|it| it.number));
     let answer = block_in_place(|| answer(&hello))?;
     let verdict = answer.verdict.clone();
     let welcome = Welcome {
@@ -99,7 +112,7 @@ pub(crate) async fn receive(
     let settings = settings(shared);
     block_in_place(|| shared.instance.store.database(number))?;
     let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, *requested);
-    hello.merges_lost_place = true;
+    (hello.run, hello.merges_lost_place) = (run_of(shared, Some(number)), true);
     hello.databases.retain(|held| held.number == number);
     let message = Message::Hello(hello.clone().into());
     write_message(&mut pipe, &message, settings.timeout).await?;

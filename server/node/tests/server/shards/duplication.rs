@@ -131,6 +131,7 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
         .flat_map(|key| [e0.port, w0.port].map(|port| (key, Follower::new(port))))
         .collect();
     let mut sum = 100;
+    let failures_before = [&e0, &w0].map(|it| duplications(it)[3].traffic.failures);
     let moves = || {
         let added = add_shard(&mut east, &e2);
         east.relocate(1, added);
@@ -163,6 +164,9 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
                 .all(|it| it.traffic.copies == 0)
         );
     }
+
+    let failures = [&e0, &w0].map(|it| duplications(it)[3].traffic.failures);
+    assert_eq!(failures, failures_before, "partition 3 has not moved");
 
     // Cleaning up waits for the members, which must be the shards that have the partition now.
     let expiring = keys_of(0).nth(1).unwrap();
