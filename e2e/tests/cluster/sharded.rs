@@ -43,6 +43,15 @@ fn template(replicas: u8) -> Value {
     template
 }
 
+/// Creates a certificate, and returns the template that uses it.
+fn encrypt(stage: &Stage, mut template: Value) -> (Value, Authority) {
+    let authority = Authority::new().unwrap();
+    let secret = authority.secret("certificate").unwrap();
+    stage.apply(&secret.to_string()).unwrap();
+    template["tls"] = json!({"secretName": "certificate"});
+    (template, authority)
+}
+
 fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
     apply(
         stage,
@@ -56,6 +65,12 @@ fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
 fn password(stage: &Stage) -> Result<String> {
     let data = stage.get::<Secret>("sc-auth")?.data.context("no data")?;
     Ok(String::from_utf8(data["password"].0.clone())?)
+}
+
+fn service(stage: &Stage, name: &str) -> Result<Instance> {
+    let spec = stage.get::<Service>(name)?.spec;
+    let host = spec.and_then(|it| it.cluster_ip).context("no address")?;
+    Ok(Instance::on(host.parse()?, 6379))
 }
 
 /// A client of the cluster in a namespace.
@@ -78,11 +93,9 @@ impl<'a> Client<'a> {
     /// Sends a command to the Service of the cluster until the reply is `expected`, and follows redirections. The
     /// test has no cluster DNS.
     fn expect(&self, words: &[&str], expected: &str) {
-        let mut service = "sc".to_string();
+        let mut name = "sc".to_string();
         let answered = wait_until("a shard answers", HEAL_LIMIT, || {
-            let spec = self.stage.get::<Service>(&service)?.spec;
-            let host = spec.and_then(|it| it.cluster_ip).context("no address")?;
-            let mut instance = Instance::on(host.parse()?, 6379);
+            let mut instance = service(self.stage, &name)?;
             if let Some(tunnels) = &self.tunnels {
                 instance = Instance::at(tunnels.port_to(instance.address())?);
             }
@@ -90,7 +103,7 @@ impl<'a> Client<'a> {
             let reply: String = reply.inspect_err(|error| {
                 let error = error.downcast_ref::<redis::RedisError>();
                 if let Some((address, _)) = error.and_then(redis::RedisError::redirect_node) {
-                    service = address.split('.').next().unwrap_or_default().into();
+                    name = address.split('.').next().unwrap_or_default().into();
                 }
             })?;
             ensure!(reply == expected, "{words:?}: {reply}");
@@ -165,17 +178,12 @@ fn encrypted_shards_move_partitions_and_are_restored_from_a_backup() {
     let stage = Stage::begin("shard backup").unwrap();
     let _operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
     create_claim(&stage);
-    let authority = Authority::new().unwrap();
-    stage
-        .apply(&authority.secret("certificate").unwrap().to_string())
-        .unwrap();
+    let (mut template, authority) = encrypt(&stage, template(1));
     let client = || Client::new(&stage, Some(authority.tunnels(stage.cluster()).unwrap()));
     let says = |words: &str| {
         let words: Vec<_> = words.split(' ').collect();
         stage.kubectl_tandem_says(&words).unwrap()
     };
-    let mut template = template(1);
-    template["tls"] = json!({"secretName": "certificate"});
     template["backup"] = json!({"claimName": "backups"});
     template["reclaimPolicy"] = "Delete".into();
     resize(&stage, &template, 1).unwrap();
@@ -219,8 +227,10 @@ fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
     let _operators =
         [&here, &there].map(|stage| Operator::install_with(stage, &["replicas=1"]).unwrap());
     resize(&here, &template(1), 2).unwrap();
-    resize(&there, &template(0), 1).unwrap();
-    let [bj, tj] = [&here, &there].map(|stage| Client::new(stage, None));
+    let (encrypted, authority) = encrypt(&there, template(0));
+    resize(&there, &encrypted, 1).unwrap();
+    let bj = Client::new(&here, None);
+    let tj = Client::new(&there, Some(authority.tunnels(there.cluster()).unwrap()));
     let wait_for_writer = |writer: &str| {
         for (stage, name) in [(&here, "sc-tj"), (&there, "sc-bj")] {
             let found = wait_for(stage, name, |it| {
@@ -239,7 +249,7 @@ fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
     wait_for_writer("bj");
     tj.check_all("copied");
 
-    resize(&there, &template(0), 3).unwrap();
+    resize(&there, &encrypted, 3).unwrap();
     bj.set_all("streamed");
     tj.check_all("streamed");
     let (api, change) = (
@@ -272,14 +282,13 @@ fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
 
 #[test]
 #[ignore = "needs a cluster"]
-fn a_partition_moves_after_a_password_change_that_misses_an_instance() {
+fn shards_reach_each_other_after_a_password_change_that_misses_an_instance() {
     let stage = Stage::begin("shard password").unwrap();
     let operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
     let mut template = template(2);
     // A restarted instance would read the new password.
     template["failover"]["restartHungMs"] = 600_000.into();
     resize(&stage, &template, 2).unwrap();
-    Client::new(&stage, None).set_all("kept");
     let address = |pod: &str| pod_address(&stage.get(pod).unwrap()).unwrap();
     let groups = stage
         .get::<SingleMaster>("sc-0")
@@ -313,8 +322,14 @@ fn a_partition_moves_after_a_password_change_that_misses_an_instance() {
         },
     );
     revoked.unwrap();
-    resize(&stage, &template, 1).unwrap();
-    Client::new(&stage, None).check_all("kept");
+    let [first, second] = ["sc-0-rw", "sc-1-rw"]
+        .map(|name| service(&stage, name).unwrap().with_password(Some("new")));
+    let mut connection = second.connect().unwrap();
+    let mut subscriber = connection.as_pubsub();
+    subscriber.subscribe("channel").unwrap();
+    first.ask::<u32>(&["PUBLISH", "channel", "across"]).unwrap();
+    let message = subscriber.get_message().unwrap();
+    assert_eq!(message.get_payload_bytes(), b"across");
     stage.heal_all().unwrap();
     delete(&stage);
 }
