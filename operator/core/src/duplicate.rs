@@ -1,6 +1,7 @@
 //! The part of a reconcile that concerns other clusters. Its commands run in the background, and
 //! its failures never fail the reconcile.
 
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -67,7 +68,12 @@ impl Duplicator {
         {
             let (done, running) = oneshot::channel();
             self.running = Some(running);
-            let sending = send(seen.address.clone(), runtime.access(), plan.steps);
+            let sending = send(
+                seen.address.clone(),
+                runtime.access(),
+                plan.steps,
+                fleet.is_shard(),
+            );
             let (probe, changed) = (tracker.probe_trigger(gateway), runtime.changed());
             tokio::spawn(async move {
                 let outcomes = sending.await;
@@ -89,23 +95,34 @@ impl Duplicator {
     }
 }
 
-/// Sends all steps, even if some of them are rejected.
-async fn send(address: Address, access: Access, steps: Vec<DuplicationStep>) -> Vec<Outcome> {
+/// Sends all steps, even if some of them are rejected. A shard gets those of one kind for all partitions as one command,
+/// so that they switch over together.
+async fn send(
+    address: Address,
+    access: Access,
+    steps: Vec<DuplicationStep>,
+    is_shard: bool,
+) -> Vec<Outcome> {
     let mut client = InstanceClient::connect_with_any(&address, &access, COMMAND_TIMEOUT).await;
     let mut outcomes = Vec::new();
-    for step in steps {
+    let is_alike = |one: &DuplicationStep, other: &DuplicationStep| {
+        one.remote == other.remote && discriminant(&one.command) == discriminant(&other.command)
+    };
+    for batch in steps.chunk_by(|one, other| is_shard && is_alike(one, other)) {
+        let (step, count) = (&batch[0], batch.len());
+        let arguments: Vec<_> = batch.iter().map(DuplicationStep::arguments).collect();
         let answer = match &mut client {
             Ok(client) => client
-                .dup(&step.arguments())
+                .dup(&arguments.join(&"AND".to_owned()))
                 .await
                 .map_err(|error| message(&error)),
             Err(error) => Err(message(error)),
         };
         match &answer {
-            Ok(()) => tracing::info!(%address, ?step, "duplication changed"),
-            Err(error) => tracing::debug!(%address, ?step, error, "step failed"),
+            Ok(()) => tracing::info!(%address, ?step, count, "duplication changed"),
+            Err(error) => tracing::debug!(%address, ?step, count, error, "step failed"),
         }
-        outcomes.push((step, answer));
+        outcomes.extend(batch.iter().map(|step| (step.clone(), answer.clone())));
     }
     outcomes
 }

@@ -30,11 +30,7 @@ pub(super) struct Wanted<'a> {
 
 /// Returns the problem of an object whose source is a single shard. Such an object has no effect.
 pub(super) fn misdirected(fleet: &Fleet, object: &Duplication) -> Option<Problem> {
-    let is_shard = fleet
-        .config
-        .get("cluster-enabled")
-        .is_some_and(|it| it == "yes");
-    (is_shard && !object.spec.source.is_sharded()).then(|| {
+    (fleet.is_shard() && !object.spec.source.is_sharded()).then(|| {
         let message = format!(
             "{} is a shard; delete this Duplication, and create one whose source is the ShardedCluster",
             fleet.name

@@ -205,6 +205,13 @@ impl Fleet {
             .filter(|_| name.resource() == self.name.as_str())
     }
 
+    /// Whether it is a shard of a `ShardedCluster`.
+    pub fn is_shard(&self) -> bool {
+        self.config
+            .get("cluster-enabled")
+            .is_some_and(|it| it == "yes")
+    }
+
     /// Returns the group that relays writes, if there is one.
     pub fn hub(&self) -> Option<usize> {
         self.groups

@@ -36,6 +36,8 @@ pub enum Command {
         /// Whether the new writer opens without waiting for the others.
         is_forced: bool,
     },
+    /// Runs several commands as one change, which all instances and clusters then have to process only once.
+    All(Vec<Command>),
 }
 
 /// Reason why a command was refused. The text is the complete RESP error.
@@ -64,14 +66,23 @@ macro_rules! refuse {
 }
 
 impl Catalog {
-    /// Runs a command. Returns the id of the duplication for `Add`.
+    /// Runs a command. Returns the id of the duplication for `Add`. After an error, the catalog must be discarded.
     pub fn execute(
         &mut self,
         command: Command,
         facts: &Facts,
     ) -> Result<Option<u64>, CommandError> {
+        let id = self.apply(command, facts)?;
+        self.advance(facts);
+        Ok(id)
+    }
+
+    fn apply(&mut self, command: Command, facts: &Facts) -> Result<Option<u64>, CommandError> {
         let mut id = None;
         match command {
+            Command::All(all) => all
+                .into_iter()
+                .try_for_each(|it| self.apply(it, facts).map(drop))?,
             Command::Cluster(name) => self.rename(name, facts)?,
             _ if self.name.is_empty() => refuse!("this cluster has no name; run DUP CLUSTER name"),
             _ if self.gateway != facts.server_id => refuse!(
@@ -108,7 +119,6 @@ impl Catalog {
                 is_forced,
             } => self.switch_over(database, cluster.as_deref(), is_forced, facts)?,
         }
-        self.advance(facts);
         Ok(id)
     }
 

@@ -15,7 +15,7 @@ use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
 use tandem_store::StoreError;
 
-const USAGE: [&str; 11] = [
+const USAGE: [&str; 12] = [
     "CLUSTER name",
     "REMOTE name KEY hex [KEY hex] [DIAL host port]...",
     "FORGET name",
@@ -25,6 +25,7 @@ const USAGE: [&str; 11] = [
     "REMOVE db id",
     "WRITER db cluster|ANY [FORCE]",
     "FAILMODE db id slow|skip",
+    "change AND change...",
     "LIST",
     "DETAIL db id",
 ];
@@ -48,7 +49,7 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
             .find(|one| (one.terms.database, one.id) == (database, id));
         found.ok_or(CommandError::NotFound(database, id))
     };
-    match Arguments(args[2..].iter()).request(&String::from_utf8_lossy(args[1]).to_uppercase()) {
+    match Arguments(args[1..].iter()).requests() {
         Ok(DupRequest::Change(command)) => return change(Arc::clone(gateway), command),
         Ok(DupRequest::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
         Ok(DupRequest::Detail(database, id)) => match find(database, id) {
@@ -149,13 +150,38 @@ type Parsed<T> = Result<T, &'static str>;
 const SYNTAX: &str = "syntax error";
 
 impl Arguments<'_> {
-    fn request(mut self, name: &str) -> Result<DupRequest, String> {
+    fn requests(mut self) -> Result<DupRequest, String> {
+        let mut request = self.request()?;
+        let mut all = Vec::new();
+        while self.take("and") {
+            all.push(std::mem::replace(&mut request, self.request()?));
+        }
+        if all.is_empty() {
+            return Ok(request);
+        }
+        let changes = all.into_iter().chain([request]).map(|one| match one {
+            DupRequest::Change(command) => Ok(command),
+            _ => Err("AND joins only subcommands that change something".to_owned()),
+        });
+        Ok(DupRequest::Change(Command::All(
+            changes.collect::<Result<_, _>>()?,
+        )))
+    }
+
+    fn request(&mut self) -> Result<DupRequest, String> {
+        let name = self.value::<String>().unwrap_or_default().to_uppercase();
         let usage = USAGE
             .iter()
-            .find(|line| line.split(' ').next() == Some(name));
-        let request = self.arguments(name);
-        let request = request.and_then(|all| self.0.next().map_or(Ok(all), |_| Err(SYNTAX)));
+            .find(|line| line.split(' ').next() == Some(&name));
+        let request = self.arguments(&name);
+        let request = request.and_then(|all| self.is_at_end().then_some(all).ok_or(SYNTAX));
         request.map_err(|text| format!("{text}; use DUP {}", usage.unwrap_or(&"HELP")))
+    }
+
+    /// Whether the current subcommand has no more arguments.
+    fn is_at_end(&self) -> bool {
+        let next = self.0.as_slice().first();
+        next.is_none_or(|word| word.eq_ignore_ascii_case(b"and"))
     }
 
     fn arguments(&mut self, name: &str) -> Parsed<DupRequest> {
@@ -213,7 +239,9 @@ impl Arguments<'_> {
             ..Terms::default()
         };
         let mut is_frozen = false;
-        while let Some(option) = self.0.next() {
+        while !self.is_at_end()
+            && let Some(option) = self.0.next()
+        {
             match option.to_ascii_lowercase().as_slice() {
                 b"target" => terms.target = self.value()?,
                 b"direction" => {

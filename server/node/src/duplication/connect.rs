@@ -17,12 +17,15 @@ use tandem_link::Backoff;
 use tandem_link::duplication::{Flow, Key};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 /// Longest delay between two attempts. A connection that has lasted longer is replaced at once.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Number of concurrent handshakes with a cluster. It refuses too many from one address.
+const OPENING_MAX: usize = 16;
 const PURPOSE_BYTES_MAX: usize = 4 << 10;
 
 /// First frame of a connection, as JSON.
@@ -126,17 +129,24 @@ async fn dial(gateway: &Arc<Gateway>, remote: &str) -> Result<()> {
 
 async fn dial_flows(gateway: &Arc<Gateway>, address: &(String, u16), ends: &Ends) -> Result<()> {
     let (mut plan, mut tasks) = (gateway.plan.subscribe(), Tasks::new());
+    let turns = Arc::new(Semaphore::new(OPENING_MAX));
     loop {
         let mut flows = plan.borrow_and_update().flows.clone();
         flows.retain(|flow| flow.remote == ends.remote);
         tasks.follow(flows, |flow| {
-            dial_flow(Arc::clone(gateway), address.clone(), ends.clone(), flow)
+            let route = (address.clone(), ends.clone());
+            dial_flow(Arc::clone(gateway), route, Arc::clone(&turns), flow)
         });
         plan.changed().await?;
     }
 }
 
-async fn dial_flow(gateway: Arc<Gateway>, address: (String, u16), ends: Ends, flow: Flow) {
+async fn dial_flow(
+    gateway: Arc<Gateway>,
+    (address, ends): ((String, u16), Ends),
+    turns: Arc<Semaphore>,
+    flow: Flow,
+) {
     let purpose = Purpose::Data {
         database: flow.target,
         target: flow.database,
@@ -144,12 +154,10 @@ async fn dial_flow(gateway: Arc<Gateway>, address: (String, u16), ends: Ends, fl
     };
     repeat(|| async {
         let session = async {
-            Box::pin(data::run(
-                &gateway,
-                &flow,
-                open(&address, &ends, &purpose).await?,
-            ))
-            .await
+            let turn = turns.acquire().await?;
+            let line = open(&address, &ends, &purpose).await?;
+            drop(turn);
+            Box::pin(data::run(&gateway, &flow, line)).await
         };
         if let Err(error) = session.await {
             data::note_failure(&gateway, &flow, &error);

@@ -39,20 +39,18 @@ fn introduce(east: &Site, (west, port): (&Site, &str)) {
     west.client().ok(&["DUP", "REMOTE", "east", "KEY", KEY]);
 }
 
-/// Repeats a `DUP` command for each partition until it is accepted.
+/// Repeats one `DUP` command for all partitions until it is accepted.
 pub(super) fn for_all(gateway: &Site, verb: &str, rest: &[&str]) {
-    for partition in (0..PARTITIONS).map(|it| it.to_string()) {
-        let command = [&["DUP", verb, &partition], rest].concat();
-        until(&command.join(" "), || {
-            match gateway.client().call(&command) {
-                Value::Error(text) => {
-                    assert!(text.starts_with("TRYAGAIN"), "{text}");
-                    false
-                }
-                _ => true,
-            }
-        });
-    }
+    let all = (0..PARTITIONS).map(|it| format!("{verb} {it} {}", rest.join(" ")));
+    let line = format!("DUP {}", all.collect::<Vec<_>>().join(" AND "));
+    until(&line, || {
+        let reply = gateway.client().line(&line);
+        assert!(
+            reply.contains("OK") || reply.contains("TRYAGAIN"),
+            "{reply}"
+        );
+        !reply.contains("TRYAGAIN")
+    });
 }
 
 fn duplications(gateway: &Site) -> Vec<DuplicationStatus> {
@@ -323,6 +321,12 @@ fn clusters_that_would_misplace_keys_are_refused() {
     let error =
         |client: &mut Client, line: &str| client.error(&line.split(' ').collect::<Vec<_>>());
     assert!(error(&mut e0.client(), "DUP ADD 0 west TARGET 1").contains("leave out TARGET"));
+    let before = duplications(&e0)[0].id;
+    let partly_wrong = format!("DUP REMOVE 0 {before} AND REMOVE 1 0");
+    assert!(error(&mut e0.client(), &partly_wrong).contains("not found"));
+    assert_eq!(duplications(&e0)[0].id, before);
+    assert!(error(&mut e0.client(), "DUP FORGET west AND LIST").contains("AND joins only"));
+    assert!(error(&mut e0.client(), "DUP FORGET west AND").contains("unknown subcommand"));
     assert!(error(&mut e1.client(), "DUP CLUSTER east").contains("shard 0"));
     assert!(error(&mut e1.client(), "TANDEM SHARDS RELAY other 1").contains("does not take"));
 }
