@@ -201,7 +201,7 @@ impl Planner {
                     why.trim_start_matches(TRY_AGAIN)
                 });
             let pending = (!switches.is_empty()).then_some(why);
-            report.describe_writer(spec, found, pending, now_ms);
+            report.describe_writer(&spec.writer, found, pending, now_ms);
         }
         plan.reports.push(report);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use tandem_api::condition::rfc3339;
-use tandem_api::duplication::{DatabaseStatus, DuplicationSpec, DuplicationStatus};
+use tandem_api::duplication::{DatabaseStatus, DuplicationStatus};
 use tandem_api::{Condition, ConditionStatus, Duplication};
 use tandem_proto::status::duplication::{self as server, Phase};
 
@@ -149,12 +149,12 @@ impl Report {
     /// Sets the conditions of the writer. `pending` says why a change has not been accepted yet.
     pub(super) fn describe_writer(
         &mut self,
-        spec: &DuplicationSpec,
+        wanted: &str,
         found: &RemoteView<'_>,
         pending: Option<&str>,
         now_ms: u64,
     ) {
-        let (wanted, current) = (&spec.writer, writers(found));
+        let current = writers(found);
         let mut waits = found.duplications.iter().map(|one| &one.writer.waits_for);
         let progress = match (pending, waits.find(|what| !what.is_empty())) {
             (Some(why), _) => Some((
@@ -162,11 +162,6 @@ impl Report {
                 format!("The switchover to {wanted} has not begun: {why}"),
             )),
             (None, Some(what)) => Some(("Waiting", format!("The switchover has begun: {what}"))),
-            // The other operator switches the partitions over one by one.
-            (None, None) if spec.source.is_sharded() && current.contains(',') => Some((
-                "Waiting",
-                format!("The switchover has begun: the partitions have the writers {current}"),
-            )),
             (None, None) => None,
         };
         let is_switching = progress.is_some();
@@ -185,7 +180,7 @@ impl Report {
             None,
             now_ms,
         );
-        let is_moved = !is_switching && current != *wanted;
+        let is_moved = !is_switching && current != wanted;
         let why = if is_moved {
             let message = format!(
                 "spec.writer is {wanted}, but the writer was changed to {current} elsewhere; update spec.writer"

@@ -404,18 +404,3 @@ fn an_object_that_names_a_shard_has_no_effect() {
     world.declared.objects.push(right);
     assert!(world.after(1)[0].starts_with("ADD 1 tj "));
 }
-
-#[test]
-fn a_switchover_from_elsewhere_lasts_until_the_last_partition() {
-    let mut world = World::sharded();
-    let mut second = world.database().clone();
-    (second.terms.database, second.terms.target) = (1, 1);
-    world.cluster().duplications.push(second);
-    assert_eq!(world.after(1), NOTHING);
-    for (partition, reason, events) in [(0, "Waiting", 0), (1, "Settled", 1)] {
-        world.cluster().duplications[partition].writer.cluster = Some("tj".into());
-        assert_eq!(world.after(1), NOTHING);
-        assert_eq!(world.reason("SwitchingOver"), reason);
-        assert_eq!(world.last.reports[0].events.len(), events);
-    }
-}
