@@ -139,6 +139,25 @@ impl Catalog {
                 .entry(id)
                 .and_modify(|one| one.had_data = true);
         }
+        if facts.sharding.is_some() {
+            self.spread_data();
+        }
+    }
+
+    /// Lets data in one partition count for all that have not started. Clients see them as one database, and would
+    /// flush the other cluster through those that have.
+    fn spread_data(&mut self) {
+        let unstarted = self.active().filter(|one| self.partner(one.id).is_none());
+        let (filled, empty): (Vec<_>, Vec<_>) = unstarted.partition(|one| one.had_data);
+        let remotes: BTreeSet<_> = filled.iter().map(|one| &one.terms.remote).collect();
+        let affected = empty
+            .iter()
+            .filter(|one| remotes.contains(&one.terms.remote));
+        for id in affected.map(|one| one.id).collect::<Vec<_>>() {
+            self.definitions
+                .entry(id)
+                .and_modify(|one| one.had_data = true);
+        }
     }
 
     /// Records what both sides hold when a copy begins. If the other side was rebuilt, there is more to copy than when

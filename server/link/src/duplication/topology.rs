@@ -124,9 +124,18 @@ impl Catalog {
             )
         })?;
         if would_mix(&self.edge(definition), mirror) {
+            let (both, unit) = match self.summaries.get(remote) {
+                Some(it) if it.partitions.is_some() => {
+                    (format!("this cluster and {remote}"), "cluster")
+                }
+                _ => (
+                    format!("database {database} here and database {target} of {remote}"),
+                    "database",
+                ),
+            };
             return Err(format!(
-                "database {database} here and database {target} of {remote} both have data; allow \
-                 them to be merged (`MERGE`, or `onExisting: Merge`), or use an unused database"
+                "{both} both have data; allow them to be merged (`MERGE`, or `onExisting: Merge`), or use an \
+                 unused {unit}"
             ));
         }
         let own = (self.name.as_str(), *database);

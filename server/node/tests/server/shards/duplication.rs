@@ -330,3 +330,28 @@ fn clusters_that_would_misplace_keys_are_refused() {
     assert!(error(&mut e1.client(), "DUP CLUSTER east").contains("shard 0"));
     assert!(error(&mut e1.client(), "TANDEM SHARDS RELAY other 1").contains("does not take"));
 }
+
+#[test]
+fn no_partition_starts_while_both_clusters_have_data_in_any() {
+    let ([e0, e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
+    Cluster::named("east", &[&e0, &e1]);
+    Cluster::named("west", &[&w0]);
+    e1.client().ok(&["SET", &key_of(1), "kept"]);
+    w0.client().ok(&["SET", &key_of(2), "stray"]);
+    introduce(&e0, (&w0, &port));
+    for_all(&e0, "ADD", &["west"]);
+    for_all(&w0, "ADD", &["east"]);
+    for gateway in [&e0, &w0] {
+        until("all partitions are refused", || {
+            let is_refused = |it: &DuplicationStatus| it.reason.contains("both have data");
+            duplications(gateway).iter().all(is_refused)
+        });
+    }
+    w0.client().ok(&["FLUSHALL"]);
+    for_all(&w0, "ADD", &["east", "MERGE"]);
+    await_streaming(&e0);
+    for gateway in [&w0, &e0] {
+        await_value(gateway, &key_of(1), "kept");
+    }
+    assert_eq!(e0.client().integer(&["EXISTS", &key_of(2)]), 0);
+}
