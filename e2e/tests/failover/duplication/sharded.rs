@@ -189,8 +189,11 @@ fn sharded_clusters_share_all_writes_through_moves_failovers_and_a_switchover() 
         let refused = router.ask(&["DEL", &key]).unwrap_err().to_string();
         assert!(refused.starts_with("READONLY"), "{refused}");
     }
-    let ready = &bj.report().unwrap().status.conditions[0];
-    assert_eq!(ready.reason, "WriterElsewhere");
+    wait_for("bj to name the other writer", HEAL_TIMEOUT, || {
+        let ready = &bj.report()?.status.conditions[0];
+        Ok((ready.reason == "WriterElsewhere").then_some(()))
+    })
+    .unwrap();
     let writes = load.acknowledged.into_inner();
     story.says(format_args!(
         "{writes} acknowledged writes are on both sides"

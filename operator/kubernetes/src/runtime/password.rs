@@ -2,7 +2,8 @@
 //! changed Secret is applied to the running instances.
 //!
 //! A rotation has three phases. All instances first accept both passwords, then use the new one on their links, and
-//! later reject the old one. No link is ever refused, and clients have time to follow.
+//! later reject the old one. No link is ever refused, and clients have time to follow. Only a shard does not
+//! wait for an unreachable instance before the second phase, because it has to keep up with the other shards.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

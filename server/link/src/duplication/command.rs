@@ -40,6 +40,16 @@ pub enum Command {
     All(Vec<Command>),
 }
 
+impl Command {
+    /// Whether it adds or changes a connection to another cluster.
+    pub fn connects(&self) -> bool {
+        match self {
+            Self::All(all) => all.iter().any(Self::connects),
+            _ => matches!(self, Self::Remote(..) | Self::Add { .. }),
+        }
+    }
+}
+
 /// Reason why a command was refused. The text is the complete RESP error.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {

@@ -21,7 +21,7 @@ use tokio::io::DuplexStream;
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
-/// Time for which the session of a partition collects records. A shard has too many sessions to wake each for every write.
+/// Time for which the session of a partition collects records. A shard has too many to wake each for every write.
 const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;

@@ -1,4 +1,4 @@
-//! Collects the facts on which commands and the catalog decide: from this instance, from other shards and from other clusters.
+//! Collects facts from this instance, other shards and other clusters, and runs commands on them.
 
 use super::gateway::{Gateway, ShardReport};
 use crate::base::machine::now;
@@ -24,9 +24,7 @@ impl Gateway {
         let instance = &self.shared.instance;
         let _no_swap = instance.swapping.lock();
         // The records of a swap would renumber the databases of the other cluster.
-        if matches!(command, Command::Remote(..) | Command::Add { .. })
-            && instance.store.numberings().current().has_swapped()
-        {
+        if command.connects() && instance.store.numberings().current().has_swapped() {
             let text = "a data set in which SWAPDB has run cannot be duplicated; restore a backup into a new one";
             return Ok(Err(CommandError::Invalid(text.to_owned())));
         }

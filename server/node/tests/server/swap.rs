@@ -253,7 +253,9 @@ fn other_masters_duplications_and_quorums_exclude_a_swap() {
     client.expect(&[("DUP CLUSTER east", "OK"), (&remote, "OK")]);
     assert!(refusal(&site).contains("with duplications"));
     client.expect(&[("DUP FORGET west", "OK"), ("SWAPDB 0 1", "OK")]);
-    assert!(client.line(&remote).contains("SWAPDB has run"));
+    for line in [&remote, &remote.replace("DUP", "DUP CLUSTER east AND")] {
+        assert!(client.line(line).contains("SWAPDB has run"));
+    }
 
     let mut sites = [(); 3].map(|()| Site::prepare(&[]));
     let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));

@@ -129,8 +129,15 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
         .flat_map(|key| [e0.port, w0.port].map(|port| (key, Follower::new(port))))
         .collect();
     let mut sum = 100;
-    let failures_before = [&e0, &w0].map(|it| duplications(it)[3].traffic.failures);
+    let traffic = || [&e0, &w0].map(|it| duplications(it)[3].traffic);
+    let mut failures_before = [0; 2];
     let moves = || {
+        until("partition 3 is sent in both directions", || {
+            traffic()
+                .iter()
+                .all(|it| it.shipped_records.min(it.received_records) > 0)
+        });
+        failures_before = traffic().map(|it| it.failures);
         let added = add_shard(&mut east, &e2);
         east.relocate(1, added);
         west.relocate(1, 0);
@@ -163,7 +170,7 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
         );
     }
 
-    let failures = [&e0, &w0].map(|it| duplications(it)[3].traffic.failures);
+    let failures = traffic().map(|it| it.failures);
     assert_eq!(failures, failures_before, "partition 3 has not moved");
 
     // Cleaning up waits for the members, which must be the shards that have the partition now.
