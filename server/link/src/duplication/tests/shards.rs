@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use tandem_merge::Origin;
 use tandem_proto::status::duplication::{Direction, Phase, Terms};
 
-/// Returns two connected clusters in which `a` is the writer, and the id of its duplication.
-fn connected() -> (World, u64) {
+/// Returns two connected clusters in which `a` is the writer, and the ids of their duplications.
+fn connected() -> (World, [u64; 2]) {
     let mut world = World::new(&[&[1], &[2]]);
-    let [id, _] = world.duplicate((0, 0), (1, 0), false);
+    let ids = world.duplicate((0, 0), (1, 0), false);
     world.settle();
     world.run(0, writer("a")).unwrap();
     world.settle();
-    (world, id)
+    (world, ids)
 }
 
 fn writer(name: &str) -> Command {
@@ -129,14 +129,17 @@ fn a_gateway_that_has_lost_changes_gets_them_back_from_a_shard() {
 
 #[test]
 fn a_shard_that_has_missed_a_removal_brings_back_neither_the_duplication_nor_its_writer() {
-    let (mut world, id) = connected();
+    let (mut world, ids) = connected();
     world.run(0, writer("b")).unwrap();
     let mut shard = Catalog::default();
     shard.follow(&world.instances[0].catalog.extract());
     let old = shard.extract();
-    world
-        .run(0, Command::Change(0, id, Phase::Removed))
-        .unwrap();
+    for (at, id) in ids.into_iter().enumerate() {
+        world
+            .run(at, Command::Change(0, id, Phase::Removed))
+            .unwrap();
+    }
+    world.settle();
     world.run(0, add(0)).unwrap();
     let gateway = &mut world.instances[0].catalog;
     gateway.recover(&old);
