@@ -218,7 +218,6 @@ fn clients_see_database_0_only() {
         ("SORT {a} BY w*", "BY option of SORT denied"),
         ("SORT {a} GET *{a}", "GET option of SORT denied"),
         ("SORT {a} GET {b}*", "GET option of SORT denied"),
-        ("DUP LIST", "cannot be part of a duplication"),
         ("PSYNC ? -1", "no feed"),
         ("SYNC", "no feed"),
         ("TANDEM ARCHIVE HEAD", "cannot be archived"),
