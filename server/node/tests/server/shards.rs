@@ -10,6 +10,7 @@ mod moves;
 
 use crate::support::{Client, Site, until};
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{
@@ -127,6 +128,15 @@ impl Cluster {
     fn relocate(&mut self, partition: u32, to: u32) {
         self.order(partition, to);
         self.complete(partition);
+    }
+}
+
+/// Sets a flag when it is dropped, so that a panic ends the threads of a scope too.
+struct Stop<'a>(&'a AtomicBool);
+
+impl Drop for Stop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Two sharded clusters duplicate their partitions, while those move on both sides.
 
-use super::{Cluster, Follower, PARTITIONS, address, key_of, keys_of, words};
+use super::{Cluster, Follower, PARTITIONS, Stop, address, key_of, keys_of, words};
 use crate::support::{Client, Site, converged, free_port, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -95,12 +95,6 @@ fn is_readonly(reply: &Value) -> bool {
 
 /// Repeats `step` in another thread while `change` runs.
 fn during(change: impl FnOnce(), mut step: impl FnMut() + Send) {
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
     let is_over = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(move || {

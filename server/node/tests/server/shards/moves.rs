@@ -1,6 +1,6 @@
 //! Partitions move between shards of each kind, and come back.
 
-use super::{Cluster, Follower, SHARD, address, key_of, keys_of, words};
+use super::{Cluster, Follower, SHARD, Stop, address, key_of, keys_of, words};
 use crate::quorum::group;
 use crate::support::{Site, converged, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -51,12 +51,6 @@ fn outgrow_log(site: &Site, partition: u32) {
 
 /// Increments a counter in each of two partitions while `change` runs. Every command must count exactly once.
 fn under_load(port: u16, change: impl FnOnce()) {
-    struct Stop<'a>(&'a AtomicBool);
-    impl Drop for Stop<'_> {
-        fn drop(&mut self) {
-            self.0.store(true, Ordering::Relaxed);
-        }
-    }
     let is_over = &AtomicBool::new(false);
     std::thread::scope(|scope| {
         for partition in [0, 1] {
