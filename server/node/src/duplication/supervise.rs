@@ -42,10 +42,9 @@ async fn supervise(gateway: Arc<Gateway>) {
             ),
         }
         let origin = shared.own();
-        let Plan {
-            remotes, shards, ..
-        } = gateway.plan.borrow().clone();
-        briefers.follow(shards, |(shard, _)| {
+        let remotes = gateway.plan.borrow().remotes.clone();
+        let others = gateway.plan.borrow().shards.clone();
+        briefers.follow(others, |(shard, _)| {
             shards::keep_briefing(Arc::clone(&gateway), shard)
         });
         let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());
