@@ -78,15 +78,16 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
     }
 
     gate.hold_syncs("db1");
-    for database in ["1", "0"] {
-        client.ask(&["SELECT", database]);
-        client.ask(&["SET", "k", "after"]);
-    }
-    let log = |number| Arc::clone(&site.database(number).log);
-    until("the other database's sync", || {
-        gate.is_reached() && log(0).durable() == log(0).written()
+    let [last, held] = [0, 1].map(|number| site.database(number));
+    let before = last.log.written();
+    // In one piece, because the server runs no further input while it withholds a reply.
+    client.send(b"SELECT 1\r\nSET k after\r\nSELECT 0\r\nSET k after\r\n");
+    until("both writes", || {
+        gate.is_reached() && last.log.written() > before
     });
-    assert!(log(1).durable() < log(1).written());
+    // The sync thread may have passed this database before the write, and waits at the gate now.
+    assert!(last.sync().expect("syncs") > before);
+    assert!(held.log.durable() < held.log.written());
     assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..4 {
@@ -151,6 +152,16 @@ fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
             rounds > begun.elapsed().as_secs() + 3
         });
     }
+}
+
+#[test]
+#[should_panic(expected = "the failure")]
+fn a_test_fails_instead_of_hanging_while_its_server_waits_at_the_gate() {
+    let (site, gate) = on_gate(&[]);
+    gate.hold_writes("log");
+    site.client().ask(&["SET", "k", "v"]);
+    until("a write to the log", || gate.is_reached());
+    panic!("the failure");
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::io::Write as _;
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 use tandem_config::Config;
 use tandem_node::base::machine::Machine;
@@ -95,10 +95,19 @@ impl Site {
         self.running = Some(running);
     }
 
-    /// Shuts the server down cleanly.
+    /// Shuts the server down cleanly. A test that has failed does not wait for that, because its server may be stuck.
     pub(crate) fn end(&mut self) {
-        if let Some(running) = self.running.take() {
+        let Some(running) = self.running.take() else {
+            return;
+        };
+        let (stopped, has_stopped) = mpsc::channel();
+        std::thread::spawn(move || {
             running.stop();
+            _ = stopped.send(());
+        });
+        if !std::thread::panicking() {
+            let waited = has_stopped.recv_timeout(3 * TIMEOUT);
+            waited.expect("the server stops");
         }
     }
 
