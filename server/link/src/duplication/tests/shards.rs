@@ -173,3 +173,19 @@ fn keys_that_are_written_before_a_read_only_copy_has_closed_count_as_its_data() 
     let reason = catalog.reason(catalog.active().next().unwrap());
     assert!(reason.is_some_and(|it| it.contains("both have data")));
 }
+
+#[test]
+fn the_time_without_confirmation_continues_while_a_partition_is_between_shards() {
+    let (mut world, [id, _]) = connected();
+    world.write(0);
+    let (mut facts, catalog) = (world.facts(0), &mut world.instances[0].catalog);
+    catalog.confirm(&facts);
+    let begun = facts.now_ms;
+    assert_eq!(catalog.progress[&id].stalled_since_ms, Some(begun));
+
+    facts.now_ms += 1_000;
+    facts.sharding = Some(Sharding::default());
+    facts.own.clear();
+    catalog.confirm(&facts);
+    assert_eq!(catalog.progress[&id].stalled_since_ms, Some(begun));
+}
