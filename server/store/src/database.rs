@@ -247,6 +247,12 @@ impl Database {
         (bytes + self.side_bytes.load(Ordering::Relaxed), unsaved)
     }
 
+    /// Estimates the bytes that all objects need on disk, without the log.
+    pub fn state_bytes(&self) -> u64 {
+        let (_, unsaved) = self.cells.memory();
+        self.cells.tree().disk_bytes() + unsaved.dirty as u64
+    }
+
     /// Whether some records are known of but not held.
     pub fn has_holes(&self) -> bool {
         self.holes.load(Ordering::Acquire)

@@ -30,6 +30,7 @@ pub(crate) mod tests;
 
 pub use full_resync::FullResync;
 pub use packed::{KeyState, PackedObjects, pack_object};
+pub use room::SPARE_BYTES;
 pub use source::{Chunk, Source};
 
 /// Handling of the receiver's existing state.

@@ -4,7 +4,7 @@ use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
 use crate::base::publication::Topic;
 use crate::duplication;
-use crate::moves::{self, leave};
+use crate::moves::{self, definitions, leave};
 use crate::replication::backup::Transfer;
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
@@ -36,13 +36,11 @@ pub(super) fn run(
     let (server, shared) = (Arc::clone(server), Arc::clone(shared));
     let transfer = Arc::clone(session.transfer.get_or_insert_default());
     Flow::Spawn(Box::pin(async move {
-        let answer = answer(&server, &shared, &transfer, command).await;
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        match answer {
-            Ok(Some(text)) => reply.bulk(&text),
-            Ok(None) => reply.ok(),
-            Err(error) => reply.error_display(format_args!("ERR {error:#}")),
+        if let Err(error) = answer(&server, &shared, &transfer, command, &mut reply).await {
+            reply.rewind(0);
+            reply.error_display(format_args!("ERR {error:#}"));
         }
         bytes
     }))
@@ -53,7 +51,8 @@ async fn answer(
     shared: &Arc<Shared>,
     transfer: &Mutex<Transfer>,
     command: ShardsCommand,
-) -> Result<Option<Vec<u8>>> {
+    reply: &mut Reply<'_>,
+) -> Result<()> {
     ensure!(
         server.instance.shards.is_enabled(),
         "this instance is not part of a shard; start it with `cluster-enabled yes`"
@@ -61,9 +60,18 @@ async fn answer(
     match command {
         ShardsCommand::Status => {
             let status = block_in_place(|| moves::status(server, shared));
-            Ok(Some(serde_json::to_vec(&status)?))
+            reply.bulk(&serde_json::to_vec(&status)?);
         }
-        ShardsCommand::Set(new) => block_in_place(|| moves::assign(shared, &new)).map(|()| None),
+        ShardsCommand::Set(new) => {
+            block_in_place(|| moves::assign(shared, &new))?;
+            reply.ok();
+        }
+        ShardsCommand::Size(id) => {
+            reply.integer(block_in_place(|| leave::size(&server.instance, &id))? as i64);
+        }
+        ShardsCommand::Definitions(id) => {
+            block_in_place(|| definitions::list(&server.instance, &id, reply))?;
+        }
         ShardsCommand::Pull(id, received) => {
             let begun = match std::mem::take(&mut *transfer.lock()) {
                 Transfer::Partition(tunnel) => Some(*tunnel),
@@ -71,7 +79,7 @@ async fn answer(
             };
             let (tunnel, piece) = leave::pull(shared, begun, &id, &received).await?;
             *transfer.lock() = Transfer::Partition(tunnel.into());
-            Ok(Some(piece))
+            reply.bulk(&piece);
         }
         ShardsCommand::Publish(cluster, messages) => {
             let layout = server.instance.shards.layout();
@@ -83,15 +91,18 @@ async fn answer(
             for (channel, payload) in &messages {
                 publish_in_group(server, SYSTEM, Topic::Channel, (channel, payload));
             }
-            Ok(None)
+            reply.ok();
         }
-        ShardsCommand::Give(id, version) => block_in_place(|| match &*transfer.lock() {
-            Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id, version),
-            _ => leave::give(shared, None, &id, version),
-        })
-        .map(|()| None),
+        ShardsCommand::Give(id, version) => {
+            block_in_place(|| match &*transfer.lock() {
+                Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id, version),
+                _ => leave::give(shared, None, &id, version),
+            })?;
+            reply.ok();
+        }
         ShardsCommand::Relay(cluster, shard) => bail!(
             "this instance does not take the writes of shard {shard} in the cluster {cluster}"
         ),
     }
+    Ok(())
 }

@@ -1,24 +1,25 @@
 //! The new shard's part in a move: it follows the old one, and asks for the partition when it has caught up.
 
-use super::group;
 use super::leave::PIECE_BYTES;
+use super::{definitions, group};
 use crate::base::machine::now;
-use crate::instance::caller::Caller;
+use crate::instance::caller::{CallError, Caller};
 use crate::instance::shards::Layout;
 use crate::replication::shared::Shared;
 use crate::replication::single;
 use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_link::shards::Place;
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
 use tandem_proto::status::LinkState;
-use tandem_store::Database;
+use tandem_proto::{Address, Value};
+use tandem_store::resync::SPARE_BYTES;
+use tandem_store::{Database, SYSTEM};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -84,6 +85,7 @@ struct Carrier<'a> {
 
 impl Carrier<'_> {
     async fn run(mut self, mut pipe: DuplexStream) -> Result<()> {
+        self.check_room().await?;
         let mut is_given = false;
         loop {
             let mut piece = Vec::with_capacity(PIECE_BYTES / 16);
@@ -96,11 +98,53 @@ impl Carrier<'_> {
             let reply = self
                 .call(ShardsCommand::Pull(self.id.clone(), piece))
                 .await?;
-            if pipe.write_all(&reply).await.is_err() {
+            let piece = reply.as_bytes().context("the reply is not a piece")?;
+            if pipe.write_all(piece).await.is_err() {
                 return Ok(());
             }
             is_given = is_given || self.ask().await?;
         }
+    }
+
+    /// Whether the old shard has stopped serving the partition.
+    fn is_due(&self) -> bool {
+        let place = |it: Arc<Layout>| it.places[self.id.partition as usize];
+        let place = self.shared.instance.shards.layout().map(place);
+        matches!(place, Some(Place::Due { .. }))
+    }
+
+    /// Fails if the copy would fill the volume, which would stop the writes of all partitions here.
+    async fn check_room(&mut self) -> Result<()> {
+        if self.is_due() {
+            return Ok(());
+        }
+        let reply = self.call(ShardsCommand::Size(self.id.clone())).await?;
+        let size = reply.as_integer().context("the reply is not a size")? as u64;
+        let store = &self.shared.instance.store;
+        let (copied, space) = block_in_place(|| {
+            let copied = store.get(self.id.partition).map(|it| it.state_bytes());
+            (copied.unwrap_or(0), store.space())
+        });
+        let needed = size.saturating_sub(copied).saturating_add(SPARE_BYTES);
+        ensure!(
+            space?.free_bytes >= needed,
+            "the new shard needs {} MiB of free space for it; enlarge its volumes",
+            needed.div_ceil(1 << 20)
+        );
+        Ok(())
+    }
+
+    /// Takes over the old shard's definitions if this is the first partition. Names an instance that lacks them.
+    async fn inherit(&mut self) -> Result<Option<String>> {
+        let instance = &self.shared.instance;
+        if (0..instance.store.count()).any(|it| instance.shards.serves(it)) {
+            return Ok(None);
+        }
+        let command = ShardsCommand::Definitions(self.id.clone());
+        let reply = self.call(command).await?;
+        block_in_place(|| definitions::mirror(self.server, &reply))?;
+        let system = instance.store.open_stored(SYSTEM)?;
+        Ok(group::find_lacking(self.shared, |it| it.reaches(system)))
     }
 
     /// Asks for the partition if the whole shard is ready for it. Returns whether the old shard has agreed.
@@ -111,10 +155,10 @@ impl Carrier<'_> {
         else {
             return Ok(false);
         };
-        let is_due = |it: Arc<Layout>| matches!(it.places[number as usize], Place::Due { .. });
-        // Even then it asks, because the old shard may have lost its mark in a failover.
-        let is_due = instance.shards.layout().is_some_and(is_due);
-        if let Some(reason) = self.obstacle(upstream, database).filter(|_| !is_due) {
+        // Even if it is due, this asks, because the old shard may have lost its mark in a failover.
+        if !self.is_due()
+            && let Some(reason) = self.obstacle(upstream, database).await?
+        {
             arrivals.explain(number, &reason);
             return Ok(false);
         }
@@ -123,10 +167,8 @@ impl Carrier<'_> {
         // The old shard sends its clients here before its mark arrives.
         arrivals.set_asked(number, true);
         instance.shards.changed.notify_one();
-        let give = AdminCommand::Shards(ShardsCommand::Give(self.id.clone(), version));
         let answer = self
-            .caller
-            .call(instance, &give.to_args(), CALL_TIMEOUT)
+            .call(ShardsCommand::Give(self.id.clone(), version))
             .await;
         arrivals.set_asked(number, answer.is_ok());
         match answer {
@@ -139,22 +181,26 @@ impl Carrier<'_> {
         }
     }
 
-    fn obstacle(&self, upstream: &Upstream, database: &Database) -> Option<String> {
+    async fn obstacle(
+        &mut self,
+        upstream: &Upstream,
+        database: &Database,
+    ) -> Result<Option<String>> {
         let link = upstream.status();
         if link.state != LinkState::Streaming {
-            return Some(link.reason);
+            return Ok(Some(link.reason));
         }
-        group::straggler(self.shared, database).map(|name| format!("waiting for {name}"))
+        let lacking = match group::straggler(self.shared, database) {
+            None => self.inherit().await?,
+            straggler => straggler,
+        };
+        Ok(lacking.map(|name| format!("waiting for {name}")))
     }
 
-    async fn call(&mut self, command: ShardsCommand) -> Result<Vec<u8>> {
+    async fn call(&mut self, command: ShardsCommand) -> Result<Value, CallError> {
         let args = AdminCommand::Shards(command).to_args();
-        let reply = self.caller.call(&self.shared.instance, &args, CALL_TIMEOUT);
-        let reply = reply.await?;
-        Ok(reply
-            .as_bytes()
-            .context("the reply is not a piece")?
-            .to_vec())
+        let instance = &self.shared.instance;
+        self.caller.call(instance, &args, CALL_TIMEOUT).await
     }
 }
 

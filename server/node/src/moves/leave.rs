@@ -25,7 +25,7 @@ pub(super) const PIECE_BYTES: usize = 1 << 20;
 const PIECE_WAIT: Duration = Duration::from_millis(20);
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
-fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u32)> {
+pub(super) fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u32)> {
     ensure!(instance.is_writable(), "this instance is not a master");
     let layout = instance.shards.layout();
     let layout = layout.filter(|it| it.move_of(id.partition).as_ref() == Some(id));
@@ -37,6 +37,13 @@ fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u32)> {
         Some((layout, to))
     });
     found.context("the map of this shard does not order the move yet")
+}
+
+/// Returns the reply to `TANDEM SHARDS SIZE`.
+pub(crate) fn size(instance: &Instance, id: &Move) -> Result<u64> {
+    ordered(instance, id)?;
+    let database = instance.store.get(id.partition);
+    Ok(database.map_or(0, |it| it.state_bytes()))
 }
 
 /// Passes bytes of the receiver to its session, which begins with the first call, and returns the next bytes for it.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
-use tandem_store::disk::{Disk, DiskFile, RealDisk};
+use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 
 #[derive(Debug, Default)]
 struct State {
@@ -17,6 +17,8 @@ struct State {
     waiting: usize,
     /// Number of writes that succeed before the disk is full, or `None` for no limit.
     room: Option<usize>,
+    /// The free space that is reported, or `None` for no limit.
+    free_bytes: Option<u64>,
 }
 
 /// A disk behind a gate: by default, the real one.
@@ -44,6 +46,10 @@ impl Gate {
     /// Blocks syncs of files whose path contains this text.
     pub(crate) fn hold_syncs(&self, path: &'static str) {
         self.0.0.lock().held_syncs = Some(path);
+    }
+
+    pub(crate) fn report_free(&self, bytes: u64) {
+        self.0.0.lock().free_bytes = Some(bytes);
     }
 
     /// Whether a call is blocked.
@@ -147,6 +153,14 @@ impl Disk for Gate {
 
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         self.disk().read(path)
+    }
+
+    fn space(&self, _directory: &Path) -> io::Result<Space> {
+        let free_bytes = self.0.0.lock().free_bytes.unwrap_or(u64::MAX);
+        Ok(Space {
+            free_bytes,
+            ..Space::UNBOUNDED
+        })
     }
 
     fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {

@@ -5,6 +5,7 @@ mod commands;
 mod duplication;
 mod encrypted;
 mod failures;
+mod growth;
 mod messages;
 mod moves;
 
@@ -99,6 +100,18 @@ impl Cluster {
     fn status(&self, shard: u32) -> ShardStatus {
         let json = self.client(shard).text(&["TANDEM", "SHARDS", "STATUS"]);
         serde_json::from_str(&json).expect("a status")
+    }
+
+    /// Adds a shard without partitions, and returns its number.
+    fn add_shard(&mut self, primary: &Site) -> u32 {
+        let number = self.map.shards.len() as u32;
+        let shard = Shard {
+            primary: address(primary.port),
+            replicas: None,
+        };
+        self.map.shards.insert(number, shard);
+        self.publish();
+        number
     }
 
     fn order(&mut self, partition: u32, to: u32) {

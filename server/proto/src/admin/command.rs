@@ -66,6 +66,10 @@ pub enum ShardsCommand {
     Status,
     /// `SET assignment`: stores a map, which is given as JSON, unless a newer one is stored.
     Set(Assignment),
+    /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk.
+    Size(Move),
+    /// `DEFINITIONS move`: returns the function libraries and the stored users, each as an array of names and values.
+    Definitions(Move),
     /// `PULL move bytes`: exchanges bytes of the replication session that sends a partition to its new shard.
     Pull(Move, Vec<u8>),
     /// `GIVE move version`: stops serving the partition, if the session on this connection has caught up, and the new

@@ -60,8 +60,8 @@ pub enum ParseError {
     #[error("ERR use TANDEM ARCHIVE HEAD, READ [position], STORED progress or END")]
     ArchiveUsage,
     #[error(
-        "ERR use TANDEM SHARDS STATUS, SET assignment, PULL cluster partition move bytes, GIVE cluster partition move \
-         version, RELAY cluster shard or PUBLISH cluster (channel message)..."
+        "ERR use TANDEM SHARDS STATUS, SET assignment, SIZE move, DEFINITIONS move, PULL move bytes, GIVE move \
+         version, RELAY cluster shard or PUBLISH cluster (channel message)...; a move is: cluster partition number"
     )]
     ShardsUsage,
     #[error("ERR epoch is not a number")]
@@ -361,6 +361,12 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
     Some(match *args {
         [verb] if is(verb, "status") => ShardsCommand::Status,
         [verb, json] if is(verb, "set") => ShardsCommand::Set(serde_json::from_slice(json).ok()?),
+        [verb, cluster, partition, number] if is(verb, "size") => {
+            ShardsCommand::Size(id(cluster, partition, number)?)
+        }
+        [verb, cluster, partition, number] if is(verb, "definitions") => {
+            ShardsCommand::Definitions(id(cluster, partition, number)?)
+        }
         [verb, cluster, partition, number, bytes] if is(verb, "pull") => {
             ShardsCommand::Pull(id(cluster, partition, number)?, bytes.to_vec())
         }

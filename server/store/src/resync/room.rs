@@ -5,7 +5,7 @@ use crate::error::{ResyncError, StoreError};
 use std::path::Path;
 
 /// Bytes that must stay free for the log and other files.
-const SPARE_BYTES: u64 = 64 << 20;
+pub const SPARE_BYTES: u64 = 64 << 20;
 
 /// Fails unless the disk has room for `needed` bytes and the reserve.
 pub(super) fn check(disk: &dyn Disk, directory: &Path, needed: u64) -> Result<(), StoreError> {

@@ -109,8 +109,7 @@ impl Source {
 
     /// Estimates the size of all objects in bytes.
     pub fn bytes(&self) -> u64 {
-        let (_, unsaved) = self.database.memory();
-        self.database.cells.tree().disk_bytes() + unsaved.dirty as u64
+        self.database.state_bytes()
     }
 
     /// Packs the next objects, about `bytes_max` bytes of them, into `out`; `None` at the end.

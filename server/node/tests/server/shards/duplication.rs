@@ -72,17 +72,6 @@ fn connect(east: &Site, west: (&Site, &str)) {
     await_streaming(west.0);
 }
 
-fn add_shard(cluster: &mut Cluster, site: &Site) -> u32 {
-    let number = cluster.map.shards.len() as u32;
-    let shard = Shard {
-        primary: address(site.port),
-        replicas: None,
-    };
-    cluster.map.shards.insert(number, shard);
-    cluster.publish();
-    number
-}
-
 pub(super) fn await_value(site: &Site, key: &str, value: &str) {
     until(&format!("{key} is {value}"), || {
         Follower::new(site.port).call(&["GET", key]).as_str() == Some(value)
@@ -132,7 +121,7 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
                 .all(|it| it.shipped_records.min(it.received_records) > 0)
         });
         failures_before = traffic().map(|it| it.failures);
-        let added = add_shard(&mut east, &e2);
+        let added = east.add_shard(&e2);
         east.relocate(1, added);
         west.relocate(1, 0);
         east.order(0, 1);
@@ -203,7 +192,7 @@ fn one_cluster_writes_at_a_time_through_switchovers_and_moves() {
     // Two writers, or a new one that lacks a write, would repeat a number.
     let (mut clients, mut count) = ([e0.port, w0.port].map(Follower::new), 0);
     let changes = || {
-        let number = add_shard(&mut east, &added);
+        let number = east.add_shard(&added);
         for (writer, gateway, to) in [("west", &w0, (number, 0)), ("east", &e0, (1, 1))] {
             east.order(1, to.0);
             west.order(1, to.1);

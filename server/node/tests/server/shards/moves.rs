@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tandem_proto::shards::{ArrivalPhase, Partition, slot_of};
 use tandem_proto::value::Value;
 
-fn with_replica(server_id: &str) -> [Site; 2] {
+pub(super) fn with_replica(server_id: &str) -> [Site; 2] {
     let (primary, replica) = (Site::start(&short(server_id)), Site::start(&SHARD));
     replica
         .client()

@@ -1,0 +1,84 @@
+//! What a shard needs before it takes a partition: room, and the definitions that clients use.
+
+use super::moves::with_replica;
+use super::{Cluster, key_of, keys_of, words};
+use crate::gate::Gate;
+use crate::support::{Site, until};
+use std::sync::Arc;
+use tandem_node::base::machine::Machine;
+use tandem_proto::shards::ArrivalPhase;
+use tandem_store::resync::SPARE_BYTES;
+
+/// Creates a user and a function of this name. The function returns `result`.
+fn define(site: &Site, name: &str, result: i64) {
+    let mut client = site.client();
+    client.ok(&["ACL", "SETUSER", name, "on", ">secret", "~*", "+@all"]);
+    let body = format!("redis.register_function('{name}', function() return {result} end)");
+    let code = format!("#!lua name={name}\n{body}");
+    assert_eq!(client.text(&["FUNCTION", "LOAD", "REPLACE", &code]), name);
+}
+
+/// Calls the function of this name as the user of this name.
+fn call_as(site: &Site, name: &str, partition: u32) -> i64 {
+    let mut client = site.client();
+    client.ok(&["AUTH", name, "secret"]);
+    client.integer(&["FCALL", name, "1", &key_of(partition)])
+}
+
+#[test]
+fn a_shard_takes_over_functions_and_users_with_its_first_partition_only() {
+    let (old, [mut new, replica]) = (Site::start(&words("1")), with_replica("2"));
+    let mut cluster = Cluster::new(&[&old]);
+    let number = cluster.add_shard(&new);
+    define(&old, "app", 1);
+    define(&new, "app", 0);
+    define(&new, "stale", 0);
+    cluster.relocate(0, number);
+    assert_eq!(call_as(&new, "app", 0), 1);
+    new.client().expect(&[
+        ("ACL USERS", "[app default]"),
+        ("FUNCTION LIST LIBRARYNAME stale", "[]"),
+    ]);
+
+    // Clients reach the shard now, so its own definitions count.
+    define(&old, "app", 2);
+    cluster.relocate(1, number);
+    assert_eq!(call_as(&new, "app", 1), 1);
+
+    new.end();
+    replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!(call_as(&replica, "app", 0), 1);
+}
+
+#[test]
+fn a_partition_stays_until_the_new_shard_has_room_for_it() {
+    let (old, mut new, gate) = (
+        Site::start(&words("1")),
+        Site::prepare(&words("2")),
+        Gate::default(),
+    );
+    new.begin_on(Machine {
+        disk: Arc::new(gate.clone()),
+        ..Machine::default()
+    });
+    let mut cluster = Cluster::new(&[&old, &new]);
+    let mut client = old.client();
+    for key in keys_of(0).take(32) {
+        let mut value = vec![0; 64 << 10];
+        fastrand::fill(&mut value);
+        client.ok(&[b"SET", key.as_bytes(), &value]);
+    }
+    gate.report_free(SPARE_BYTES + (1 << 20));
+    cluster.order(0, 1);
+    until("the move waits", || {
+        let arrival = &cluster.status(1).arrivals[&0];
+        assert_eq!(arrival.phase, ArrivalPhase::Copying);
+        arrival.reason.ends_with("enlarge its volumes")
+    });
+    assert_eq!(new.database(0).last_record(), 0);
+    client.ok(&["SET", &key_of(0), "meanwhile"]);
+
+    gate.report_free(SPARE_BYTES + (8 << 20));
+    cluster.complete(0);
+    assert_eq!(new.client().text(&["GET", &key_of(0)]), "meanwhile");
+}
