@@ -66,12 +66,13 @@ async fn answer(
             block_in_place(|| moves::assign(shared, &new))?;
             reply.ok();
         }
-        ShardsCommand::Size(id) => {
-            reply.integer(block_in_place(|| leave::size(&server.instance, &id))? as i64);
-        }
-        ShardsCommand::Definitions(id) => {
-            block_in_place(|| definitions::list(&server.instance, &id, reply))?;
-        }
+        ShardsCommand::Size(id) => match block_in_place(|| leave::size(&server.instance, &id))? {
+            Some(bytes) => reply.integer(bytes as i64),
+            None => reply.null(),
+        },
+        ShardsCommand::Definitions(id) => block_in_place(|| {
+            definitions::list(&server.instance, transfer.lock().tunnel(), &id, reply)
+        })?,
         ShardsCommand::Pull(id, received) => {
             let begun = match std::mem::take(&mut *transfer.lock()) {
                 Transfer::Partition(tunnel) => Some(*tunnel),
@@ -94,10 +95,7 @@ async fn answer(
             reply.ok();
         }
         ShardsCommand::Give(id, version) => {
-            block_in_place(|| match &*transfer.lock() {
-                Transfer::Partition(tunnel) => leave::give(shared, Some(tunnel), &id, version),
-                _ => leave::give(shared, None, &id, version),
-            })?;
+            block_in_place(|| leave::give(shared, transfer.lock().tunnel(), &id, version))?;
             reply.ok();
         }
         ShardsCommand::Relay(cluster, shard) => bail!(

@@ -115,17 +115,19 @@ impl Carrier<'_> {
 
     /// Fails if the copy would fill the volume, which would stop the writes of all partitions here.
     async fn check_room(&mut self) -> Result<()> {
-        if self.is_due() {
-            return Ok(());
-        }
         let reply = self.call(ShardsCommand::Size(self.id.clone())).await?;
-        let size = reply.as_integer().context("the reply is not a size")? as u64;
+        // Without a size, the old shard has stopped serving it, and clients wait for the rest.
+        let Some(size) = reply.as_integer().filter(|_| !self.is_due()) else {
+            return Ok(());
+        };
         let store = &self.shared.instance.store;
         let (copied, space) = block_in_place(|| {
             let copied = store.get(self.id.partition).map(|it| it.state_bytes());
             (copied.unwrap_or(0), store.space())
         });
-        let needed = size.saturating_sub(copied).saturating_add(SPARE_BYTES);
+        let needed = (size as u64)
+            .saturating_sub(copied)
+            .saturating_add(SPARE_BYTES);
         ensure!(
             space?.free_bytes >= needed,
             "the new shard needs {} MiB of free space for it; enlarge its volumes",
@@ -134,16 +136,22 @@ impl Carrier<'_> {
         Ok(())
     }
 
-    /// Takes over the old shard's definitions if this is the first partition. Names an instance that lacks them.
+    /// Takes over the old shard's definitions if this is the first partition. Names an instance that differs.
     async fn inherit(&mut self) -> Result<Option<String>> {
         let instance = &self.shared.instance;
         if (0..instance.store.count()).any(|it| instance.shards.serves(it)) {
             return Ok(None);
         }
+        let system = instance.store.open_stored(SYSTEM)?;
+        // Another master may have mirrored earlier ones, which only go away if they are known here.
+        if let Some(name) = group::find_lacking(self.shared, |it| it.is_within(system)) {
+            return Ok(Some(name));
+        }
         let command = ShardsCommand::Definitions(self.id.clone());
         let reply = self.call(command).await?;
-        block_in_place(|| definitions::mirror(self.server, &reply))?;
-        let system = instance.store.open_stored(SYSTEM)?;
+        if reply != Value::Null {
+            block_in_place(|| definitions::mirror(self.server, &reply))?;
+        }
         Ok(group::find_lacking(self.shared, |it| it.reaches(system)))
     }
 

@@ -1,11 +1,13 @@
 //! The function libraries and stored users that a new shard takes over with its first partition.
 //!
 //! Clients send such changes to the shards that have slots. So until a shard has one, it mirrors the shard from which
-//! it copies, removals included: a volume that is used again must not bring back a deleted user.
+//! it copies, removals included: a volume that is used again must not bring back a deleted user. The old
+//! shard keeps the partition if they have changed since it listed them.
 
 use super::leave;
 use crate::auth::users;
 use crate::instance::Instance;
+use crate::replication::single::Tunnel;
 use crate::state::functions;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
@@ -32,12 +34,24 @@ fn read(locked: &Locked<'_>, key: &[u8]) -> Result<Fields, StoreError> {
 }
 
 /// Writes the reply to `TANDEM SHARDS DEFINITIONS`. Blocks.
-pub(crate) fn list(instance: &Instance, id: &Move, reply: &mut Reply<'_>) -> Result<()> {
+pub(crate) fn list(
+    instance: &Instance,
+    tunnel: Option<&mut Tunnel>,
+    id: &Move,
+    reply: &mut Reply<'_>,
+) -> Result<()> {
     leave::ordered(instance, id)?;
+    let tunnel = tunnel.context("no session has begun on this connection")?;
+    if !tunnel.take_change() && !tunnel.watches.is_empty() {
+        reply.null();
+        return Ok(());
+    }
     let system = instance.store.open_stored(SYSTEM)?;
     reply.array(KEYS.len());
     for key in KEYS {
-        let fields = read(&system.lock_one(key, instance.clock.now())?, key)?;
+        let mut locked = system.lock_one(key, instance.clock.now())?;
+        let fields = read(&locked, key)?;
+        tunnel.watches.push(locked.watch(key));
         reply.array(2 * fields.len());
         for (name, value) in &fields {
             reply.bulk(name);

@@ -39,11 +39,14 @@ pub(super) fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u3
     found.context("the map of this shard does not order the move yet")
 }
 
-/// Returns the reply to `TANDEM SHARDS SIZE`.
-pub(crate) fn size(instance: &Instance, id: &Move) -> Result<u64> {
+/// Returns the size of a partition that is still served here.
+pub(crate) fn size(instance: &Instance, id: &Move) -> Result<Option<u64>> {
     ordered(instance, id)?;
-    let database = instance.store.get(id.partition);
-    Ok(database.map_or(0, |it| it.state_bytes()))
+    let bytes = instance
+        .store
+        .get(id.partition)
+        .map_or(0, |it| it.state_bytes());
+    Ok(instance.shards.serves(id.partition).then_some(bytes))
 }
 
 /// Passes bytes of the receiver to its session, which begins with the first call, and returns the next bytes for it.
@@ -95,6 +98,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
         pipe,
         receiver,
         session: JoinSet::from_iter([session]),
+        watches: Vec::new(),
     }
 }
 
@@ -102,7 +106,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
 /// catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
     shared: &Shared,
-    tunnel: Option<&Tunnel>,
+    mut tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
 ) -> Result<()> {
@@ -111,6 +115,10 @@ pub(crate) fn give(
     if !matches!(layout.places[id.partition as usize], Place::Here { .. }) {
         return Ok(());
     }
+    ensure!(
+        !tunnel.as_mut().is_some_and(|it| it.take_change()),
+        "users or functions have just changed"
+    );
     let database = instance.store.open_stored(id.partition)?;
     let receiver = tunnel.and_then(|it| it.receiver.get());
     ensure!(

@@ -80,6 +80,15 @@ pub(crate) enum Transfer {
     Partition(Box<Tunnel>),
 }
 
+impl Transfer {
+    pub(crate) fn tunnel(&mut self) -> Option<&mut Tunnel> {
+        match self {
+            Self::Partition(tunnel) => Some(tunnel),
+            _ => None,
+        }
+    }
+}
+
 impl std::fmt::Debug for Transfer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Transfer").finish_non_exhaustive()

@@ -12,6 +12,7 @@ use super::wire::{read_frame, write_message};
 use crate::base::machine::now;
 use crate::instance::identity::Target;
 use anyhow::{Result, bail};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
@@ -29,6 +30,17 @@ pub(crate) struct Tunnel {
     /// Set after the handshake.
     pub(crate) receiver: Arc<OnceLock<Arc<Receiver>>>,
     pub(crate) session: JoinSet<Result<()>>,
+    /// Watches on keys of another database that the receiver has read.
+    pub(crate) watches: Vec<Arc<AtomicBool>>,
+}
+
+impl Tunnel {
+    /// Whether a watched key has changed. If so, the receiver has to read all again, and they are not watched any more.
+    pub(crate) fn take_change(&mut self) -> bool {
+        let has_changed = self.watches.iter().any(|it| it.load(Ordering::Relaxed));
+        self.watches.retain(|_| !has_changed);
+        has_changed
+    }
 }
 
 /// Returns the settings of a session. It has no timeout: only the carrier of the pipe sees whether a large frame is

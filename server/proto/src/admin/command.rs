@@ -66,9 +66,10 @@ pub enum ShardsCommand {
     Status,
     /// `SET assignment`: stores a map, which is given as JSON, unless a newer one is stored.
     Set(Assignment),
-    /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk.
+    /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk; null once it is given away.
     Size(Move),
-    /// `DEFINITIONS move`: returns the function libraries and the stored users, each as an array of names and values.
+    /// `DEFINITIONS move`: returns the function libraries and the stored users, each as an array of names and values;
+    /// null if the session on this connection has them already.
     Definitions(Move),
     /// `PULL move bytes`: exchanges bytes of the replication session that sends a partition to its new shard.
     Pull(Move, Vec<u8>),

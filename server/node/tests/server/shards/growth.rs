@@ -51,6 +51,30 @@ fn a_shard_takes_over_functions_and_users_with_its_first_partition_only() {
 }
 
 #[test]
+fn a_partition_is_not_given_to_a_shard_whose_definitions_are_outdated() {
+    let (old, mut new) = (Site::start(&words("1")), Site::start(&words("2")));
+    let mut cluster = Cluster::new(&[&old]);
+    cluster.map.partitions[0].to = Some(cluster.add_shard(&new));
+    // The test takes its place.
+    new.end();
+    cluster.map.epoch += 1;
+    cluster.send(0);
+    define(&old, "app", 1);
+    let (mut client, list) = (old.client(), "TANDEM SHARDS DEFINITIONS test 0 1");
+    client.text(&["TANDEM", "SHARDS", "PULL", "test", "0", "1", ""]);
+    assert!(client.line(list).contains("] [app "));
+    client.expect(&[
+        (list, "nil"),
+        ("ACL DELUSER app", "1"),
+        (
+            "TANDEM SHARDS GIVE test 0 1 0",
+            "ERR users or functions have just changed",
+        ),
+    ]);
+    assert!(client.line(list).ends_with("] []]"));
+}
+
+#[test]
 fn a_partition_stays_until_the_new_shard_has_room_for_it() {
     let (old, mut new, gate) = (
         Site::start(&words("1")),
@@ -79,6 +103,9 @@ fn a_partition_stays_until_the_new_shard_has_room_for_it() {
     client.ok(&["SET", &key_of(0), "meanwhile"]);
 
     gate.report_free(SPARE_BYTES + (8 << 20));
+    cluster.await_phase(0, ArrivalPhase::Complete);
+    // A session that resumes after the switch must not wait for room.
+    client.expect(&[("TANDEM SHARDS SIZE test 0 1", "nil")]);
     cluster.complete(0);
     assert_eq!(new.client().text(&["GET", &key_of(0)]), "meanwhile");
 }
