@@ -5,9 +5,11 @@
 //! client     a blocking RESP client that exposes the exact bytes of replies
 //! reference  a real Redis, random commands, and the comparison of replies
 //! child      runs the current test again in a child process
+//! stop       ends background threads when a test panics
 //! ```
 
 pub mod child;
 pub mod client;
 pub mod ports;
 pub mod reference;
+pub mod stop;

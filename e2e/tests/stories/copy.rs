@@ -12,6 +12,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_support::reference::Redis;
+use tandem_support::stop::Stop;
 
 use crate::duplication::site::ask;
 use crate::stage::{EQUAL_TIMEOUT, tool, wait_for_value};
@@ -181,8 +182,9 @@ fn under_writes<T>(source: Instance, body: impl FnOnce() -> Result<T>) -> Result
             }
             anyhow::Ok(())
         });
+        let stop = Stop(&is_done);
         let result = body();
-        is_done.store(true, Ordering::Relaxed);
+        drop(stop);
         writer
             .join()
             .expect("the writer does not panic")

@@ -18,6 +18,7 @@ use tandem_e2e::story::local::send;
 use tandem_e2e::story::{Sharded, Story};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 use tandem_proto::value::Value;
+use tandem_support::stop::Stop;
 
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, status_json, tandem};
 
@@ -172,11 +173,8 @@ fn sharded_clusters_share_all_writes_through_moves_failovers_and_a_switchover() 
     let routers = [&bj, &tj].map(Router::to);
     let outcome = std::thread::scope(|scope| {
         scope.spawn(|| load.run(routers));
-        // A panic must end the load too, or the scope would wait for it forever.
-        let running = scope.spawn(|| disturb(&story, &load, &mut bj, &mut tj));
-        let outcome = running.join();
-        load.is_over.store(true, SeqCst);
-        outcome.unwrap()
+        let _stop = Stop(&load.is_over);
+        disturb(&story, &load, &mut bj, &mut tj)
     });
     let outcome = outcome.and_then(|()| load.check(&bj).and(load.check(&tj)));
     if let Err(error) = outcome {

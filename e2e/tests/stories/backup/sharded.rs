@@ -11,6 +11,7 @@ use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{
     ArrivalPhase, Assignment, Map, Partition, Shard, ShardStatus, partition_of, slot_of,
 };
+use tandem_support::stop::Stop;
 
 use super::{fails, store_of, succeeds};
 use crate::duplication::site::ask;
@@ -155,9 +156,8 @@ fn while_counting<T>(
                 thread::sleep(std::time::Duration::from_millis(5));
             }
         });
-        let outcome = work(&count);
-        is_over.store(true, Ordering::Relaxed);
-        outcome
+        let _stop = Stop(&is_over);
+        work(&count)
     })
 }
 

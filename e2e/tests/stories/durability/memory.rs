@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow, ensure};
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, full_size};
+use tandem_support::stop::Stop;
 
 const MEGABYTE: u64 = 1 << 20;
 const VALUE_BYTES: usize = 1000;
@@ -33,9 +34,8 @@ fn with_peak<T>(server: &Server, work: impl FnOnce() -> Result<T>) -> Result<(T,
                 std::thread::sleep(Duration::from_millis(10));
             }
         });
-        let done = work();
-        is_over.store(true, Ordering::Relaxed);
-        done
+        let _stop = Stop(&is_over);
+        work()
     });
     Ok((done?, peak.into_inner()))
 }

@@ -1,22 +1,18 @@
 //! No write is acknowledged before it is in the log.
 
 use crate::gate::Gate;
-use crate::support::{Client, Site, primary_with_replica, until};
+use crate::support::{Client, Site, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
-use std::sync::Arc;
 use std::time::Instant;
-use tandem_node::base::machine::Machine;
 use tandem_proto::value::{Value, encode_command};
+use tandem_sim::disk::SimDisk;
 use tandem_store::disk::SYNC_STEP_BYTES;
 
 /// Starts a site on a gated disk. It has one I/O thread, so that a test can observe the thread's turns.
 fn on_gate(words: &[&str]) -> (Site, Gate) {
     let gate = Gate::default();
     let mut site = Site::prepare(&[&["--io-threads", "1"], words].concat());
-    site.begin_on(Machine {
-        disk: Arc::new(gate.clone()),
-        ..Machine::default()
-    });
+    site.begin_on(gate.machine());
     (site, gate)
 }
 
@@ -42,7 +38,8 @@ fn ok() -> Value {
 
 #[test]
 fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_turn() {
-    let (site, gate) = on_gate(&[]);
+    // A sync would take the one write for which there is room.
+    let (site, gate) = on_gate(&["--appendfsync", "no"]);
     let (mut client, mut other) = (site.client(), site.client());
     client.ok(&["SET", "k", "before"]);
 
@@ -139,7 +136,15 @@ fn waitaof_waits_for_all_databases_that_were_written_to() {
 
 #[test]
 fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
-    let (primary, replica) = primary_with_replica(&[]);
+    // Syncs of a busy real disk could take too long.
+    let [primary, replica] = [&["--server-id", "1"][..], &[]].map(|words| {
+        let mut site = Site::prepare(words);
+        site.begin_on(Gate::before(SimDisk::default()).machine());
+        site
+    });
+    let follow = ["REPLICAOF", "127.0.0.1", &primary.port_text()];
+    replica.client().ok(&follow);
+    wait_for_replica(&primary, &replica);
     let (mut client, value) = (primary.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
     for site in [&primary, &replica] {
         let (begun, log) = (Instant::now(), &site.database(0).log);

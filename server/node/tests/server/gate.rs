@@ -4,6 +4,7 @@ use parking_lot::{Condvar, Mutex};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_node::base::machine::Machine;
 use tandem_sim::disk::SimDisk;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 
@@ -29,6 +30,14 @@ impl Gate {
     /// Puts a gate before a simulated disk. Directories and LSM trees remain on the real one.
     pub(crate) fn before(disk: SimDisk) -> Self {
         Self(Arc::default(), Some(disk))
+    }
+
+    /// Returns a machine with this disk.
+    pub(crate) fn machine(&self) -> Machine {
+        Machine {
+            disk: Arc::new(self.clone()),
+            ..Machine::default()
+        }
     }
 
     fn disk(&self) -> &dyn Disk {

@@ -14,15 +14,11 @@ pub(crate) fn group(words: &[&str]) -> [Site; 3] {
 
 /// Like [`group`], with a separate machine for each voter.
 pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
-    let mut sites = [(); 3].map(|()| Site::prepare(words));
+    let words = [&["--quorum-timeout", "1500"], words].concat();
+    let mut sites = [(); 3].map(|()| Site::prepare(&words));
     let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
     for (at, site) in sites.iter_mut().enumerate() {
-        site.configure(&[
-            "--sync-voters",
-            &voters.join(" "),
-            "--quorum-timeout",
-            "1500",
-        ]);
+        site.configure(&["--sync-voters", &voters.join(" ")]);
         if at > 0 {
             site.configure(&["--replicaof", &voters[0]]);
         }

@@ -11,7 +11,6 @@ mod moves;
 
 use crate::support::{Client, Site, until};
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{
@@ -144,15 +143,6 @@ impl Cluster {
     }
 }
 
-/// Sets a flag when it is dropped, so that a panic ends the threads of a scope too.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// A client that follows `MOVED`.
 struct Follower {
     port: u16,
@@ -165,16 +155,19 @@ impl Follower {
         Self { port, connections }
     }
 
-    /// Sends a command. Cluster clients give up after a few redirections, so it follows only one.
+    /// Sends a command. Like a cluster client, it gives up after a few redirections.
     fn call(&mut self, args: &[&str]) -> Value {
-        let reply = self.call_once(args);
-        let moved = match &reply {
-            Value::Error(text) if text.starts_with("MOVED ") => text.rsplit_once(':'),
-            _ => None,
-        };
-        let Some((_, port)) = moved else { return reply };
-        self.port = port.parse().expect("a port");
-        self.call_once(args)
+        let mut reply = self.call_once(args);
+        // A partition can move again while this thread is paused.
+        for _ in 0..3 {
+            let moved = reply.as_error().filter(|it| it.starts_with("MOVED "));
+            let Some((_, port)) = moved.and_then(|it| it.rsplit_once(':')) else {
+                break;
+            };
+            self.port = port.parse().expect("a port");
+            reply = self.call_once(args);
+        }
+        reply
     }
 
     fn call_once(&mut self, args: &[&str]) -> Value {

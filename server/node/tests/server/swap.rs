@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_config::Config;
 use tandem_node::process::start::Running;
 use tandem_proto::value::Value;
+use tandem_support::stop::Stop;
 
 fn client_of(site: &Site, number: &str) -> Client {
     let mut client = site.client();
@@ -148,9 +149,9 @@ fn readers_never_see_the_flush_of_the_data_that_was_swapped_out() {
                 }
             });
         }
+        let _stop = Stop(&is_done);
         let round = ["SET k next", "SWAPDB 0 1", "FLUSHDB"];
         let rounds: Vec<_> = (0..30).map(|_| round.map(|it| builder.line(it))).collect();
-        is_done.store(true, Ordering::Relaxed);
         assert_eq!(rounds, [["OK"; 3]; 30]);
     });
     // Earlier numberings do not accumulate.

@@ -4,6 +4,7 @@ use crate::journal::{Journal, read_back, segment};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};
+use tandem_support::stop::Stop;
 
 #[test]
 fn records_are_read_back_for_all_sizes_of_segments_and_records() {
@@ -133,11 +134,11 @@ fn segments_roll_while_other_threads_sync() {
                 }
             });
         }
+        let _stop = Stop(&is_done);
         for _ in 0..20_000 {
             journal.append(0, 100);
             journal.flush().unwrap();
         }
-        is_done.store(true, Ordering::Release);
     });
     assert!(journal.log.newest() > 5_000);
     assert_eq!(journal.sync(), journal.head());

@@ -1,12 +1,13 @@
 //! Two sharded clusters duplicate their partitions, while those move on both sides.
 
-use super::{Cluster, Follower, PARTITIONS, Stop, address, key_of, keys_of, words};
+use super::{Cluster, Follower, PARTITIONS, address, key_of, keys_of, words};
 use crate::support::{Client, Site, converged, free_port, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tandem_proto::shards::Shard;
 use tandem_proto::status::duplication::{DuplicationStatus, Phase};
 use tandem_proto::value::Value;
+use tandem_support::stop::Stop;
 
 pub(super) const KEY: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 

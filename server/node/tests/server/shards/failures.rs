@@ -245,13 +245,10 @@ fn a_move_between_pairs_survives_kills_of_a_master_on_either_side() {
 /// Promotes a replica that lacks the `Leave` mark which the new shard has. The former primary then returns as a replica.
 fn fail_over_without_leave(how: Crash) {
     let mut world = World::start(Kind::Async);
-    world
-        .group(0)
-        .primary()
-        .client()
-        .integer(&["SADD", &key_of(0), "first"]);
+    let add = format!("SADD {} first", key_of(0));
+    let mut client = world.group(0).primary().client();
+    client.expect(&[(&add, "1"), ("WAITAOF 1 1 0", "[1 1]")]);
     world.acknowledged.insert("first".to_owned());
-    world.assert_converged();
     world.group(0).hosts[1].gate.hold_writes(FILES);
     // The primary syncs the mark at once. This stands for a power failure just before that.
     world.group(0).hosts[0].disk.lie(true);

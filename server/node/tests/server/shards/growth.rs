@@ -4,8 +4,6 @@ use super::moves::with_replica;
 use super::{Cluster, key_of, keys_of, words};
 use crate::gate::Gate;
 use crate::support::{Site, until};
-use std::sync::Arc;
-use tandem_node::base::machine::Machine;
 use tandem_proto::shards::ArrivalPhase;
 use tandem_store::resync::SPARE_BYTES;
 
@@ -81,10 +79,7 @@ fn a_partition_stays_until_the_new_shard_has_room_for_it() {
         Site::prepare(&words("2")),
         Gate::default(),
     );
-    new.begin_on(Machine {
-        disk: Arc::new(gate.clone()),
-        ..Machine::default()
-    });
+    new.begin_on(gate.machine());
     let mut cluster = Cluster::new(&[&old, &new]);
     let mut client = old.client();
     for key in keys_of(0).take(32) {

@@ -1,12 +1,13 @@
 //! Partitions move between shards of each kind, and come back.
 
-use super::{Cluster, Follower, SHARD, Stop, address, key_of, keys_of, words};
+use super::{Cluster, Follower, SHARD, address, key_of, keys_of, words};
 use crate::quorum::group;
 use crate::support::{Site, converged, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tandem_proto::shards::{ArrivalPhase, Partition, slot_of};
 use tandem_proto::value::Value;
+use tandem_support::stop::Stop;
 
 pub(super) fn with_replica(server_id: &str) -> [Site; 2] {
     let (primary, replica) = (Site::start(&short(server_id)), Site::start(&SHARD));
@@ -111,7 +112,8 @@ fn a_partition_travels_between_primaries_with_replicas() {
 
 #[test]
 fn a_partition_travels_between_quorums() {
-    travel(&group(&short("1")), &group(&short("2")));
+    let patient = |id| group(&[&short(id)[..], &["--quorum-timeout", "15000"]].concat());
+    travel(&patient("1"), &patient("2"));
 }
 
 #[test]
