@@ -11,7 +11,7 @@ use super::identity::Target;
 use super::socket;
 use super::state::Instance;
 
-/// Largest accepted reply.
+/// Largest accepted reply by default.
 const REPLY_BYTES_MAX: usize = 16 << 20;
 
 /// Failure of a command to another instance. The message includes the cause, because it is used in error replies.
@@ -72,6 +72,7 @@ pub struct Caller {
     target: Target,
     password: Option<Secret>,
     connection: Option<Connection>,
+    reply_bytes_max: usize,
 }
 
 impl Caller {
@@ -82,7 +83,14 @@ impl Caller {
             target,
             password,
             connection: None,
+            reply_bytes_max: REPLY_BYTES_MAX,
         }
+    }
+
+    /// Sets the size of the largest accepted reply.
+    pub(crate) fn with_reply_bytes_max(mut self, bytes: usize) -> Self {
+        self.reply_bytes_max = bytes;
+        self
     }
 
     /// Sends a command on behalf of `instance`. `timeout` includes connecting.
@@ -144,7 +152,7 @@ impl Caller {
             .clone()
             .or_else(|| instance.password_of(&self.target));
         let password = password.as_ref().map(Secret::expose);
-        let connection = Connection::new(socket).with_reply_bytes_max(REPLY_BYTES_MAX);
+        let connection = Connection::new(socket).with_reply_bytes_max(self.reply_bytes_max);
         let connection = self.connection.insert(connection);
         connection.call_with_password(password, args, timeout).await
     }

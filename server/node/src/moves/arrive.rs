@@ -12,7 +12,7 @@ use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_link::shards::Place;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
@@ -26,6 +26,11 @@ use tokio::time::sleep;
 
 /// Timeout of a command to the old shard.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest reply of the old shard. One has all its function libraries.
+const REPLY_BYTES_MAX: usize = 1 << 30;
+/// Time for which the session stops while new definitions reach the other instances. They could be outdated again
+/// after another exchange with the old shard.
+const SPREAD_WAIT: Duration = Duration::from_millis(50);
 /// Delay after a failed session.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -56,7 +61,7 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, sour
         let carrier = Carrier {
             server: &server,
             shared: &shared,
-            caller: Caller::new(source.clone(), None),
+            caller: Caller::new(source.clone(), None).with_reply_bytes_max(REPLY_BYTES_MAX),
             id: &id,
             upstream: &upstream,
         };
@@ -149,10 +154,15 @@ impl Carrier<'_> {
         }
         let command = ShardsCommand::Definitions(self.id.clone());
         let reply = self.call(command).await?;
+        let lacking = || group::find_lacking(self.shared, |it| it.reaches(system));
         if reply != Value::Null {
             block_in_place(|| definitions::mirror(self.server, &reply))?;
+            let begun = Instant::now();
+            while lacking().is_some() && begun.elapsed() < SPREAD_WAIT {
+                sleep(super::SWITCH_PERIOD).await;
+            }
         }
-        Ok(group::find_lacking(self.shared, |it| it.reaches(system)))
+        Ok(lacking())
     }
 
     /// Asks for the partition if the whole shard is ready for it. Returns whether the old shard has agreed.

@@ -106,7 +106,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
 /// catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
     shared: &Shared,
-    mut tunnel: Option<&mut Tunnel>,
+    tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
 ) -> Result<()> {
@@ -115,12 +115,8 @@ pub(crate) fn give(
     if !matches!(layout.places[id.partition as usize], Place::Here { .. }) {
         return Ok(());
     }
-    ensure!(
-        !tunnel.as_mut().is_some_and(|it| it.take_change()),
-        "users or functions have just changed"
-    );
     let database = instance.store.open_stored(id.partition)?;
-    let receiver = tunnel.and_then(|it| it.receiver.get());
+    let receiver = tunnel.as_ref().and_then(|it| it.receiver.get());
     ensure!(
         receiver.is_some_and(|it| it.is_near(database)),
         "the copy has not caught up with the writes"
@@ -138,6 +134,10 @@ pub(crate) fn give(
     }
     // This leaves less to sync while clients wait.
     database.sync()?;
+    ensure!(
+        !tunnel.is_some_and(Tunnel::take_change),
+        "users or functions have just changed"
+    );
     let masters = instance.meta().groups().len();
     mark(
         instance,

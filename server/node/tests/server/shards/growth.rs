@@ -49,27 +49,38 @@ fn a_shard_takes_over_functions_and_users_with_its_first_partition_only() {
 }
 
 #[test]
-fn a_partition_is_not_given_to_a_shard_whose_definitions_are_outdated() {
-    let (old, mut new) = (Site::start(&words("1")), Site::start(&words("2")));
-    let mut cluster = Cluster::new(&[&old]);
-    cluster.map.partitions[0].to = Some(cluster.add_shard(&new));
-    // The test takes its place.
-    new.end();
-    cluster.map.epoch += 1;
-    cluster.send(0);
+fn a_user_that_is_deleted_just_before_the_switch_does_not_exist_in_the_new_shard() {
+    let (mut old, gate) = (Site::prepare(&words("1")), Gate::default());
+    old.configure(&["--appendfsync", "no"]);
+    old.begin_on(gate.machine());
+    let (mut cluster, new) = (Cluster::new(&[&old]), Site::start(&words("2")));
+    let number = cluster.add_shard(&new);
     define(&old, "app", 1);
-    let (mut client, list) = (old.client(), "TANDEM SHARDS DEFINITIONS test 0 1");
-    client.text(&["TANDEM", "SHARDS", "PULL", "test", "0", "1", ""]);
-    assert!(client.line(list).contains("] [app "));
-    client.expect(&[
-        (list, "nil"),
-        ("ACL DELUSER app", "1"),
-        (
-            "TANDEM SHARDS GIVE test 0 1 0",
-            "ERR users or functions have just changed",
-        ),
-    ]);
-    assert!(client.line(list).ends_with("] []]"));
+    old.client().ok(&["SET", &key_of(0), "1"]);
+    // The old shard syncs the partition when it is asked for it.
+    gate.hold_syncs("/db0/");
+    cluster.order(0, number);
+    until("the new shard has the user, and asks", || {
+        new.client().line("ACL USERS") == "[app default]" && gate.is_reached()
+    });
+    old.client().expect(&[("ACL DELUSER app", "1")]);
+    gate.open(None);
+    cluster.complete(0);
+    new.client().expect(&[("ACL USERS", "[default]")]);
+}
+
+#[test]
+fn large_libraries_reach_a_new_shard() {
+    let (old, new) = (Site::start(&words("1")), Site::start(&words("2")));
+    let mut cluster = Cluster::new(&[&old]);
+    let number = cluster.add_shard(&new);
+    for name in 0..4 {
+        let body = format!("redis.register_function('f{name}', function() return 1 end)");
+        let code = format!("#!lua name=l{name}\n{body}\n--{}", "x".repeat(8 << 20));
+        old.client().text(&["FUNCTION", "LOAD", &code]);
+    }
+    cluster.relocate(0, number);
+    assert_eq!(new.client().integer(&["FCALL", "f3", "1", &key_of(0)]), 1);
 }
 
 #[test]
