@@ -1,8 +1,9 @@
 //! Moves partitions between shards. `tandem_link::shards` describes the steps and why they are safe.
 //!
 //! ```text
-//! new shard   arrive ── TANDEM SHARDS SIZE, PULL, DEFINITIONS, GIVE ──▶ leave   old shard
-//!                                                                       discard, once the map says that the move is complete
+//! new shard                                                 old shard
+//! arrive ── TANDEM SHARDS SIZE, PULL, DEFINITIONS, GIVE ──▶ leave
+//!                                                           discard, once the map says that the move is complete
 //! ```
 //!
 //! The new shard calls the address at which clients write to the old one, so a move follows a failover on either side.

@@ -26,10 +26,10 @@ use tokio::time::sleep;
 
 /// Timeout of a command to the old shard.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest reply of the old shard. One has all its function libraries.
+/// Largest reply of the old shard, which sends all its function libraries at once.
 const REPLY_BYTES_MAX: usize = 1 << 30;
-/// Time for which the session stops while new definitions reach the other instances. They could be outdated again
-/// after another exchange with the old shard.
+/// Longest wait for mirrored definitions to reach the other instances. Without it, the switch would follow only after
+/// the next `PULL`, and frequent changes would prevent it.
 const SPREAD_WAIT: Duration = Duration::from_millis(50);
 /// Delay after a failed session.
 const RETRY_DELAY: Duration = Duration::from_millis(100);

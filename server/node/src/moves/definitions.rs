@@ -1,8 +1,8 @@
 //! The function libraries and stored users that a new shard takes over with its first partition.
 //!
-//! Clients send such changes to the shards that have slots. So until a shard has one, it mirrors the shard from which
-//! it copies, removals included: a volume that is used again must not bring back a deleted user. The old
-//! shard keeps the partition if they have changed since it listed them.
+//! Clients define them on the shards that have slots. So until a shard has any, it mirrors the shard from which it
+//! copies, removals included: a volume that is used again must not bring back a deleted user. The old shard refuses
+//! the switch if they have changed since it listed them.
 
 use super::leave;
 use crate::auth::users;

@@ -35,7 +35,7 @@ pub(crate) struct Tunnel {
 }
 
 impl Tunnel {
-    /// Whether a watched key has changed. If so, the receiver has to read all again, and they are not watched any more.
+    /// Whether a watched key has changed. If so, all watches end, and the receiver has to read the keys again.
     pub(crate) fn take_change(&mut self) -> bool {
         let has_changed = self.watches.iter().any(|it| it.load(Ordering::Relaxed));
         self.watches.retain(|_| !has_changed);
