@@ -159,7 +159,7 @@ impl Carrier<'_> {
             block_in_place(|| definitions::mirror(self.server, &reply))?;
             let begun = Instant::now();
             while lacking().is_some() && begun.elapsed() < SPREAD_WAIT {
-                sleep(super::SWITCH_PERIOD).await;
+                sleep(Duration::from_millis(1)).await;
             }
         }
         Ok(lacking())
