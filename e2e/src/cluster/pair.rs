@@ -1,5 +1,7 @@
 //! A `DoubleMaster` on the cluster: its writer, and how it heals after a failover.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::ConfigMap;
 use serde_json::{Value, json};
@@ -39,9 +41,8 @@ impl Pair<'_> {
     pub fn wait_until_restored(&self, slot: &str, epoch: u64) -> Result<FailoverSummary> {
         let what = format!("slot {slot} restored beyond epoch {epoch}");
         self.wait_until(&what, HEAL_LIMIT, |status| {
-            let last = status.last_failover.as_ref();
             master(status, slot).is_ok_and(|master| master.epoch > epoch)
-                && last.is_some_and(|last| last.epoch > epoch && last.total_ms.is_some())
+                && self.has_closed_failover(status, slot, epoch)
         })?;
         let status = self.wait_until_ready()?;
         let last = status.last_failover.context("no failover is reported")?;
@@ -54,13 +55,10 @@ impl Pair<'_> {
     pub fn wait_until_healed(&self, before: &MemberStatus) -> Result<Option<FailoverSummary>> {
         let what = format!("a closed failover of slot {}", before.slot);
         self.wait_until(&what, HEAL_LIMIT, |status| {
-            let last = status.last_failover.as_ref();
             master(status, &before.slot).is_ok_and(|now| {
                 is_later(now, before)
                     && (now.epoch == before.epoch
-                        || last.is_some_and(|last| {
-                            last.epoch > before.epoch && last.total_ms.is_some()
-                        }))
+                        || self.has_closed_failover(status, &before.slot, before.epoch))
             })
         })?;
         let status = self.wait_until_ready()?;
@@ -72,19 +70,49 @@ impl Pair<'_> {
         Ok(Some(last))
     }
 
+    /// Whether a failover of a slot beyond `epoch` is closed, and the status shows that or a later one. The later one is
+    /// that of the other slot if a node had both masters, and its epoch says nothing about this slot.
+    fn has_closed_failover(&self, status: &DoubleMasterStatus, slot: &str, epoch: u64) -> bool {
+        let last = status.last_failover.as_ref();
+        let Some(last) = last.filter(|last| last.total_ms.is_some()) else {
+            return false;
+        };
+        // The keys begin with a sequence number.
+        let reports = self.reports().unwrap_or_default();
+        let mut shown = reports
+            .iter()
+            .filter(|(key, _)| key.as_str() <= key_of(last));
+        shown.any(|(_, report)| {
+            report["group"] == slot
+                && report["epoch"].as_u64() > Some(epoch)
+                && report["closed"] == true
+        })
+    }
+
+    fn reports(&self) -> Result<BTreeMap<String, Value>> {
+        let map: ConfigMap = self.stage().get(&format!("{NAME}-failovers"))?;
+        let entries = map.data.into_iter().flatten();
+        let parse = |(key, text): (String, String)| Some((key, serde_json::from_str(&text).ok()?));
+        Ok(entries.filter_map(parse).collect())
+    }
+
     fn report_agrees(&self, summary: &FailoverSummary) -> Result<()> {
-        let place = summary.report.rsplit_once('/');
-        let key = place.context("the status names no report")?.1;
         wait_until("the report is written", HEAL_LIMIT, || {
-            let map: ConfigMap = self.stage().get(&format!("{NAME}-failovers"))?;
-            let data = map.data.unwrap_or_default();
-            let report: Value = serde_json::from_str(data.get(key).context("no report")?)?;
+            let report = self
+                .reports()?
+                .remove(key_of(summary))
+                .context("no report")?;
             let told = [&report["group"], &report["epoch"], &report["closed"]];
             let wanted = [json!(summary.slot), json!(summary.epoch), json!(true)];
             ensure!(told == wanted.each_ref(), "the report is {report}");
             Ok(())
         })
     }
+}
+
+/// Returns the key of a failover's report in the `ConfigMap`.
+fn key_of(summary: &FailoverSummary) -> &str {
+    summary.report.rsplit('/').next().unwrap_or_default()
 }
 
 /// Returns the first target of a Service.
