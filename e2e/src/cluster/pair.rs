@@ -70,23 +70,17 @@ impl Pair<'_> {
         Ok(Some(last))
     }
 
-    /// Whether a failover of a slot beyond `epoch` is closed, and the status shows that or a later one. The later one is
-    /// that of the other slot if a node had both masters, and its epoch says nothing about this slot.
+    /// Whether a failover of a slot beyond `epoch` is closed. If a node had both masters, the status may name only that
+    /// of the other slot.
     fn has_closed_failover(&self, status: &DoubleMasterStatus, slot: &str, epoch: u64) -> bool {
-        let last = status.last_failover.as_ref();
-        let Some(last) = last.filter(|last| last.total_ms.is_some()) else {
-            return false;
-        };
-        // The keys begin with a sequence number.
-        let reports = self.reports().unwrap_or_default();
-        let mut shown = reports
-            .iter()
-            .filter(|(key, _)| key.as_str() <= key_of(last));
-        shown.any(|(_, report)| {
+        let is_wanted = |report: &Value| {
             report["group"] == slot
                 && report["epoch"].as_u64() > Some(epoch)
                 && report["closed"] == true
-        })
+        };
+        let last = status.last_failover.as_ref();
+        last.is_some_and(|last| last.total_ms.is_some())
+            && self.reports().is_ok_and(|all| all.values().any(is_wanted))
     }
 
     fn reports(&self) -> Result<BTreeMap<String, Value>> {
@@ -97,22 +91,16 @@ impl Pair<'_> {
     }
 
     fn report_agrees(&self, summary: &FailoverSummary) -> Result<()> {
+        let place = summary.report.rsplit_once('/');
+        let key = place.context("the status names no report")?.1;
         wait_until("the report is written", HEAL_LIMIT, || {
-            let report = self
-                .reports()?
-                .remove(key_of(summary))
-                .context("no report")?;
+            let report = self.reports()?.remove(key).context("no report")?;
             let told = [&report["group"], &report["epoch"], &report["closed"]];
             let wanted = [json!(summary.slot), json!(summary.epoch), json!(true)];
             ensure!(told == wanted.each_ref(), "the report is {report}");
             Ok(())
         })
     }
-}
-
-/// Returns the key of a failover's report in the `ConfigMap`.
-fn key_of(summary: &FailoverSummary) -> &str {
-    summary.report.rsplit('/').next().unwrap_or_default()
 }
 
 /// Returns the first target of a Service.

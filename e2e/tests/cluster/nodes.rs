@@ -10,7 +10,7 @@ use tandem_api::instances::MemberStatus;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, master, target};
 use tandem_e2e::cluster::{Clients, Pair, Stage};
 
-use super::support::{Outage, SOME, epochs, pass, survive, with_pair};
+use super::support::{Outage, SOME, epochs, pass, replicas_of, survive, with_pair};
 
 /// How long clients are still routed to the old target of a Service.
 const LATE: Duration = Duration::from_secs(12);
@@ -194,6 +194,27 @@ pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
     ));
     pair.nothing_is_lost(&told.ledger()).unwrap();
     outage
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_pair_survives_the_loss_of_a_node_with_both_masters() {
+    with_pair("both masters lost", |stage, _, pair| {
+        let node = |name: &str| pair.node_of(name).unwrap();
+        let pairs = [(0, 0), (0, 1), (1, 0), (1, 1)].into_iter();
+        let mut names = pairs.map(|(a, b)| [format!("dm-a-{a}"), format!("dm-b-{b}")]);
+        let [a, b] = names.find(|[a, b]| node(a) == node(b)).unwrap();
+        hand_over_to(pair, "b", &b);
+        hand_over_to(pair, "a", &a);
+        // The epoch of slot a gets ahead of the one that slot b has after its failover.
+        while pair.master("a").unwrap().epoch <= pair.master("b").unwrap().epoch {
+            hand_over_to(pair, "a", &replicas_of(pair, "a").unwrap()[0].name);
+            hand_over_to(pair, "a", &a);
+        }
+        let (lost, node) = (pair.master("a").unwrap(), node(&a));
+        let (cut, start) = (|| stage.kill_node(&node), || stage.start_node(&node));
+        survive(pair, "node loss", &lost, cut, start).unwrap();
+    });
 }
 
 /// A node that has lost the API server learns late that a service has moved.

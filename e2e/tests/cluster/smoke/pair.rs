@@ -5,7 +5,7 @@ use tandem_e2e::cluster::pair::usual_spec;
 use tandem_e2e::cluster::{Operator, Pair, Stage};
 
 use crate::nodes::drain_once;
-use crate::support::survive;
+use crate::support::{replicas_of, survive};
 
 #[test]
 #[ignore = "needs a cluster"]
@@ -24,7 +24,9 @@ fn a_pair_survives_a_kill_a_deletion_a_switchover_a_drain_and_the_loss_of_a_node
     survive(&pair, "pod delete", &deleted, delete, || Ok(())).unwrap();
 
     let asked = pair.writer().unwrap();
-    let ask = || pair.request("switchover", &asked.slot);
+    // A request without a target would take a recent failover for its answer.
+    let target = replicas_of(&pair, &asked.slot).unwrap().remove(0).name;
+    let ask = || pair.request("switchover", &format!("{}={target}", asked.slot));
     survive(&pair, "switchover", &asked, ask, || Ok(())).unwrap();
 
     let drained = pair.node_of(&pair.writer().unwrap().name).unwrap();
