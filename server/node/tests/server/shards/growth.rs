@@ -1,4 +1,4 @@
-//! What a shard needs before it takes a partition: room, and the definitions that clients use.
+//! Tests that a new shard checks for disk space, and copies functions and users, before it takes a partition.
 
 use super::moves::with_replica;
 use super::{Cluster, key_of, keys_of, words};
