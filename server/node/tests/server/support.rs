@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -169,6 +169,17 @@ pub(crate) struct Client(client::Client);
 impl Client {
     pub(crate) fn connect(port: u16) -> Self {
         Self::over(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects"))
+    }
+
+    /// Waits for a connection from a server.
+    pub(crate) fn accept(listener: &TcpListener) -> Self {
+        listener.set_nonblocking(true).expect("nonblocking");
+        let mut socket = None;
+        until("the server connects", || {
+            socket = listener.accept().ok();
+            socket.is_some()
+        });
+        Self::over(socket.expect("a socket").0)
     }
 
     pub(crate) fn over(socket: TcpStream) -> Self {

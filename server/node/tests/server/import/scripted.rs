@@ -18,12 +18,7 @@ struct Scripted {
 
 /// Accepts a replica, and returns its connection and its `PSYNC`.
 fn accept(listener: &TcpListener) -> (Client, Value) {
-    let mut socket = None;
-    until("the replica connects", || {
-        socket = listener.accept().ok();
-        socket.is_some()
-    });
-    let mut link = Client::over(socket.expect("a socket").0);
+    let mut link = Client::accept(listener);
     // The answers are sent first, so that no heartbeat comes between the requests.
     link.send(b"+OK\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n");
     let [_, _, version, request] = [(); 4].map(|()| link.reply());
@@ -41,7 +36,6 @@ impl Scripted {
     /// Starts an import and sends these bytes of [`SNAPSHOT`].
     fn start(sent: &[u8]) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-        listener.set_nonblocking(true).expect("nonblocking");
         let port = listener
             .local_addr()
             .expect("an address")

@@ -126,13 +126,7 @@ fn migrate_keeps_a_key_whose_partition_leaves_meanwhile() {
     let port = target.local_addr().unwrap().port().to_string();
     client.ok(&["SET", &key, "1"]);
     client.ask(&["MIGRATE", "127.0.0.1", &port, &key, "0", "20000"]);
-    target.set_nonblocking(true).unwrap();
-    let mut accepted = None;
-    until("MIGRATE connects", || {
-        accepted = target.accept().ok();
-        accepted.is_some()
-    });
-    let mut target = Client::over(accepted.unwrap().0);
+    let mut target = Client::accept(&target);
     assert_eq!(target.next_line(), "[SELECT 0]");
     target.send(b"+OK\r\n");
     target.reply();
