@@ -1,4 +1,4 @@
-//! The manual stays short, and all references to it resolve: links between pages, paths in source files, and
+//! Each page of the manual stays short, and all references resolve: links between pages, paths in source files, and
 //! citations of the rules of the merge model.
 
 #![expect(
@@ -11,8 +11,11 @@ use std::path::Path;
 
 use tandem_house::root;
 
-/// Most words that `docs/` and the Markdown files at the top level may have together, as `wc -w` counts them.
-const WORDS_MAX: usize = 45_000;
+/// Most words of a page, without its code blocks. Split a longer page by topic; do not compress its sentences.
+const PAGE_WORDS_MAX: usize = 1_500;
+
+/// Pages that are looked up rather than read, and have no limit.
+const REFERENCE_PAGES: [&str; 2] = ["docs/reference/", MERGE_MODEL];
 
 const MERGE_MODEL: &str = "docs/internals/merge-model.md";
 
@@ -108,17 +111,20 @@ fn citations_and_anchors_are_recognised() {
 }
 
 #[test]
-fn the_manual_is_within_its_word_limit() {
-    let mut words = 0;
+fn each_page_is_within_its_word_limit() {
+    let mut words = BTreeMap::new();
     for (path, text) in texts() {
-        if has_extension(&path, "md") && (path.starts_with("docs/") || !path.contains('/')) {
-            words += text.split_whitespace().count();
+        if has_extension(&path, "md") && !REFERENCE_PAGES.iter().any(|it| path.starts_with(it)) {
+            let prose = text.split("```").step_by(2).flat_map(str::split_whitespace);
+            let is_word = |word: &&str| word.contains(char::is_alphanumeric);
+            words.insert(path, prose.filter(is_word).count());
         }
     }
-    assert!(words > WORDS_MAX / 2, "only {words} words were found");
+    assert!(words.len() > 20, "only {} pages were found", words.len());
+    words.retain(|_, count| *count > PAGE_WORDS_MAX);
     assert!(
-        words <= WORDS_MAX,
-        "the manual has {words} words; shorten it to {WORDS_MAX}"
+        words.is_empty(),
+        "split these pages, which have more than {PAGE_WORDS_MAX} words: {words:#?}"
     );
 }
 
