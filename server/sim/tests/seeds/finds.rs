@@ -1,10 +1,14 @@
 //! The simulator finds bugs: with each of these faults, or without one of these rules, some seed
 //! fails, and soon.
+//!
+//! Each test names the seed that is known to fail, and tries it first. A change of the simulator or the planner can
+//! change what a seed does. The test then searches, and prints the seed to name instead.
 
 use super::attempt;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
 use crate::world::settings;
+use std::io::Write as _;
 use tandem_link::quorum;
 use tandem_merge::rules::{Rule, without};
 
@@ -13,67 +17,97 @@ const SEEDS: u64 = 2_000;
 /// Worlds in quorum mode within which each of its rules has to be missed.
 const QUORUM_SEEDS: usize = 500;
 
-/// Returns the seeds whose settings fit. Only small worlds are tried, because they are the quickest.
-fn seeds(fits: impl Fn(&Settings) -> bool) -> impl Iterator<Item = u64> {
-    let is_small = |settings: &Settings| settings.groups.iter().sum::<usize>() <= 4;
-    (1..=SEEDS).filter(move |seed| is_small(&settings(*seed)) && fits(&settings(*seed)))
+/// Asserts that one of the seeds fails with a wanted class of failure. `known` counts only if it is one of them.
+#[track_caller]
+fn assert_fails(sabotage: Sabotage, seeds: &[u64], known: u64, is_wanted: impl Fn(&str) -> bool) {
+    let fails = |seed: &&u64| attempt(**seed, sabotage).is_err_and(|it| is_wanted(it.class));
+    let first = seeds.iter().filter(|seed| **seed == known);
+    let found = first.chain(seeds).find(fails);
+    let found =
+        found.unwrap_or_else(|| panic!("{sabotage:?} is not found in {} seeds", seeds.len()));
+    if *found != known {
+        // Bypasses the output capture, because the test passes.
+        let (test, at) = (std::thread::current(), std::panic::Location::caller());
+        let test = test.name().unwrap_or_default();
+        writeln!(
+            std::io::stderr(),
+            "{at}: {test}, {sabotage:?}: replace seed {known} by {found}"
+        )
+        .ok();
+    }
 }
 
-/// Returns the failures of the worlds that are about storage and replication, with their seeds.
-fn failures(sabotage: Sabotage) -> impl Iterator<Item = (u64, &'static str)> {
-    let seeds = seeds(|settings| !settings.is_for_application && settings.quorum.is_none());
-    seeds.filter_map(move |seed| Some((seed, attempt(seed, sabotage).err()?.class)))
+/// Returns the seeds whose settings fit. Only small worlds are tried, because they are the quickest.
+fn seeds(fits: impl Fn(&Settings) -> bool) -> Vec<u64> {
+    let is_small = |settings: &Settings| settings.groups.iter().sum::<usize>() <= 4;
+    let fits = |it: Settings| is_small(&it) && fits(&it);
+    (1..=SEEDS).filter(|seed| fits(settings(*seed))).collect()
+}
+
+/// Returns the seeds of the worlds that are about storage and replication.
+fn seeds_of_data() -> Vec<u64> {
+    seeds(|settings| !settings.is_for_application && settings.quorum.is_none())
 }
 
 /// Asserts that a world with an application breaks this promise. Breaking another one first does not count.
-fn assert_found(sabotage: Sabotage, class: &str) {
+#[track_caller]
+fn assert_found(sabotage: Sabotage, class: &str, known: u64) {
     let is_calm = class == "duplicate id";
-    let fits = |it: &Settings| it.is_for_application && it.is_calm == is_calm;
-    let breaks = |seed: &u64| attempt(*seed, sabotage).is_err_and(|failure| failure.class == class);
-    let found = seeds(fits).find(breaks);
-    assert!(found.is_some(), "no {class} in {SEEDS} seeds");
+    let seeds = seeds(|it| it.is_for_application && it.is_calm == is_calm);
+    assert_fails(sabotage, &seeds, known, |found| found == class);
 }
 
 #[test]
 fn without_the_rw_port_clients_stay_split_and_planned_moves_duplicate_ids() {
-    assert_found(Sabotage::NoRwPort, "two writers");
-    assert_found(Sabotage::NoRwPort, "duplicate id");
+    assert_found(Sabotage::NoRwPort, "two writers", 64);
+    assert_found(Sabotage::NoRwPort, "duplicate id", 78);
 }
 
 #[test]
 fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
-    assert_found(Sabotage::NoDoubt, "undone write");
+    assert_found(Sabotage::NoDoubt, "undone write", 98);
 }
 
 #[test]
 fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions() {
     let _without = without(Rule::Unclosed);
-    assert_found(Sabotage::None, "expired key returns");
-    assert_found(Sabotage::None, "extended TTL lost");
+    assert_found(Sabotage::None, "expired key returns", 130);
+    assert_found(Sabotage::None, "extended TTL lost", 401);
 }
 
 #[test]
 fn each_fault_of_the_shell_is_found() {
-    for sabotage in Sabotage::OF_DATA {
-        let found = failures(sabotage).next();
-        println!("{sabotage:?} is found: {found:?}");
-        assert!(found.is_some(), "{sabotage:?} in {SEEDS} seeds");
+    for (sabotage, known) in [
+        (Sabotage::AnswerBeforeWritten, 506),
+        (Sabotage::AnswerBeforeDurable, 124),
+        (Sabotage::SyncThatLies, 2),
+        (Sabotage::SameOrigin, 13),
+        (Sabotage::ViewOutlivesRun, 37),
+        (Sabotage::BlindView, 13),
+        (Sabotage::AlwaysPartial, 2),
+        (Sabotage::LostRecords, 2),
+    ] {
+        assert_fails(sabotage, &seeds_of_data(), known, |_| true);
     }
 }
 
 #[test]
 fn each_of_these_rules_is_needed() {
-    for rule in [Rule::Idempotence, Rule::Contexts, Rule::Watermarks] {
+    for (rule, known) in [
+        (Rule::Idempotence, 10),
+        (Rule::Contexts, 94),
+        (Rule::Watermarks, 62),
+    ] {
+        println!("without {rule:?}");
         let _without = without(rule);
-        let found = failures(Sabotage::None).next();
-        println!("without {rule:?}: {found:?}");
-        assert!(found.is_some(), "without {rule:?} in {SEEDS} seeds");
+        assert_fails(Sabotage::None, &seeds_of_data(), known, |_| true);
     }
 }
 
 /// Asserts that a quorum without a rule breaks this guarantee. Only single groups are tried, in runs that are long
 /// enough for a primary to be replaced while it is cut off.
-fn assert_needed(rule: quorum::Rule, class: &str) {
+#[track_caller]
+fn assert_needed(rule: quorum::Rule, class: &str, known: u64) {
     let fits = |it: Settings| {
         it.quorum
             .is_some_and(|quorum| quorum.has_lulls && quorum.change_mode == 0)
@@ -83,35 +117,38 @@ fn assert_needed(rule: quorum::Rule, class: &str) {
             && it.clients == 0
             && !it.sweeps
     };
-    let breaks = |seed| attempt(seed, Sabotage::Without(rule)).is_err_and(|it| it.class == class);
     let seeds = (1..).filter(|seed| fits(settings(*seed)));
-    let is_found = seeds.take(QUORUM_SEEDS).any(breaks);
-    assert!(is_found, "no {class} in {QUORUM_SEEDS} seeds");
+    let seeds: Vec<u64> = seeds.take(QUORUM_SEEDS).collect();
+    assert_fails(Sabotage::Without(rule), &seeds, known, |found| {
+        found == class
+    });
 }
 
 #[test]
 fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
-    assert_needed(quorum::Rule::Commit, "shown record lost");
+    assert_needed(quorum::Rule::Commit, "shown record lost", 1195);
 }
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(quorum::Rule::Lease, "stale reply");
+    assert_needed(quorum::Rule::Lease, "stale reply", 8427);
 }
 
 #[test]
 fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
-    assert_needed(quorum::Rule::Seal, "shown record lost");
+    assert_needed(quorum::Rule::Seal, "shown record lost", 27_531);
 }
 
 #[test]
 fn a_quorum_that_merges_tails_has_concurrent_records() {
-    assert_needed(quorum::Rule::Discard, "concurrent records");
+    assert_needed(quorum::Rule::Discard, "concurrent records", 8935);
 }
 
 #[test]
 fn lost_records_are_found_even_where_gaps_are_let_through() {
     let _without = without(Rule::Dense);
     // The check of contexts still refuses some of them. The others are left to the checker.
-    assert!(failures(Sabotage::LostRecords).any(|(_, class)| class != "refused"));
+    assert_fails(Sabotage::LostRecords, &seeds_of_data(), 2, |class| {
+        class != "refused"
+    });
 }

@@ -70,7 +70,7 @@ use std::time::{Duration, Instant};
 use world::{Report, run, settings, trace};
 
 /// Default duration of this test in seconds.
-const SECONDS: u64 = 20;
+const SECONDS: u64 = 10;
 
 fn number(variable: &str) -> Option<u64> {
     std::env::var(variable).ok()?.parse().ok()

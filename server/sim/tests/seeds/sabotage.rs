@@ -30,17 +30,3 @@ pub(crate) enum Sabotage {
     /// Quorum mode lacks one of its rules.
     Without(Rule),
 }
-
-impl Sabotage {
-    /// The faults of storage and replication.
-    pub(crate) const OF_DATA: [Self; 8] = [
-        Self::AnswerBeforeWritten,
-        Self::AnswerBeforeDurable,
-        Self::SyncThatLies,
-        Self::SameOrigin,
-        Self::ViewOutlivesRun,
-        Self::BlindView,
-        Self::AlwaysPartial,
-        Self::LostRecords,
-    ];
-}
