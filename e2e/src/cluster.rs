@@ -2,7 +2,6 @@
 //!
 //! ```text
 //! program   runs the programs of `e2e/cluster`, with a deadline
-//! wait      polls a condition, and reports the last error at the timeout
 //! access    the one cluster of this test program: its client and its image
 //! manifest  applies YAML
 //! dump      diagnostics of a failed story: pods, events, tails of logs
@@ -14,7 +13,7 @@
 //! single    a `SingleMaster`
 //! pair      a `DoubleMaster`: its writer, and how it heals after a failover
 //! hub       a `HubCluster`: clients of its members, and how long a write takes from one to another
-//! encryption certificates of a story, and clients that speak TLS
+//! encryption clients that speak TLS
 //! wire      the packets between nodes, searched for texts
 //! plugin    `kubectl tandem` as a user runs it
 //! clients   writers to each service, and the outages that they see
@@ -38,7 +37,6 @@ mod program;
 pub mod single;
 mod stage;
 mod timeout_factor;
-mod wait;
 pub mod wire;
 
 pub use access::Cluster;
@@ -50,4 +48,5 @@ pub use pair::Pair;
 pub use single::Single;
 pub use stage::{Stage, pod_address};
 pub use timeout_factor::timeout_factor;
-pub use wait::wait_until;
+
+pub use crate::wait::wait_until;

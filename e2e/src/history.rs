@@ -8,7 +8,7 @@
 //!
 //! Each sequence runs once, unless `TANDEM_HISTORY_ROUNDS` sets the number of rounds. `TANDEM_HISTORY_FAULT=Wipe`
 //! selects sequences by prefix. `TANDEM_HISTORY_SEED` repeats a run's faults and requests, but not their timing.
-//! `TANDEM_WITHOUT_RULE` removes a rule from a test build: `commit`, `lease`, `seal` or `discard`. Each local run has
+//! `TANDEM_WITHOUT_RULE` removes a rule from a debug build: `commit`, `lease`, `seal` or `discard`. Each local run has
 //! its own network namespace, so several can run at once.
 //!
 //! ```text
@@ -29,6 +29,7 @@
 
 mod checker;
 mod clients;
+#[cfg(feature = "cluster")]
 mod cluster;
 mod faults;
 mod local;
@@ -42,6 +43,7 @@ mod runtime;
 mod workload;
 
 pub use checker::Checker;
+#[cfg(feature = "cluster")]
 pub use cluster::OnCluster;
 pub use faults::Fault;
 pub use local::OnProcesses;

@@ -3,16 +3,24 @@
 //! ```text
 //! process   child processes and scratch directories that never outlive the program
 //! client    the RESP client of the support crate
+//! wait      polls a condition slowly, and reports the last error at the timeout
+//! authority certificates of a story
 //! story     parts of stories: instances, local runtimes, proxies, a ledger
 //! cluster   a Kubernetes cluster for stories, with fault injection
 //! history   histories of concurrent clients under faults, checked for linearizability
 //! scale     many resources at once, with simulated instances
 //! ```
+//!
+//! `cluster` and `scale` need the feature `cluster`.
 
+pub mod authority;
+#[cfg(feature = "cluster")]
 pub mod cluster;
 pub mod history;
 pub mod process;
+#[cfg(feature = "cluster")]
 pub mod scale;
 pub mod story;
+pub mod wait;
 
 pub use tandem_support::client;

@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use serde::Deserialize;
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Command;
 
@@ -49,22 +50,32 @@ impl Package {
 
 /// Asks Cargo for the crates of the workspace.
 pub fn read(root: &Path) -> anyhow::Result<Vec<Package>> {
+    let metadata = cargo(root, "metadata --no-deps --format-version 1")?;
+    Ok(serde_json::from_str::<Metadata>(&metadata)?.packages)
+}
+
+/// Returns each crate that `cargo tree` shows with these options, with its version and its features.
+pub fn with_features(root: &Path, options: &str) -> anyhow::Result<BTreeSet<String>> {
+    let tree = cargo(
+        root,
+        &format!("tree --prefix none --format {{p}}:{{f}} {options}"),
+    )?;
+    let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
+    Ok(lines.map(str::to_owned).collect())
+}
+
+fn cargo(root: &Path, words: &str) -> anyhow::Result<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        .args([
-            "metadata",
-            "--no-deps",
-            "--offline",
-            "--format-version",
-            "1",
-        ])
+        .args(words.split(' '))
+        .arg("--offline")
         .current_dir(root)
         .output()
-        .context("failed to run `cargo metadata`")?;
+        .with_context(|| format!("failed to run `cargo {words}`"))?;
     anyhow::ensure!(
         output.status.success(),
         "{}",
         String::from_utf8_lossy(&output.stderr)
     );
-    Ok(serde_json::from_slice::<Metadata>(&output.stdout)?.packages)
+    Ok(String::from_utf8(output.stdout)?)
 }

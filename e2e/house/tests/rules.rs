@@ -7,6 +7,7 @@
 )]
 
 use std::collections::BTreeSet;
+use std::sync::LazyLock;
 use tandem_house::crates::{self, Package};
 use tandem_house::source::{read, root};
 use tandem_house::{Source, layers};
@@ -65,6 +66,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "tandem-node",
         ],
     ),
+    ("tandem-node-tests", &[]),
     ("tandem-sim", &["tandem-store"]),
     ("tandem-api", &[]),
     ("tandem-plan", &["tandem-api", "tandem-proto"]),
@@ -212,7 +214,12 @@ fn packages() -> Vec<Package> {
     packages
 }
 
-fn sources() -> Vec<Source> {
+fn sources() -> &'static [Source] {
+    static SOURCES: LazyLock<Vec<Source>> = LazyLock::new(read_sources);
+    &SOURCES
+}
+
+fn read_sources() -> Vec<Source> {
     let root = root();
     let directories: Vec<String> = packages()
         .iter()
@@ -293,7 +300,7 @@ fn names_say_something() {
 
 #[test]
 fn files_and_folders_of_a_crate_form_layers() {
-    assert_none(layers::cycles(&sources()), "import cycles");
+    assert_none(layers::cycles(sources()), "import cycles");
 }
 
 #[test]
@@ -347,6 +354,18 @@ fn crates_keep_their_borders() {
     assert_none(
         client,
         "the planner must not get a client through the resource types",
+    );
+}
+
+/// Cargo builds a crate again, with everything that uses it, if tests enable another of its features.
+#[test]
+fn tests_reuse_the_build_of_the_program() {
+    let crates = |options| crates::with_features(&root(), options).unwrap();
+    let program = crates("--edges normal,build");
+    assert!(program.len() > 100, "only {program:?} were found");
+    assert_none(
+        program.difference(&crates("--workspace --edges normal,build,dev")),
+        "tests change the features of these crates; enable the same ones in `cli/Cargo.toml`",
     );
 }
 

@@ -18,8 +18,8 @@ use tandem_proto::status::{LinkState, LinkStatus};
 use super::encryption::Tunnels;
 use super::stage::{Stage, pod_address};
 use super::timeout_factor::timeout_factor;
-use super::wait::wait_until;
 use crate::story::{Instance, Ledger, wait_until_equal};
+use crate::wait::wait_until;
 
 const PORT: u16 = 6379;
 const OWNER: &str = "tandem-e2e";

@@ -9,7 +9,7 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
 use super::stage::Stage;
-use super::wait::wait_until;
+use crate::wait::wait_until;
 
 /// A drain may have to wait for several disruption budgets in turn.
 const LIMIT: Duration = Duration::from_mins(3);

@@ -1,4 +1,4 @@
-//! A certificate authority for a story, and TLS tunnels for the story's plain-text clients.
+//! TLS tunnels for a story's plain-text clients.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -6,74 +6,13 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context as _, Result};
-use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
-use serde_json::{Value, json};
 use tokio::io::copy_bidirectional;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::access::Cluster;
-
-/// The name in each certificate.
-const HOST: &str = "tandem.test";
-
-/// An authority that signs certificates of servers.
-#[derive(Debug)]
-pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
-    certificate: rcgen::Certificate,
-}
-
-impl Authority {
-    /// Generates a new authority.
-    pub fn new() -> Result<Self> {
-        let key = KeyPair::generate()?;
-        let mut parameters = CertificateParams::new(Vec::new())?;
-        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let certificate = parameters.self_signed(&key)?;
-        let issuer = Issuer::new(parameters, key);
-        Ok(Self {
-            issuer,
-            certificate,
-        })
-    }
-
-    /// Returns a Secret with a new certificate, as cert-manager lays it out.
-    pub fn secret(&self, name: &str) -> Result<Value> {
-        let key = KeyPair::generate()?;
-        let parameters = CertificateParams::new(vec![HOST.to_owned()])?;
-        let signed = parameters.signed_by(&key, &self.issuer)?;
-        Ok(json!({
-            "apiVersion": "v1",
-            "kind": "Secret",
-            "type": "kubernetes.io/tls",
-            "metadata": {"name": name},
-            "stringData": {
-                "tls.crt": signed.pem(),
-                "tls.key": key.serialize_pem(),
-                "ca.crt": self.certificate.pem(),
-            },
-        }))
-    }
-
-    /// Returns tunnels for clients that trust this authority and have no certificate.
-    pub fn tunnels(&self, cluster: &'static Cluster) -> Result<Tunnels> {
-        let mut roots = RootCertStore::empty();
-        roots.add(self.certificate.der().clone())?;
-        let provider = tokio_rustls::rustls::crypto::ring::default_provider();
-        let config = ClientConfig::builder_with_provider(Arc::new(provider))
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        Ok(Tunnels {
-            cluster,
-            connector: TlsConnector::from(Arc::new(config)),
-            ports: RefCell::default(),
-            shown: Arc::default(),
-        })
-    }
-}
+use crate::authority::{Authority, HOST};
 
 /// Loopback ports that forward to TLS ports.
 pub struct Tunnels {
@@ -95,6 +34,23 @@ impl std::fmt::Debug for Tunnels {
 }
 
 impl Tunnels {
+    /// Returns tunnels for clients that trust the authority and have no certificate.
+    pub fn new(authority: &Authority, cluster: &'static Cluster) -> Result<Self> {
+        let mut roots = RootCertStore::empty();
+        roots.add(authority.certificate.der().clone())?;
+        let provider = tokio_rustls::rustls::crypto::ring::default_provider();
+        let config = ClientConfig::builder_with_provider(Arc::new(provider))
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+        Ok(Self {
+            cluster,
+            connector: TlsConnector::from(Arc::new(config)),
+            ports: RefCell::default(),
+            shown: Arc::default(),
+        })
+    }
+
     /// Returns the loopback port that forwards to a server.
     pub fn port_to(&self, server: SocketAddr) -> Result<u16> {
         if let Some(port) = self.ports.borrow().get(&server) {

@@ -16,7 +16,7 @@ use serde_json::json;
 
 use super::program;
 use super::stage::Stage;
-use super::wait::wait_until;
+use crate::wait::wait_until;
 
 /// Name of the release and its objects.
 pub const RELEASE: &str = "tandem";

@@ -10,7 +10,7 @@ use tandem_api::double_master::DoubleMasterStatus;
 use tandem_api::instances::{FailoverSummary, MemberStatus};
 
 use super::deployed::{Deployable, Deployed, is_later};
-use super::wait::wait_until;
+use crate::wait::wait_until;
 
 pub use super::deployed::{HEAL_LIMIT, master, member, usual_spec};
 

@@ -8,8 +8,8 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use tandem_proto::status::{InstanceStatus, LinkState};
 
-use crate::cluster::wait_until;
 use crate::story::Instance;
+use crate::wait::wait_until;
 
 /// Number of replicas at the start and the end of each round.
 pub(super) const REPLICAS: usize = 2;

@@ -3,8 +3,6 @@
 use std::ffi::OsString;
 use std::process::{Command, Output};
 
-use tandem_e2e::cluster::Cluster;
-
 use super::files::root;
 
 /// Version that charts are rendered for.
@@ -39,16 +37,6 @@ impl Helm {
             words.join(" ")
         );
         String::from_utf8(output.stdout).unwrap()
-    }
-
-    /// As [`Self::succeed`], against the cluster of the stories.
-    #[track_caller]
-    pub(crate) fn on_cluster(&self, cluster: &Cluster, words: &[&str]) -> String {
-        let mut words = words.to_vec();
-        if let Some(kubeconfig) = cluster.kubeconfig() {
-            words.extend(["--kubeconfig", kubeconfig.to_str().unwrap()]);
-        }
-        self.succeed(&words)
     }
 
     /// Renders a chart as release `tandem` in namespace `tandem-system`.

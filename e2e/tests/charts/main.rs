@@ -1,4 +1,4 @@
-//! Tests of the charts, the alert rules, the dashboard and the manual's pages on Kubernetes.
+//! Tests of the charts, the alert rules, the dashboard, the image and the manual's pages on Kubernetes.
 
 #![expect(
     clippy::unwrap_used,
@@ -9,9 +9,11 @@
 mod definitions;
 mod files;
 mod helm;
+mod image;
 mod monitoring;
 mod pages;
 mod promtool;
+#[cfg(feature = "cluster")]
 mod release;
 mod rendering;
 mod rules;

@@ -31,8 +31,11 @@ struct Release<'a> {
 
 impl Release<'_> {
     fn helm(&self, words: &[&str]) -> String {
-        let words = [words, &["--namespace", self.stage.namespace()]].concat();
-        self.helm.on_cluster(self.stage.cluster(), &words)
+        let mut words = [words, &["--namespace", self.stage.namespace()]].concat();
+        if let Some(kubeconfig) = self.stage.cluster().kubeconfig() {
+            words.extend(["--kubeconfig", kubeconfig.to_str().unwrap()]);
+        }
+        self.helm.succeed(&words)
     }
 
     fn definitions(&self) {

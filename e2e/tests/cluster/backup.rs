@@ -7,8 +7,8 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::json;
 use tandem_api::DoubleMaster;
 use tandem_api::condition::rfc3339;
+use tandem_e2e::authority::Authority;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
-use tandem_e2e::cluster::encryption::Authority;
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use super::support::SOME;

@@ -7,8 +7,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
+use tandem_e2e::authority::Authority;
 use tandem_e2e::cluster::deployed::Deployable;
-use tandem_e2e::cluster::encryption::Authority;
+use tandem_e2e::cluster::encryption::Tunnels;
 use tandem_e2e::cluster::hub::{HUB, MEMBERS, spec_of};
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::wire::Wire;
@@ -124,7 +125,7 @@ pub(super) fn start<'a, K: Deployable>(
     spec["tls"] = json!({"secretName": CERTIFICATE});
     let deployed = Deployed::named(stage);
     deployed.use_password(PASSWORD);
-    deployed.use_tls(authority.tunnels(stage.cluster())?);
+    deployed.use_tls(Tunnels::new(authority, stage.cluster())?);
     deployed.apply(&spec)?;
     deployed.wait_until_ready()?;
     Ok(deployed)

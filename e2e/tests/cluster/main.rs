@@ -1,7 +1,7 @@
 //! Stories on Kubernetes.
 //!
 //! ```text
-//! TANDEM_CLUSTER=1 cargo test --workspace --test cluster -- --ignored smoke::
+//! TANDEM_CLUSTER=1 cargo test --workspace --features cluster --test cluster -- --ignored smoke::
 //! ```
 
 #![expect(
@@ -24,7 +24,6 @@ mod full;
 mod grow;
 mod history;
 mod hub;
-mod image;
 mod late;
 mod lose;
 mod maintenance;

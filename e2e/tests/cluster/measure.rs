@@ -1,5 +1,5 @@
 //! How long clients are without an answer, over repeated faults: printed, not asserted.
-//! `TANDEM_MEASURE=N TANDEM_CLUSTER=1 cargo test --test cluster -- --ignored --nocapture measure`, with
+//! `TANDEM_MEASURE=N TANDEM_CLUSTER=1 cargo test --workspace --features cluster --test cluster -- --ignored --nocapture measure`, with
 //! `TANDEM_MEASURE_KIND='node loss'` for one kind alone.
 
 use std::time::Duration;

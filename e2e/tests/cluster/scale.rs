@@ -1,6 +1,6 @@
 //! Measures an operator with two hundred resources: its memory, its API requests when idle, and its restart time.
 //!
-//! `TANDEM_SCALE=200 TANDEM_CLUSTER=1 cargo test --workspace --test cluster -- --ignored scale::`
+//! `TANDEM_SCALE=200 TANDEM_CLUSTER=1 cargo test --workspace --features cluster --test cluster -- --ignored scale::`
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;

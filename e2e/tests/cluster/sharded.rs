@@ -6,8 +6,9 @@ use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_api::{ConditionStatus, Duplication, ShardedCluster, SingleMaster};
+use tandem_e2e::authority::Authority;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
-use tandem_e2e::cluster::encryption::{Authority, Tunnels};
+use tandem_e2e::cluster::encryption::Tunnels;
 use tandem_e2e::cluster::{Operator, Stage, pod_address, wait_until};
 use tandem_e2e::story::Instance;
 
@@ -179,7 +180,12 @@ fn encrypted_shards_move_partitions_and_are_restored_from_a_backup() {
     let _operator = Operator::install_with(&stage, &["replicas=1"]).unwrap();
     create_claim(&stage);
     let (mut template, authority) = encrypt(&stage, template(1));
-    let client = || Client::new(&stage, Some(authority.tunnels(stage.cluster()).unwrap()));
+    let client = || {
+        Client::new(
+            &stage,
+            Some(Tunnels::new(&authority, stage.cluster()).unwrap()),
+        )
+    };
     let says = |words: &str| {
         let words: Vec<_> = words.split(' ').collect();
         stage.kubectl_tandem_says(&words).unwrap()
@@ -230,7 +236,10 @@ fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
     let (encrypted, authority) = encrypt(&there, template(0));
     resize(&there, &encrypted, 1).unwrap();
     let bj = Client::new(&here, None);
-    let tj = Client::new(&there, Some(authority.tunnels(there.cluster()).unwrap()));
+    let tj = Client::new(
+        &there,
+        Some(Tunnels::new(&authority, there.cluster()).unwrap()),
+    );
     let wait_for_writer = |writer: &str| {
         for (stage, name) in [(&here, "sc-tj"), (&there, "sc-bj")] {
             let found = wait_for(stage, name, |it| {

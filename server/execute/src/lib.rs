@@ -34,7 +34,6 @@ mod set;
 mod single_key;
 mod stream;
 mod string;
-#[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod testing;
 mod time_limit;

@@ -29,7 +29,6 @@ pub mod patch;
 mod position;
 pub mod record;
 pub mod rules;
-#[cfg(feature = "testing")]
 pub mod site;
 pub mod stamp;
 pub mod steady;

@@ -1,5 +1,7 @@
 //! Switches that disable single rules of docs/internals/merge-model.md, so that a test can show what goes wrong without
-//! each. Outside tests, every rule is always enabled and the checks compile to nothing.
+//! each. In a release build, every rule is always enabled and the checks compile to nothing.
+
+use std::cell::Cell;
 
 /// A rule that tests can disable.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,47 +74,29 @@ impl Rule {
     ];
 }
 
-#[cfg(any(test, feature = "testing"))]
-mod switch {
-    use super::Rule;
-    use std::cell::Cell;
-
-    thread_local! {
-        static LEFT_OUT: Cell<u32> = const { Cell::new(0) };
-    }
-
-    /// Whether a rule is disabled on this thread.
-    pub fn off(rule: Rule) -> bool {
-        LEFT_OUT.with(|bits| bits.get() & (1 << rule as u8) != 0)
-    }
-
-    /// Disables a rule on this thread until the returned guard is dropped.
-    #[must_use]
-    pub fn without(rule: Rule) -> Without {
-        LEFT_OUT.with(|bits| bits.set(bits.get() | (1 << rule as u8)));
-        Without(rule)
-    }
-
-    /// Enables the rule again when dropped.
-    #[derive(Debug)]
-    pub struct Without(Rule);
-
-    impl Drop for Without {
-        fn drop(&mut self) {
-            LEFT_OUT.with(|bits| bits.set(bits.get() & !(1 << self.0 as u8)));
-        }
-    }
+thread_local! {
+    static LEFT_OUT: Cell<u32> = const { Cell::new(0) };
 }
 
-#[cfg(any(test, feature = "testing"))]
-pub use switch::{Without, without};
-
-#[cfg(any(test, feature = "testing"))]
-pub use switch::off;
-
-/// Whether a rule is disabled, which it never is outside tests.
-#[cfg(not(any(test, feature = "testing")))]
+/// Whether a rule is disabled on this thread.
 #[inline]
-pub const fn off(_rule: Rule) -> bool {
-    false
+pub fn off(rule: Rule) -> bool {
+    cfg!(debug_assertions) && LEFT_OUT.get() & (1 << rule as u8) != 0
+}
+
+/// Disables a rule on this thread until the returned guard is dropped. Has no effect without debug assertions.
+#[must_use]
+pub fn without(rule: Rule) -> Without {
+    LEFT_OUT.set(LEFT_OUT.get() | (1 << rule as u8));
+    Without(rule)
+}
+
+/// Enables the rule again when dropped.
+#[derive(Debug)]
+pub struct Without(Rule);
+
+impl Drop for Without {
+    fn drop(&mut self) {
+        LEFT_OUT.set(LEFT_OUT.get() & !(1 << self.0 as u8));
+    }
 }

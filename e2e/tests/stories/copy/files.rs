@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use tandem_e2e::authority::Authority;
 use tandem_e2e::client::wait_for;
-use tandem_e2e::cluster::encryption::Authority;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::value::encode_command;
 

@@ -10,6 +10,7 @@
 mod adoption;
 mod archive;
 mod backups;
+mod cel;
 mod claims;
 mod hub_cluster;
 mod objects;

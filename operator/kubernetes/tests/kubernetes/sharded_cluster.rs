@@ -1,6 +1,5 @@
 //! The shards that a `ShardedCluster` gets, and the rules of its definition.
 
-use kube::core::cel::{validate_cel, validate_cel_update};
 use serde_json::{Value, json};
 use tandem_api::{ShardedCluster, SingleMaster};
 use tandem_kubernetes::desired::Desired;
@@ -8,6 +7,8 @@ use tandem_kubernetes::objects::children::children;
 use tandem_kubernetes::objects::shards::Cluster;
 use tandem_plan::sharding::Sharding;
 use tandem_proto::shards::Map;
+
+use crate::cel::{validate_cel, validate_cel_update};
 
 fn object(spec: Value) -> ShardedCluster {
     let mut object = ShardedCluster::new("sc", serde_json::from_value(spec).unwrap());

@@ -1,6 +1,5 @@
 //! A `SingleMaster` from its specification to its objects, and their adoption by a `DoubleMaster`.
 
-use kube::core::cel::validate_cel;
 use serde_json::{Value, json};
 use tandem_api::{SingleMaster, labels};
 use tandem_kubernetes::desired::Desired;
@@ -9,6 +8,7 @@ use tandem_kubernetes::objects::{self, children};
 use super::adoption::objects as all_objects;
 use super::operating::{resource, with_operator};
 use super::server::Server;
+use crate::cel::validate_cel;
 
 fn object(spec: Value) -> SingleMaster {
     let mut object = SingleMaster::new("dm", serde_json::from_value(spec).unwrap());

@@ -1,11 +1,12 @@
 //! The CEL rules of the definitions, evaluated as the API server does. Each rule has a rejected object with its
 //! message, and a similar valid one.
 
-use kube::core::cel::{validate_cel, validate_cel_update};
 use serde_json::{Value, json};
 use tandem_api::instances::{OPERATOR_KEYS, user_keys};
 use tandem_api::names::SERVICE_SUFFIXES;
 use tandem_api::{DoubleMaster, Duplication, HubCluster};
+
+use crate::cel::{validate_cel, validate_cel_update};
 
 /// Returns an object with the defaults that the API server would add.
 fn object(name: &str, spec: Value) -> DoubleMaster {

@@ -117,8 +117,7 @@ impl Quorum {
         })
     }
 
-    /// Leaves out a rule.
-    #[cfg(feature = "testing")]
+    /// Leaves out a rule. Has no effect without debug assertions.
     #[must_use]
     pub fn without(self, omitted: Option<Rule>) -> Self {
         Self { omitted, ..self }
@@ -127,7 +126,7 @@ impl Quorum {
     /// Whether a test has left out this rule.
     #[inline]
     pub fn omits(&self, rule: Rule) -> bool {
-        cfg!(feature = "testing") && self.omitted == Some(rule)
+        cfg!(debug_assertions) && self.omitted == Some(rule)
     }
 
     /// Whether the instance is in quorum mode.

@@ -138,7 +138,7 @@ impl Instance {
         let latest = store.opened().map(latest).max().unwrap_or(0);
         let ids = (meta.instance_id.clone(), machine.clocks.boot_id());
         let quorum = Quorum::open(standing, &store, ids, uptime_ms())?;
-        #[cfg(feature = "testing")]
+        #[cfg(debug_assertions)]
         let quorum = quorum.without(omitted_rule());
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
@@ -406,17 +406,19 @@ pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
     epochs.map(|(_, origin)| origin.epoch).max().unwrap_or(0)
 }
 
-/// Returns the rule of quorum mode that a test has left out.
-#[cfg(feature = "testing")]
+/// Returns the rule of quorum mode that a test has left out. Release builds do not read the variable.
+#[cfg(debug_assertions)]
 fn omitted_rule() -> Option<tandem_link::quorum::Rule> {
     use tandem_link::quorum::Rule;
-    match std::env::var("TANDEM_WITHOUT_RULE").ok()?.as_str() {
-        "commit" => Some(Rule::Commit),
-        "lease" => Some(Rule::Lease),
-        "seal" => Some(Rule::Seal),
-        "discard" => Some(Rule::Discard),
-        _ => None,
-    }
+    let rule = match std::env::var("TANDEM_WITHOUT_RULE").ok()?.as_str() {
+        "commit" => Rule::Commit,
+        "lease" => Rule::Lease,
+        "seal" => Rule::Seal,
+        "discard" => Rule::Discard,
+        _ => return None,
+    };
+    tracing::warn!(?rule, "TANDEM_WITHOUT_RULE has made quorum mode unsafe");
+    Some(rule)
 }
 
 /// See [`Instance::writer_tag`].

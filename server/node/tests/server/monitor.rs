@@ -127,7 +127,7 @@ fn invalid_http_requests_are_refused() {
 fn documented() -> BTreeSet<String> {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../docs/reference/metrics.md"
+        "/../../../docs/reference/metrics.md"
     );
     let text = std::fs::read_to_string(path).expect("the list of metrics");
     let rows = text

@@ -1,10 +1,10 @@
-//! Waiting for a condition of the cluster.
+//! Waiting for a condition that is costly to check, such as one of a cluster.
 
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// Polling interval. Each poll calls the API.
+/// Polling interval.
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Polls `look` until it succeeds, and returns its value. After `limit`, fails with `what` and the last error as the

@@ -1,13 +1,8 @@
 //! The Dockerfile and the archive that is built without Docker describe the same image.
 
-use std::path::Path;
-
 use serde_json::Value;
 
-fn read(path: &str) -> String {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    std::fs::read_to_string(root.join(path)).unwrap()
-}
+use super::files::read;
 
 /// Returns the arguments of each `word` instruction in the last stage.
 fn last_stage<'a>(dockerfile: &'a str, word: &str) -> Vec<&'a str> {

@@ -1,0 +1,49 @@
+//! A certificate authority for a story.
+
+use anyhow::Result;
+use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
+use serde_json::{Value, json};
+
+/// The name in each certificate.
+pub const HOST: &str = "tandem.test";
+
+/// An authority that signs certificates of servers.
+#[derive(Debug)]
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    /// Its own certificate, which clients trust.
+    pub certificate: rcgen::Certificate,
+}
+
+impl Authority {
+    /// Generates a new authority.
+    pub fn new() -> Result<Self> {
+        let key = KeyPair::generate()?;
+        let mut parameters = CertificateParams::new(Vec::new())?;
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let certificate = parameters.self_signed(&key)?;
+        let issuer = Issuer::new(parameters, key);
+        Ok(Self {
+            issuer,
+            certificate,
+        })
+    }
+
+    /// Returns a Secret with a new certificate, as cert-manager lays it out.
+    pub fn secret(&self, name: &str) -> Result<Value> {
+        let key = KeyPair::generate()?;
+        let parameters = CertificateParams::new(vec![HOST.to_owned()])?;
+        let signed = parameters.signed_by(&key, &self.issuer)?;
+        Ok(json!({
+            "apiVersion": "v1",
+            "kind": "Secret",
+            "type": "kubernetes.io/tls",
+            "metadata": {"name": name},
+            "stringData": {
+                "tls.crt": signed.pem(),
+                "tls.key": key.serialize_pem(),
+                "ca.crt": self.certificate.pem(),
+            },
+        }))
+    }
+}
