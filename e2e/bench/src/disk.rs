@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
-use tandem_e2e::client::wait_for;
+use tandem_e2e::client::watch_for;
 use tandem_e2e::story::ports;
 
 use super::cgroup::Cgroup;
@@ -164,7 +164,7 @@ impl<'s> Run<'s> {
     /// Waits until the server has stopped writing. Returns the bytes that it has written since its start.
     fn settle(&self) -> Result<u64> {
         let mut last = (0, Instant::now());
-        wait_for("the end of the compactions", SETTLE_TIMEOUT, || {
+        watch_for("the end of the compactions", SETTLE_TIMEOUT, || {
             let bytes = written_bytes(self.server.id())?;
             if bytes > last.0 + (1 << 20) {
                 last = (bytes, Instant::now());

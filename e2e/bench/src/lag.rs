@@ -15,7 +15,7 @@ use super::request::{Operation, Order, Requests};
 use super::server::{Fsync, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, percentile};
-use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::story::ports;
 
 /// Background writes per second.
@@ -124,12 +124,12 @@ impl Pair {
         for (from, to) in ends {
             from.client()?.ask(["SET", PROBE_KEY, "0"])?;
             let mut reader = to.client()?;
-            wait_for("the first write on the other side", LINK_TIMEOUT, || {
+            watch_for("the first write on the other side", LINK_TIMEOUT, || {
                 let reply = reader.ask(["GET", PROBE_KEY])?;
                 Ok(reply.as_bytes().map(|_| ()))
             })?;
             from.client()?.ask(["DEL", PROBE_KEY])?;
-            wait_for("the first removal on the other side", LINK_TIMEOUT, || {
+            watch_for("the first removal on the other side", LINK_TIMEOUT, || {
                 let reply = reader.ask(["GET", PROBE_KEY])?;
                 Ok(reply.as_bytes().is_none().then_some(()))
             })?;

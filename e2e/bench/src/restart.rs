@@ -9,7 +9,7 @@ use super::request::Values;
 use super::server::{Fsync, KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
-use tandem_e2e::client::wait_for;
+use tandem_e2e::client::watch_for;
 
 /// Bytes of the values.
 const VALUE_BYTES: usize = 100;
@@ -62,7 +62,7 @@ fn measure(server: &mut Server, count: u64) -> Result<Vec<f64>> {
     if server.kind() == Kind::Redis {
         // During an fsync, Redis acknowledges writes that it has only in memory. The kill would lose them.
         let mut client = server.client()?;
-        wait_for("Redis has written its log", READABLE_TIMEOUT, || {
+        watch_for("Redis has written its log", READABLE_TIMEOUT, || {
             Ok(client
                 .info("aof_buffer_length")?
                 .filter(|bytes| bytes == "0"))
@@ -74,7 +74,7 @@ fn measure(server: &mut Server, count: u64) -> Result<Vec<f64>> {
     server.wait_until_it_answers()?;
     let answered = start.elapsed();
     let mut client = server.client()?;
-    wait_for("all keys readable again", READABLE_TIMEOUT, || {
+    watch_for("all keys readable again", READABLE_TIMEOUT, || {
         Ok((key_count(&mut client)? >= count).then_some(()))
     })?;
     samples_are_whole(&mut client, count, &values)?;

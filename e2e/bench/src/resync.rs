@@ -18,7 +18,7 @@ use super::server::{Fsync, KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, percentile};
 use super::usage::PeakMemory;
-use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::story::{Instance, ports};
 
 /// Writes per second to each writable side.
@@ -212,7 +212,7 @@ fn become_replica(
     client
         .ask(["REPLICAOF", "127.0.0.1", &port])
         .context("REPLICAOF")?;
-    wait_for("the end of the full resync", time_max, || {
+    watch_for("the end of the full resync", time_max, || {
         for peak in &mut *peaks {
             peak.look();
         }
@@ -245,7 +245,7 @@ fn become_peers(source: &Server, target: &Server, time_max: Duration) -> Result<
         .ask(["SLAVEOF", "127.0.0.1", &port])
         .context("SLAVEOF")?;
     let target = Instance::at(target.port());
-    wait_for("the end of the merge", time_max, || {
+    watch_for("the end of the merge", time_max, || {
         Ok((target.resyncs()?.0 > 0).then_some(()))
     })?;
     Ok(start.elapsed())

@@ -10,7 +10,7 @@ use tandem_proto::Value;
 
 use super::cores::{self, Side};
 use super::settings::Settings;
-use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::process::{ScratchDirectory, ServerProcess};
 use tandem_e2e::story::ports;
 
@@ -153,7 +153,7 @@ impl Server {
         let address = self.address();
         let what = format!("the first PONG of {:?}", self.kind);
         let process = &mut self.process;
-        let ended = wait_for(&what, START_TIMEOUT, || {
+        let ended = watch_for(&what, START_TIMEOUT, || {
             if let Some(status) = process.ended() {
                 return Ok(Some(Some(status)));
             }
@@ -171,7 +171,7 @@ impl Server {
 
     /// Waits until this many replicas have all writes.
     pub fn wait_for_replicas(&self, count: i64, timeout: Duration) -> Result<()> {
-        wait_for("a write on the replicas", timeout, || {
+        watch_for("a write on the replicas", timeout, || {
             let mut client = self.client()?;
             client.ask(["INCR", "probe"])?;
             let reached = client.ask(["WAIT", &count.to_string(), "1000"])?;

@@ -14,7 +14,7 @@ use super::phases::{Phase, Sighting, Watcher};
 use super::record::Outcome;
 use super::rounds::choose_seed;
 use super::routed::RoutedClients;
-use crate::client::wait_for;
+use crate::client::{wait_for, watch_for};
 use crate::process::ScratchDirectory;
 use crate::story::Sharded;
 use crate::story::local::{copy_directory, send};
@@ -92,7 +92,7 @@ impl<'a> Resharding<'a> {
         let (begun, rest) = (Instant::now(), self.planned.len().saturating_sub(kills));
         self.clients.note(&format!("spec.shards is {shards}"));
         self.cluster.set("shards", shards)?;
-        let balanced = wait_for("a balanced cluster", BALANCE_TIMEOUT, || {
+        let balanced = watch_for("a balanced cluster", BALANCE_TIMEOUT, || {
             for shard in self.watcher.shards() {
                 if self.planned.len() > rest {
                     self.strike_at(shard)?;

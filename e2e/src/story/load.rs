@@ -1,6 +1,7 @@
 //! Bulk loads of distinct keys. Each value is derived from the number of its key, so that it can be verified.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -9,6 +10,13 @@ use super::instance::Instance;
 
 /// Commands in flight on one connection.
 const PIPELINE: usize = 64;
+
+/// Random letters, from which values take pieces. The text is larger than a compressor's window.
+static LETTERS: LazyLock<String> = LazyLock::new(|| {
+    let mut random = fastrand::Rng::with_seed(0);
+    (0..4 << 20).map(|_| random.lowercase()).collect()
+});
+const PIECE_BYTES: usize = 1024;
 
 /// Keys `PREFIX:i`, each with a value that names the load's tag.
 #[derive(Debug, Clone)]
@@ -60,10 +68,10 @@ impl Load {
     /// Returns the value of a key. The padding after the number resists compression.
     pub fn value(&self, index: usize) -> String {
         let mut value = format!("{}={index}|", self.tag);
-        let mut state = index as u64 + 1;
-        while value.len() < self.value_bytes {
-            state = state.wrapping_mul(0x5851_f42d_4c95_7f2d).wrapping_add(1);
-            value.push(char::from(b'a' + ((state >> 33) % 26) as u8));
+        let mut random = fastrand::Rng::with_seed(index as u64);
+        while let missing @ 1.. = self.value_bytes.saturating_sub(value.len()) {
+            let start = random.usize(..LETTERS.len() - PIECE_BYTES);
+            value.push_str(&LETTERS[start..start + missing.min(PIECE_BYTES)]);
         }
         value
     }

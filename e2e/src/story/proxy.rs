@@ -12,10 +12,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use super::ports::{self, LINK_OFFSET};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(2);
+/// Time after which a thread notices that its proxy was dropped.
+const WAIT_MAX: Duration = Duration::from_millis(50);
 const CHUNK_BYTES: usize = 32 << 10;
 /// Maximum number of delayed chunks in one direction. Beyond it, the sender gets backpressure.
 const WAITING_CHUNKS_MAX: usize = 4096;
@@ -146,7 +148,7 @@ fn accept(listener: &TcpListener, to: SocketAddr, shared: &Arc<Shared>) {
                 begin(near, to, shared).ok();
             }
             Ok(_) => {}
-            Err(_) => std::thread::sleep(POLL_INTERVAL),
+            Err(_) => wait_until_ready([PollFd::new(listener, PollFlags::IN)], WAIT_MAX),
         }
     }
 }
@@ -216,7 +218,22 @@ fn pass(mut from: &TcpStream, mut into: &TcpStream, shared: &Shared) {
             }
         }
         if !moved {
-            std::thread::sleep(Duration::from_micros(300));
+            let due = waiting
+                .front()
+                .map(|(at, _)| free_at.max(*at).saturating_duration_since(now));
+            let may_read = !is_ended && waiting.len() < WAITING_CHUNKS_MAX;
+            let readable = may_read.then(|| PollFd::new(&from, PollFlags::IN));
+            let writable =
+                (due == Some(Duration::ZERO)).then(|| PollFd::new(&into, PollFlags::OUT));
+            let limit = due.filter(|due| !due.is_zero()).unwrap_or(WAIT_MAX);
+            wait_until_ready(readable.into_iter().chain(writable), limit);
         }
     }
+}
+
+/// Waits until one of the sockets is ready, but no longer than `limit` or [`WAIT_MAX`].
+fn wait_until_ready<'s>(sockets: impl IntoIterator<Item = PollFd<'s>>, limit: Duration) {
+    let limit = Timespec::try_from(limit.min(WAIT_MAX)).ok();
+    // After an error, the caller finds out from the socket.
+    poll(&mut Vec::from_iter(sockets), limit.as_ref()).ok();
 }

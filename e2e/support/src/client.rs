@@ -12,8 +12,9 @@ use tandem_proto::value::{Value, decode, encode_command_into};
 const REPLY_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long a connection may take to come up.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Pause between two polls of a condition.
+/// Shortest and longest pause between two polls of a condition.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
+const POLL_INTERVAL_MAX: Duration = Duration::from_millis(100);
 /// Size of the read buffer.
 const CHUNK_BYTES: usize = 64 << 10;
 
@@ -132,13 +133,31 @@ impl<S: Read + Write> Client<S> {
 }
 
 /// Calls `poll` until it returns a value, and fails with `what` after `timeout`. An error of `poll` is retried, and
-/// the last one is reported.
+/// the last one is reported. The pauses grow to a tenth of the time waited, which leaves the CPU to other tests.
 pub fn wait_for<T>(
     what: &str,
     timeout: Duration,
+    poll: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    poll_until(what, timeout, POLL_INTERVAL_MAX, poll)
+}
+
+/// Like [`wait_for`], for a condition that holds only briefly, or whose time is measured. The pauses do not grow.
+pub fn watch_for<T>(
+    what: &str,
+    timeout: Duration,
+    poll: impl FnMut() -> Result<Option<T>>,
+) -> Result<T> {
+    poll_until(what, timeout, POLL_INTERVAL, poll)
+}
+
+fn poll_until<T>(
+    what: &str,
+    timeout: Duration,
+    pause_max: Duration,
     mut poll: impl FnMut() -> Result<Option<T>>,
 ) -> Result<T> {
-    let deadline = Instant::now() + timeout;
+    let begun = Instant::now();
     let mut last = None;
     loop {
         match poll() {
@@ -146,13 +165,13 @@ pub fn wait_for<T>(
             Ok(None) => {}
             Err(error) => last = Some(error),
         }
-        if Instant::now() >= deadline {
+        if begun.elapsed() >= timeout {
             let waited = format!("{what} did not happen within {} s", timeout.as_secs());
             return Err(match last {
                 Some(error) => error.context(waited),
                 None => anyhow!(waited),
             });
         }
-        std::thread::sleep(POLL_INTERVAL);
+        std::thread::sleep((begun.elapsed() / 10).clamp(POLL_INTERVAL, pause_max));
     }
 }
