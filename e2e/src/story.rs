@@ -1,7 +1,7 @@
 //! Building blocks of the stories, which run the real binary and inject faults.
 //!
 //! ```text
-//! begin      one story after another; prints what was measured
+//! begin      side by side or alone; prints what was measured
 //! binary     the `tandem` binary under test
 //! ports      free ports with free link ports
 //! instance   a client of one instance

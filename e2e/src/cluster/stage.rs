@@ -16,9 +16,9 @@ use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
 
 use super::access::Cluster;
-use super::wait::wait_until;
 use super::{dump, manifest};
 use crate::story::Story;
+use crate::wait::wait_until;
 
 /// How long to wait for another test program to release the cluster.
 const TURN_LIMIT: Duration = Duration::from_hours(1);
@@ -43,7 +43,7 @@ impl Stage {
     /// Fails before any request unless the developer has asked for a cluster.
     pub fn begin(name: &str) -> Result<Self> {
         Cluster::ensure_requested()?;
-        let story = Story::begin();
+        let story = Story::alone();
         let turn = take_turn()?;
         let stage = Self {
             cluster: Cluster::get()?,

@@ -1,27 +1,49 @@
-//! Runs stories one at a time. Measurements go to standard error, which bypasses the output capture of the test
-//! harness.
+//! Runs stories side by side, except those that measure time or memory. Measurements go to standard error, which
+//! bypasses the output capture of the test harness.
 
 use std::io::Write as _;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::{Duration, Instant};
 
 /// Set to 1 for the full sizes of data; stories use a tenth of them otherwise.
 const FULL_VARIABLE: &str = "TANDEM_FULL";
 
-static TURN: Mutex<()> = Mutex::new(());
+static MACHINE: RwLock<()> = RwLock::new(());
 
-/// A running story. It excludes the other stories of this program.
+#[derive(Debug)]
+#[expect(dead_code, reason = "the guards are only held")]
+enum Turn {
+    Shared(RwLockReadGuard<'static, ()>),
+    Alone(RwLockWriteGuard<'static, ()>),
+}
+
+/// A running story, with the name of its test. A test must not begin a second one while the first runs.
 #[derive(Debug)]
 pub struct Story {
     name: String,
     begun: Instant,
-    _turn: MutexGuard<'static, ()>,
+    _turn: Turn,
 }
 
 impl Story {
-    /// Waits for its turn and begins, under the name of the running test.
+    /// Begins a story beside others.
     pub fn begin() -> Self {
-        let turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
+        if full_size() {
+            return Self::alone();
+        }
+        Self::with(Turn::Shared(
+            MACHINE.read().unwrap_or_else(PoisonError::into_inner),
+        ))
+    }
+
+    /// Waits until the other stories of this program have ended, and keeps new ones from beginning.
+    pub fn alone() -> Self {
+        Self::with(Turn::Alone(
+            MACHINE.write().unwrap_or_else(PoisonError::into_inner),
+        ))
+    }
+
+    fn with(turn: Turn) -> Self {
         Self {
             name: tandem_support::child::test_name(),
             begun: Instant::now(),

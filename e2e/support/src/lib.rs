@@ -6,6 +6,7 @@
 //! reference  a real Redis, random commands, and the comparison of replies
 //! child      runs the current test again in a child process
 //! stop       ends background threads when a test panics
+//! tier       how many seeds random tests run
 //! ```
 
 pub mod child;
@@ -13,3 +14,4 @@ pub mod client;
 pub mod ports;
 pub mod reference;
 pub mod stop;
+pub mod tier;

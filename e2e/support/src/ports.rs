@@ -1,10 +1,15 @@
 //! Free ports below the range that the kernel hands out, so that no outgoing connection takes one before its
 //! server listens.
+//!
+//! A port belongs to the thread that asked for it until that thread ends. A test can therefore stop a server and start
+//! it again, while others run beside it.
 
-use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use anyhow::{Result, bail};
+use socket2::{Domain, Socket, Type};
 
 /// Offset of the link port from the client port.
 pub const LINK_OFFSET: u16 = 2000;
@@ -13,8 +18,21 @@ const LAST: u16 = 29_000;
 /// Number of ports that `tandem local` may use, which is enough for five shards.
 const LOCAL_PORTS: u16 = 200;
 
-/// Start of the next search, so that a program does not reuse its ports immediately.
-static NEXT: AtomicU16 = AtomicU16::new(0);
+struct Taken {
+    /// Where the next search starts, so that a program does not reuse its ports immediately.
+    next: Option<u16>,
+    /// Last owner of each port.
+    owners: BTreeMap<u16, Weak<()>>,
+}
+
+static TAKEN: Mutex<Taken> = Mutex::new(Taken {
+    next: None,
+    owners: BTreeMap::new(),
+});
+
+thread_local! {
+    static THREAD: Arc<()> = Arc::default();
+}
 
 /// Finds a port that is free together with its link port.
 pub fn free() -> Result<u16> {
@@ -27,19 +45,73 @@ pub fn free_base() -> Result<u16> {
 }
 
 fn find(count: u16) -> Result<u16> {
-    let span = LAST - FIRST - LOCAL_PORTS;
+    let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
     // Concurrent programs start at different ports.
-    let own = (std::process::id() % u32::from(span)) as u16;
+    let start = taken.next.unwrap_or_else(|| fastrand::u16(FIRST..LAST));
+    let is_owned = |port| {
+        taken
+            .owners
+            .get(&port)
+            .is_some_and(|it| it.strong_count() > 0)
+    };
     // A client port must not be the link port of another server, which may not be listening at the moment.
     let is_for_clients = |port: u16| ((port - FIRST) / LINK_OFFSET).is_multiple_of(2);
-    for _ in 0..2 * span {
-        let step = NEXT.fetch_add(count, Ordering::Relaxed);
-        let at = FIRST + own.wrapping_add(step) % span;
-        let is_free = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok();
-        let is_usable = |port| is_for_clients(port) && is_free(port) && is_free(port + LINK_OFFSET);
-        if (at..at + count).all(is_usable) {
-            return Ok(at);
+    let is_usable = |port: u16| {
+        is_for_clients(port) && !is_owned(port) && is_free(port) && is_free(port + LINK_OFFSET)
+    };
+    let mut run = 0;
+    let last = (start..LAST).chain(FIRST..LAST).find(|port| {
+        run = if *port > FIRST && is_usable(*port) {
+            run + 1
+        } else {
+            0
+        };
+        run == count
+    });
+    let Some(last) = last else {
+        bail!("no {count} free ports between {FIRST} and {LAST} on loopback");
+    };
+    let first = last + 1 - count;
+    let owner = THREAD.with(Arc::downgrade);
+    taken
+        .owners
+        .extend((first..=last).map(|port| (port, owner.clone())));
+    taken.next = Some(last + 1);
+    Ok(first)
+}
+
+/// Binds without listening. A process that another thread is starting holds a copy of the socket for a moment, and a
+/// listening one would block the port.
+fn is_free(port: u16) -> bool {
+    let bind = |socket: Socket| {
+        socket.set_reuse_address(true)?;
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, port)).into())
+    };
+    Socket::new(Domain::IPV4, Type::STREAM, None)
+        .and_then(bind)
+        .is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_handed_out_again_only_after_its_thread_has_ended() {
+        let own = free().unwrap();
+        // More than fit between the first and the last port.
+        for _ in 0..100 {
+            let base = std::thread::spawn(free_base).join().unwrap().unwrap();
+            assert!(
+                !(base..base + LOCAL_PORTS).contains(&own),
+                "{own} in {base}"
+            );
         }
     }
-    bail!("no {count} free ports between {FIRST} and {LAST} on loopback")
+
+    #[test]
+    fn a_port_with_a_listener_is_not_free() {
+        let listener = std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        assert!(!is_free(listener.local_addr().unwrap().port()));
+    }
 }

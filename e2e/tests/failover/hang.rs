@@ -80,6 +80,7 @@ fn a_primary_that_hung_loses_its_role_and_runs_no_buffered_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_primary_that_stays_hung_is_killed_and_returns_as_a_replica() {
     let story = Story::begin();
     let directory = tandem_e2e::process::ScratchDirectory::new(None).unwrap();

@@ -5,7 +5,7 @@ use tandem_e2e::story::Story;
 
 /// Plays all faults, or the one whose history must be rejected.
 fn play(mode: &str, without_rule: Option<&str>, rejected: Option<Fault>) {
-    let story = Story::begin();
+    let story = Story::alone();
     let checker = Checker::build().unwrap();
     let mut runtime = OnProcesses::start(mode, without_rule).unwrap();
     let say = |text: &str| story.says(text);

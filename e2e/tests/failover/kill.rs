@@ -68,6 +68,7 @@ fn a_killed_primary_is_replaced_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_primary_that_exits_is_replaced_and_loses_nothing() {
     let story = Story::begin();
     survive(&story, |_, old| {
@@ -77,6 +78,7 @@ fn a_primary_that_exits_is_replaced_and_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long"]
 fn both_masters_killed_at_once_are_replaced() {
     let story = Story::begin();
     let local = pair();

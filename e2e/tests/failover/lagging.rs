@@ -58,16 +58,19 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_primary_killed_with_its_best_replica_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 1);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_primary_killed_while_all_replicas_are_cut_off_loses_nothing() {
     lose_all_that_are_ahead(&Story::begin(), 2);
 }
 
 #[test]
+#[ignore = "long"]
 fn a_primary_killed_during_the_full_resync_of_its_replica_loses_nothing() {
     let story = Story::begin();
     let local = pair();

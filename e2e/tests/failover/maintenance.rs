@@ -62,6 +62,7 @@ fn a_fenced_primary_hands_over_all_its_writes_and_returns_as_a_replica() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_hub_cluster_hibernates_under_load_and_resumes_without_a_full_resync() {
     let story = Story::begin();
     let (local, edit) = start("HubCluster", "members: [{name: a}, {name: b}]");
@@ -98,6 +99,7 @@ fn with_failover_paused_a_killed_primary_gets_its_role_back() {
 }
 
 #[test]
+#[ignore = "long"]
 fn rw_leaves_a_master_whose_only_durable_replica_is_fenced() {
     let _story = Story::begin();
     let (local, edit) = start("DoubleMaster", "sync: {durableAcks: 1}");

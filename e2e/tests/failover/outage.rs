@@ -18,12 +18,14 @@ const PACE: Pace = Pace {
 };
 
 #[test]
+#[ignore = "long"]
 fn rw_comes_back_after_kills() {
     let rounds = if full_size() { 20 } else { 5 };
     measure("double-master.yaml", &["rw"], rounds, kill);
 }
 
 #[test]
+#[ignore = "long"]
 fn rw_comes_back_after_hangs() {
     let rounds = if full_size() { 10 } else { 3 };
     measure("double-master.yaml", &["rw"], rounds, |local, old| {
@@ -34,6 +36,7 @@ fn rw_comes_back_after_hangs() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_single_master_comes_back_after_kills() {
     let rounds = if full_size() { 20 } else { 3 };
     measure("single-master.yaml", &["rw", "sentinel"], rounds, kill);
@@ -45,7 +48,7 @@ fn kill(_: &Local, old: &Member) {
 
 /// Measures the clients of the Services with these suffixes.
 fn measure(example: &str, services: &[&str], rounds: usize, hurt: impl Fn(&Local, &Member)) {
-    let story = Story::begin();
+    let story = Story::alone();
     let local = Local::start(example, measuring_timeout_factor()).unwrap();
     let mut all = Ledger::default();
     let mut outages = vec![Vec::new(); services.len()];

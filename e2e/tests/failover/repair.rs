@@ -15,6 +15,7 @@ use super::support::{
 };
 
 #[test]
+#[ignore = "long"]
 fn a_replica_without_its_data_is_rebuilt() {
     let story = Story::begin();
     let local = pair();
@@ -52,6 +53,7 @@ fn a_primary_without_its_data_is_replaced_and_rebuilt() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lone_master_without_its_data_is_rebuilt_from_its_peer() {
     let story = Story::begin();
     let local = Local::start("double-master-no-replicas.yaml", TIMEOUT_FACTOR).unwrap();
@@ -101,6 +103,7 @@ fn has_purged(local: &Local, name: &str) -> Result<bool> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
@@ -142,6 +145,7 @@ fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_that_needs_purged_log_gets_a_full_resync() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();

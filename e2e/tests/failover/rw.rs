@@ -43,12 +43,14 @@ fn a_planned_move_duplicates_nothing_and_refuses_nothing() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_planned_move_waits_for_the_writes_that_come_through_the_hub() {
     let _story = Story::begin();
     move_twice("HubCluster", "members: [{name: a}, {name: b}]");
 }
 
 #[test]
+#[ignore = "long"]
 fn a_master_that_lost_rw_while_it_hung_runs_none_of_the_requests_in_its_sockets() {
     let _story = Story::begin();
     let local = pair();

@@ -20,7 +20,7 @@ fn start(shards: u32, partitions: u32, template: &Value) -> Sharded {
 #[test]
 #[ignore = "needs Go"]
 fn quorum_shards_stay_linearizable_with_kills_in_every_phase_of_a_move() {
-    let story = Story::begin();
+    let story = Story::alone();
     let (checker, say) = (Checker::build().unwrap(), |text: &str| story.says(text));
     let shard = json!({"replicas": 2, "failover": {"failoverCooldownMs": 0}});
     let cluster = start(2, 10, &json!({"singleMaster": shard}));
@@ -56,12 +56,14 @@ fn partitions_move_between_quorum_shards() {
 }
 
 #[test]
+#[ignore = "long"]
 fn partitions_move_between_async_shards() {
     let shard = json!({"replicas": 1, "sync": {"mode": "Async"}});
     grow_and_shrink(&json!({"singleMaster": shard}), &THROUGH_RW);
 }
 
 #[test]
+#[ignore = "long"]
 fn partitions_move_while_both_masters_of_a_shard_take_writes() {
     let shard = json!({"replicasPerMaster": 1});
     grow_and_shrink(&json!({"doubleMaster": shard}), &THROUGH_BOTH_MASTERS);

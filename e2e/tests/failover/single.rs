@@ -34,6 +34,7 @@ fn the_example_survives_a_kill_and_tells_sentinel_clients_where_the_master_is() 
 }
 
 #[test]
+#[ignore = "long"]
 fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();

@@ -24,8 +24,9 @@ fn wait_for_probes(instance: Instance) {
 }
 
 #[test]
+#[ignore = "long"]
 fn repeated_stalls_cause_at_most_one_failover_and_a_kill_still_causes_one() {
-    let _story = Story::begin();
+    let _story = Story::alone();
     let local = Local::start("double-master.yaml", 2).unwrap();
     let first = writer(&local);
     let master = || {

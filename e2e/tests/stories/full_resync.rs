@@ -57,6 +57,7 @@ fn wait_for_full_resync(target: &Server) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Result<()> {
     let story = Story::begin();
     let (mut primary, load) = primary_with_purged_log()?;
@@ -112,6 +113,7 @@ fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Resu
 }
 
 #[test]
+#[ignore = "long"]
 fn a_receiver_killed_during_a_full_resync_keeps_its_old_data() -> Result<()> {
     let story = Story::begin();
     let primary = Server::start(SHORT_LOG)?;
@@ -168,6 +170,7 @@ fn a_receiver_killed_during_a_full_resync_keeps_its_old_data() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()> {
     let story = Story::begin();
     let own = [ports::free()?, ports::free()?];

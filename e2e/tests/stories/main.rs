@@ -1,4 +1,4 @@
-//! Stories that run the real binary, one after another. `TANDEM_FULL=1` makes their data ten times larger. Each
+//! Stories that run the real binary. `TANDEM_FULL=1` makes their data ten times larger. Each
 //! prints what it measured.
 //!
 //! ```text

@@ -65,6 +65,7 @@ fn both_write(
 }
 
 #[test]
+#[ignore = "long"]
 fn writes_to_one_master_are_all_on_both() -> Result<()> {
     let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
@@ -85,6 +86,7 @@ fn writes_to_one_master_are_all_on_both() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()> {
     let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
@@ -96,6 +98,7 @@ fn writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
     let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
@@ -107,6 +110,7 @@ fn writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(&[])?;
@@ -119,6 +123,7 @@ fn delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(&[])?;
@@ -160,6 +165,7 @@ fn writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Result<()>
 }
 
 #[test]
+#[ignore = "long"]
 fn each_write_is_sent_once_and_an_idle_pair_sends_no_records() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(&[])?;

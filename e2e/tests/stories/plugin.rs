@@ -8,7 +8,7 @@ use std::sync::mpsc::channel;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use tandem_e2e::process::ScratchDirectory;
-use tandem_e2e::story::{binary, http};
+use tandem_e2e::story::{Story, binary, http};
 
 /// Answers every request with a list of these objects.
 fn api_server(items: &[Value]) -> Result<SocketAddr> {
@@ -35,6 +35,7 @@ fn plugin(directory: &ScratchDirectory, cluster: &Value, verb: &str) -> Result<C
 
 #[test]
 fn the_plugin_uses_a_proxy_when_kubectl_does() -> Result<()> {
+    let _story = Story::begin();
     let (directory, api) = (ScratchDirectory::new(None)?, api_server(&[])?);
     let (sender, seen) = channel();
     let proxy = http::serve(move |request| {
@@ -67,6 +68,7 @@ fn the_plugin_uses_a_proxy_when_kubectl_does() -> Result<()> {
 
 #[test]
 fn a_command_that_meets_an_error_does_not_exit_with_zero() -> Result<()> {
+    let _story = Story::begin();
     let directory = ScratchDirectory::new(None)?;
     let at = |api: SocketAddr, verb| {
         plugin(

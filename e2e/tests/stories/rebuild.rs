@@ -26,6 +26,7 @@ fn peers(instance: Instance, state: LinkState) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
     let story = Story::begin();
     let [mut a, mut b] = {
@@ -65,6 +66,7 @@ fn a_pair_is_rebuilt_from_a_new_instance() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_restart_during_writes_loses_nothing_and_needs_no_full_resync() -> Result<()> {
     let story = Story::begin();
     let mut pair = Pair::start(&[])?;
@@ -125,6 +127,7 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_lost_position_is_reported_and_one_command_repairs_it() -> Result<()> {
     let story = Story::begin();
     let pair = Pair::start(SHORT_LOG)?;
@@ -251,6 +254,7 @@ fn conflicting_server_ids_and_a_link_to_itself_are_refused_with_a_reason() -> Re
 }
 
 #[test]
+#[ignore = "long"]
 fn a_long_outage_ends_in_a_merge_that_keeps_what_the_other_had_not_seen() -> Result<()> {
     let story = Story::begin();
     let mut pair = Pair::start(SHORT_LOG)?;

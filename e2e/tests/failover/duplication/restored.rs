@@ -16,6 +16,7 @@ fn arrives(key: &str, from: &Site, to: &Site) {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_copy_replaces_its_original_only_with_a_new_key() {
     let _story = Story::begin();
     let (bj, mut tj) = (Site::pair(0), Site::pair(0));

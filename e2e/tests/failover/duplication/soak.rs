@@ -46,7 +46,7 @@ struct Soak {
 #[test]
 #[ignore = "needs TANDEM_SOAK_MINUTES"]
 fn random_faults_in_all_three_resources_lose_nothing() {
-    let story = Story::begin();
+    let story = Story::alone();
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
     let seed = number("TANDEM_SOAK_SEED").unwrap_or_else(|| fastrand::u64(..));
     let minutes = number("TANDEM_SOAK_MINUTES").expect("set TANDEM_SOAK_MINUTES to the duration");

@@ -47,6 +47,7 @@ fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
 }
 
 #[test]
+#[ignore = "long"]
 fn one_of_three_hub_instances_is_enough() {
     let story = Story::begin();
     let local = cluster();
@@ -73,6 +74,7 @@ fn one_of_three_hub_instances_is_enough() {
 }
 
 #[test]
+#[ignore = "long"]
 fn members_keep_writing_without_a_hub() {
     let story = Story::begin();
     let local = cluster();
@@ -93,6 +95,7 @@ fn members_keep_writing_without_a_hub() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
     let story = Story::begin();
     let local = cluster();
@@ -114,6 +117,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     let story = Story::begin();
     let local = cluster();
@@ -140,6 +144,7 @@ fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
 
 /// The local runtime starts servers without a role. Here one resumes its role, as a restarted container does.
 #[test]
+#[ignore = "long"]
 fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
     let story = Story::begin();
     let mut local = cluster();
@@ -175,6 +180,7 @@ fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let story = Story::begin();
     let local = cluster();
@@ -205,6 +211,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
 }
 
 #[test]
+#[ignore = "long"]
 fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
     let story = Story::begin();
     let local = cluster();

@@ -20,6 +20,7 @@ fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_new_member_has_all_data_before_it_has_clients() {
     let story = Story::begin();
     let mut local = cluster();
@@ -54,6 +55,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_removed_member_hands_its_writes_over() {
     let story = Story::begin();
     let mut local = cluster();
@@ -102,6 +104,7 @@ fn a_removed_member_hands_its_writes_over() {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_hub_grows_and_shrinks_while_members_write() {
     let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
@@ -124,6 +127,7 @@ fn the_hub_grows_and_shrinks_while_members_write() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_is_replaced_while_another_is_cut_off() {
     let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());

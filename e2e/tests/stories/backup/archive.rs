@@ -94,7 +94,7 @@ fn has_needle(path: &PathBuf) -> bool {
 }
 
 /// Returns a time between all earlier and all later writes.
-fn moment() -> Timestamp {
+pub(crate) fn moment() -> Timestamp {
     // A server's clock follows the wall clock within a few milliseconds.
     let margin = Duration::from_millis(50);
     std::thread::sleep(margin);
@@ -104,7 +104,7 @@ fn moment() -> Timestamp {
 }
 
 /// Waits until the archive can restore the present, from a backup that ended after `after`.
-fn wait_for_archive(at: Instance, after: Timestamp) -> Result<()> {
+pub(crate) fn wait_for_archive(at: Instance, after: Timestamp) -> Result<()> {
     let (after_ms, now_ms) = (
         after.as_millisecond() as u64,
         moment().as_millisecond() as u64,
@@ -287,6 +287,7 @@ fn lose_an_archived_write() -> Result<([Server; 2], Store, Timestamp)> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_rename_before_the_return_of_lost_writes_leaves_the_present_restorable() -> Result<()> {
     let _story = Story::begin();
     let (servers, store, _) = lose_an_archived_write()?;
@@ -346,6 +347,7 @@ fn retention_spares_the_backup_of_a_stopped_archive() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
     let _story = Story::begin();
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
@@ -401,6 +403,7 @@ fn a_time_that_cannot_be_restored_changes_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     let _story = Story::begin();
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;

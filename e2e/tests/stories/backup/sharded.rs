@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use anyhow::{Context as _, Result, ensure};
-use tandem_e2e::client::wait_for;
+use tandem_e2e::client::{wait_for, watch_for};
 use tandem_e2e::story::{Instance, Server, Story};
 use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
@@ -350,7 +350,7 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
     };
     let output = thread::scope(|scope| {
         let running = scope.spawn(|| succeeds(given, &copy(from)));
-        wait_for("the first keys", TIMEOUT, || {
+        watch_for("the first keys", TIMEOUT, || {
             let is_empty = given.digest(0)?.bytes().all(|digit| digit == b'0');
             Ok((!is_empty || running.is_finished()).then_some(()))
         })?;

@@ -30,6 +30,7 @@ fn wait_for_purge(server: &Server, segments_max: usize) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result<()> {
     let story = Story::begin();
     let [mut east, west] = Site::two(&SHORT_LOG)?;
@@ -79,6 +80,7 @@ fn info_does_not_offer_log_for_purging_that_a_duplication_needs() -> Result<()> 
 }
 
 #[test]
+#[ignore = "long"]
 fn beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&SHORT_LOG)?;

@@ -72,6 +72,7 @@ fn the_idle_lag_is_the_network_delay() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;
@@ -92,6 +93,7 @@ fn a_damaged_log_is_replaced_by_a_merge() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;
@@ -121,6 +123,7 @@ fn a_record_that_never_arrives_is_retried_or_skipped() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()> {
     let _story = Story::begin();
     let [east, west] = Site::two(&[("repl-timeout", "3")])?;
@@ -175,6 +178,7 @@ fn clusters_are_upgraded_one_after_the_other() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_log_that_refers_to_a_renamed_collection_is_replaced_by_a_merge() -> Result<()> {
     let _story = Story::begin();
     let [east, west] = Site::two(&[])?;
@@ -191,6 +195,7 @@ fn a_log_that_refers_to_a_renamed_collection_is_replaced_by_a_merge() -> Result<
 }
 
 #[test]
+#[ignore = "long"]
 fn a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;

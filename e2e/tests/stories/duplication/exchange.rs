@@ -60,6 +60,7 @@ fn commands_can_be_repeated_and_refuse_what_cannot_work() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn existing_data_is_copied_under_load_although_the_target_is_killed() -> Result<()> {
     let story = Story::begin();
     let [east, mut west] = Site::two(&[])?;
@@ -143,6 +144,7 @@ fn clusters_that_were_cut_off_agree_on_every_type() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_large_record_does_not_hold_back_the_last_write() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;

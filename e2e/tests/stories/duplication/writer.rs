@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::client::{Client, wait_for, watch_for};
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Story, wait_until_equal};
 use tandem_proto::value::Value;
@@ -44,7 +44,7 @@ fn a_counter_never_repeats_a_value_while_the_writer_moves() -> Result<()> {
     ] {
         let command = format!("DUP WRITER 0 {}", new.name);
         let (mut last, mut is_asked) = (Instant::now(), false);
-        wait_for("the new writer", TIMEOUT, || {
+        watch_for("the new writer", TIMEOUT, || {
             for site in [old, new] {
                 let Ok(value) = ask::<u64>(site.at(), "INCR n") else {
                     continue;

@@ -50,6 +50,7 @@ pub(crate) fn flip(server: &Server) -> Result<u64> {
 }
 
 #[test]
+#[ignore = "long"]
 fn flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
     let story = Story::begin();
     let mut pair = Pair::start(&[])?;

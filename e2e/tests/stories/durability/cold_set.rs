@@ -2,8 +2,8 @@
 
 use anyhow::{Context, Result};
 use tandem_e2e::client::Client;
-use tandem_e2e::story::Server;
 use tandem_e2e::story::load::Load;
+use tandem_e2e::story::{Server, Story};
 use tandem_proto::Value;
 
 const KEYS: usize = 1000;
@@ -27,6 +27,7 @@ fn read_bytes(server: &Server) -> Result<usize> {
 
 #[test]
 fn set_does_not_read_the_values_that_it_replaces() -> Result<()> {
+    let _story = Story::begin();
     let (server, load) = cold_server()?;
     let mut client = Client::connect(server.instance().address())?;
     let before = read_bytes(&server)?;
@@ -42,6 +43,7 @@ fn set_does_not_read_the_values_that_it_replaces() -> Result<()> {
 
 #[test]
 fn a_set_that_depends_on_the_old_value_sees_it() -> Result<()> {
+    let _story = Story::begin();
     let (server, load) = cold_server()?;
     let mut client = Client::connect(server.instance().address())?;
     let old = |index| Value::Bulk(load.value(index).into_bytes());

@@ -193,7 +193,7 @@ fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usiz
 #[test]
 #[ignore = "needs strace"]
 fn the_number_of_syncs_matches_appendfsync() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let writes = scaled(2000);
     for fsync in ["always", "everysec", "no"] {
         let server = Server::start(&[("appendfsync", fsync)])?;

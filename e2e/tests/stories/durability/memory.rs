@@ -41,8 +41,9 @@ fn with_peak<T>(server: &Server, work: impl FnOnce() -> Result<T>) -> Result<(T,
 }
 
 #[test]
+#[ignore = "long"]
 fn more_data_than_memory_stays_within_its_bound_and_survives_restarts() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let (data, maxmemory, bound) = sizes();
     let mut server = Server::start(&[("maxmemory", &format!("{maxmemory}mb"))])?;
     let instance = server.instance();
@@ -101,8 +102,9 @@ const VALUE_SIZES: [usize; 4] = [1000, 50_000, 10_000, 300];
 
 /// Memory that was used by values of one size has to be available to those of another one.
 #[test]
+#[ignore = "long"]
 fn resident_memory_stays_within_its_bound_when_values_change_their_size() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let maxmemory = 48;
     let server = Server::start(&[("maxmemory", &format!("{maxmemory}mb"))])?;
     let bound = maxmemory * MEGABYTE * 13 / 10 + 32 * MEGABYTE + TEST_BUILD;

@@ -6,7 +6,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::{Server, wait_until_equal};
+use tandem_e2e::story::{Server, Story, wait_until_equal};
 use tandem_proto::Value;
 use tandem_proto::status::{LinkKind, LinkState};
 
@@ -73,6 +73,7 @@ fn bulk(text: &str) -> Value {
 #[test]
 #[ignore = "needs strace"]
 fn commands_that_wait_for_the_disk_delay_no_other_client_and_keep_their_order() -> Result<()> {
+    let _story = Story::begin();
     let (server, load) = cold_server()?;
     let instance = server.instance();
     instance.ask::<usize>(&["HLEN", "hash"])?;
@@ -110,6 +111,7 @@ fn commands_that_wait_for_the_disk_delay_no_other_client_and_keep_their_order() 
 #[test]
 #[ignore = "needs strace"]
 fn the_writes_of_a_client_that_has_left_wait_for_the_disk() -> Result<()> {
+    let _story = Story::begin();
     let (server, load) = cold_server()?;
     let instance = server.instance();
     let _slow = delay_reads(&server, "50ms")?;
@@ -131,6 +133,7 @@ fn the_writes_of_a_client_that_has_left_wait_for_the_disk() -> Result<()> {
 #[test]
 #[ignore = "needs strace"]
 fn a_replica_reads_the_keys_of_its_records_in_parallel() -> Result<()> {
+    let _story = Story::begin();
     let (primary, load) = cold_server()?;
     let mut replica = Server::start(&[("replicaof", &format!("127.0.0.1 {}", primary.port()))])?;
     let both = [primary.instance(), replica.instance()];

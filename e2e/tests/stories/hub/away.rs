@@ -63,6 +63,7 @@ fn check_merged(star: &Star, (old, alone): &(Load, Load)) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
     let story = Story::begin();
     let merge = [("on-lost-place", "merge")];
@@ -83,6 +84,7 @@ fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<()> {
     let _story = Story::begin();
     let star = Star::start(3, &SHORT_LOG)?;
@@ -101,8 +103,9 @@ fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<(
 }
 
 #[test]
+#[ignore = "long"]
 fn both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let star = Star::start(3, &[])?;
     let load = Load::new("k", 0..10_000);
     load.write(star.member(0), 2)?;
@@ -124,8 +127,9 @@ fn both_sides_of_a_cut_change_the_same_keys() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn deleted_counters_take_memory_only_while_a_member_is_away() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let star = Star::start(3, &[])?;
     let used = || -> Result<u64> {
         let info = star.member(0).info("memory")?;

@@ -3,7 +3,7 @@
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::{Instance, Server};
+use tandem_e2e::story::{Instance, Server, Story};
 use tandem_proto::status::{Role, SERVER_ID_MAX};
 
 use super::standalone::{Hub, lose_disk, refuses};
@@ -20,6 +20,7 @@ fn wait_for_list(instance: Instance, ids: &[u32]) -> Result<()> {
 
 #[test]
 fn commands_without_a_majority_change_nothing() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 1)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     let port = replica.port().to_string();
@@ -58,6 +59,7 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
 
 #[test]
 fn a_stale_node_keeps_a_member_that_it_does_not_know() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
     hub.wait_for_info(0, "server_id:2,", 1)?;
     hub.nodes[0].kill();
@@ -77,6 +79,7 @@ fn a_stale_node_keeps_a_member_that_it_does_not_know() -> Result<()> {
 
 #[test]
 fn a_lost_member_delays_no_other_removal_and_is_removed_by_force() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 3)?;
     let relay = hub.relay()?;
     let at = (relay + 1) % 3;
@@ -107,6 +110,7 @@ fn a_lost_member_delays_no_other_removal_and_is_removed_by_force() -> Result<()>
 
 #[test]
 fn a_member_that_returns_after_its_forced_removal_accepts_no_writes() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(1, 2)?;
     hub.members[1].kill();
     hub.admin[0].ask::<String>(&["REMOVE", "2", "FORCE"])?;
@@ -122,7 +126,9 @@ fn wait_for_demotion(instance: Instance) -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_replica_of_a_lost_member_hands_over_its_last_writes() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(1, 2)?;
     let replica = replica_with_id(hub.member(1).port, 2, &[])?;
     hub.nodes[0].kill();
@@ -141,6 +147,7 @@ fn the_replica_of_a_lost_member_hands_over_its_last_writes() -> Result<()> {
 
 #[test]
 fn a_stale_node_that_recovers_the_hub_stops_a_replaced_master() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     let transfer = ["TRANSFER", "1", "127.0.0.1", &replica.port().to_string()];
@@ -165,6 +172,7 @@ fn a_stale_node_that_recovers_the_hub_stops_a_replaced_master() -> Result<()> {
 
 #[test]
 fn a_copy_whose_configuration_names_the_new_id_gets_it() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(1, 2)?;
     let mut copy = replica_with_id(hub.member(1).port, 4, &[])?;
     let port = copy.port().to_string();
@@ -184,7 +192,9 @@ fn a_copy_whose_configuration_names_the_new_id_gets_it() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn every_replaced_master_becomes_a_replica_when_it_returns() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(1, 2)?;
     let mut replaced: Vec<Server> = Vec::new();
     for round in ["one", "two"] {
@@ -212,6 +222,7 @@ fn every_replaced_master_becomes_a_replica_when_it_returns() -> Result<()> {
 
 #[test]
 fn a_change_whose_node_has_crashed_takes_effect_without_another_command() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 1)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     hub.wait_for_info(0, "server_id:1,", 1)?;

@@ -34,6 +34,7 @@ fn write_all(star: &Star, loads: &[Load]) -> Result<Duration> {
 }
 
 #[test]
+#[ignore = "long"]
 fn three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
     let story = Story::begin();
     let mut star = Star::start(3, &[])?;
@@ -64,6 +65,7 @@ fn three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn with_eight_members_a_record_crosses_each_line_once() -> Result<()> {
     let story = Story::begin();
     let star = Star::start(8, &[])?;
@@ -102,6 +104,7 @@ fn members_at_one_address_have_a_link_each() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_last_of_several_concurrent_writes_wins_everywhere() -> Result<()> {
     let story = Story::begin();
     let star = Star::start(3, &[])?;
@@ -211,8 +214,9 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_long_line_carries_many_small_records() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let star = Star::start(1, &[])?;
     // An empty hub would receive a full resync instead of the log.
     Load::new("before", 0..1).write(star.member(0), 1)?;

@@ -94,6 +94,7 @@ fn the_last_node_relays_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
     let story = Story::begin();
     let mut hub = Hub::start(3, None)?;
@@ -152,6 +153,7 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_becomes_a_member_of_its_own() -> Result<()> {
     let story = Story::begin();
     let mut hub = Hub::start(1, None)?;

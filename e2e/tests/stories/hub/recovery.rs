@@ -3,13 +3,14 @@
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::{Server, ports};
+use tandem_e2e::story::{Server, Story, ports};
 
 use super::standalone::{Hub, lose_disk, refuses};
 use crate::stage::{TIMEOUT, wait_for_value};
 
 #[test]
 fn the_last_node_with_a_disk_recovers_the_hub() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
     hub.wait_for_info(2, "server_id:", 2)?;
     for at in [0, 1] {
@@ -33,6 +34,7 @@ fn the_last_node_with_a_disk_recovers_the_hub() -> Result<()> {
 
 #[test]
 fn a_hub_that_lost_all_disks_is_built_again() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
     hub.nodes.iter_mut().for_each(Server::kill);
     hub.member(1).ask::<String>(&["SET", "meanwhile", "1"])?;
@@ -52,6 +54,7 @@ fn a_hub_that_lost_all_disks_is_built_again() -> Result<()> {
 
 #[test]
 fn a_node_that_lost_its_disk_forms_no_second_hub() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
     // The configuration of the first node of a hub that has grown.
     hub.nodes[0].set_option("floyd-servers", &hub.addresses[0]);
@@ -76,6 +79,7 @@ fn a_node_that_lost_its_disk_forms_no_second_hub() -> Result<()> {
 
 #[test]
 fn a_member_that_lost_its_disk_is_rebuilt() -> Result<()> {
+    let _story = Story::begin();
     let mut hub = Hub::with_members(1, 2)?;
     let before = hub.member(1).status()?.epoch;
     lose_disk(&mut hub.members[1])?;
@@ -115,7 +119,9 @@ fn hub_with_a_member_beyond_its_log(consistency: &str) -> Result<Hub> {
 }
 
 #[test]
+#[ignore = "long"]
 fn merging_one_member_does_not_stop_another() -> Result<()> {
+    let _story = Story::begin();
     let hub = hub_with_a_member_beyond_its_log("no")?;
     hub.exchange("merged")?;
     hub.wait_until_equal()?;
@@ -123,7 +129,9 @@ fn merging_one_member_does_not_stop_another() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn info_shows_a_member_that_waits_for_a_resync() -> Result<()> {
+    let _story = Story::begin();
     let hub = hub_with_a_member_beyond_its_log("yes")?;
     hub.wait_for_info(0, "error:lost place", 1)?;
     hub.nodes[0]
@@ -137,6 +145,7 @@ fn info_shows_a_member_that_waits_for_a_resync() -> Result<()> {
 
 #[test]
 fn the_log_directory_is_created_and_the_log_is_rolled() -> Result<()> {
+    let _story = Story::begin();
     let (own, admin) = (ports::free()?.to_string(), ports::free()?.to_string());
     let options = [
         ("floyd-local-port", own.as_str()),

@@ -13,8 +13,9 @@ use crate::durability::{ballast, fill, flip, on_small_disk};
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, wait_for_value};
 
 #[test]
+#[ignore = "long"]
 fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
-    let story = Story::begin();
+    let story = Story::alone();
     let star = Star::start(4, &[])?;
     let load = Load::new("k", 0..20_000).with_value_bytes(500);
     // Warm up the caches before measuring.
@@ -86,6 +87,7 @@ fn members_keep_writing_while_the_disk_of_the_hub_is_full() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> {
     let story = Story::begin();
     let star = Star::start(3, &[("on-lost-place", "merge")])?;
@@ -113,6 +115,7 @@ fn a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> 
 }
 
 #[test]
+#[ignore = "long"]
 fn the_clone_of_a_member_stops() -> Result<()> {
     let story = Story::begin();
     let mut star = Star::start(3, &[])?;

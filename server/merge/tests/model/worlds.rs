@@ -40,7 +40,7 @@ fn shortest(seed: u64, failure: &Failure) -> String {
 #[test]
 fn every_world_converges_to_what_the_oracle_says() {
     let first = number("TANDEM_WORLD_SEED", 0);
-    let count = number("TANDEM_WORLDS", 3000);
+    let count = number("TANDEM_WORLDS", tandem_support::tier::seeds(3000));
     let half = count / 2;
     std::thread::scope(|scope| {
         for part in [first..first + half, first + half..first + count] {

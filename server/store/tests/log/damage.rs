@@ -101,8 +101,8 @@ fn check_reported(
 fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
     let (journal, durable) = with_sync_point();
     let length = journal.disk.bytes(&segment(1)).unwrap().len() as u64;
-    let (mut reported, mut cut) = (0, 0);
-    for at in 0..length {
+    let (mut reported, mut cut, stride) = (0, 0, tandem_support::tier::stride());
+    for at in (0..length).step_by(stride) {
         let disk = flip(&journal, 1, at);
         match read_back(&disk, 0) {
             Err(error) => {
@@ -135,7 +135,7 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
         }
     }
     assert!(
-        reported > 30_000 && cut > 300,
+        reported > 30_000 / stride && cut > 300 / stride,
         "{reported} reported, {cut} cut"
     );
 }

@@ -80,7 +80,7 @@ fn a_record_that_ends_in_or_near_the_padding_is_followed_by_the_next() {
 fn synced_records_survive_any_power_loss() {
     let mut random = fastrand::Rng::with_seed(7);
     let mut below = move |count: usize| random.usize(..count);
-    for round in 0..1_500 {
+    for round in 0..tandem_support::tier::seeds(1_500) as usize {
         let disk = SimDisk::default();
         let segment_bytes = [600, 5_000, 1 << 20][round % 3];
         let mut safe = 0;

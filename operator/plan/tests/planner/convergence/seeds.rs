@@ -7,14 +7,14 @@ use tandem_plan::fleet::Fleet;
 use super::chaos::run;
 use super::topology::{pair, star};
 
-/// Default number of seeds. `TANDEM_PLAN_SEEDS` overrides it.
+/// Number of seeds in the full tier. `TANDEM_PLAN_SEEDS` overrides it.
 const SEEDS: u64 = 300;
 
 fn run_all(make: fn(serde_json::Value) -> Fleet) {
     let seeds = std::env::var("TANDEM_PLAN_SEEDS")
         .ok()
         .and_then(|count| count.parse().ok())
-        .unwrap_or(SEEDS);
+        .unwrap_or_else(|| tandem_support::tier::seeds(SEEDS));
     let failures: Vec<String> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..4)
             .map(|worker| {
@@ -56,7 +56,7 @@ fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
     run_all(star);
 }
 
-/// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test -p tandem-plan --test planner replay`.
+/// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test --workspace --test planner replay`.
 #[test]
 fn replay() {
     let seed = std::env::var("TANDEM_PLAN_SEED")

@@ -103,5 +103,5 @@ fn run(seed: u64) {
 
 #[test]
 fn fields_expire_alike_everywhere() {
-    (0..WORLDS).for_each(run);
+    (0..tandem_support::tier::seeds(WORLDS)).for_each(run);
 }

@@ -157,7 +157,7 @@ fn check_pending(world: &mut World, at: usize) {
 
 #[test]
 fn groups_deliver_every_entry() {
-    (0..WORLDS).for_each(run);
+    (0..tandem_support::tier::seeds(WORLDS)).for_each(run);
 }
 
 #[test]

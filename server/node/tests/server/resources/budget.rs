@@ -47,6 +47,7 @@ fn peak(count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) -> usize {
 }
 
 #[test]
+#[ignore = "long"]
 fn small_values_stay_within_the_budget() {
     isolated(|| {
         let peak = peak(400_000, |number| set(number, 100));
@@ -55,6 +56,7 @@ fn small_values_stay_within_the_budget() {
 }
 
 #[test]
+#[ignore = "long"]
 fn large_values_stay_within_the_budget() {
     isolated(|| {
         let peak = peak(20_000, |number| set(number, 10_000));
@@ -63,6 +65,7 @@ fn large_values_stay_within_the_budget() {
 }
 
 #[test]
+#[ignore = "long"]
 fn hashes_that_grow_stay_within_the_budget() {
     isolated(|| {
         let peak = peak(300_000, |number| {
@@ -75,6 +78,7 @@ fn hashes_that_grow_stay_within_the_budget() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_replica_takes_more_than_the_budget_while_more_is_written() {
     const KEYS: usize = 12_000;
     isolated(|| {
@@ -97,6 +101,7 @@ fn a_replica_takes_more_than_the_budget_while_more_is_written() {
 }
 
 #[test]
+#[ignore = "long"]
 fn a_list_beyond_the_budget_is_read_again_searched_and_trimmed_within_it() {
     isolated(|| {
         let mut account = Account::open();
