@@ -1,6 +1,6 @@
 //! A `ShardedCluster` in `tandem local`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use tandem_api::ConditionStatus;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 
-use super::local::{Local, Member, Report};
+use super::local::{Local, Member, Report, copy_directory};
 use crate::client::wait_for;
 use crate::process::ScratchDirectory;
 
@@ -39,6 +39,11 @@ pub struct ShardedReport {
 impl Sharded {
     /// Starts a cluster with this specification, and waits until it is ready.
     pub fn start(spec: Value, timeout_factor: u64) -> Result<Self> {
+        Self::start_on(spec, None, timeout_factor)
+    }
+
+    /// As [`Self::start`], on a copy of the directory of a runtime that has ended, if one is given.
+    pub fn start_on(spec: Value, earlier: Option<&Path>, timeout_factor: u64) -> Result<Self> {
         let directory = ScratchDirectory::new(None)?;
         let mut cluster = Self {
             local: Local::prepare(&directory.path().join(MANIFEST), timeout_factor)?,
@@ -46,7 +51,10 @@ impl Sharded {
             directory,
         };
         cluster.write()?;
-        cluster.local.start_runtime(true)?;
+        if let Some(earlier) = earlier {
+            copy_directory(earlier, &cluster.local.data())?;
+        }
+        cluster.local.start_runtime(earlier.is_none())?;
         cluster.wait_until_balanced()?;
         Ok(cluster)
     }

@@ -2,7 +2,7 @@
 //!
 //! The story of the first copy uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
 
-mod archive;
+pub(crate) mod archive;
 mod object_store;
 mod seaweed;
 mod sharded;
@@ -197,6 +197,7 @@ fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
 }
 
 #[test]
+#[ignore = "long"]
 fn the_first_copy_goes_through_a_store_while_clients_write() -> Result<()> {
     let story = Story::begin();
     let [east, west] = Site::two(&[])?;

@@ -3,17 +3,21 @@
 //! Each release has an archive in `releases/archives`, which `record` makes with its binary:
 //!
 //! ```text
-//! data/          data directory after a kill: a checkpoint and the log that follows it
-//! backup/        backup of the same data
-//! source.link    bytes from the primary to a replica: handshake, full resync, records
-//! replica.link   bytes in the other direction
-//! refusal.link   link format 1 only: the answer to a newer greeting, after which the replica dials again
-//! status.json    `TANDEM STATUS` of both
-//! replies.json   queries, and the replies of the primary
-//! local/         directory of `tandem local`, with its manifest `local.yaml` and the replies in `local.json`
+//! data/            data directory after a kill: a checkpoint and the log that follows it
+//! backup/          backup of the same data
+//! archive/         a backup and the archived log that lead to the same data, at the time in `archive.time`
+//! source.link      bytes from the primary to a replica: handshake, full resync, records
+//! replica.link     bytes in the other direction
+//! refusal.link     link format 1 only: the answer to a newer greeting, after which the replica dials again
+//! status.json      `TANDEM STATUS` of both
+//! replies.json     queries, and the replies of the primary
+//! local/           directory of `tandem local`, with its manifest `local.yaml` and the replies in `local.json`
+//! quorum/          the same for a quorum
+//! sharded/         directory of a `ShardedCluster` after moves
+//! sharded-backup/  its backup
 //! ```
 //!
-//! An archive may lack the backup or `local`. That of bdce2d8 has a smaller workload: strings, counters and hashes.
+//! Older releases lack some parts. That of bdce2d8 has a smaller workload: strings, counters and hashes.
 
 mod interface;
 mod record;
@@ -25,13 +29,18 @@ use std::net::TcpStream;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
 use serde_json::Value;
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::{Instance, Local, Server, Story, ports};
+use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, ports};
 use tandem_proto::status::InstanceStatus;
 
+use crate::backup::archive::{moment, wait_for_archive};
 use crate::stage::{TIMEOUT, tool, wait_for_value};
-use record::{ARCHIVES, OPTIONS, TIMEOUT_FACTOR, accept, dialling_replica, reply, tar};
+use record::{
+    ARCHIVES, OPTIONS, PAIR, QUORUM, SHARDED_KEYS, TIMEOUT_FACTOR, accept, dialling_replica, reply,
+    sharded_spec, start_archiver, tar,
+};
 
 /// Runs a check on the unpacked archive of each release that has this part.
 fn for_each_release(part: &str, check: impl Fn(&Path) -> Result<()>) -> Result<()> {
@@ -118,38 +127,137 @@ fn the_first_start_on_old_data_can_be_interrupted() -> Result<()> {
     })
 }
 
+/// `SET` looks only at the stub of a long string.
 #[test]
-fn tandem_local_continues_in_an_old_directory() -> Result<()> {
-    for_each_release("local", |files| {
-        let (manifest, directory) = (files.join("local.yaml"), files.join("local"));
+fn old_keys_are_replaced_without_being_read_first() -> Result<()> {
+    for_each_release("data", |files| {
+        let mut server = start_on_data(files)?;
+        let at = server.instance();
+        let keys: Vec<String> = at.ask(&["KEYS", "*"])?;
+        server.kill();
+        server.start_again()?;
+        for key in &keys {
+            at.ask::<()>(&["SET", key, "new"])?;
+        }
+        reply(at, "SAVE")?;
+        server.stop()?;
+        server.start_again()?;
+        ensure!(
+            at.keys()? == keys.len() as u64,
+            "{} of {keys:?}",
+            at.keys()?
+        );
+        keys.iter()
+            .try_for_each(|key| wait_for_value(at, key, "new"))
+    })
+}
+
+fn continue_in_old_directories(part: &str, services: &[&str]) -> Result<()> {
+    for_each_release(part, |files| {
+        let directory = files.join(part);
+        let manifest = directory.with_extension("yaml");
         let local = Local::start_on_directory(&manifest, &directory, TIMEOUT_FACTOR)?;
         local.wait_until_ready()?;
-        let replies = recorded_replies(&files.join("local.json"))?;
+        let replies = recorded_replies(&directory.with_extension("json"))?;
         let instances = local.instances()?;
         for at in &instances {
             check_replies(*at, &replies)?;
         }
-        for slot in ["a", "b"] {
-            reply(local.service(slot)?, "INCR upgraded")?;
+        for service in services {
+            reply(local.service(service)?, "INCR upgraded")?;
         }
-        let mut instances = instances.into_iter();
-        instances.try_for_each(|at| wait_for_value(at, "upgraded", "2"))
+        let (mut instances, sum) = (instances.into_iter(), services.len().to_string());
+        instances.try_for_each(|at| wait_for_value(at, "upgraded", &sum))
     })
+}
+
+#[test]
+fn tandem_local_continues_in_an_old_directory() -> Result<()> {
+    continue_in_old_directories(PAIR.0, PAIR.2)
+}
+
+#[test]
+fn a_quorum_continues_in_an_old_directory() -> Result<()> {
+    continue_in_old_directories(QUORUM.0, QUORUM.2)
+}
+
+/// Checks the keys of a cluster that has one shard.
+fn check_sharded_keys(cluster: &Sharded) -> Result<()> {
+    let at = cluster.local.first_service();
+    SHARDED_KEYS
+        .iter()
+        .try_for_each(|key| wait_for_value(at, key, key))
+}
+
+#[test]
+fn old_shards_continue_and_move_their_partitions() -> Result<()> {
+    for_each_release("sharded", |files| {
+        let directory = files.join("sharded");
+        let mut cluster = Sharded::start_on(sharded_spec(2), Some(&directory), TIMEOUT_FACTOR)?;
+        cluster.set("shards", 1)?;
+        cluster.wait_until_balanced()?;
+        check_sharded_keys(&cluster)
+    })
+}
+
+fn restore(at: Instance, store: &Path, options: &str) -> Result<()> {
+    let (code, text) = tool(
+        at,
+        format!("restore {} {options}", store.display()).trim_end(),
+    )?;
+    ensure!(code == 0, "{text}");
+    Ok(())
+}
+
+/// Restores a store into a new server, which must then give the recorded replies.
+fn check_restore(files: &Path, store: &str, options: &str) -> Result<Server> {
+    let server = Server::start(&[])?;
+    restore(server.instance(), &files.join(store), options)?;
+    let mut replies = recorded_replies(&files.join("replies.json"))?;
+    // A backup has no users.
+    replies.retain(|query, _| !query.starts_with("ACL"));
+    check_replies(server.instance(), &replies)?;
+    Ok(server)
 }
 
 #[test]
 fn an_old_backup_is_restored() -> Result<()> {
     for_each_release("backup", |files| {
-        let server = Server::start(&[])?;
-        let (code, text) = tool(
-            server.instance(),
-            &format!("restore {}/backup", files.display()),
+        check_restore(files, "backup", "").map(drop)
+    })
+}
+
+#[test]
+fn an_old_backup_of_shards_is_restored() -> Result<()> {
+    for_each_release("sharded-backup", |files| {
+        let cluster = Sharded::start(sharded_spec(1), TIMEOUT_FACTOR)?;
+        restore(
+            cluster.local.first_service(),
+            &files.join("sharded-backup"),
+            "",
         )?;
-        ensure!(code == 0, "{text}");
-        let mut replies = recorded_replies(&files.join("replies.json"))?;
-        // A backup has no users.
-        replies.retain(|query, _| !query.starts_with("ACL"));
-        check_replies(server.instance(), &replies)
+        check_sharded_keys(&cluster)
+    })
+}
+
+#[test]
+fn an_old_log_archive_is_restored_and_continued() -> Result<()> {
+    for_each_release("archive", |files| {
+        let recorded = fs::read_to_string(files.join("archive.time"))?;
+        check_restore(files, "archive", &format!("--until {recorded}"))?;
+
+        let primary = start_on_data(files)?;
+        let at = primary.instance();
+        let _archiver = start_archiver(at, files)?;
+        reply(at, "COPY saved:string upgraded DB 1")?;
+        let until = moment();
+        wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+        let restored = check_restore(files, "archive", &format!("--until {until}"))?;
+        ensure!(
+            restored.instance().digest(1)? == at.digest(1)?,
+            "the new write is missing"
+        );
+        Ok(())
     })
 }
 

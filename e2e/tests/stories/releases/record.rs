@@ -9,11 +9,15 @@ use std::process::Command;
 use std::thread::JoinHandle;
 
 use anyhow::{Context as _, Result, ensure};
+use jiff::Timestamp;
 use redis::Value;
+use serde_json::json;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::local::copy_directory;
-use tandem_e2e::story::{Instance, Local, Server, Story, ports, wait_until_equal};
+use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, binary, ports, wait_until_equal};
 
+use crate::backup::archive::{moment, wait_for_archive};
 use crate::full_resync::wait_for_purge;
 use crate::stage::{TIMEOUT, streams_from_primary, tool};
 
@@ -31,10 +35,22 @@ const WORKLOAD: &str = concat!(
     "/../e2e/tests/stories/releases/workload.txt"
 );
 
+/// The part of the archive, the example that it runs, and the Service of each master.
+type Deployment = (&'static str, &'static str, &'static [&'static str]);
+pub(super) const PAIR: Deployment = ("local", "double-master.yaml", &["a", "b"]);
+pub(super) const QUORUM: Deployment = ("quorum", "single-master.yaml", &["rw"]);
+
+/// One key in each of four partitions.
+pub(super) const SHARDED_KEYS: [&str; 4] = ["b", "c", "d", "a"];
+
+/// Reads a key of a database that was swapped.
+const SWAPPED_QUERY: &str =
+    "EVAL redis.call('SELECT',6);return(redis.call('GET',KEYS[1])) 1 swapped";
+
 /// For `tandem local`, which must not fail over because the machine is busy.
 pub(super) const TIMEOUT_FACTOR: u64 = 10;
 
-/// Fills collections beyond 64 KiB, the size from which they are stored in pages.
+/// Fills collections beyond 64 KiB, the size from which they are stored in pages, and writes a string with a stub.
 const LIBRARY: &str = "#!lua name=%
 redis.register_function('%_fill', function(keys)
   for i = 1, 400 do
@@ -45,6 +61,7 @@ redis.register_function('%_fill', function(keys)
     redis.call('ZADD', keys[4], i, element)
     redis.call('XADD', keys[5], i, 'f', element)
   end
+  redis.call('SET', keys[6], string.rep('.', 600))
 end)
 redis.register_function{function_name='%_name', callback=function() return '%' end, flags={'no-writes'}}";
 
@@ -125,29 +142,70 @@ fn record_replies(at: Instance, queries: &[String], file: &Path) -> Result<()> {
     Ok(fs::write(file, serde_json::to_vec_pretty(&replies)?)?)
 }
 
-/// Records the directory of `tandem local`, with writes of both masters.
-fn record_local(files: &Path) -> Result<()> {
-    let manifest = files.join("local.yaml");
-    fs::copy("../e2e/examples/double-master.yaml", &manifest)?;
+/// Records the directory of `tandem local` for an example, with writes through each of these Services.
+fn record_local(files: &Path, (part, example, services): Deployment) -> Result<()> {
+    let manifest = files.join(part).with_extension("yaml");
+    fs::copy(format!("../e2e/examples/{example}"), &manifest)?;
     let mut local = Local::start_file(&manifest, TIMEOUT_FACTOR)?;
-    let (a, b) = (local.service("a")?, local.service("b")?);
     for command in ["HINCRBY hash n 2", "SAVE", "INCR counter"] {
-        reply(a, command)?;
-        reply(b, command)?;
+        for service in services {
+            reply(local.service(service)?, command)?;
+        }
     }
-    wait_until_equal(&local.instances()?, TIMEOUT)?;
+    let instances = local.instances()?;
+    wait_until_equal(&instances, TIMEOUT)?;
     let queries = ["HGET hash n", "GET counter", "TANDEM DIGEST 0"].map(str::to_owned);
-    record_replies(a, &queries, &files.join("local.json"))?;
+    record_replies(
+        instances[0],
+        &queries,
+        &files.join(part).with_extension("json"),
+    )?;
     local.stop()?;
-    copy_directory(&local.data(), &files.join("local"))
+    copy_directory(&local.data(), &files.join(part))
+}
+
+/// Returns the specification of a cluster of quorums.
+pub(super) fn sharded_spec(shards: u32) -> serde_json::Value {
+    let template = json!({"singleMaster": {"replicas": 2}});
+    json!({"shards": shards, "partitions": 4, "template": template})
+}
+
+/// Records a cluster in which partitions have moved, and its backup. Each key of the cluster has its name as its value.
+fn record_sharded(files: &Path) -> Result<()> {
+    let mut cluster = Sharded::start(sharded_spec(1), TIMEOUT_FACTOR)?;
+    let seed = cluster.local.first_service();
+    for key in SHARDED_KEYS {
+        reply(seed, &format!("SET {key} {key}"))?;
+    }
+    cluster.set("shards", 2)?;
+    cluster.wait_until_balanced()?;
+    cluster.wait_until_equal()?;
+    let (code, text) = tool(seed, &format!("backup {}/sharded-backup", files.display()))?;
+    ensure!(code == 0, "{text}");
+    cluster.local.stop()?;
+    copy_directory(&cluster.local.data(), &files.join("sharded"))
+}
+
+/// Starts an archiver on the store in `files`, and waits until it has a backup to continue.
+pub(super) fn start_archiver(at: Instance, files: &Path) -> Result<ServerProcess> {
+    let mut command = Command::new(binary::path()?);
+    command.arg("archive").arg(files.join("archive"));
+    command.env("TANDEM_SERVER", at.address().to_string());
+    let archiver = ServerProcess::spawn(&mut command, &files.join("archiver.log"))?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH).with_context(|| archiver.last_output())?;
+    Ok(archiver)
 }
 
 #[test]
+#[ignore = "long"]
 fn a_release_can_be_recorded() -> Result<()> {
     let _story = Story::begin();
     let mut primary = Server::start(OPTIONS)?;
     let (at, files) = (primary.instance(), primary.directory().to_owned());
     let mut queries = write(at, "saved")?;
+    reply(at, "COPY saved:string swapped DB 5")?;
+    reply(at, "SWAPDB 5 6")?;
+    queries.push(SWAPPED_QUERY.to_owned());
     // Once the beginning of the log is purged, a replica needs a full resync.
     for _ in 0..4 {
         at.ask::<()>(&["SET", "filler", &".".repeat(1 << 20)])?;
@@ -166,7 +224,11 @@ fn a_release_can_be_recorded() -> Result<()> {
     ];
     streams_from_primary(&replica)?;
     ensure!(replica.instance().resyncs()?.0 > 0, "no full resync");
+    let archiver = start_archiver(at, &files)?;
     queries.extend(write(at, "logged")?);
+    fs::write(files.join("archive.time"), moment().to_string())?;
+    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    drop(archiver);
     wait_until_equal(&[at, replica.instance()], TIMEOUT)?;
 
     record_replies(at, &queries, &files.join("replies.json"))?;
@@ -185,7 +247,9 @@ fn a_release_can_be_recorded() -> Result<()> {
         )?;
     }
     fs::remove_file(files.join("output"))?;
-    record_local(&files)?;
+    record_local(&files, PAIR)?;
+    record_local(&files, QUORUM)?;
+    record_sharded(&files)?;
     if let Ok(version) = std::env::var("TANDEM_RECORD_RELEASE") {
         tar(
             "-czf",
