@@ -15,6 +15,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tandem_link::Endpoint;
 use tandem_link::source::Receiver;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
 use tandem_store::Database;
@@ -106,6 +107,11 @@ impl Links {
         let mut seen_messages = self.shared.seen_messages.lock();
         let name = seen_messages.next();
         publish::forward(&self.shared, name, database, topic, message, None);
+    }
+
+    /// Returns the state that the sessions of all links share.
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.shared.endpoint
     }
 
     /// Returns the status of dialled links and of receivers.

@@ -142,6 +142,17 @@ impl Site {
         assert_eq!(collected.failed, []);
     }
 
+    /// Keeps it from beginning to send a full resync, until the result is dropped.
+    pub(crate) fn hold_full_resyncs(&self) -> impl Sized + use<> {
+        let server = self.running.as_ref().expect("it runs").server();
+        let slots = &server
+            .links()
+            .expect("it has links")
+            .endpoint()
+            .full_resyncs;
+        std::iter::from_fn(|| slots.take()).collect::<Vec<_>>()
+    }
+
     /// Returns direct access to one of its databases.
     pub(crate) fn database(&self, number: u32) -> Arc<Database> {
         let running = self.running.as_ref().expect("it runs");

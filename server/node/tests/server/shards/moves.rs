@@ -5,7 +5,9 @@ use crate::quorum::group;
 use crate::support::{Site, converged, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tandem_link::quorum::LEASE_MS;
 use tandem_proto::shards::{ArrivalPhase, Partition, slot_of};
+use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
 use tandem_support::stop::Stop;
 
@@ -114,6 +116,34 @@ fn a_partition_travels_between_primaries_with_replicas() {
 fn a_partition_travels_between_quorums() {
     let patient = |id| group(&[&short(id)[..], &["--quorum-timeout", "15000"]].concat());
     travel(&patient("1"), &patient("2"));
+}
+
+/// The copy is held up until the writes are done, so no timeout is long enough to hide a shard that waits for it.
+#[test]
+fn a_quorum_serves_its_partitions_while_its_replicas_wait_for_a_new_one() {
+    let old = Site::start(&short("1"));
+    let new = group(&[&short("2")[..], &["--quorum-timeout", "15000"]].concat());
+    let mut cluster = Cluster::new(&[&old, &new[0]]);
+    outgrow_log(&old, 0);
+    let held = new[0].hold_full_resyncs();
+    cluster.order(0, 1);
+    for replica in &new[1..] {
+        until("the replica waits for the partition", || {
+            let links = replica.status().links;
+            links.iter().any(|it| it.state == LinkState::FullResync)
+        });
+    }
+    let (mut client, key, begun) = (new[0].client(), key_of(1), Instant::now());
+    // The votes from before the copy last for one lease.
+    let is_early =
+        |count: &i64| *count < 3 || begun.elapsed() < Duration::from_millis(2 * LEASE_MS);
+    for count in (1..).take_while(is_early) {
+        // These records reach the new primary, where no majority has them yet.
+        assert_eq!(old.client().integer(&["INCR", &key_of(0)]), count);
+        assert_eq!(client.integer(&["INCR", &key]), count);
+    }
+    drop(held);
+    cluster.complete(0);
 }
 
 #[test]
