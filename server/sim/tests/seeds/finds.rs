@@ -23,9 +23,12 @@ fn assert_fails(sabotage: Sabotage, seeds: &[u64], known: u64, is_wanted: impl F
     let fails = |seed: &&u64| attempt(**seed, sabotage).is_err_and(|it| is_wanted(it.class));
     let first = seeds.iter().filter(|seed| **seed == known);
     let found = first.chain(seeds).find(fails);
-    let found =
-        found.unwrap_or_else(|| panic!("{sabotage:?} is not found in {} seeds", seeds.len()));
-    if *found != known {
+    assert!(
+        found.is_some(),
+        "{sabotage:?} is not found in {} seeds",
+        seeds.len()
+    );
+    if let Some(found) = found.filter(|seed| **seed != known) {
         // Bypasses the output capture, because the test passes.
         let (test, at) = (std::thread::current(), std::panic::Location::caller());
         let test = test.name().unwrap_or_default();
