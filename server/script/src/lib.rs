@@ -18,6 +18,7 @@ mod machine;
 mod memory;
 mod module;
 mod number;
+mod pattern_cost;
 mod reply;
 mod script;
 

@@ -223,7 +223,16 @@ impl Machine {
             let words = (&self.call, body, keys, arguments, is_function);
             let (is_ok, result): (bool, Value) = call::with_host(host, || self.run.call(words))?;
             if is_ok {
-                reply::write_result(&result, state.protocol.get(), state.bytes_max, reply)
+                let must_stop = || {
+                    state.is_stopped.update(|was| was || (state.must_stop)());
+                    state.is_stopped.get()
+                };
+                reply::write_result(
+                    &result,
+                    state.protocol.get(),
+                    (state.bytes_max, &must_stop),
+                    reply,
+                )
             } else {
                 reply.error(&failure(&result, name)?);
                 Ok(())

@@ -9,6 +9,8 @@
 //! null               false, nil in RESP3          boolean            true, false
 //! ```
 
+use std::cell::Cell;
+
 use crate::memory;
 use mlua::{IntoLua, Lua, LuaString, Table, Value};
 use tandem_proto::value::decode;
@@ -16,6 +18,10 @@ use tandem_proto::{Protocol, Reply, Value as RespValue};
 
 /// Deepest nesting of tables that is returned.
 const DEPTH_MAX: usize = 100;
+/// Most values beyond that depth, each of which becomes an error.
+const TOO_DEEP_MAX: usize = 10_000;
+/// Number of tables between two checks whether the script must stop.
+const CHECK_TABLES: usize = 64;
 
 /// Converts the reply of a command. Also returns whether it is an error.
 pub(crate) fn read(lua: &Lua, encoded: &[u8], protocol: Protocol) -> mlua::Result<(Value, bool)> {
@@ -99,16 +105,19 @@ fn truncate(number: f64) -> i64 {
 }
 
 /// Writes the result of a script, in at most about `bytes_max`. `protocol` is the one that the script chose with
-/// `redis.setresp`.
+/// `redis.setresp`. Fails as soon as `must_stop` says so.
 pub(crate) fn write_result(
     value: &Value,
     protocol: Protocol,
-    bytes_max: usize,
+    (bytes_max, must_stop): (usize, &dyn Fn() -> bool),
     reply: &mut Reply<'_>,
 ) -> mlua::Result<()> {
     let output = Output {
         protocol,
         end: reply.written().len().saturating_add(bytes_max),
+        must_stop,
+        tables: &Cell::new(0),
+        too_deep: &Cell::new(0),
     };
     let written = write(value, output, 0, reply);
     // The client is disconnected because of its output limit, as after any other command.
@@ -117,16 +126,28 @@ pub(crate) fn write_result(
 
 /// The protocol of the script, and the length that the output buffer may reach.
 #[derive(Clone, Copy)]
-struct Output {
+struct Output<'o> {
     protocol: Protocol,
     end: usize,
+    must_stop: &'o dyn Fn() -> bool,
+    /// Number of tables so far.
+    tables: &'o Cell<usize>,
+    /// Number of values so far that were nested too deeply.
+    too_deep: &'o Cell<usize>,
 }
 
-fn write(value: &Value, output: Output, depth: usize, reply: &mut Reply<'_>) -> mlua::Result<()> {
-    // A table that contains itself twice has 2^100 elements above the deepest level.
+fn write(
+    value: &Value,
+    output: Output<'_>,
+    depth: usize,
+    reply: &mut Reply<'_>,
+) -> mlua::Result<()> {
     let end = if reply.is_cut() { 0 } else { output.end };
     memory::check(reply.written().len(), end)?;
     if depth > DEPTH_MAX {
+        // A table that contains itself twice has 2^100 elements above the deepest level.
+        output.too_deep.update(|count| count + 1);
+        memory::check(output.too_deep.get(), TOO_DEEP_MAX)?;
         reply.error("ERR reached lua stack limit");
         return Ok(());
     }
@@ -151,10 +172,14 @@ fn text_of(table: &Table, field: &str) -> mlua::Result<Option<LuaString>> {
 
 fn write_table(
     table: &Table,
-    output: Output,
+    output: Output<'_>,
     depth: usize,
     reply: &mut Reply<'_>,
 ) -> mlua::Result<()> {
+    output.tables.update(|count| count + 1);
+    if output.tables.get().is_multiple_of(CHECK_TABLES) && (output.must_stop)() {
+        return Err(mlua::Error::runtime("stopped"));
+    }
     if let Some(text) = text_of(table, "err")? {
         reply.error(&text.to_string_lossy());
         return Ok(());
@@ -210,7 +235,7 @@ fn write_table(
 /// Writes the elements before the first nil. If there is such a gap, the header is rewritten with the lower count.
 fn write_array(
     table: &Table,
-    output: Output,
+    output: Output<'_>,
     depth: usize,
     reply: &mut Reply<'_>,
 ) -> mlua::Result<()> {

@@ -254,23 +254,32 @@ function globals.collectgarbage(option, ...)
   return 0
 end
 
--- The matcher recurses as deep as the pattern is long, which could overflow the stack.
-local function check_pattern(pattern, is_plain)
-  if type(pattern) == 'string' and #pattern > 5000 and not is_plain
-    and find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then
-    error('pattern too complex', 3)
+-- Ways to search, as `native.is_affordable` numbers them.
+local PLAIN, FIRST, ALL, ALL_ANCHORED = 0, 1, 2, 3
+
+-- The matcher cannot be interrupted. It also recurses as deep as the pattern is long, which could overflow the stack.
+local function check_pattern(how, text, pattern, start)
+  if type(text) == 'number' then text = tostring(text) end
+  if type(text) ~= 'string' or type(pattern) ~= 'string' or (#text < 64 and #pattern < 8) then return end
+  if how ~= PLAIN and #pattern > 5000 then
+    if find(pattern, '[%^%$%*%+%?%.%(%[%%%-]') then error('pattern too complex', 3) end
+    if how == FIRST then how = PLAIN end
   end
+  start = tonumber(start) or 1
+  if start < 0 then start = #text + start + 1 end
+  local skipped = start > #text and #text or start >= 1 and floor(start) - 1 or 0
+  if not native.is_affordable(text, pattern, how, skipped) then error('pattern too complex', 3) end
 end
 
 local match, gmatch = lua.string.match, lua.string.gmatch
 function lua.string.find(...)
-  local _, pattern, _, is_plain = ...
-  check_pattern(pattern, is_plain)
+  local text, pattern, start, is_plain = ...
+  check_pattern(is_plain and PLAIN or FIRST, text, pattern, start)
   return find(...)
 end
-function lua.string.match(...) check_pattern((select(2, ...))) return match(...) end
-function lua.string.gmatch(...) check_pattern((select(2, ...))) return gmatch(...) end
-function lua.string.gsub(...) check_pattern((select(2, ...))) return gsub(...) end
+function lua.string.match(...) check_pattern(FIRST, ...) return match(...) end
+function lua.string.gmatch(...) local text, pattern = ... check_pattern(ALL, text, pattern) return gmatch(...) end
+function lua.string.gsub(...) local text, pattern = ... check_pattern(ALL_ANCHORED, text, pattern) return gsub(...) end
 lua.string.gfind = lua.string.gmatch
 
 -- Repeating an empty string takes no memory, but could run for seconds without being stopped.

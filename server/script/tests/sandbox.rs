@@ -376,3 +376,23 @@ fn every_function_survives_extreme_arguments() {
         ":47\r\n",
     )]);
 }
+
+#[test]
+fn a_pattern_that_backtracks_without_end_is_refused_and_a_long_linear_search_is_not() {
+    for search in ["find", "match", "gmatch", "gsub"] {
+        let body = format!(
+            "return string.{search}(('a'):rep(200), ('a*'):rep(12) .. 'b', {})",
+            if search == "gsub" { "''" } else { "1" }
+        );
+        let (_, reply) = run(&mut machine(u32::MAX), &body);
+        assert!(reply.contains("pattern too complex"), "{search}: {reply}");
+    }
+    let body = "return select(2, (('key=value; '):rep(50000)):gsub('(%w+)=(%w+)', '%2'))";
+    assert_eq!(run(&mut machine(u32::MAX), body).1, ":50000\r\n");
+}
+
+#[test]
+fn a_script_can_be_stopped_while_its_result_is_written() {
+    let body = "local t = {} for i = 1, 40 do t = {t, t} end return t";
+    assert_eq!(run(&mut machine(3), body), (Ended::Stopped, String::new()));
+}

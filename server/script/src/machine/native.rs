@@ -6,6 +6,7 @@ use crate::host::LogLevel;
 use crate::library::{LibraryError, is_name};
 use crate::memory;
 use crate::module::{bit, cjson, cmsgpack, structure};
+use crate::pattern_cost::{Search, is_affordable};
 use crate::script::digest;
 use mlua::{Lua, LuaString, Table, Value, Variadic};
 use std::rc::Rc;
@@ -29,6 +30,21 @@ pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     native.raw_set("cjson", cjson::create(lua, &state.cjson)?)?;
     let sha1 = |lua: &Lua, text: LuaString| lua.create_string(digest(&text.as_bytes()));
     native.raw_set("sha1hex", lua.create_function(sha1)?)?;
+    let affordable = |_: &Lua, (subject, pattern, how, from): (LuaString, LuaString, u8, usize)| {
+        let search = [
+            Search::Plain,
+            Search::First,
+            Search::All { is_anchored: false },
+            Search::All { is_anchored: true },
+        ][usize::from(how)];
+        let subject = subject.as_bytes();
+        Ok(is_affordable(
+            subject.get(from..).unwrap_or_default(),
+            &pattern.as_bytes(),
+            search,
+        ))
+    };
+    native.raw_set("is_affordable", lua.create_function(affordable)?)?;
     let check = |_: &Lua, (name, flags): (LuaString, Table)| Ok(registration_error(&name, &flags));
     native.raw_set("check_function", lua.create_function(check)?)?;
     native.raw_set(

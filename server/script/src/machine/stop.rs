@@ -4,8 +4,8 @@ use super::state::State;
 use mlua::{HookTriggers, Lua, VmState};
 use std::rc::Rc;
 
-/// Number of instructions between two checks whether the script must stop.
-const CHECK_INSTRUCTIONS: u32 = 100_000;
+/// Number of instructions between two checks whether the script must stop. A call of a library function is only one.
+const CHECK_INSTRUCTIONS: u32 = 2_000;
 
 /// Installs the hook that polls whether the script must stop.
 pub(super) fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
