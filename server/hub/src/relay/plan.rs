@@ -232,7 +232,7 @@ fn peers(round: &Round, own: &InstanceStatus) -> Vec<Order> {
 }
 
 /// Links a member with the relay. Without a majority, it leaves alone a member that streams from another server of the
-/// hub.
+/// hub, which may be the relay of the majority.
 fn member_peer(
     round: &Round,
     own: &InstanceStatus,
@@ -241,8 +241,14 @@ fn member_peer(
 ) -> Option<Order> {
     let mut links = peer_links(status);
     let is_linked = peer_links(status).map(source).eq([round.own.clone()]);
-    let is_served =
-        links.any(|link| link.server_id == own.server_id && link.state == LinkState::Streaming);
+    // A replica serves its log too, but fetches nothing from the member.
+    let may_relay = |link: &LinkStatus| {
+        let server = round.hub.get(&source(link)).and_then(Option::as_ref);
+        server.is_none_or(is_writer)
+    };
+    let is_served = links.any(|link| {
+        link.server_id == own.server_id && link.state == LinkState::Streaming && may_relay(link)
+    });
     let is_due = !is_linked && (round.is_confirmed || !is_served);
     let relay = Peer {
         target: round.own.clone(),

@@ -343,6 +343,15 @@ fn a_member_that_is_served_is_left_alone_without_a_majority() {
 }
 
 #[test]
+fn a_member_that_streams_from_a_replica_of_the_hub_is_linked_without_a_majority() {
+    let unconfirmed = planned(|round| {
+        round.member(1).links = vec![link("peer", 72, HUB_ID)];
+        round.is_confirmed = false;
+    });
+    assert_eq!(unconfirmed, ["h:1: PEERS h 71 100 AUTH hub"]);
+}
+
+#[test]
 fn a_member_that_is_away_keeps_its_link() {
     let away = planned(|round| round.members.get_mut(&2).unwrap().1 = None);
     assert_eq!(away, [""; 0]);
