@@ -3,6 +3,7 @@
 use crate::address::{Address, BindAddress};
 use crate::choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
 use crate::events::EventClasses;
+use crate::output::ClientsBound;
 use crate::output::OutputBufferLimits;
 use crate::renames::CommandNames;
 use crate::secret::{LinkSecrets, Secret};
@@ -101,6 +102,10 @@ pub struct Config {
     /// Limit of the logs as a percentage of the space that would be free without them. Beyond it,
     /// files are purged even if a receiver needs them. 100 disables the limit.
     pub binlog_space_percent: u32,
+    /// Bytes per second at which all files are verified in the background; 0 disables that.
+    pub scrub_rate: u64,
+    /// Bound for the buffers of all clients together.
+    pub maxmemory_clients: ClientsBound,
 
     /// Whether a server without a password refuses connections from other machines.
     pub protected_mode: bool,
@@ -298,6 +303,8 @@ impl Default for Config {
             expire_logs_nums: 10,
             binlog_size_max: 0,
             binlog_space_percent: 50,
+            scrub_rate: 8 << 20,
+            maxmemory_clients: ClientsBound::Auto,
             protected_mode: true,
             requirepass: None,
             requirepass_previous: None,

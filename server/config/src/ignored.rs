@@ -154,8 +154,8 @@ static GROUPS: &[Group] = &[
         "unixsocketgroup",
     ),
     ignored(
-        "the primary evicts keys in the background, and never clients",
-        &[("maxmemory-clients", "0")],
+        "the primary evicts keys in the background",
+        &[],
         "maxmemory-eviction-tenacity replica-ignore-maxmemory slave-ignore-maxmemory \
          delete-on-evict force-eviction-percent",
     ),

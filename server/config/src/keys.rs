@@ -7,6 +7,7 @@ mod index;
 mod process;
 mod quorum;
 mod read;
+mod resources;
 mod show;
 mod table;
 mod words;

@@ -49,7 +49,7 @@ pub use events::EventClasses;
 pub use eviction::{Eviction, EvictionOrder, EvictionPolicy};
 pub use keys::{applies_live, primary_name};
 pub use load::{KeyRefusal, TakeKey, is_key};
-pub use output::{OutputBufferLimit, OutputBufferLimits};
+pub use output::{ClientsBound, OutputBufferLimit, OutputBufferLimits};
 pub use renames::CommandNames;
 pub use runtime::Effect;
 pub use secret::{LinkSecrets, Secret, is_secret};

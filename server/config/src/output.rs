@@ -37,3 +37,14 @@ impl Default for OutputBufferLimits {
         }
     }
 }
+
+/// Bound for the buffers of all clients together. Zero means no bound.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ClientsBound {
+    /// One and a half times the limit of a single client.
+    Auto,
+    /// A percentage of the memory budget.
+    Percent(u32),
+    /// A size.
+    Bytes(u64),
+}

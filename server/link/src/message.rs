@@ -31,6 +31,9 @@ use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
 
+/// Marks a `Pong` that answers nothing, and says that a long frame is still arriving.
+pub const RECEIVING: u64 = 0;
+
 /// Version of the link protocol of this release. Each side sends its version in the hello, and both
 /// use the older one.
 pub const FORMAT: u32 = 2;
@@ -128,7 +131,7 @@ pub enum Message<'a> {
     Pong {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// Time in the `Ping`.
+        /// Time in the `Ping`, or [`RECEIVING`].
         asked_ms: u64,
     },
     /// Begins the full resync of a database.

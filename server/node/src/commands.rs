@@ -56,7 +56,6 @@ pub use flow::{Flow, Job, Successor, Wait};
 pub(crate) use pubsub::end_departed_subscriptions;
 
 use crate::state::clients::SlotKind;
-use crate::state::eviction::OUT_OF_MEMORY;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use crate::state::turn::Turn;
@@ -319,8 +318,10 @@ fn admit_now(
             reply.error(&refusal);
             return Admission::Refused;
         }
-        if server.eviction.is_full() && spec.flags.contains(Flags::DENYOOM) {
-            reply.error(OUT_OF_MEMORY);
+        if let Some(refusal) = server.eviction.refusal(&server.instance)
+            && spec.flags.contains(Flags::DENYOOM)
+        {
+            reply.error(refusal);
             return Admission::Refused;
         }
         if server.instance.catalog.is_in_use()

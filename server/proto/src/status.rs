@@ -46,10 +46,13 @@ pub struct InstanceStatus {
     pub writable: bool,
     /// The reason if writes are refused.
     pub not_writable_reason: Option<String>,
-    /// Whether it may be promoted: its data is complete, without an unfinished resync or holes.
+    /// Whether it may be promoted: its data is complete, without an unfinished resync, holes or damage.
     pub eligible: bool,
     /// The reason if it may not be promoted.
     pub not_eligible_reason: Option<String>,
+    /// Describes a damaged data file, if that is the only reason. The instance has all records, and still votes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damage: Option<String>,
     /// Election priority; lower is preferred, 0 is never (Redis `replica-priority`).
     pub priority: u32,
     /// Unix milliseconds of this instance's clock when it answered.
@@ -73,9 +76,12 @@ pub struct InstanceStatus {
     pub last_sync_age_ms: u64,
     /// Whether a failed fsync poisoned a database (writes are refused until restart).
     pub poisoned: bool,
-    /// Whether the volume has no space for a log. Writes are refused until it has.
+    /// Whether the volume is full. Commands that add data are refused until it has room.
     #[serde(default)]
     pub volume_full: bool,
+    /// Space of the volume; absent if it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeStatus>,
     /// How far the newest timestamp of any record is ahead of this instance's clock, in milliseconds.
     #[serde(default)]
     pub clock_skew_ms: u64,
@@ -113,6 +119,15 @@ pub struct InstanceStatus {
     pub archive: Option<ArchiveStatus>,
 }
 
+/// Space of the file system under the data directory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeStatus {
+    /// Bytes that are free, without the reserve.
+    pub free_bytes: u64,
+    /// Capacity in bytes.
+    pub total_bytes: u64,
+}
+
 /// The period to which the archived log can restore the data, in Unix milliseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArchiveStatus {
@@ -131,10 +146,15 @@ impl InstanceStatus {
             id: self.instance_id.clone(),
             synced: quorum.map_or_else(Term::default, |it| it.synced),
             is_doubtful: quorum.is_some_and(|it| it.is_doubtful),
-            is_complete: self.eligible,
+            is_complete: self.is_complete(),
             has_records: databases.any(|it| !it.version_vector.is_empty()),
             ..Ballot::default()
         }
+    }
+
+    /// Whether it has all the records that it claims to have, even if some data cannot be read.
+    pub fn is_complete(&self) -> bool {
+        self.eligible || self.damage.is_some()
     }
 
     /// Returns the state of the instance as the primary of a quorum.
@@ -377,6 +397,9 @@ pub struct ReceiverStatus {
     pub last_durable_ms: u64,
     /// Number of records that were sent back to the origin that wrote them. Must stay 0.
     pub echoes: u64,
+    /// Milliseconds for which log has been waiting without the receiver taking in any of it.
+    #[serde(default)]
+    pub stalled_ms: u64,
 }
 
 /// A part of this instance's log that is kept for a receiver.

@@ -20,6 +20,7 @@ mod remove_in_batches;
 mod renumber;
 mod residence;
 mod rewind;
+mod scrub;
 mod sending;
 mod set_aside;
 mod survey;
@@ -47,6 +48,7 @@ use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
 use crate::disk::Disk;
 use crate::error::StoreError;
+use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
 use crate::numbering::{Numberings, is_entry};
 use crate::record_info::RecordInfo;
@@ -60,6 +62,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering}
 use std::time::Duration;
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{Clock, Context, Dot, History, Origin, OriginIndex, RecordHeader, Stamp};
+
+/// Size up to which a record is accepted without a look at the free space. The [reserve](crate::reserve) has room for it.
+const UNCHECKED_BYTES_MAX: usize = 512 << 10;
 
 /// Sizes and bounds of a database.
 #[derive(Debug, Clone)]
@@ -175,6 +180,8 @@ pub struct Database {
     pub(crate) holes: AtomicBool,
     /// Whether the objects lack the effects of a record that the history counts as held.
     pub(crate) lacks_record: AtomicBool,
+    /// Whether the last checkpoint has failed because the volume is full.
+    lacks_room: AtomicBool,
     /// Whether most of the data is missing, so that clients must not be served.
     pub(crate) hollow: AtomicBool,
     /// The file that records the durable LSN.
@@ -368,12 +375,23 @@ impl Database {
         Ok(())
     }
 
-    /// Refuses writes and full resyncs until a restart, because a record in the log could not be applied. Recovery
-    /// replays that record. The caller still holds the locks of its shards.
+    /// Refuses records until a restart, because one in the log could not be applied. Recovery replays that record. A
+    /// replica with a damaged tree needs no restart, because it replaces its state. The caller still holds the locks of
+    /// its shards.
     #[cold]
     fn poison(&self, error: &StoreError) {
         self.lacks_record.store(true, Ordering::Release);
-        self.log.give_up(error);
+        if self.own().is_some() || self.damage().is_none() {
+            self.log.give_up(error);
+        }
+    }
+
+    /// Fails if the objects lack a record that the history counts as held.
+    pub fn check_complete(&self) -> Result<(), LogError> {
+        if self.lacks_record.load(Ordering::Acquire) {
+            return Err(LogError::Poisoned);
+        }
+        Ok(())
     }
 
     /// Returns a new, empty tree for this database.
@@ -395,6 +413,15 @@ impl Database {
         self.append_own(self.own(), &[], now, settled, closes)
     }
 
+    /// Fails unless a record of this size fits on the volume.
+    #[cold]
+    fn check_room(&self, bytes: usize) -> Result<(), LogError> {
+        match self.disk.space(&self.directory) {
+            Ok(space) if space.free_bytes < bytes as u64 => Err(LogError::Full),
+            _ => Ok(()),
+        }
+    }
+
     /// Appends a local record. The caller holds the locks of all shards it touches.
     #[inline]
     fn append_own(
@@ -410,6 +437,9 @@ impl Database {
             return Err(StoreError::TooLarge {
                 bytes: effects.len(),
             });
+        }
+        if effects.len() > UNCHECKED_BYTES_MAX {
+            self.check_room(effects.len())?;
         }
         let mut guard = self.commit.lock();
         let commit = &mut *guard;

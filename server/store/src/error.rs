@@ -71,7 +71,8 @@ pub enum StoreError {
     SwappedAway(u32),
     /// The stored map of a sharded cluster has another number of partitions than there are databases.
     #[error(
-        "this is a shard with {0} partitions; start it with `cluster-enabled yes` and `databases {0}`"
+        "this is a shard with {0} partitions; start it with `cluster-enabled yes` and `databases {0}`, or in a \
+         ShardedCluster with `spec.partitions: {0}`"
     )]
     Partitions(usize),
 }
@@ -138,6 +139,16 @@ pub enum ResyncError {
 }
 
 impl StoreError {
+    /// Whether the volume is full.
+    pub fn is_out_of_space(&self) -> bool {
+        match self {
+            Self::Tree(error) => error.is_out_of_space(),
+            Self::Log(error) => matches!(error, LogError::Full),
+            Self::Io { source, .. } => crate::log::is_out_of_space(source),
+            _ => false,
+        }
+    }
+
     /// Wraps an operating system error.
     pub fn io(verb: &'static str) -> impl FnOnce(std::io::Error) -> Self {
         move |source| Self::Io { verb, source }

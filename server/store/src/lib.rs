@@ -3,6 +3,7 @@
 mod agenda;
 pub mod background;
 pub mod cells;
+pub mod checked_json;
 mod cold;
 mod commit_point;
 pub mod counts;
@@ -20,6 +21,7 @@ mod observer;
 mod prefetch;
 mod readers;
 mod record_info;
+pub mod reserve;
 mod residence;
 pub mod resync;
 mod shard;

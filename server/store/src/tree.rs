@@ -12,39 +12,48 @@ mod compact;
 mod error;
 mod fetched;
 mod files;
+mod health;
 mod memory;
 mod pages;
 mod row_key;
 mod rows;
 mod scope;
+mod scrub;
+mod sink;
 mod stubs;
 mod summary;
 mod turnover;
 mod writeback;
+mod writers;
 
 pub use error::TreeError;
 pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
+pub use scrub::Pace;
+pub(crate) use sink::Sink;
 pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
 
-use crate::background::yield_core;
-use crate::disk::Disk;
+use crate::disk::{Disk, RealDisk};
 use crate::readers::Readers;
 use files::{check_version, open_files};
+use health::Health;
 use lsm_tree::{AbstractTree, Cache, DescriptorTable, Guard, SeqNo, Slice};
 use memory::MemoryTrees;
 use parking_lot::Mutex;
-use row_key::{HASH_BYTES, PAGE_HASH};
+use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
+use sink::Ingestion;
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Instant;
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 use turnover::Turnover;
 use writeback::Writeback;
+use writers::Writers;
 
 /// Resources that all trees of a process share: block cache, open files and reading threads.
 #[derive(Clone)]
@@ -121,6 +130,10 @@ pub struct Tree {
     keeps_stubs: AtomicBool,
     /// Number of ingested runs.
     version: AtomicU64,
+    health: Arc<Health>,
+    writers: Writers,
+    /// When a compaction that was due has last failed or lacked room, unless one has succeeded since.
+    stalled_at: Mutex<Option<Instant>>,
     /// Held during a compaction.
     compacting: Mutex<()>,
     turnover: Mutex<Turnover>,
@@ -150,9 +163,6 @@ impl Drop for Tree {
         }
     }
 }
-
-/// Number of rows between two calls of [`yield_core`].
-const ROWS_PER_PAUSE: usize = 32;
 
 /// A key with its encoded state, as returned by a scan.
 #[derive(Debug, Clone)]
@@ -192,7 +202,11 @@ impl Tree {
                 source: source.into(),
             })?;
         }
-        Self::create(engine, directory)
+        let tree = Self::create(engine, directory)?;
+        if matches!(engine.backend, Backend::Files { .. }) {
+            tree.health.load();
+        }
+        Ok(tree)
     }
 
     /// Opens the tree in `directory`, creating an empty one if there is none.
@@ -207,8 +221,12 @@ impl Tree {
     /// Returns an empty tree without any I/O. The first ingestion creates its directory.
     pub fn fresh(engine: &Engine, directory: &Path) -> Self {
         let rows = Arc::new(OnceLock::new());
+        let health = Arc::new(Health::new(directory));
         Self {
-            pages: pages::loader(&rows, directory),
+            pages: pages::loader(&rows, &health),
+            health,
+            writers: Writers::default(),
+            stalled_at: Mutex::default(),
             rows,
             last_page: OnceLock::new(),
             engine: engine.clone(),
@@ -235,11 +253,22 @@ impl Tree {
     }
 
     fn error(&self, verb: &'static str, source: lsm_tree::Error) -> TreeError {
-        TreeError {
-            verb,
-            directory: self.directory.clone(),
-            source,
-        }
+        self.health.error(verb, source)
+    }
+
+    /// Describes the damage that was found in the tree's files.
+    pub fn damage(&self) -> Option<String> {
+        self.health.damage()
+    }
+
+    /// Makes the next start treat the tree as lost. Its files stay until the data is complete again.
+    pub(crate) fn abandon(&self) -> io::Result<()> {
+        RealDisk.replace(&self.directory.join(files::ABANDONED), &[])
+    }
+
+    /// Undoes [`abandon`](Self::abandon) for the tree in a directory.
+    pub(crate) fn reclaim(directory: &Path) {
+        drop(std::fs::remove_file(directory.join(files::ABANDONED)));
     }
 
     /// Returns the name of the tree's directory within the database directory.
@@ -317,7 +346,7 @@ impl Tree {
         let Some(Rows::Files { tree, .. }) = self.rows.get() else {
             return Vec::new();
         };
-        let rows = tree.range(PAGE_HASH.to_be_bytes().., SeqNo::MAX, None);
+        let rows = tree.range(row_key::PAGE_HASH.to_be_bytes().., SeqNo::MAX, None);
         let keys = rows.map(|row| row.key().expect("reads"));
         keys.map(|key| pages::number_of(&key))
             .filter(|number| *number > 0)
@@ -342,7 +371,7 @@ impl Tree {
         first: u64,
         last: u64,
     ) -> Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send> {
-        let directory = self.directory.clone();
+        let health = Arc::clone(&self.health);
         // Pages sort after the highest hash of any key.
         let upper = Bound::Excluded(last.saturating_add(1).to_be_bytes().to_vec());
         let range = (Bound::Included(first.to_be_bytes().to_vec()), upper);
@@ -355,11 +384,9 @@ impl Tree {
             }
         };
         let pairs = tree.range(range, SeqNo::MAX, None).map(move |guard| {
-            let pair = guard.into_inner().map_err(|source| TreeError {
-                verb: "scan",
-                directory: directory.clone(),
-                source,
-            })?;
+            let pair = guard
+                .into_inner()
+                .map_err(|source| health.error("scan", source))?;
             Ok(Stored::new((pair.0, pair.1)))
         });
         Box::new(pairs)
@@ -372,8 +399,21 @@ impl Tree {
         fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
         let rows = self.created()?;
-        let _writeback =
-            matches!(rows, Rows::Files { .. }).then(|| Writeback::begin(&self.directory));
+        match rows {
+            Rows::Files { tree, .. } => {
+                let _writeback = Writeback::begin(&self.directory);
+                self.writers
+                    .run((tree, &self.directory), || self.write_run(rows, fill))
+            }
+            Rows::Memory(_) => self.write_run(rows, fill),
+        }
+    }
+
+    fn write_run<E: From<TreeError>>(
+        &self,
+        rows: &Rows,
+        fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let into = match rows {
             Rows::Files { tree, .. } => {
                 let run = tree.ingestion();
@@ -381,13 +421,7 @@ impl Tree {
             }
             Rows::Memory(_) => Ingestion::Memory(Vec::new()),
         };
-        let mut sink = Sink {
-            into,
-            count: 0,
-            key: Vec::new(),
-            directory: &self.directory,
-            turnover: Turnover::default(),
-        };
+        let mut sink = Sink::new(into, &self.health);
         ReadScope::try_run(|scope| fill(scope, &mut sink))?;
         if sink.count == 0 {
             return Ok(());
@@ -436,79 +470,5 @@ fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeErro
         Backend::Files { cache, descriptors } => {
             open_files(cache, descriptors, &engine.readers, directory)
         }
-    }
-}
-
-enum Ingestion<'t> {
-    Files(Box<lsm_tree::AnyIngestion<'t>>),
-    Memory(Vec<(Vec<u8>, Option<Slice>)>),
-}
-
-/// The writer of a sorted run.
-pub(crate) struct Sink<'t> {
-    into: Ingestion<'t>,
-    count: usize,
-    /// Reused buffer for the hash and key of a row.
-    key: Vec<u8>,
-    directory: &'t Path,
-    turnover: Turnover,
-}
-
-impl std::fmt::Debug for Sink<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Sink")
-            .field("count", &self.count)
-            .finish_non_exhaustive()
-    }
-}
-
-impl Sink<'_> {
-    /// Abandons the run, so that none of it becomes visible.
-    pub(crate) fn discard(&mut self) {
-        self.count = 0;
-    }
-
-    /// Writes the next page, or removes it for `None`. Pages must follow all keys.
-    pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
-        self.turnover.note(leaf);
-        self.put(PAGE_HASH, &page.get().to_be_bytes(), leaf)
-    }
-
-    /// Notes that a row of about this size replaces an older one.
-    pub(crate) fn note_replaced(&mut self, bytes: usize) {
-        self.turnover.replaced_bytes += bytes as u64;
-    }
-
-    /// Writes the next key with its state, or a tombstone for `None`.
-    pub(crate) fn put(
-        &mut self,
-        hash: u64,
-        key: &[u8],
-        state: Option<impl Into<Slice>>,
-    ) -> Result<(), TreeError> {
-        self.key.clear();
-        self.key.extend_from_slice(&hash.to_be_bytes());
-        self.key.extend_from_slice(key);
-        self.count += 1;
-        let run = match &mut self.into {
-            Ingestion::Files(run) => run,
-            Ingestion::Memory(run) => {
-                run.push((self.key.clone(), state.map(Into::into)));
-                return Ok(());
-            }
-        };
-        if self.count.is_multiple_of(ROWS_PER_PAUSE) {
-            yield_core();
-        }
-        let key = self.key.as_slice();
-        match state {
-            Some(state) => run.write(key, state),
-            None => run.write_tombstone(key),
-        }
-        .map_err(|source| TreeError {
-            verb: "write",
-            directory: self.directory.to_path_buf(),
-            source,
-        })
     }
 }

@@ -279,6 +279,10 @@ impl Usage {
         let mut table = self.tables[shard_of(hash)].lock();
         if let Some(key) = table.take(hash) {
             let bytes = counted(bytes);
+            // A size is exact once it stops changing.
+            if bytes != key.bytes {
+                table.unmeasured.insert(hash);
+            }
             table.put(KeyUse { bytes, ..key });
         }
     }

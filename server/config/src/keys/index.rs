@@ -11,6 +11,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
         .chain(super::quorum::KEYS)
         .chain(super::eviction::KEYS)
         .chain(super::feed::KEYS)
+        .chain(super::resources::KEYS)
 }
 
 /// Returns the primary name of a key with any of its names.

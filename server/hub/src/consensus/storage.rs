@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_node::base::random::random_u64;
+use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 use tokio::task::block_in_place;
 
@@ -25,7 +26,7 @@ impl Storage {
             .read(path)
             .with_context(|| format!("failed to read `{}`", path.display()))?;
         let voter = match bytes {
-            Some(bytes) => serde_json::from_slice(&bytes).with_context(|| {
+            Some(bytes) => checked_json::decode(&bytes).with_context(|| {
                 format!(
                     "failed to decode `{}`; remove it, start again, and run `ADD HOST:PORT` for this node on \
                      another one",
@@ -84,7 +85,7 @@ impl Storage {
         let mut voter = self.voter.lock();
         let mut next = voter.clone();
         let outcome = change(&mut next);
-        let bytes = serde_json::to_vec_pretty(&next)?;
+        let bytes = checked_json::encode(&next)?;
         block_in_place(|| self.disk.replace(&self.path, &bytes))?;
         *voter = next;
         Ok(outcome)

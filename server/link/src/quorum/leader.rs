@@ -172,6 +172,18 @@ impl Quorum {
         has_moved
     }
 
+    /// Notes that a voter is receiving a long record, behind which the beacons wait.
+    pub(crate) fn count_receiving(&self, (term, id): (Term, &str), now_ms: u64) {
+        if let Some(tally) = self.tally.lock().as_mut().filter(|it| it.term == term) {
+            self.note_progress(tally.receiving(id, now_ms));
+        }
+    }
+
+    /// Notes that a majority has made progress at this time.
+    pub(crate) fn note_progress(&self, at_ms: u64) {
+        self.progress_ms.fetch_max(at_ms, SeqCst);
+    }
+
     /// Stores that a majority has the records from Async mode, if it has. Until then, the leader gets no lease.
     fn finish_founding(&self, term: Term, id: &str, vote: Vote) {
         match self.tally.lock().as_mut().filter(|it| it.term == term) {

@@ -1,10 +1,13 @@
 //! What an instance has to remember across a crash: the file `quorum.json` in its data directory.
+//!
+//! A voter that forgets a promise is a danger to its group, so the file has a copy. A change counts once both have it.
 
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_proto::status::quorum::{Term, Voters};
+use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
 /// # Invariants
@@ -32,38 +35,62 @@ pub(super) struct Standing {
 /// Location of the file.
 pub struct StandingFile {
     disk: Arc<dyn Disk>,
-    path: PathBuf,
+    paths: [PathBuf; 2],
 }
 
 impl std::fmt::Debug for StandingFile {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.path.fmt(f)
+        self.paths.fmt(f)
     }
 }
 
 impl StandingFile {
     /// Locates the file of a data directory. It is created by the first promise.
     pub fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
-        let path = directory.join("quorum.json");
-        Self { disk, path }
+        let paths = ["quorum.json", "quorum-copy.json"].map(|name| directory.join(name));
+        Self { disk, paths }
+    }
+
+    /// Reads the first intact copy. Returns `None` if neither exists, and `InvalidData` if none is intact.
+    fn read(&self) -> io::Result<Option<Standing>> {
+        let [first, second] = self
+            .paths
+            .each_ref()
+            .map(|path| checked_json::load(&*self.disk, path));
+        match (first, second) {
+            (Ok(Some(standing)), _) | (_, Ok(Some(standing))) => Ok(Some(standing)),
+            (Err(error), _) | (_, Err(error)) => Err(error),
+            (Ok(None), Ok(None)) => Ok(None),
+        }
+    }
+
+    /// Whether both copies are unusable. `is_expected` says that the instance is known to have made a promise.
+    pub fn is_lost(&self, is_expected: bool) -> io::Result<bool> {
+        match self.read() {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => Ok(true),
+            read => Ok(read?.is_none() && is_expected),
+        }
+    }
+
+    /// Replaces lost files with those of an instance that has never voted. The instance must have a new id by then.
+    pub fn reset(&self) -> io::Result<()> {
+        self.store(&Standing::default())
     }
 
     pub(super) fn load(&self) -> io::Result<Standing> {
-        let Some(bytes) = self.disk.read(&self.path)? else {
-            return Ok(Standing::default());
-        };
-        serde_json::from_slice(&bytes).map_err(|error| {
-            let path = self.path.display();
-            let text = format!(
-                "`{path}` is damaged ({error}); start this instance with an empty data directory, and its primary \
-                 fills it"
-            );
-            io::Error::new(io::ErrorKind::InvalidData, text)
-        })
+        Ok(self.read()?.unwrap_or_default())
     }
 
     pub(super) fn store(&self, standing: &Standing) -> io::Result<()> {
-        let bytes = serde_json::to_vec_pretty(standing).map_err(io::Error::other)?;
-        self.disk.replace(&self.path, &bytes)
+        let bytes = checked_json::encode(standing)?;
+        self.paths
+            .iter()
+            .try_for_each(|path| self.disk.replace(path, &bytes))
+    }
+
+    /// Writes each copy again that differs from the standing.
+    pub(super) fn mend(&self, standing: &Standing) -> io::Result<()> {
+        let mend = |path: &PathBuf| checked_json::mend(&*self.disk, path, standing).map(drop);
+        self.paths.iter().try_for_each(mend)
     }
 }

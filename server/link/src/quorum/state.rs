@@ -83,6 +83,8 @@ pub struct Quorum {
     pub(super) lease_until_ms: AtomicU64,
     /// When a majority was last heard, or when the instance began to wait for one.
     pub(super) heard_ms: AtomicU64,
+    /// When a majority last took in records without being able to vote yet.
+    pub(super) progress_ms: AtomicU64,
     omitted: Option<Rule>,
 }
 
@@ -195,11 +197,28 @@ impl Quorum {
         let is_ready = is_writable && self.is_established();
         if is_ready && (silent_ms <= LEASE_MS || self.omits(Rule::Lease)) {
             Gate::Open
-        } else if silent_ms <= timeout_ms {
+        } else if silent_ms.min(now_ms.saturating_sub(self.progress_ms())) <= timeout_ms {
             Gate::Waiting
         } else {
             Gate::Shut
         }
+    }
+
+    /// Returns when a majority last made progress with the leader's records. Timeouts count from then, so that a large
+    /// record or a slow link is no failure.
+    pub fn progress_ms(&self) -> u64 {
+        self.progress_ms.load(SeqCst)
+    }
+
+    /// Writes the files again if they are damaged or missing.
+    pub fn mend(&self) -> io::Result<()> {
+        let _storing = self.storing.lock();
+        let standing = self.standing.lock().clone();
+        let file = self
+            .file
+            .as_ref()
+            .filter(|_| standing != Standing::default());
+        file.map_or(Ok(()), |file| file.mend(&standing))
     }
 
     /// Describes the instance.

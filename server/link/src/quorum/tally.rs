@@ -17,8 +17,16 @@ pub(crate) struct Vote {
 #[derive(Debug, Default)]
 struct Voter {
     vote: Vote,
+    /// When it last reported that it is in the middle of a long record.
+    receiving_ms: u64,
     /// LSN in the leader's log up to which it has each database.
     held: BTreeMap<u32, u64>,
+}
+
+impl Voter {
+    fn alive_ms(&self) -> u64 {
+        self.vote.heard_ms.max(self.receiving_ms)
+    }
 }
 
 #[derive(Debug)]
@@ -79,6 +87,14 @@ impl Tally {
         self.commit(database)
     }
 
+    /// Notes that an instance that has voted is receiving a long record. Returns when a majority was last alive.
+    pub(super) fn receiving(&mut self, id: &str, now_ms: u64) -> u64 {
+        if let Some(voter) = self.by_id.get_mut(id) {
+            voter.receiving_ms = now_ms;
+        }
+        self.reached_by_majority(u64::MAX, Voter::alive_ms)
+    }
+
     /// Raises the commit point to what a majority has. Returns whether it has moved.
     pub(super) fn commit(&self, database: &Database) -> bool {
         database.commit_up_to(self.held_by_majority(database))
@@ -94,7 +110,7 @@ impl Tally {
 
     /// Describes the leader. A voter is in sync if it was heard at `since_ms` or later.
     pub(super) fn status(&self, since_ms: u64, has_lost_majority: bool) -> LeaderStatus {
-        let is_heard = |voter: &Voter| voter.vote.heard_ms >= since_ms;
+        let is_heard = |voter: &Voter| voter.alive_ms() >= since_ms;
         let is_in_sync =
             |id: &&String| **id == self.own_id || self.by_id.get(*id).is_some_and(is_heard);
         LeaderStatus {

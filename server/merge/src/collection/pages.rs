@@ -1,6 +1,7 @@
 //! Leaves of large collections on disk. A stored leaf can be evicted from memory, and is loaded again on demand.
 
 use std::num::NonZeroU64;
+use std::sync::atomic::AtomicU32;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -88,17 +89,33 @@ impl Drop for CachedLeaf {
 }
 
 /// A leaf on disk, with its bytes while they are in memory.
-#[derive(Debug, Clone)]
+#[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) id: PageId,
+    /// Size of the leaf; 0 until it was written or read.
+    bytes: AtomicU32,
     held: OnceLock<Arc<CachedLeaf>>,
+}
+
+impl Clone for Page {
+    fn clone(&self) -> Self {
+        Self {
+            id: self.id,
+            bytes: self.bytes.load(Ordering::Relaxed).into(),
+            held: self.held.clone(),
+        }
+    }
 }
 
 impl Page {
     /// Creates a leaf that is not loaded yet.
     pub(crate) fn cold(id: PageId) -> Self {
         let held = OnceLock::new();
-        Self { id, held }
+        Self {
+            id,
+            bytes: 0.into(),
+            held,
+        }
     }
 
     /// Returns its bytes if they are cached, and an empty slice otherwise.
@@ -112,6 +129,7 @@ impl Page {
         let held = CachedLeaf::new(Arc::clone(leaf), false, pages);
         Self {
             id,
+            bytes: (leaf.len() as u32).into(),
             held: held.into(),
         }
     }
@@ -125,7 +143,7 @@ impl Page {
             }
             return Some(&held.leaf);
         }
-        let leaf = (pages.read)(self.id)?;
+        let leaf = self.read(pages)?;
         Some(
             &self
                 .held
@@ -137,7 +155,16 @@ impl Page {
     /// Like [`leaf`](Self::leaf), without caching the bytes.
     pub(crate) fn peek(&self, pages: &Arc<Pages>) -> Option<Arc<[u8]>> {
         let held = self.held.get().map(|held| Arc::clone(&held.leaf));
-        held.or_else(|| (pages.read)(self.id))
+        held.or_else(|| self.read(pages))
+    }
+
+    fn read(&self, pages: &Pages) -> Option<Arc<[u8]>> {
+        (pages.read)(self.id).inspect(|leaf| self.bytes.store(leaf.len() as u32, Ordering::Relaxed))
+    }
+
+    /// Returns the size of the leaf, if it is known without a read.
+    pub(crate) fn known_bytes(&self) -> Option<usize> {
+        Some(self.bytes.load(Ordering::Relaxed) as usize).filter(|bytes| *bytes > 0)
     }
 
     /// Counts the leaf as changed, if it was loaded from disk.

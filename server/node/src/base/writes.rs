@@ -42,6 +42,8 @@ pub enum WriteStatus {
     Saved,
     /// Some of them are not written or synced yet.
     Pending,
+    /// Some of them wait for space on the volume.
+    Stuck,
     /// The log of some of them has failed.
     Lost,
 }
@@ -95,6 +97,11 @@ impl Writes {
         &self.last
     }
 
+    /// Notes that no reply will be sent for the writes so far.
+    pub fn give_up(&mut self) {
+        self.unsent = 0;
+    }
+
     /// Whether an unsent reply depends on a write.
     #[inline]
     pub fn has_unsent(&self) -> bool {
@@ -119,6 +126,8 @@ impl Writes {
             if saved < write.lsn {
                 return if database.log.is_poisoned() {
                     WriteStatus::Lost
+                } else if database.log.check().is_err() {
+                    WriteStatus::Stuck
                 } else {
                     WriteStatus::Pending
                 };

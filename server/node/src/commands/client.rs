@@ -10,6 +10,7 @@ use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::{Replies, Session};
 use filter::{Action, SYNTAX};
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
@@ -73,9 +74,10 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
         (flag @ (b"no-evict" | b"no-touch"), [mode]) => {
             match mode.to_ascii_lowercase().as_slice() {
                 mode @ (b"on" | b"off") => {
-                    // Clients are never evicted.
                     if flag == b"no-touch" {
                         session.is_no_touch = mode == b"on";
+                    } else {
+                        session.live.is_no_evict.store(mode == b"on", Relaxed);
                     }
                     reply.ok();
                 }

@@ -10,6 +10,7 @@ use crate::state::server::Server;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Instant;
+use tandem_link::quorum::Gate;
 use tandem_proto::admin::QuorumCommand;
 use tandem_proto::command::{CommandId, CommandSpec, Flags};
 use tokio::task::block_in_place;
@@ -150,10 +151,10 @@ pub(super) fn promote_listed(server: &Arc<Server>, links: &Arc<Links>, epoch: Op
     Flow::Spawn(Box::pin(async move {
         let (instance, begun) = (&server.instance, Instant::now());
         let turn = instance.promoting.lock().await;
-        let is_done = instance
-            .quorum
-            .leading()
-            .is_some_and(|it| Some(it.epoch) >= epoch);
+        // A leader without a majority may be all that is left of its group, and needs new voters.
+        let is_stranded = epoch.is_none() && instance.gate() != Gate::Open;
+        let leading = instance.quorum.leading();
+        let is_done = !is_stranded && leading.is_some_and(|it| Some(it.epoch) >= epoch);
         let outcome = if is_done {
             Ok(0)
         } else {

@@ -35,15 +35,15 @@ pub(super) fn run(
         return Flow::Next;
     };
     let instance = &server.instance;
-    let is_promotion =
-        id != CommandId::Failover && is_no_one(args) && instance.meta().role != StoredRole::Writer;
+    let is_no_one_command = id != CommandId::Failover && is_no_one(args);
+    let is_promotion = is_no_one_command && instance.meta().role != StoredRole::Writer;
     match id {
         CommandId::Role => role(server, links, reply),
         CommandId::Dup => return duplication::run(gateway, args, reply),
         _ if (is_promotion || id == CommandId::Failover) && instance.is_managed_voter() => {
             reply.error(quorum::MANAGED);
         }
-        _ if is_promotion && instance.has_listed_voters() => {
+        _ if is_no_one_command && instance.has_listed_voters() => {
             return quorum::promote_listed(server, links, None);
         }
         CommandId::Failover => failover(server, args, reply),

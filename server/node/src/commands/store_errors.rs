@@ -4,13 +4,13 @@ use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 use tandem_store::log::LogError;
 
+use crate::state::eviction::OUT_OF_SPACE;
+
 /// Writes the error reply for a failure of the store.
 pub(super) fn refuse(error: &StoreError, reply: &mut Reply<'_>) {
     match error {
-        StoreError::Log(LogError::Full) => reply.error(
-            "MISCONF no space left on the log's device: writes are refused until there is space again",
-        ),
-        StoreError::Log(LogError::NoDescriptor) => reply.error(
+        StoreError::Log(LogError::Full) => reply.error(OUT_OF_SPACE),
+StoreError::Log(LogError::NoDescriptor) => reply.error(
             "MISCONF no file descriptor is free for the log: writes are refused until one is; raise \
              the limit of open files, or lower maxclients",
         ),

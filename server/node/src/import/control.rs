@@ -11,13 +11,13 @@ use crate::instance::{Instance, socket};
 use crate::state::server::Server;
 use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_client::{Connection, Error as ClientError};
 use tandem_config::BootRole;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
+use tandem_store::checked_json;
 use tokio_util::sync::CancellationToken;
 
 /// File with the source of the running import. Unlike the marker, it is not replicated: it contains a password.
@@ -148,7 +148,7 @@ impl<'s> Control<'s> {
             .file
             .read_other(FILE)
             .map_err(ImportError::System)?;
-        match text.and_then(|text| serde_json::from_slice::<StoredImport>(&text).ok()) {
+        match text.and_then(|text| checked_json::decode::<StoredImport>(&text).ok()) {
             Some(stored) if stored.epoch == instance.meta().epoch && !instance.is_shared() => {
                 self.start(stored.source, true)?;
             }
@@ -172,7 +172,7 @@ impl<'s> Control<'s> {
     }
 
     fn store(&self, stored: Option<&StoredImport>) -> Result<(), ImportError> {
-        let text = serde_json::to_vec(&stored).map_err(io::Error::from);
+        let text = checked_json::encode(&stored);
         let file = &self.server.instance.file;
         text.and_then(|text| file.replace_other(FILE, &text))
             .map_err(ImportError::System)

@@ -3,11 +3,15 @@
 //! If another instance can supply the missing data, the instance starts and cannot be promoted
 //! until it is repaired. A stand-alone instance does not start, unless the user accepts the loss.
 
+use super::identity::StoredRole;
 use super::identity::{Meta, MetaFile};
+use crate::base::random::random_hex;
 use anyhow::Context as _;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use tandem_config::{BootRole, Config};
+use tandem_link::quorum::StandingFile;
 use tandem_store::SYSTEM;
 use tandem_store::database::{OpenReport, Repair};
 use tandem_store::disk::Disk;
@@ -24,9 +28,10 @@ pub(crate) struct Inspection {
 /// Reads the identity and checks which databases exist.
 pub(crate) fn inspect(
     config: &Config,
-    disk: &dyn Disk,
+    shared: &Arc<dyn Disk>,
     directory: &Path,
 ) -> anyhow::Result<Inspection> {
+    let disk = &**shared;
     let file = MetaFile::at(directory);
     let (meta, damage) = match MetaFile::read(disk, &file) {
         Ok(Some(meta)) => (Some(meta), None),
@@ -56,6 +61,22 @@ pub(crate) fn inspect(
         );
         drop(disk.remove(&file));
     }
+    let standing = StandingFile::new(Arc::clone(shared), directory);
+    if standing.is_lost(meta.as_ref().is_some_and(|it| it.has_promised))? {
+        anyhow::ensure!(
+            repair != Repair::Refuse,
+            "`quorum.json` and its copy in `{}` are damaged or missing; restore one from a backup. To go on with the \
+             data that are there, start once with `--accept-damaged-data yes`",
+            directory.display()
+        );
+        tracing::error!(
+            "`quorum.json` and its copy are damaged or missing, joining the group as a new instance"
+        );
+        if let Some(meta) = meta.clone() {
+            MetaFile::new(Arc::clone(shared), directory).store(&as_newcomer(meta, repair))?;
+        }
+        standing.reset()?;
+    }
     let known = meta.map(|meta| meta.databases).unwrap_or_default();
     let mut lost = Vec::new();
     for number in known {
@@ -73,6 +94,17 @@ pub(crate) fn inspect(
         lost.push(number);
     }
     Ok(Inspection { repair, lost })
+}
+
+/// Returns the identity for a voter that has forgotten its promises. It must not vote in its old seat. Nor must its
+/// records count, because they may never have been committed. They stay until a primary replaces them.
+fn as_newcomer(mut meta: Meta, repair: Repair) -> Meta {
+    meta.instance_id = random_hex(16);
+    meta.unfinished_resync |= repair != Repair::GiveUp;
+    if meta.role == StoredRole::Writer {
+        meta.role = StoredRole::Waiting;
+    }
+    meta
 }
 
 fn database_directory(directory: &Path, number: u32) -> PathBuf {
@@ -97,6 +129,7 @@ fn repair(config: &Config, meta: Option<&Meta>) -> Repair {
     let primary = config.replicaof.as_ref();
     let has_others = config.boot_role != BootRole::Auto
         || primary.is_some_and(|primary| meta.is_none_or(|meta| meta.yields_to(primary)))
+        || !config.sync_voters.is_empty()
         || config.double_master().is_some()
         || meta.is_some_and(|meta| meta.follow.is_some() || !meta.peers.is_empty());
     if config.accept_damaged_data {

@@ -23,14 +23,19 @@ pub(crate) fn enter(file: &MetaFile) -> io::Result<()> {
     if !own.is_empty() {
         check_secrets()?;
     }
-    let stored = String::from_utf8_lossy(stored.as_deref().unwrap_or_default());
-    if stored == own {
+    // The identity has the name under its checksum. The file is for earlier releases, which know only that.
+    let named = String::from_utf8_lossy(stored.as_deref().unwrap_or_default());
+    let meta = file.load()?;
+    let stored = meta.as_ref().and_then(|it| it.deployment.clone());
+    let stored = stored.unwrap_or_else(|| named.to_string());
+    if stored == own && named == own {
         return Ok(());
     }
     // A directory of an older release has no name. It may be a copy, but it has to remain in its data set.
     let is_copy = !stored.is_empty() && !own.is_empty();
     let change = || {
-        if let Some(mut meta) = file.load()? {
+        if let Some(mut meta) = meta.filter(|_| stored != own) {
+            meta.deployment = Some(own.clone());
             forget_addresses(&mut meta);
             if is_copy {
                 tracing::warn!(from = %stored, to = %own, "the data was copied or moved, and becomes a data set of its own");

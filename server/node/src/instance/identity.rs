@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
+use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
 const FILE: &str = tandem_config::deployment::IDENTITY_FILE;
@@ -61,6 +62,10 @@ impl From<PastOrigin> for Origin {
 /// The id of the instance never changes. While the instance stays in its group, its epoch never decreases: a lower one
 /// would let a replaced primary write again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "independent facts in a file format"
+)]
 pub struct Meta {
     /// Version of the file format, currently 1.
     pub format: u32,
@@ -111,6 +116,12 @@ pub struct Meta {
     /// be far larger than a forgotten line in the configuration allows.
     #[serde(default)]
     pub may_evict: bool,
+    /// Whether the instance has made a promise in quorum mode. If `quorum.json` is missing, it was lost.
+    #[serde(default)]
+    pub has_promised: bool,
+    /// The deployment that the directory belongs to. `None` in files of earlier versions.
+    #[serde(default)]
+    pub deployment: Option<String>,
     /// Latest known holder of the `rw-port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,
@@ -234,11 +245,7 @@ impl MetaFile {
 
     /// Loads the identity from a path.
     pub fn read(disk: &dyn Disk, path: &Path) -> io::Result<Option<Meta>> {
-        let Some(bytes) = disk.read(path)? else {
-            return Ok(None);
-        };
-        let read = serde_json::from_slice(&bytes).map(Some);
-        read.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+        checked_json::load(disk, path)
     }
 
     /// Reads another small file of the data directory; `None` if it does not exist.
@@ -253,8 +260,12 @@ impl MetaFile {
 
     /// Replaces the stored identity atomically.
     pub fn store(&self, meta: &Meta) -> io::Result<()> {
-        let bytes = serde_json::to_vec_pretty(meta).map_err(io::Error::other)?;
-        self.disk.replace(&self.path, &bytes)
+        self.disk.replace(&self.path, &checked_json::encode(meta)?)
+    }
+
+    /// Writes the file again unless it has this identity.
+    pub(super) fn mend(&self, meta: &Meta) -> io::Result<()> {
+        checked_json::mend(&*self.disk, &self.path, meta).map(drop)
     }
 }
 

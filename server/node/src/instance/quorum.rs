@@ -14,10 +14,14 @@ impl Instance {
         !self.config.read().sync_voters.is_empty()
     }
 
+    /// Whether an operator runs this instance.
+    pub(crate) fn is_managed(&self) -> bool {
+        self.config.read().boot_role != BootRole::Auto
+    }
+
     /// Whether an operator runs this instance in quorum mode.
     pub(crate) fn is_managed_voter(&self) -> bool {
-        let is_managed = self.config.read().boot_role != BootRole::Auto;
-        is_managed && self.quorum.promised() > Term::default() && !self.has_listed_voters()
+        self.is_managed() && self.quorum.promised() > Term::default() && !self.has_listed_voters()
     }
 
     pub(crate) fn quorum_timeout_ms(&self) -> u64 {
@@ -27,6 +31,19 @@ impl Instance {
     pub(crate) fn set_quorum_timeout(&self, timeout: Duration) {
         self.quorum_timeout_ms
             .store(timeout.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// Whether a script that began at this uptime has held up the records of the primary for too long. A voter must
+    /// answer well within `quorum-timeout`.
+    pub(crate) fn is_held_up_since(&self, begun_ms: u64) -> bool {
+        const ASYNC_LIMIT_MS: u64 = 60_000;
+        let limit_ms = if self.quorum.is_member() {
+            self.quorum_timeout_ms() / 4
+        } else {
+            ASYNC_LIMIT_MS
+        };
+        let since_ms = self.applying_since_ms.load(Ordering::Relaxed);
+        since_ms > 0 && uptime_ms() > since_ms.max(begun_ms) + limit_ms
     }
 
     /// Passes `appendfsync` to the quorum.

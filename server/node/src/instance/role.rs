@@ -46,11 +46,17 @@ impl Instance {
             if database.has_holes() {
                 return Some(format!("database {} has holes", database.number));
             }
-            if let Some(error) = database.log.check().err().filter(LogError::is_final) {
+            let failure = database.check_complete().and(database.log.check()).err();
+            if let Some(error) = failure.filter(LogError::is_final) {
                 return Some(format!("database {}: {error}", database.number));
             }
         }
         None
+    }
+
+    /// Describes a damaged data file. Such an instance is promoted only if no other can be.
+    pub fn damage(&self) -> Option<String> {
+        self.store.opened().find_map(|database| database.damage())
     }
 
     /// Checks that the data is complete, and that no later epoch is known.

@@ -17,13 +17,17 @@ use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Instant;
+use tandem_config::deployment::name as deployment_name;
 use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
 use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::routing::Routing;
 use tandem_merge::stamp::ms_of;
+use tandem_proto::status::quorum::Term;
+use tandem_store::reserve::Reserve;
 use tandem_store::{Database, Store, StoreError};
 
 /// Identity and data of a server process.
@@ -60,12 +64,16 @@ pub struct Instance {
     pub(crate) promoting: tokio::sync::Mutex<()>,
     /// The setting `quorum-timeout`.
     pub(super) quorum_timeout_ms: AtomicU64,
+    /// Uptime at which a replica began to apply its current records; 0 between them.
+    pub(crate) applying_since_ms: AtomicU64,
     /// Held while the origin begins or ends.
     pub(super) writing: Mutex<()>,
     /// Whether the stored role is that of a writer.
     pub(super) is_primary: AtomicBool,
     /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
     pub(super) meta: RwLock<Meta>,
+    /// Space for a full volume.
+    pub(crate) reserve: OnceLock<Arc<Reserve>>,
     /// Files for the identity and other small files.
     pub file: MetaFile,
     pub(super) writable: AtomicBool,
@@ -125,10 +133,13 @@ impl Instance {
                 unfinished_resync: false,
                 may_evict: store.selectable().all(|one| one.cells.keys() == 0),
                 route: None,
+                has_promised: false,
+                deployment: None,
             };
             file.store(&meta)?;
             meta
         };
+        meta.deployment = Some(deployment_name().unwrap_or_default());
         // Only a policy that is already configured at this start can be a leftover.
         meta.may_evict |= config.eviction.policy.order().is_none() || config.eviction.maxdata > 0;
         let latest = |database: &Arc<Database>| {
@@ -149,6 +160,7 @@ impl Instance {
             quorum: Arc::new(quorum),
             promoting: tokio::sync::Mutex::default(),
             quorum_timeout_ms: AtomicU64::default(),
+            applying_since_ms: AtomicU64::default(),
             writing: Mutex::default(),
             is_primary: AtomicBool::default(),
             store,
@@ -166,6 +178,7 @@ impl Instance {
             has_members: AtomicBool::default(),
             writer_tag: AtomicU32::default(),
             meta: RwLock::new(meta),
+            reserve: OnceLock::new(),
             file,
             writable: AtomicBool::new(false),
             generation: AtomicU64::new(0),
@@ -379,19 +392,31 @@ impl Instance {
         })
     }
 
-    /// Stores the state of the clock and the list of databases if they have changed. To be called
-    /// once a second.
+    /// Whether the volume is full, so that commands which add data are refused.
+    #[inline]
+    pub(crate) fn is_short_of_space(&self) -> bool {
+        self.reserve.get().is_some_and(|it| it.is_short())
+    }
+
+    /// Writes the identity and the state of quorum mode again if their files are damaged or missing.
+    pub(crate) fn mend_files(&self) -> io::Result<()> {
+        self.file.mend(&self.meta.upgradable_read())?;
+        self.quorum.mend()
+    }
+
+    /// Stores the state of the clock and which files exist, if that has changed. To be called once a second.
     pub fn persist_state(&self) -> io::Result<()> {
         let clock = self.clock.stored();
         let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
+        let has_promised = self.quorum.promised() > Term::default();
         let meta = self.meta.upgradable_read();
         let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));
-        if is_near && databases == meta.databases {
+        if is_near && databases == meta.databases && has_promised == meta.has_promised {
             return Ok(());
         }
         let mut next = meta.clone();
         next.clock = Some(clock);
-        next.databases = databases;
+        (next.databases, next.has_promised) = (databases, has_promised);
         self.file.store(&next)?;
         *RwLockUpgradableReadGuard::upgrade(meta) = next;
         Ok(())

@@ -25,6 +25,9 @@ const CHECKPOINT_PERIOD: Duration = Duration::from_mins(1);
 /// Length of log that is replayed so quickly that it needs no periodic checkpoint.
 const SHORT_REPLAY_BYTES: u64 = 4 << 20;
 
+/// Number of periods after which any change gets a checkpoint, because it may have freed space.
+const PERIODS_UNSAVED_MAX: u32 = 10;
+
 /// Runs until stopped.
 pub(crate) fn run(server: &Arc<Server>) {
     let mut scheduler = Scheduler {
@@ -33,6 +36,7 @@ pub(crate) fn run(server: &Arc<Server>) {
         awaited: SweepResult::default(),
         second: Instant::now(),
         checkpointed: Instant::now(),
+        periods: 0,
         commands: 0,
     };
     loop {
@@ -57,6 +61,8 @@ struct Scheduler<'s> {
     second: Instant,
     /// When periodic checkpoints were last due.
     checkpointed: Instant,
+    /// How often they were due.
+    periods: u32,
     /// Total number of commands at the last second.
     commands: u64,
 }
@@ -73,12 +79,14 @@ impl Scheduler<'_> {
         let is_due = self.checkpointed.elapsed() >= CHECKPOINT_PERIOD;
         if is_due {
             self.checkpointed = Instant::now();
+            self.periods += 1;
+        }
+        if let Some(reserve) = instance.reserve.get() {
+            reserve.review(instance.store.opened().any(|it| it.lacks_room()));
         }
         for database in instance.store.opened() {
             let is_due = is_due && upkeep::is_checkpoint_safe(instance, database);
-            if database.wants_checkpoint()
-                || (is_due && database.unsaved_log() > SHORT_REPLAY_BYTES)
-            {
+            if database.wants_checkpoint() || (is_due && self.is_worth_saving(database)) {
                 upkeep::checkpoint(database);
             }
         }
@@ -104,6 +112,12 @@ impl Scheduler<'_> {
             }
             self.awaited.awaited.extend(swept.awaited);
         }
+    }
+
+    fn is_worth_saving(&self, database: &Database) -> bool {
+        let is_overdue =
+            self.periods.is_multiple_of(PERIODS_UNSAVED_MAX) && database.memory().1.dirty > 0;
+        is_overdue || database.has_shrunk() || database.unsaved_log() > SHORT_REPLAY_BYTES
     }
 
     fn each_second(&mut self) {
@@ -164,7 +178,11 @@ fn retention(server: &Server) -> Retention {
     let config = server.instance.config.read();
     let age_max = DAY * config.expire_logs_days;
     Retention {
-        segments_min: config.expire_logs_nums as usize,
+        segments_min: if server.instance.is_short_of_space() {
+            0
+        } else {
+            config.expire_logs_nums as usize
+        },
         old_before: SystemTime::now().checked_sub(age_max),
         bytes_max,
     }

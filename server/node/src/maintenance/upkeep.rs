@@ -130,6 +130,9 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep:
         if keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2 {
             checkpoint(database);
         }
+        if instance.is_short_of_space() {
+            free_log(database);
+        }
         match database.purge(horizon(database), keep) {
             Ok((0, _)) => {}
             Ok((segments, overrun)) => {
@@ -141,5 +144,18 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep:
                 "log not purged"
             ),
         }
+    }
+}
+
+/// Makes a log purgeable, for a full volume: ends its segment, and writes a checkpoint after it.
+fn free_log(database: &Arc<Database>) {
+    const SEGMENT_BYTES_MIN: u64 = 256 << 10;
+    if database.commit().position().offset >= SEGMENT_BYTES_MIN && !database.log.is_full() {
+        database.begin_segment();
+        drop(database.sync());
+    }
+    let newest = database.log.segments().last().map_or(0, |it| it.base);
+    if database.replay_from() < newest || database.has_shrunk() {
+        checkpoint(database);
     }
 }

@@ -1,7 +1,7 @@
 //! A client connection: socket, buffers and state.
 
 use super::socket::ClientSocket;
-use super::withheld::{UNCERTAIN, Withheld};
+use super::withheld::Withheld;
 use crate::commands::{Successor, Wait};
 use crate::state::clients::SlotKind;
 use crate::state::server::Server;
@@ -103,6 +103,8 @@ pub(crate) struct Connection {
     pub leaving: bool,
     /// Whether replies wait for the log. No commands are run meanwhile.
     pub is_withheld: bool,
+    /// Offset of the first of these replies.
+    pub unsaved_from: usize,
     /// Whether the connection is in its worker's list of waiting connections.
     pub is_parked: bool,
     /// Uptime at which the worker last checked the connection for stalls; 0 for a new one.
@@ -141,6 +143,7 @@ impl Connection {
             successor: None,
             leaving: false,
             is_withheld: false,
+            unsaved_from: 0,
             is_parked: false,
             reviewed_ms: 0,
             input: Input::default(),
@@ -348,6 +351,18 @@ impl Connection {
         self.output.len() - self.sent
     }
 
+    /// Returns the memory that the client makes the server hold. A follower's has a bound of its own.
+    #[inline]
+    pub(crate) fn held_bytes(&self) -> usize {
+        let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes);
+        let output = self
+            .session
+            .outlet
+            .as_ref()
+            .map_or(self.output.len(), |_| 0);
+        self.input.bytes.len() + queued + output
+    }
+
     /// Discards all unsent replies.
     pub(crate) fn drop_replies(&mut self) {
         self.output.clear();
@@ -356,9 +371,9 @@ impl Connection {
     }
 
     /// Replaces the replies from this offset on with an error, and closes the connection.
-    pub(crate) fn give_up_replies(&mut self, offset: usize) {
+    pub(crate) fn give_up_replies(&mut self, offset: usize, error: &[u8]) {
         self.output.truncate(offset);
-        self.output.extend_from_slice(UNCERTAIN);
+        self.output.extend_from_slice(error);
         self.withheld.reset(self.output.len());
         self.session.shown = None;
         // A reply that is still on its way is not for the client any more.

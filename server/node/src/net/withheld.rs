@@ -16,6 +16,9 @@ use tandem_link::quorum::{Barrier, Gate, Passage};
 pub(super) const UNCERTAIN: &[u8] =
     b"-UNCERTAIN no majority of the group has confirmed the command; a write may or may not take effect\r\n";
 
+/// Replaces the replies to writes that do not fit into the log, even with the reserve.
+pub(super) const UNSAVED: &[u8] = b"-UNCERTAIN no space left on the log's device; the write takes effect if there is space before a restart\r\n";
+
 /// The parts of a connection's output that must not be sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct Withheld {
@@ -30,6 +33,12 @@ impl Withheld {
     #[inline]
     pub(super) fn start(&self) -> Option<usize> {
         self.parts.front().map(|(start, _)| *start)
+    }
+
+    /// Returns the offset of the output that was added since it was last judged.
+    #[inline]
+    pub(super) fn new_from(&self) -> usize {
+        self.judged
     }
 
     /// Notes that this many bytes were removed from the front of the output.
@@ -99,7 +108,10 @@ impl Barriers {
             match barrier.passage(quorum, store) {
                 Passage::Open => drop(withheld.parts.pop_front()),
                 Passage::Void => return Err(*start),
-                Passage::Pending if turn.uptime_ms < barrier.at_ms() + turn.quorum_timeout_ms => {
+                Passage::Pending
+                    if turn.uptime_ms
+                        < barrier.at_ms().max(quorum.progress_ms()) + turn.quorum_timeout_ms =>
+                {
                     break;
                 }
                 Passage::Pending => {

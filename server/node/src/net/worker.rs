@@ -1,11 +1,13 @@
 //! An I/O thread with its connections and its event loop.
 
+mod buffers;
 mod messages;
 
 use super::batch::Batch;
 use super::connection::{Connection, Hold, Input};
 use super::stall::StallWatch;
 use super::withheld::Barriers;
+use super::withheld::{UNCERTAIN, UNSAVED};
 use crate::base::inbox::{INBOX, Inbox, Ticket};
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
@@ -28,6 +30,8 @@ const HOUSEKEEPING: Duration = Duration::from_secs(1);
 /// How long a client that has closed its end can wait for a reply. It may only have finished
 /// sending.
 const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a reply waits for space in the log.
+const STUCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size above which the buffer for effects is released after a command.
 const EFFECTS_KEPT_BYTES: usize = 1 << 20;
 
@@ -323,6 +327,7 @@ impl Worker {
             self.again.push(slot);
         }
         self.sending.push(slot);
+        self.count_buffers(slot);
     }
 
     /// Writes the log once for all commands, then sends the replies.
@@ -385,9 +390,16 @@ impl Worker {
         session
             .shown
             .take_if(|_| connection.hold != Hold::AwaitingReply);
+        if !connection.is_withheld {
+            connection.unsaved_from = connection
+                .withheld
+                .start()
+                .unwrap_or(connection.withheld.new_from());
+        }
         let output = (&mut connection.withheld, connection.output.len());
         if let Err(offset) = self.barriers.judge(&self.server, &self.turn, output, shown) {
-            connection.give_up_replies(offset);
+            connection.give_up_replies(offset, UNCERTAIN);
+            connection.unsaved_from = connection.unsaved_from.min(offset);
         } else if connection.withheld.start().is_some() {
             park(&mut self.parked, connection, slot);
         }
@@ -398,7 +410,11 @@ impl Worker {
                     self.again.push(slot);
                 }
             }
-            WriteStatus::Pending => {
+            WriteStatus::Stuck if connection.session.idle() >= STUCK_TIMEOUT => {
+                connection.give_up_replies(connection.unsaved_from, UNSAVED);
+                connection.session.writes.give_up();
+            }
+            WriteStatus::Pending | WriteStatus::Stuck => {
                 connection.is_withheld = true;
                 park(&mut self.parked, connection, slot);
                 return;
@@ -433,6 +449,7 @@ impl Worker {
             }
             Err(_) => self.close(slot),
         }
+        self.count_buffers(slot);
     }
 
     fn close(&mut self, slot: usize) {
@@ -446,6 +463,10 @@ impl Worker {
                 self.server.frontend.blocked.take(ticket.client);
                 self.forget_wait(ticket, wait);
             }
+            self.server
+                .clients
+                .buffers
+                .count(&connection.session.live.counted_bytes, 0);
             connection.session.leave(&self.server);
             if let Some(Successor(begin)) = connection.successor {
                 let socket = connection.socket.into_async();

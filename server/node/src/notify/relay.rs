@@ -3,15 +3,18 @@
 //! ```text
 //! PUBLISH ─▶ one queue per shard ─ TANDEM SHARDS PUBLISH ─▶ its primary ─▶ subscribers, replicas, other masters
 //! ```
-//! A shard never forwards what it has received. A publisher never waits: a full queue drops its message.
+//! A shard never forwards what it has received. A publisher never waits: a full queue drops its message. In quorum mode,
+//! a message leaves only when a majority has the writes before it.
 
 use crate::base::log_limiter::LogLimiter;
+use crate::base::machine::uptime_ms;
 use crate::instance::Instance;
 use crate::instance::caller::Caller;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_link::quorum::{Barrier, Passage};
 use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tokio::runtime::Handle;
@@ -30,8 +33,14 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 static DROPPED: LogLimiter = LogLimiter::new();
 
-/// Channel and payload, with their share of a queue's limit.
-type Waiting = (Arc<(Vec<u8>, Vec<u8>)>, OwnedSemaphorePermit);
+/// A message in a queue.
+struct Waiting {
+    /// Channel and payload.
+    message: Arc<(Vec<u8>, Vec<u8>)>,
+    barrier: Option<Arc<Barrier>>,
+    /// Its share of the queue's limit.
+    share: OwnedSemaphorePermit,
+}
 
 /// The sending end of a queue. Dropping it ends the task that empties the queue.
 #[derive(Debug)]
@@ -60,6 +69,15 @@ impl Relay {
         let message = Arc::new((channel.to_vec(), payload.to_vec()));
         let bytes = channel.len() + payload.len() + OVERHEAD_BYTES;
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+        let quorum = &instance.quorum;
+        let begin = || {
+            Arc::new(Barrier::new(
+                &instance.store,
+                quorum.generation(),
+                uptime_ms(),
+            ))
+        };
+        let barrier = (quorum.is_member() && !includes_own).then(begin);
         let mut queues = self.0.lock();
         if queues.len() > map.shards.len() {
             queues.retain(|address, _| map.shards.values().any(|it| it.primary == *address));
@@ -75,7 +93,11 @@ impl Relay {
                     Queue { sender, room }
                 });
             match Arc::clone(&queue.room).try_acquire_many_owned(bytes) {
-                Ok(share) => drop(queue.sender.send((Arc::clone(&message), share))),
+                Ok(share) => drop(queue.sender.send(Waiting {
+                    message: Arc::clone(&message),
+                    barrier: barrier.clone(),
+                    share,
+                })),
                 Err(_) => report_loss(&shard.primary, "its queue is full"),
             }
         }
@@ -95,16 +117,25 @@ async fn deliver(
             () = caller.closed() => continue,
             next = queue.recv() => next,
         };
-        let (mut messages, mut bytes) = (Vec::new(), 0);
-        while let Some((message, share)) = next {
-            bytes += share.num_permits();
-            messages.push(Arc::unwrap_or_clone(message));
+        let (mut batch, mut bytes) = (Vec::new(), 0);
+        while let Some(waiting) = next {
+            bytes += waiting.share.num_permits();
+            batch.push(waiting);
             next = (bytes < BATCH_BYTES)
                 .then(|| queue.try_recv().ok())
                 .flatten();
         }
-        if messages.is_empty() {
+        if batch.is_empty() {
             return;
+        }
+        let mut messages = Vec::new();
+        for waiting in batch {
+            if passes(&instance, waiting.barrier.as_deref()).await {
+                messages.push(Arc::unwrap_or_clone(waiting.message));
+            }
+        }
+        if messages.is_empty() {
+            continue;
         }
         let args =
             AdminCommand::Shards(ShardsCommand::Publish(cluster.clone(), messages)).to_args();
@@ -119,6 +150,24 @@ async fn deliver(
             tokio::time::sleep(RETRY_DELAY).await;
         }
     }
+}
+
+/// Waits until it is known whether a majority has what a message may tell of.
+async fn passes(instance: &Instance, barrier: Option<&Barrier>) -> bool {
+    let passage = || {
+        barrier.map_or(Passage::Open, |it| {
+            it.passage(&instance.quorum, &instance.store)
+        })
+    };
+    while passage() == Passage::Pending {
+        // The end of a term has no signal.
+        let decided = instance
+            .logs
+            .readable
+            .until(|| passage() != Passage::Pending);
+        drop(tokio::time::timeout(RETRY_DELAY, decided).await);
+    }
+    passage() == Passage::Open
 }
 
 fn report_loss(shard: &Address, reason: &str) {

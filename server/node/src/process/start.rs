@@ -10,6 +10,7 @@ use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, damage};
 use crate::maintenance::{evict, role_check, schedule};
+use crate::maintenance::{refill, scrub};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::quorum;
@@ -26,6 +27,7 @@ use std::time::{Duration, Instant};
 use tandem_config::{BindAddress, Config};
 use tandem_store::database::Repair;
 use tandem_store::disk::Disk;
+use tandem_store::reserve::Reserve;
 use tandem_store::tree::Engine;
 use tandem_store::{Options, Store};
 
@@ -56,7 +58,7 @@ pub struct Running {
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
-    keeping: JoinHandle<()>,
+    keeping: [JoinHandle<()>; 2],
     evicting: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
@@ -81,7 +83,7 @@ impl Running {
     }
 
     /// Starts a server on a simulated machine.
-    pub fn start_on(mut config: Config, machine: Machine) -> anyhow::Result<Self> {
+    pub fn start_on(mut config: Config, mut machine: Machine) -> anyhow::Result<Self> {
         // New files, including those of the storage engine, are accessible to their owner only.
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
         if config.disable_thp {
@@ -114,11 +116,15 @@ impl Running {
         let runtime = Executor::start()?;
         // Started before the recovery of the log, which may take long.
         let http_server = HttpServer::start(&config)?;
-        let found = damage::inspect(&config, &*machine.disk, &directory)?;
+        let (reserve, disk) = Reserve::guard(machine.disk, &directory);
+        machine.disk = disk;
+        reserve.review(false);
+        let found = damage::inspect(&config, &machine.disk, &directory)?;
         let store = open_store(&config, &machine.disk, found.repair, descriptors)?;
         // Only valid for one start, so `CONFIG REWRITE` must not write it.
         config.accept_damaged_data = false;
         let instance = Instance::new(store, config, machine, &directory)?;
+        instance.reserve.get_or_init(|| reserve);
         if !found.lost.is_empty() && found.repair == Repair::Fill {
             instance.update(|meta| meta.unfinished_resync = true)?;
         }
@@ -151,7 +157,9 @@ impl Running {
         }
         Control::lock(&self.server).interrupt();
         self.server.upkeep.stop();
-        drop(self.keeping.join());
+        for thread in self.keeping {
+            drop(thread.join());
+        }
         self.server.instance.pressure.stop();
         drop(self.evicting.join());
         self.runtime.stop(LINKS_END);
@@ -300,6 +308,7 @@ fn serve(
     }
     server.spawn(watch_primary(Arc::clone(&server)));
     server.spawn(role_check::run(Arc::clone(&server)));
+    server.spawn(refill::run(Arc::clone(&server)));
     sentinel::start(&server)?;
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();
@@ -316,8 +325,11 @@ fn serve(
             .syncer
             .run(&instance.store, |took| synced.synced(took));
     })?;
-    let scheduler = Arc::clone(&server);
-    let keeping = spawn("tandem-upkeep", move || schedule::run(&scheduler))?;
+    let (scheduler, scrubber) = (Arc::clone(&server), Arc::clone(&server));
+    let keeping = [
+        spawn("tandem-upkeep", move || schedule::run(&scheduler))?,
+        spawn("tandem-scrub", move || scrub::run(&scrubber))?,
+    ];
     let evictor = Arc::clone(&server);
     let evicting = spawn("tandem-memory", move || {
         evict::run(&evictor);

@@ -154,7 +154,7 @@ impl Roll {
         };
         if let Some((target, _)) = self
             .answers()
-            .find(|(_, it)| synced(it) > synced(own) && it.eligible)
+            .find(|(_, it)| synced(it) > synced(own) && it.is_complete())
         {
             let text = format!(
                 "{target} has followed a later primary than this instance; promote that one"

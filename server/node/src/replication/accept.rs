@@ -183,6 +183,7 @@ fn fetch_if_ahead(shared: &Arc<Shared>, hello: &Hello, welcome: &Welcome, host: 
     let wanted = hello
         .databases
         .iter()
+        .filter(|held| held.requested_resync != Some(FullMode::Overwrite))
         .any(|held| ahead(held.number).is_some());
     let is_primary = shared.instance.is_writable() || shared.instance.quorum.leading().is_some();
     if hello.kind == LinkKind::Replica && same_group && wanted && is_primary {

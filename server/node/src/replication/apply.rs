@@ -14,6 +14,7 @@ use smallvec::SmallVec;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_link::Now;
 use tandem_link::message::MessageError;
 use tandem_link::receiver::{Progress, ReceiveError, Switched};
 use tandem_link::{FullMode, Host, Message, ReceiverSession};
@@ -105,6 +106,10 @@ impl Applier {
                 return Ok(());
             };
             let message = Message::decode(&received.payload)?;
+            if matches!(message, Message::Records { .. }) {
+                // The report about these records waits behind them.
+                self.upstream.lags(session.lag_records().max(1));
+            }
             if let Message::Publication {
                 database,
                 publisher,
@@ -123,7 +128,7 @@ impl Applier {
                 continue;
             }
             let mut answer = Vec::new();
-            let taken = session.message(self, message, now(), &mut answer);
+            let taken = self.timed(|now| session.message(self, message, now, &mut answer));
             let progress = session.take_progress();
             let appended = progress.appended;
             let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
@@ -168,6 +173,18 @@ impl Applier {
                 self.shared.instance.pressure.wrote(bytes);
             }
         }
+    }
+
+    /// Shows scripts for how long a replica has been applying a message, in case it waits for their locks.
+    fn timed<T>(&self, apply: impl FnOnce(Now) -> T) -> T {
+        let (since_ms, now) = (&self.shared.instance.applying_since_ms, now());
+        if self.upstream.wanted.kind != LinkKind::Replica {
+            return apply(now);
+        }
+        since_ms.store(now.uptime_ms.max(1), Ordering::Relaxed);
+        let outcome = apply(now);
+        since_ms.store(0, Ordering::Relaxed);
+        outcome
     }
 
     /// Serves clients that are blocked on received keys.

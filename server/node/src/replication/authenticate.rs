@@ -74,7 +74,9 @@ pub(super) async fn accept_hello(
             }
             Introduction::Former(begun, beginning) => {
                 buffer = beginning;
-                begun.finish(socket, &mut buffer, HELLO_TIMEOUT).await
+                begun
+                    .finish(socket, &mut buffer, HELLO_TIMEOUT, || ())
+                    .await
             }
         }
     };
@@ -111,7 +113,9 @@ async fn admit(
             };
         }
     };
-    begun.finish(socket, &mut beginning, PROOF_TIMEOUT).await?;
+    begun
+        .finish(socket, &mut beginning, PROOF_TIMEOUT, || ())
+        .await?;
     let challenge = Challenge {
         format: agreed_format(greeting.format),
         nonce: random_nonce()?,

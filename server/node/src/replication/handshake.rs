@@ -45,7 +45,7 @@ pub(crate) fn hello(
         host: settings.announce_host.clone(),
         port: settings.announce_port,
         password: password.map_or_else(Vec::new, |secret| secret.expose().into()),
-        databases: held_databases(&shared.instance.store, requested),
+        databases: held_databases(&shared.instance.store, kind, requested),
     }
 }
 

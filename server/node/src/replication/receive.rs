@@ -12,6 +12,7 @@ use super::queue::Received;
 use super::shared::{Settings, Shared};
 use super::upstream::Upstream;
 use super::wire::{WireError, read_frame, write_bytes, write_message};
+use super::wire::{begin_frame, within};
 use crate::base::machine::{now, uptime_ms};
 use crate::base::memory;
 use crate::instance::identity::StoredRole;
@@ -22,7 +23,9 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::handshake::check_welcome;
+use tandem_link::message::RECEIVING;
 use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane};
+use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
 use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict};
@@ -67,6 +70,8 @@ pub(crate) enum Failure {
     LinkEnd(#[from] receiver::Ended),
     #[error("waiting for another source to complete an interrupted full resync")]
     Resyncing,
+    #[error("asking for a full resync, because {0}")]
+    Damaged(String),
     #[error("failed to store the result of the handshake: {0}")]
     Persist(std::io::Error),
 }
@@ -183,6 +188,11 @@ pub(crate) async fn pull(
     socket: impl AsyncRead + AsyncWrite,
 ) -> Result<(), Failure> {
     let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome);
+    let has_asked = agreed
+        .hello
+        .databases
+        .iter()
+        .any(|it| it.requested_resync.is_some());
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -201,16 +211,17 @@ pub(crate) async fn pull(
     let (reading, mut writing) = tokio::io::split(socket);
     let mut reading = BufReader::new(reading);
     let ended = tokio::select! {
-        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
-        ended = write(settings, &mut writing, to_send) => ended,
-        ended = run_timers(shared, &acks, &outgoing) => ended,
-        ended = retry_refused(refused) => ended,
-        applied = &mut applying => {
-            let message = Message::Bye { reason: "done".to_owned() };
-            drop(write_message(&mut writing, &message, settings.timeout).await);
-            return Ok(applied.map_err(|_| ApplyError::Gone)??);
-        }
-    };
+            ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
+            ended = write(settings, &mut writing, to_send) => ended,
+            ended = run_timers(shared, &acks, &outgoing) => ended,
+            ended = retry_refused(refused) => ended,
+    ended = await_damage(shared, upstream, has_asked) => ended,
+            applied = &mut applying => {
+                let message = Message::Bye { reason: "done".to_owned() };
+                drop(write_message(&mut writing, &message, settings.timeout).await);
+                return Ok(applied.map_err(|_| ApplyError::Gone)??);
+            }
+        };
     // Applies all received frames before the next attempt. An error of the session takes
     // precedence.
     applying.await.map_err(|_| ApplyError::Gone)??;
@@ -239,6 +250,17 @@ fn begin(
     let mut session =
         ReceiverSession::begin(&applier, &shared.endpoint, (&hello, &welcome), now())?;
     applier.note(session.take_progress());
+    let has_keys = |number| {
+        shared
+            .instance
+            .store
+            .get(number)
+            .is_some_and(|it| it.cells.keys() > 0)
+    };
+    let mut answers = welcome.databases.iter();
+    if answers.any(|it| matches!(it.verdict, Verdict::Full(_)) && has_keys(it.number)) {
+        shared.refills.fetch_add(1, Ordering::Relaxed);
+    }
     let answers = welcome.databases.iter();
     let partial = answers.filter(|answer| answer.verdict == Verdict::Partial);
     upstream
@@ -257,6 +279,27 @@ async fn retry_refused(refused: Option<Refusal>) -> Result<(), Failure> {
     };
     sleep(REFUSED_RETRY_DELAY).await;
     Err(refusal.into())
+}
+
+/// Ends the link of a replica that is damaged, because only a hello can ask for a full resync. `has_asked` says that the
+/// last one did.
+async fn await_damage(
+    shared: &Shared,
+    upstream: &Upstream,
+    has_asked: bool,
+) -> Result<(), Failure> {
+    if has_asked {
+        sleep(REFUSED_RETRY_DELAY).await;
+    }
+    loop {
+        sleep(Duration::from_millis(ACK_PERIOD_MS)).await;
+        if upstream.wanted.kind == LinkKind::Replica
+            && let Some(damage) = shared.instance.damage()
+            && upstream.status().state == LinkState::Streaming
+        {
+            return Err(Failure::Damaged(damage));
+        }
+    }
 }
 
 async fn connect(shared: &Shared, upstream: &Upstream) -> Result<Socket, Failure> {
@@ -353,7 +396,29 @@ async fn read(
     let mut throttle = Throttle::default();
     loop {
         let mut payload = Vec::new();
-        read_frame(socket, &mut payload, FRAME_BYTES_MAX, settings.timeout).await?;
+        let begun = within(
+            settings.timeout,
+            begin_frame(socket, &mut payload, FRAME_BYTES_MAX, 0),
+        )
+        .await??;
+        // Nothing else can arrive during a long frame, so its progress stands in for heartbeats and votes.
+        let mut told_ms = uptime_ms();
+        let tell = || {
+            if uptime_ms() >= told_ms + BEACON_PERIOD_MS {
+                told_ms = uptime_ms();
+                upstream.record_message();
+                let mut bytes = Vec::new();
+                Message::Pong {
+                    asked_ms: RECEIVING,
+                    clock_ms: now().wall_ms,
+                }
+                .encode(&mut bytes);
+                drop(outgoing.send(bytes));
+            }
+        };
+        begun
+            .finish(socket, &mut payload, settings.timeout, tell)
+            .await?;
         shared.check_not_cut()?;
         upstream.record_message();
         match Lane::of(&payload) {

@@ -48,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) seen_messages: Mutex<SeenMessages>,
     /// Number of received records that were present already.
     pub(crate) duplicates: AtomicU64,
+    /// Number of full resyncs that began although there were keys.
+    pub(crate) refills: AtomicU64,
     /// Uptime in milliseconds at which a simulated partition ends; 0 if there was none.
     pub(crate) cut_until_ms: AtomicU64,
     /// Limits log lines about refused receivers.
@@ -101,6 +103,7 @@ impl Shared {
             pulling: Mutex::default(),
             seen_messages: Mutex::new(SeenMessages::new(random_u64())),
             duplicates: AtomicU64::new(0),
+            refills: AtomicU64::default(),
             cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
         }

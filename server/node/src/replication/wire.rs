@@ -39,7 +39,7 @@ pub(crate) async fn read_frame(
     timeout: Duration,
 ) -> Result<(), WireError> {
     let begun = within(timeout, begin_frame(socket, buffer, bytes_max, 0)).await??;
-    begun.finish(socket, buffer, timeout).await
+    begun.finish(socket, buffer, timeout, || ()).await
 }
 
 /// Fails if `work` takes longer than `timeout`.
@@ -69,19 +69,27 @@ pub(crate) async fn begin_frame(
     socket.read_exact(&mut head).await?;
     let length = frame_length(head, bytes_max)?;
     buffer.clear();
-    read_up_to(socket, buffer, length.min(beginning_max), Duration::MAX).await?;
+    read_up_to(
+        socket,
+        buffer,
+        length.min(beginning_max),
+        Duration::MAX,
+        || (),
+    )
+    .await?;
     Ok(Begun { head, length })
 }
 
 impl Begun {
-    /// Reads the rest of the frame and verifies the checksum.
+    /// Reads the rest of the frame and verifies the checksum. Calls `on_bytes` whenever some have arrived.
     pub(crate) async fn finish(
         self,
         socket: &mut (impl AsyncRead + Unpin),
         buffer: &mut Vec<u8>,
         timeout: Duration,
+        on_bytes: impl FnMut(),
     ) -> Result<(), WireError> {
-        read_up_to(socket, buffer, self.length, timeout).await?;
+        read_up_to(socket, buffer, self.length, timeout, on_bytes).await?;
         check_frame(self.head, buffer)?;
         Ok(())
     }
@@ -94,6 +102,7 @@ async fn read_up_to(
     buffer: &mut Vec<u8>,
     length: usize,
     timeout: Duration,
+    mut on_bytes: impl FnMut(),
 ) -> Result<(), WireError> {
     while let missing @ 1.. = length.saturating_sub(buffer.len()) {
         buffer.reserve(missing.min(1 << 20));
@@ -101,6 +110,7 @@ async fn read_up_to(
         if within(timeout, part.read_buf(buffer)).await?? == 0 {
             return Err(WireError::Io(io::ErrorKind::UnexpectedEof.into()));
         }
+        on_bytes();
     }
     Ok(())
 }

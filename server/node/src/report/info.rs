@@ -186,7 +186,8 @@ fn about_memory(server: &Server, out: &mut String) {
 fn about_persistence(server: &Server, out: &mut String) {
     let opened: Vec<_> = server.instance.store.opened().collect();
     let poisoned = opened.iter().any(|database| database.log.is_poisoned());
-    let full = opened.iter().any(|database| database.log.is_full());
+    let full =
+        server.instance.is_short_of_space() || opened.iter().any(|database| database.log.is_full());
     let status = if poisoned || full { "err" } else { "ok" };
     let saving = server.stats.saving.load(Ordering::Relaxed);
     line(out, "# Persistence");
@@ -252,6 +253,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "expired_keys", get(&stats.expired));
     field(out, "migrate_cached_sockets", 0);
     field(out, "evicted_keys", get(&stats.evicted_keys));
+    field(out, "evicted_clients", get(&stats.evicted_clients));
     field(out, "evicted_objects", get(&stats.evicted));
     field(out, "keyspace_hits", get(&stats.hits));
     field(out, "keyspace_misses", get(&stats.misses));

@@ -7,8 +7,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
+use tandem_proto::status::VolumeStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_store::Database;
+use tandem_store::disk::Space;
 use tandem_store::log::LogError;
 
 /// Returns the state of the instance, with one row for the old origins of each group.
@@ -32,9 +34,17 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         .store
         .opened()
         .filter_map(|database| database.log.check().err())
-        .find(|error| !error.is_final());
+        .find(|error| !error.is_final())
+        .or(instance.is_short_of_space().then_some(LogError::Full));
     let role = meta.role();
     let reason = instance.not_eligible();
+    let damage = instance.damage().filter(|_| reason.is_none());
+    let reason = reason.or_else(|| damage.clone());
+    let space = instance
+        .store
+        .space()
+        .ok()
+        .filter(|it| *it != Space::UNBOUNDED);
     let (pulled, receivers) = links.status();
     let (priority, is_hub) = {
         let config = instance.config.read();
@@ -56,6 +66,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             .or_else(|| obstacle.as_ref().map(ToString::to_string)),
         eligible: reason.is_none(),
         not_eligible_reason: reason,
+        damage,
         priority,
         now_ms: wall_ms(),
         uptime_ms: instance.started.elapsed().as_millis() as u64,
@@ -75,6 +86,10 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             .opened()
             .any(|database| database.log.is_poisoned()),
         volume_full: matches!(obstacle, Some(LogError::Full)),
+        volume: space.map(|it| VolumeStatus {
+            free_bytes: it.free_bytes,
+            total_bytes: it.total_bytes,
+        }),
         clock_skew_ms: server.upkeep.skew_ms.load(Ordering::Relaxed),
         clients_gone_ms: Some(server.clients.writers_gone().as_millis() as u64),
         siblings: meta

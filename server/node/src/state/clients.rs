@@ -10,10 +10,13 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::Named;
+
+mod buffers;
 
 /// Number of slots beyond `maxclients` that are reserved for administrators.
 pub const ADMIN_SLOTS: usize = 16;
@@ -64,6 +67,10 @@ pub struct Live {
     pub buffered: AtomicU64,
     /// Bytes of replies not sent yet.
     pub unsent: AtomicU64,
+    /// Size with which its buffers count towards `maxmemory-clients`.
+    pub counted_bytes: AtomicUsize,
+    /// Whether the client has sent `CLIENT NO-EVICT ON`.
+    pub is_no_evict: AtomicBool,
     /// Whether the current command waits for the end of a pause.
     pub is_postponed: AtomicBool,
     /// Milliseconds from the start of the connection to the last command.
@@ -83,6 +90,8 @@ impl Default for Live {
             queued_bytes: AtomicU64::default(),
             buffered: AtomicU64::default(),
             unsent: AtomicU64::default(),
+            counted_bytes: AtomicUsize::default(),
+            is_no_evict: AtomicBool::default(),
             is_postponed: AtomicBool::default(),
             last_ms: AtomicU64::default(),
             command: AtomicU32::default(),
@@ -130,6 +139,7 @@ impl Client {
             ('P', self.is_listening()),
             ('x', self.live.queued.load(Relaxed) >= 0),
             ('b', is_blocked || self.is_postponed()),
+            ('e', self.live.is_no_evict.load(Relaxed)),
             ('t', tracking.is_some()),
             ('B', tracking.is_some_and(|one| one.mode == Mode::Broadcast)),
         ];
@@ -224,6 +234,7 @@ impl Table {
 pub struct Clients {
     table: Mutex<Table>,
     next: AtomicU64,
+    pub(crate) buffers: buffers::Buffers,
     writers: Mutex<Writers>,
 }
 
@@ -245,6 +256,22 @@ impl Default for Writers {
 }
 
 impl Clients {
+    /// Returns the clients that have to go because of `maxmemory-clients`. The caller disconnects them.
+    pub(crate) fn evict(&self) -> Vec<(u64, Client)> {
+        let table = self.table.lock();
+        let clients = table
+            .clients
+            .iter()
+            .filter(|(_, it)| !it.live.is_no_evict.load(Relaxed));
+        let evicted = self
+            .buffers
+            .evict(clients.map(|(id, it)| ((*id, it), &it.live.counted_bytes)));
+        evicted
+            .into_iter()
+            .map(|(id, it)| (id, it.clone()))
+            .collect()
+    }
+
     /// Registers a connection. Returns its id and kind of slot, or `None` if there are `max` clients and no reserved
     /// slot can be freed.
     pub fn enter(

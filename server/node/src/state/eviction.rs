@@ -2,8 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use crate::instance::Instance;
+
 /// Error of a command that would add data to a full cache. Clients match its wording.
-pub(crate) const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /// The state of a cache.
 #[derive(Debug, Default)]
@@ -16,10 +18,19 @@ pub(crate) struct EvictionState {
     pub(crate) data_bytes: AtomicU64,
 }
 
+/// Error of a command that would add data to a full volume.
+pub(crate) const OUT_OF_SPACE: &str =
+    "MISCONF no space left on the log's device: writes are refused until there is space again";
+
 impl EvictionState {
-    /// Whether commands that add data are rejected.
+    /// Returns the error for commands that add data, while the cache or the volume is full.
     #[inline]
-    pub(crate) fn is_full(&self) -> bool {
-        self.is_full.load(Ordering::Relaxed)
+    pub(crate) fn refusal(&self, instance: &Instance) -> Option<&'static str> {
+        if instance.is_short_of_space() {
+            return Some(OUT_OF_SPACE);
+        }
+        self.is_full
+            .load(Ordering::Relaxed)
+            .then_some(OUT_OF_MEMORY)
     }
 }

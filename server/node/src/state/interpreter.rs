@@ -1,6 +1,8 @@
 //! A thread's Lua interpreter, and the time limit of its scripts.
 
+use crate::base::machine::uptime_ms;
 use crate::base::memory;
+use crate::instance::Instance;
 use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -22,15 +24,30 @@ pub enum Limit {
     At(Instant),
     /// When the flag is set by `SCRIPT KILL` or `FUNCTION KILL`.
     Asked(Arc<AtomicBool>),
+    /// At the other limit, or when the script, which began at this uptime, holds up the replication of the instance.
+    Yielding(Box<Self>, Arc<Instance>, u64),
 }
 
 impl Limit {
+    /// Makes a script on a replica yield to the records of its primary.
+    #[must_use]
+    pub fn on(self, instance: &Arc<Instance>) -> Self {
+        if instance.is_writable() {
+            self
+        } else {
+            Self::Yielding(Box::new(self), Arc::clone(instance), uptime_ms())
+        }
+    }
+
     /// Whether the script must be interrupted now.
     pub fn is_reached(&self) -> bool {
         match self {
             Self::Never => false,
             Self::At(end) => Instant::now() >= *end,
             Self::Asked(is_asked) => is_asked.load(Ordering::Relaxed),
+            Self::Yielding(other, instance, begun_ms) => {
+                other.is_reached() || instance.is_held_up_since(*begun_ms)
+            }
         }
     }
 }

@@ -288,7 +288,8 @@ impl Server {
             _ if !self.instance.config.read().sync_voters.is_empty() => {
                 "READONLY this instance waits for the others in sync-voters; start them, or write to the primary"
             }
-            _ => {
+            _ if self.instance.is_managed() => "READONLY this instance waits for its role",
+_ => {
                 "READONLY this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
             }
@@ -458,6 +459,7 @@ impl Server {
         let client_max = memory::client_bytes(memory::total_bytes(config.maxmemory));
         tuning.output[0].set(output.normal, client_max);
         tuning.output[1].set(output.pubsub, client_max);
+        self.clients.buffers.configure(&config);
         let request_max = config.client_query_buffer_limit.min(client_max);
         tuning
             .request_bytes_max

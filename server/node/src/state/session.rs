@@ -195,7 +195,7 @@ pub struct Session {
     pub(crate) outlet: Option<Arc<Outlet>>,
     pub last_command: Option<Named>,
     /// State for readers on other threads.
-    live: Arc<Live>,
+    pub(crate) live: Arc<Live>,
     last_at: Instant,
 }
 
@@ -545,6 +545,7 @@ impl Session {
         self.watched.clear();
         self.name.clear();
         (self.is_no_touch, self.reads_replicas) = (false, false);
+        self.live.is_no_evict.store(false, Relaxed);
         self.replies = Replies::On;
     }
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 pub struct Upkeep {
     stop: Mutex<bool>,
     signal: Condvar,
+    stopped: Condvar,
     /// How far the latest timestamp of other groups is ahead of the wall clock, in milliseconds.
     pub skew_ms: AtomicU64,
     /// How far the instance's clock is ahead of the wall clock, in milliseconds.
@@ -24,12 +25,21 @@ pub struct Upkeep {
 impl Upkeep {
     pub fn stop(&self) {
         *self.stop.lock() = true;
+        self.stopped.notify_all();
         self.signal.notify_one();
     }
 
     /// Starts the next round now.
     pub fn wake(&self) {
         self.signal.notify_one();
+    }
+
+    /// Waits for this long, unless it is stopped. Returns false after `stop`.
+    pub(crate) fn sleep(&self, duration: Duration) -> bool {
+        let mut stop = self.stop.lock();
+        self.stopped
+            .wait_while_for(&mut stop, |stop| !*stop, duration);
+        !*stop
     }
 
     /// Waits for the next round. Returns false after `stop`.

@@ -68,6 +68,8 @@ pub struct Stats {
     pub evicted: AtomicU64,
     /// Keys that a cache has removed to make room.
     pub evicted_keys: AtomicU64,
+    /// Clients that were disconnected because of `maxmemory-clients`.
+    pub evicted_clients: AtomicU64,
     pub input_bytes: AtomicU64,
     pub output_bytes: AtomicU64,
     /// Commands in the last second.
@@ -109,6 +111,7 @@ impl Stats {
             &self.expired,
             &self.evicted,
             &self.evicted_keys,
+            &self.evicted_clients,
             &self.input_bytes,
             &self.output_bytes,
         ] {

@@ -17,6 +17,7 @@ mod failover;
 mod feed;
 mod files;
 mod gate;
+mod healing;
 mod import;
 mod info;
 mod keyspace_events;

@@ -179,7 +179,7 @@ impl Link {
             host: address(receiver).host,
             port: address(receiver).port,
             password: Vec::new(),
-            databases: held_databases(running.store, requested),
+            databases: held_databases(running.store, kind, requested),
             can_vote: true,
             knows_swaps: true,
         };

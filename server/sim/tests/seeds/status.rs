@@ -53,6 +53,8 @@ impl World {
             members: identity.members.clone(),
             last_sync_age_ms: now.since(instance.synced_ms),
             poisoned: obstacle == Some(Obstacle::Poisoned),
+            damage: None,
+            volume: None,
             volume_full: is_full,
             clock_skew_ms: 0,
             clients_gone_ms: Some(if front.has_writers {

@@ -128,6 +128,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }
+        | Step::Relocate { .. }
         | Step::Resize { .. }
         | Step::EndArchive { .. }
         | Step::Configure { .. } => return None,

@@ -117,6 +117,7 @@ impl Database {
             sequence: header.sequence,
         };
         self.log.check()?;
+        self.check_complete()?;
         let survey = is_flush(effects)
             .then(|| Survey::for_record(self, &header))
             .flatten();

@@ -5,6 +5,8 @@
 //! manifest or tree lost   an empty tree   ─▶ the whole log ─▶ nothing missing: opens
 //!                                                         └─▶ holes: refused, or filled by another instance
 //! ```
+//!
+//! Until the holes are filled, the lost tree may be the last copy. Its manifest is kept, and each start tries it again.
 
 use super::upgrade;
 use crate::counts::Counts;
@@ -17,6 +19,9 @@ use crate::tree::{Engine, Tree, TreeError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::{Dot, History};
+
+/// Name of the manifest of a tree that could not be used.
+const FORMER_MANIFEST: &str = "MANIFEST.former";
 
 /// Handling of missing or damaged files that the log cannot replace.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,17 +44,28 @@ pub(super) struct ReplayStart {
     pub(super) damage: Option<String>,
 }
 
-/// Loads the current manifest and tree. `trees` lists the existing tree directories with their numbers.
+/// Loads the current manifest and tree. `trees` lists the existing tree directories with their numbers. `found` is
+/// damage of that tree which an earlier attempt has met.
 pub(super) fn begin(
     disk: &dyn Disk,
     directory: &Path,
     engine: &Engine,
     trees: &[(u64, PathBuf)],
-    point: &SyncPoint,
+    (point, found, repair): (&SyncPoint, Option<String>, Repair),
 ) -> Result<ReplayStart, StoreError> {
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
-    let mut from = point.serve_from;
+    let (mut from, mut former) = (point.serve_from, None);
+    if let (Ok(Some((stored, _))), None) = (&manifest, &found)
+        && let Some(start) = return_to_former(disk, directory, engine, (stored, from), repair)?
+    {
+        return Ok(start);
+    }
     let damage = match manifest {
+        Ok(Some((manifest, _))) if found.is_some() => {
+            from = from.max(manifest.serve_from);
+            former = Some(manifest);
+            found.unwrap_or_default()
+        }
         Ok(Some((manifest, is_old))) => match resume(manifest.clone(), engine, directory, is_old) {
             Ok(start) => {
                 if is_old {
@@ -59,10 +75,11 @@ pub(super) fn begin(
                 return Ok(start);
             }
             // A file that is inaccessible now may be intact.
-            Err(error) if is_inaccessible(&error) => return Err(error.into()),
+            Err(error) if !error.is_damage() => return Err(error.into()),
             Err(error) => {
                 from = from.max(manifest.serve_from);
-                chain(&error)
+                former = Some(manifest).filter(|_| !is_old);
+                error.describe()
             }
         },
         Ok(None) if is_fresh(disk, directory, point)? => {
@@ -75,9 +92,49 @@ pub(super) fn begin(
         Ok(None) => format!("`{}` is missing", Manifest::path(directory).display()),
         Err(damage) => damage,
     };
+    let path = directory.join(FORMER_MANIFEST);
+    match former {
+        _ if repair == Repair::Refuse => {}
+        Some(former) if former.hollow => {}
+        Some(former) => {
+            let kept = disk.replace(&path, &former.encode());
+            kept.map_err(StoreError::io("keep the manifest"))?;
+        }
+        None => drop(disk.remove(&path)),
+    }
     let number = trees.iter().map(|(number, _)| *number).max().unwrap_or(0) + 1;
     let name = format!("tree-{number}");
     empty(name, from, engine, directory, Some(damage))
+}
+
+/// Opens the tree that was lost before the `stored` manifest, if it can be used again. The log still continues it,
+/// because nothing is purged while there are holes.
+fn return_to_former(
+    disk: &dyn Disk,
+    directory: &Path,
+    engine: &Engine,
+    (stored, serve_from): (&Manifest, u64),
+    repair: Repair,
+) -> Result<Option<ReplayStart>, StoreError> {
+    let path = directory.join(FORMER_MANIFEST);
+    let bytes = disk
+        .read(&path)
+        .map_err(StoreError::io("read the former manifest"))?;
+    if bytes.is_some() && !stored.hollow {
+        drop(disk.remove(&path));
+    }
+    let former = bytes.and_then(|it| Manifest::decode(&it).ok());
+    let former =
+        former.filter(|it| stored.hollow && it.replay_from >= stored.serve_from.max(serve_from));
+    if repair == Repair::GiveUp {
+        Tree::reclaim(&directory.join(&former.as_ref().unwrap_or(stored).tree));
+    }
+    let Some(start) = former.and_then(|it| resume(it, engine, directory, false).ok()) else {
+        return Ok(None);
+    };
+    let stored = start.manifest.store(disk, directory);
+    stored.map_err(StoreError::io("write the manifest"))?;
+    Ok(Some(start))
 }
 
 /// Opens the tree of a manifest, and converts it if it `is_old`.
@@ -113,19 +170,6 @@ fn resume(
     })
 }
 
-/// Whether a file was inaccessible because of permissions, file descriptors or the device, so that it may be intact.
-/// `InvalidInput` counts as damage, because a seek in a truncated file causes it.
-fn is_inaccessible(error: &(dyn std::error::Error + 'static)) -> bool {
-    use std::io::ErrorKind::{InvalidInput, NotFound};
-    let mut causes = std::iter::successors(Some(error), |error| error.source());
-    causes.any(|cause| {
-        let io = cause.downcast_ref::<std::io::Error>();
-        io.is_some_and(|io| {
-            io.raw_os_error().is_some() && !matches!(io.kind(), NotFound | InvalidInput)
-        })
-    })
-}
-
 /// Whether the database is new. The manifest is written first, so a log or sync point without it means damage.
 fn is_fresh(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool, StoreError> {
     let segments = has_segments(disk, &directory.join("log"));
@@ -158,14 +202,4 @@ fn empty(
         copies: Vec::new(),
         damage,
     })
-}
-
-fn chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text = format!("{text}: {inner}");
-        cause = inner.source();
-    }
-    text
 }

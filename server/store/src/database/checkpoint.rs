@@ -24,8 +24,11 @@ use std::time::{Duration, Instant};
 const RUNS_SLOW: usize = 32;
 /// Number of sorted runs above which the next checkpoint waits for a compaction.
 const RUNS_WAIT: usize = 64;
-/// Pause after a failed checkpoint. Each attempt encodes all dirty objects.
+/// Shortest pause after a failed checkpoint. Each attempt encodes all dirty objects, so a long one rests for longer.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// Size of a flushed tree that is worth a checkpoint, which removes it.
+const FLUSHED_BYTES_MIN: u64 = 256 << 10;
 
 impl Database {
     /// Keeps an old tree until a manifest no longer names it. May be called with shards locked.
@@ -83,12 +86,34 @@ impl Database {
     pub fn wants_checkpoint(&self) -> bool {
         self.unsaved_log() >= self.options.checkpoint_log_bytes
             || self.needs_checkpoint.load(Ordering::Acquire)
+            || self.lacks_room()
+            || self
+                .retired
+                .lock()
+                .iter()
+                .any(|old| old.disk_bytes() >= FLUSHED_BYTES_MIN)
+    }
+
+    /// Whether keys were removed since the last checkpoint, so that the next one may free space.
+    pub fn has_shrunk(&self) -> bool {
+        let saved = self.upkeep.try_lock().map(|it| it.tree_counts.keys);
+        saved.is_some_and(|keys| self.cells.keys() < keys)
+    }
+
+    /// Whether the last checkpoint has failed because the volume is full.
+    pub fn lacks_room(&self) -> bool {
+        self.lacks_room.load(Ordering::Acquire)
     }
 
     /// Returns the compaction backlog in sorted runs, and the backlog at which checkpoints wait, so that dirty objects
     /// stay in memory.
     pub fn compaction_lag(&self) -> (usize, usize) {
-        let runs = self.cells.tree().run_count();
+        let tree = self.cells.tree();
+        let runs = if tree.is_stalled() {
+            0
+        } else {
+            tree.run_count()
+        };
         (runs.saturating_sub(RUNS_SLOW), RUNS_WAIT - RUNS_SLOW)
     }
 
@@ -99,20 +124,24 @@ impl Database {
 
     /// Whether no checkpoint is being written, and none has just failed.
     pub fn is_ready_for_checkpoint(&self) -> bool {
-        let is_rested = |at: Instant| at.elapsed() >= RETRY_PAUSE;
+        let is_rested = |until| Instant::now() >= until || !self.retired.lock().is_empty();
         let upkeep = self.upkeep.try_lock();
-        upkeep.is_some_and(|upkeep| upkeep.failed_at.is_none_or(is_rested))
+        upkeep.is_some_and(|upkeep| upkeep.rests_until.is_none_or(is_rested))
     }
 
     /// Writes a checkpoint. Returns false if a flush replaced the tree meanwhile; the caller should then retry.
     pub fn checkpoint(&self) -> Result<bool, StoreError> {
         let mut upkeep = self.upkeep.lock();
+        let begun = Instant::now();
         let is_forced = self.needs_checkpoint.swap(false, Ordering::AcqRel);
         let done = self.write_checkpoint(&mut upkeep, is_forced, || self.await_commit());
         if is_forced && !matches!(done, Ok(true)) {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
-        upkeep.failed_at = done.is_err().then(Instant::now);
+        let pause = RETRY_PAUSE.max(begun.elapsed() * 4);
+        upkeep.rests_until = done.is_err().then(|| Instant::now() + pause);
+        let lacks_room = done.as_ref().is_err_and(StoreError::is_out_of_space);
+        self.lacks_room.store(lacks_room, Ordering::Release);
         if !done? {
             return Ok(false);
         }
@@ -172,6 +201,7 @@ impl Database {
         if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced {
             return Ok(true);
         }
+        self.check_complete()?;
         let seal = || self.persist_log().map(|()| delay());
         let (counts, last_record) = (&mut upkeep.tree_counts, &self.point.last_record);
         let ingested = self.cells.ingest_dirty(&tree, counts, last_record, seal);

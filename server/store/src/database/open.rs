@@ -45,6 +45,8 @@ pub(super) struct Replay {
     fresh: Box<dyn FnMut() -> Arc<Tree>>,
     pub(super) retired: Vec<Arc<Tree>>,
     replayed: u64,
+    /// Records that were given up because they need a damaged part of the tree.
+    skipped: u64,
     repair: Repair,
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
@@ -68,6 +70,7 @@ impl Replay {
             fresh,
             retired: Vec::new(),
             replayed: 0,
+            skipped: 0,
             repair,
             delayed: Vec::new(),
         }
@@ -130,12 +133,18 @@ impl Replay {
             add_hole(&mut self.history.vv, header.origin, sequence, sequence);
             return Ok(());
         }
-        let (mut guards, _) = lock_effects(&self.cells, effects)?;
         let is_complete_flush = is_flush(effects) && has_seen_all;
         let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
-        let old = self
-            .cells
-            .apply(&mut guards, effects, record, seen, &mut self.fresh)?;
+        let applied = lock_effects(&self.cells, effects).and_then(|(mut guards, _)| {
+            (self.cells).apply(&mut guards, effects, record, seen, &mut self.fresh)
+        });
+        let old = match applied {
+            Err(StoreError::Tree(error)) if error.is_damage() && self.repair == Repair::GiveUp => {
+                self.skipped += 1;
+                return Ok(());
+            }
+            applied => applied?,
+        };
         self.retired.extend(old);
         self.replayed += 1;
         Ok(())
@@ -182,7 +191,7 @@ impl Replay {
             self.lost_since(point);
         }
         let given_up = match self.repair {
-            Repair::GiveUp => self.history.give_up_holes(),
+            Repair::GiveUp => self.history.give_up_holes() + self.skipped,
             Repair::Refuse | Repair::Fill => 0,
         };
         match damage {
@@ -262,13 +271,32 @@ impl Database {
         engine: &Engine,
         options: Options,
     ) -> Result<(Arc<Self>, OpenReport), StoreError> {
+        let open =
+            |options, damage| Self::recover((number, directory), disk, engine, options, damage);
+        match open(options.clone(), None) {
+            // The replay needs a part of the tree that cannot be read.
+            Err(StoreError::Tree(error)) if error.is_damage() => {
+                open(options, Some(error.describe()))
+            }
+            opened => opened,
+        }
+    }
+
+    fn recover(
+        (number, directory): (u32, &Path),
+        disk: &Arc<dyn Disk>,
+        engine: &Engine,
+        options: Options,
+        damage: Option<String>,
+    ) -> Result<(Arc<Self>, OpenReport), StoreError> {
         disk.create_dir(directory)
             .map_err(StoreError::io("create the database directory"))?;
         let point =
             SyncPoint::load(&**disk, directory).map_err(StoreError::io("read the sync point"))?;
         let listed = engine.list(&**disk, directory);
         let trees = tree_numbers(listed.map_err(StoreError::io("list trees"))?);
-        let start = begin(&**disk, directory, engine, &trees, &point)?;
+        let known = (&point, damage, options.repair);
+        let start = begin(&**disk, directory, engine, &trees, known)?;
         let (manifest, tree, damage) = (start.manifest, start.tree, start.damage);
         let next_tree = Arc::new(AtomicU64::new(next_number(&trees, &manifest.tree)));
         let origins = Arc::new(manifest.history.origins.clone());
@@ -324,6 +352,7 @@ impl Database {
             options,
             holes,
             lacks_record: AtomicBool::new(false),
+            lacks_room: AtomicBool::new(false),
             hollow: AtomicBool::new(manifest.hollow || report.damage.is_some()),
             synced: Mutex::new(SyncFile::of(disk, directory, &point)),
             upkeep: Mutex::new(upkeep),

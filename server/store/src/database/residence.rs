@@ -44,7 +44,7 @@ impl Database {
     }
 
     /// Ends the current segment of the log, so that it can be purged.
-    pub(crate) fn begin_segment(&self) {
+    pub fn begin_segment(&self) {
         let commit = &mut *self.commit();
         let history = &commit.history;
         commit.frame.roll(&history.origins, &history.vv);

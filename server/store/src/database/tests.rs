@@ -190,7 +190,7 @@ fn a_logged_record_that_cannot_be_applied_stops_writes_checkpoints_and_scans() {
     link.pump(&database, u64::MAX, |record, map| {
         assert_page_error(database.apply(record, map, &mut |_| {}));
     });
-    assert!(database.log.is_poisoned());
+    assert!(database.check_complete().is_err() && database.damage().is_some());
     assert!(database.is_ready_for_checkpoint());
     assert!(database.checkpoint().is_err());
     assert!(!database.is_ready_for_checkpoint(), "retries are paused");
@@ -207,7 +207,7 @@ fn a_logged_record_that_cannot_be_applied_stops_writes_checkpoints_and_scans() {
 }
 
 #[test]
-fn recovery_fails_if_the_log_changes_an_unreadable_page() {
+fn recovery_uses_the_log_alone_if_it_changes_an_unreadable_page() {
     let mut site = master();
     assert!(site.database.checkpoint().expect("checkpoints"));
     let tree = site.database.cells.tree();
@@ -217,7 +217,8 @@ fn recovery_fails_if_the_log_changes_an_unreadable_page() {
     tree.ingest(|_, sink| sink.put_page(page, None))
         .expect("removes a page");
     drop((tree, site.database));
-    assert_page_error(try_open(site.directory.path()));
+    let database = try_open(site.directory.path()).expect("the log is complete");
+    assert!(!database.has_holes() && database.cells.tree().name() == "tree-2");
 }
 
 #[test]

@@ -22,6 +22,6 @@ pub(crate) struct Upkeep {
     pub(crate) retired: Vec<Arc<Tree>>,
     /// Whether the manifest names a tree other than the current one.
     pub(crate) tree_changed: bool,
-    /// When the last checkpoint ended, if it failed.
-    pub(crate) failed_at: Option<Instant>,
+    /// When the next checkpoint may begin, if the last one has failed.
+    pub(crate) rests_until: Option<Instant>,
 }

@@ -206,12 +206,12 @@ impl Log {
         }
     }
 
-    /// Refuses writes until a restart, because a logged record is missing from memory.
+    /// Refuses writes until a restart, because the state in memory does not match the log.
     pub(crate) fn give_up(&self, error: &(dyn std::error::Error + 'static)) {
         tracing::error!(
             error,
             directory = %self.directory.display(),
-            "a change was logged but could not be applied, refusing writes until restart"
+            "the data has to be recovered from the log, refusing writes until restart"
         );
         self.poisoned.store(true, Ordering::Release);
     }

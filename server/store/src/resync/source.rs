@@ -7,7 +7,6 @@ use super::part::copy_part;
 use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{SHARDS, SLICES, hash_key};
-use crate::log::LogError;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -64,14 +63,6 @@ impl Drop for Source {
     }
 }
 
-/// Fails if the objects lack a record that the version vector covers: the receiver would never ask for that record.
-fn check_complete(database: &Database) -> Result<(), LogError> {
-    if database.lacks_record.load(Ordering::Acquire) {
-        return Err(LogError::Poisoned);
-    }
-    Ok(())
-}
-
 impl Source {
     /// Begins a scan. The log has to be sent from [`lsn`](Self::lsn) on afterwards.
     pub fn begin(database: &Arc<Database>) -> Result<Self, StoreError> {
@@ -79,7 +70,7 @@ impl Source {
             let commit = database.commit();
             (commit.history.clone(), commit.head())
         };
-        check_complete(database)?;
+        database.check_complete()?;
         if history.vv.has_holes() {
             return Err(ResyncError::SourceHasHoles.into());
         }
@@ -151,7 +142,7 @@ impl Source {
     /// Returns the vector of a chunk. Fails if the database has discarded records since the scan
     /// began: the receiver would count them as held without getting their data.
     fn vector(&self, held: &VersionVector) -> Result<SparseVector, StoreError> {
-        check_complete(&self.database)?;
+        self.database.check_complete()?;
         if !self.history.vv.within(held) {
             return Err(ResyncError::SourceDiscarded.into());
         }

@@ -51,6 +51,7 @@ impl FullResync {
         self.catch_up_local_log(side)?;
         let database = Arc::clone(&self.database);
         let mut upkeep = database.upkeep.lock();
+        database.check_complete()?;
         side.write_dirty(&database)?;
         for tree in side.retired.drain(..) {
             tree.delete_when_unused();
@@ -160,6 +161,7 @@ impl FullResync {
         upkeep.tree_changed = true;
         database.store_manifest(&manifest, &tree)?;
         commit.history = manifest.history;
+        database.lacks_record.store(false, Ordering::Release);
         database.point.restart_at(manifest.serve_from);
         database
             .serve_from

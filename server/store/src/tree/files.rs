@@ -19,18 +19,24 @@ use std::sync::Arc;
 /// wrong answer costs a read.
 const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
-/// Checks the two files that list the tables of a tree. Without them the engine would start empty, and with a damaged
-/// list it would delete the tables that are not listed.
+/// Name of the file that marks a tree as given up.
+pub(super) const ABANDONED: &str = "ABANDONED";
+
+/// Checks the two files that list the tables of a tree, and returns the number of the version. Without them the engine
+/// would start empty, and with a damaged list it would delete the tables that are not listed.
 ///
 /// ```text
 /// current = number of the version u64 | checksum of v<number> u128 | 0
 /// ```
-pub(super) fn check_version(directory: &Path) -> io::Result<()> {
+pub(super) fn check_version(directory: &Path) -> io::Result<u64> {
     let bad = |path: &Path, what: &str| {
         let text = format!("`{}` {what}", path.display());
         io::Error::new(io::ErrorKind::InvalidData, text)
     };
     let read = |path: &Path| RealDisk.read(path)?.ok_or_else(|| bad(path, "is missing"));
+    if directory.join(ABANDONED).exists() {
+        return Err(bad(directory, "was given up because of damage"));
+    }
     let current = directory.join("current");
     let bytes = read(&current)?;
     let parts = bytes.split_first_chunk::<8>().and_then(|(number, rest)| {
@@ -42,7 +48,7 @@ pub(super) fn check_version(directory: &Path) -> io::Result<()> {
     let mut sum = ChecksummedWriter::new(io::sink());
     sum.write_all(&read(&version)?)?;
     if sum.checksum().into_u128() == checksum {
-        Ok(())
+        Ok(number)
     } else {
         Err(bad(&version, "is damaged, or `current` beside it"))
     }

@@ -1,23 +1,18 @@
 //! Pages: the leaves of large collections, stored by number after the rows of all keys.
 
-use super::error::TreeError;
+use super::health::Health;
 use super::row_key::{PAGE_HASH, RowKey};
 use super::rows::{Purpose, Result, Rows};
 use super::scope::report;
 use std::io;
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{PageId, Pages, is_leaf};
 
 /// Returns the page loader of a tree. It reports failures to the current [`ReadScope`](super::ReadScope).
-pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, directory: &Path) -> Arc<Pages> {
-    let (rows, directory) = (Arc::clone(rows), directory.to_path_buf());
+pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, health: &Arc<Health>) -> Arc<Pages> {
+    let (rows, health) = (Arc::clone(rows), Arc::clone(health));
     Pages::new(move |page| {
-        report(read(&rows, page).map_err(|source| TreeError {
-            verb: "read a collection from",
-            directory: directory.clone(),
-            source,
-        }))
+        report(read(&rows, page).map_err(|source| health.error("read a collection from", source)))
     })
 }
 

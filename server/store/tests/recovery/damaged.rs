@@ -145,6 +145,57 @@ fn lost_records_stay_a_hole_across_restarts_and_checkpoints() {
 }
 
 #[test]
+fn a_lost_tree_is_used_again_when_its_file_is_back() {
+    for at in 1..4 {
+        let (directory, digest_before) = filled(true);
+        each_damage(&files(directory.path())[at], |_| {
+            let (database, _) = open(directory.path(), Repair::Fill).unwrap();
+            assert!(database.lacks_most_data() && database.checkpoint().unwrap());
+        });
+        let (database, _) = open(directory.path(), Repair::Fill).unwrap();
+        assert_eq!(
+            (database.has_holes(), digest(&database)),
+            (false, digest_before)
+        );
+    }
+}
+
+#[test]
+fn accepting_a_damaged_block_that_the_replay_needs_keeps_the_other_keys() {
+    let (directory, _) = filled(true);
+    let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
+    begin_origin(&database, 2);
+    (110..5_000).for_each(|number| set(&database, number));
+    assert!(database.checkpoint().unwrap());
+    (110..5_000)
+        .step_by(3)
+        .for_each(|number| set(&database, number));
+    let keep = Retention {
+        segments_min: 1,
+        ..Retention::default()
+    };
+    database.purge(u64::MAX, keep).unwrap();
+    database.seal().unwrap();
+    drop(database);
+    let tables = fs::read_dir(directory.path().join("tree-1/tables")).unwrap();
+    let table = tables
+        .map(|it| it.unwrap().path())
+        .max_by_key(|it| it.metadata().unwrap().len())
+        .unwrap();
+    let mut bytes = fs::read(&table).unwrap();
+    let at = bytes.len() / 2;
+    bytes[at] ^= 1;
+    fs::write(table, bytes).unwrap();
+
+    let (database, _) = open(directory.path(), Repair::Fill).unwrap();
+    assert!(database.lacks_most_data() && database.checkpoint().unwrap());
+    drop(database);
+    let (database, report) = open(directory.path(), Repair::GiveUp).unwrap();
+    assert!((1..200).contains(&report.given_up), "{report:?}");
+    assert!(database.cells.keys() > 4_800);
+}
+
+#[test]
 fn a_complete_log_replaces_any_other_file() {
     for at in 0..4 {
         let (directory, digest_before) = filled(false);

@@ -6,20 +6,26 @@ use crate::message::{
 use tandem_proto::status::LinkKind;
 use tandem_store::Store;
 
-/// Returns the version vector of each database, with a requested full resync.
-pub fn held_databases(store: &Store, requested: Option<FullMode>) -> Vec<HelloDatabase> {
+/// Returns the version vector of each database, with a requested full resync. A replica asks for that of a damaged
+/// database by itself.
+pub fn held_databases(
+    store: &Store,
+    kind: LinkKind,
+    requested: Option<FullMode>,
+) -> Vec<HelloDatabase> {
     if requested.is_some() && store.opened().next().is_none() {
         // The request needs a database to carry it. Otherwise it would wait for a later handshake, and discard the data
         // written until then. If opening fails, the first record reports the same error.
         drop(store.database(0));
     }
     let held = store.opened().chain(store.leftovers()).map(|database| {
+        let is_damaged = kind == LinkKind::Replica && database.damage().is_some();
         let commit = database.commit();
         HelloDatabase {
             number: database.number,
             origins: commit.history.origins.clone(),
             vv: commit.history.vv.clone(),
-            requested_resync: requested,
+            requested_resync: requested.or(is_damaged.then_some(FullMode::Replace)),
         }
     });
     held.collect()

@@ -27,7 +27,9 @@ pub fn answer_databases(
         requested_resync: hello
             .databases
             .iter()
-            .find_map(|database| database.requested_resync),
+            .map(|database| database.requested_resync)
+            .reduce(Option::and)
+            .flatten(),
     };
     let mut wanted: BTreeMap<u32, &HelloDatabase> = store
         .opened()
@@ -84,12 +86,14 @@ pub fn answer_database(
     let Some(database) = store.database(number)? else {
         return Ok(absent(number, store.count()));
     };
-    let log_bytes = database.log.bytes();
+    let (log_bytes, is_damaged) = (database.log.bytes(), database.damage().is_some());
     let commit = database.commit();
     let history = &commit.history;
     let held = Held::new(&theirs.origins, &theirs.vv, &history.origins);
     let judged = |requested| judge(hello.kind, &held, requested, history, is_same_cluster);
-    let mut verdict = judged(theirs.requested_resync);
+    // The scan of a damaged tree would fail, so the receiver gets the log for as long as that is enough.
+    let is_put_off = |mode: &FullMode| is_damaged && *mode == FullMode::Replace && !held.is_empty();
+    let mut verdict = judged(theirs.requested_resync.filter(|mode| !is_put_off(mode)));
     if hello.merges_lost_place && state_of(&verdict) == LinkState::LostPlace {
         verdict = judged(Some(FullMode::Merge));
     }
@@ -97,7 +101,11 @@ pub fn answer_database(
         number,
         origins: history.origins.clone(),
         vv: history.vv.clone(),
-        verdict: shorten(verdict, hello.kind, &held, history, log_bytes),
+        verdict: if is_damaged {
+            verdict
+        } else {
+            shorten(verdict, hello.kind, &held, history, log_bytes)
+        },
     })
 }
 

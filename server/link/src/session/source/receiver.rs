@@ -2,6 +2,7 @@
 //! such as `WAIT` and `INFO` share it.
 
 use crate::clock::Now;
+use crate::message::RECEIVING;
 use crate::message::{Ack, Hello, Message};
 use crate::quorum::Vote;
 use crate::reservations::{Frontier, Owner};
@@ -21,6 +22,8 @@ use tandem_store::Database;
 
 /// Maximum number of head samples that wait for an ack. Further ones are dropped.
 const HEAD_SAMPLES_MAX: usize = 256;
+/// Interval at which the ends of the logs are sampled.
+const SAMPLE_PERIOD_MS: u64 = 1_000;
 /// Bytes of log that a receiver applies in a few milliseconds.
 const NEAR_BYTES: u64 = 256 << 10;
 
@@ -156,6 +159,8 @@ pub struct Receiver {
     /// Databases that it held at the handshake, although they were absent here.
     leftovers: Mutex<Vec<u32>>,
     last_received_ms: AtomicU64,
+    /// When it last took in log, or had all of it.
+    moved_ms: AtomicU64,
     /// Term of the link if the source leads, and from the first vote on, whether the receiver was asked to sync.
     pub(super) voting: Mutex<Option<(Term, Option<bool>)>>,
 }
@@ -206,6 +211,7 @@ impl Receiver {
             progress: Mutex::default(),
             leftovers: Mutex::default(),
             last_received_ms: AtomicU64::new(now.uptime_ms),
+            moved_ms: AtomicU64::new(now.uptime_ms),
             voting: Mutex::default(),
         }
     }
@@ -243,10 +249,18 @@ impl Receiver {
         let mut outcome = MessageOutcome::default();
         match message {
             Message::Ack(ack) => {
-                let acked = self.progress(ack.database, |progress| progress.acked(&ack));
+                let acked = self.progress(ack.database, |progress| {
+                    if ack.applied_lsn > progress.applied_lsn {
+                        self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
+                    }
+                    progress.acked(&ack)
+                });
                 outcome.may_send = acked.unwrap_or(Err(NEVER_ANNOUNCED))?;
                 outcome.is_ack = true;
                 outcome.has_committed = self.count(endpoint, None, ack.database..=ack.database);
+                if outcome.has_committed {
+                    endpoint.quorum.note_progress(now.uptime_ms);
+                }
             }
             Message::Vote {
                 asked_ms,
@@ -287,6 +301,17 @@ impl Receiver {
                 outcome.may_send = true;
                 return Ok(outcome);
             }
+            Message::Pong {
+                asked_ms: RECEIVING,
+                ..
+            } => {
+                self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
+                if let Some((term, Some(_))) = *self.voting.lock() {
+                    endpoint
+                        .quorum
+                        .count_receiving((term, &self.instance_id), now.uptime_ms);
+                }
+            }
             Message::Ping { .. } | Message::Pong { .. } => {}
             Message::Bye { .. } => outcome.has_ended = true,
             _ => return Err(ProtocolViolation("a message that a receiver does not send")),
@@ -322,7 +347,13 @@ impl Receiver {
 
     /// Samples the ends of the logs. To be called once a second.
     pub(super) fn sample_heads(&self, now: Now) {
-        for progress in self.progress.lock().values_mut() {
+        let mut all = self.progress.lock();
+        let is_waiting = |it: &DatabaseProgress| it.applied_lsn < it.database.log.written();
+        // A full resync has no acks of this kind.
+        if !all.values().any(is_waiting) || all.values().any(DatabaseProgress::is_filling) {
+            self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
+        }
+        for progress in all.values_mut() {
             let written = progress.database.log.written();
             if progress.durable_lsn >= written {
                 progress.durable_ms = now.uptime_ms;
@@ -429,6 +460,9 @@ impl Receiver {
             last_ack_ms: self.idle_ms(now),
             last_durable_ms: all.values().map(durable_age).max().unwrap_or(0),
             echoes: self.echoes(),
+            stalled_ms: now
+                .since(self.moved_ms.load(Ordering::Relaxed))
+                .saturating_sub(SAMPLE_PERIOD_MS),
         }
     }
 }

@@ -48,32 +48,28 @@ impl Rows {
         });
     }
 
-    /// Estimates the bytes of memory with all leaves loaded, by reading a few. A leaf with one element can have any size,
-    /// so those are sampled apart, and the median keeps a single large one from standing for many.
+    /// Counts the bytes of memory with all leaves loaded. One call reads a bounded number of the leaves whose size is not
+    /// known yet, and estimates the others. It begins with those that have the fewest elements, which can have any size.
     pub(crate) fn loaded_bytes(&self) -> usize {
-        const SAMPLES: usize = 5;
+        const READS_MAX: usize = 256;
         let Some(pages) = &self.pages else {
             return self.heap_bytes();
         };
-        let mut classes = [Vec::new(), Vec::new()];
+        let (mut bytes, mut unknown) = (self.heap_bytes(), Vec::new());
         self.root.for_each_leaf(&mut |child| {
             if let Node::Page(page) = &child.node {
-                classes[usize::from(child.len == 1)].push(page.clone());
+                match page.known_bytes() {
+                    Some(known) => bytes += known,
+                    None => unknown.push((child.len, page)),
+                }
             }
         });
-        let estimate = |class: &Vec<Page>| {
-            let count = class.len().min(SAMPLES);
-            let size = |at: usize| {
-                class[at * class.len() / count]
-                    .peek(pages)
-                    .map_or(0, |leaf| leaf.len())
-            };
-            let mut sizes: Vec<usize> = (0..count).map(size).collect();
-            sizes.sort_unstable();
-            let median = sizes.get(count / 2).copied().unwrap_or(0);
-            sizes.iter().sum::<usize>() + median * (class.len() - count)
-        };
-        self.heap_bytes() + classes.iter().map(estimate).sum::<usize>()
+        unknown.sort_by_key(|(elements, _)| *elements);
+        let size = |(_, page): &(usize, &Page)| page.peek(pages).map_or(0, |leaf| leaf.len());
+        let mut sizes: Vec<usize> = unknown.iter().take(READS_MAX).map(size).collect();
+        sizes.sort_unstable();
+        let median = sizes.get(sizes.len() / 2).copied().unwrap_or(0);
+        bytes + sizes.iter().sum::<usize>() + median * (unknown.len() - sizes.len())
     }
 
     /// Appends the list of leaves. `write` allocates a page for each leaf that is not on disk yet.
@@ -179,7 +175,7 @@ impl Rows {
 
 impl Node {
     /// Calls `each` with all leaves below an inner node.
-    fn for_each_leaf(&self, each: &mut dyn FnMut(&Child)) {
+    fn for_each_leaf<'n>(&'n self, each: &mut dyn FnMut(&'n Child)) {
         if let Self::Inner(children) = self {
             for child in &**children {
                 match &child.node {

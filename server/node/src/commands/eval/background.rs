@@ -71,10 +71,14 @@ fn run(
     let mut bytes = Vec::new();
     let mut reply = Reply::new(&mut bytes, session.protocol).bounded(turn.output.hard_bytes);
     if let Ok(interpreter) = interpreter(turn) {
-        interpreter.set_limit(Limit::Asked(is_killed));
+        interpreter.set_limit(Limit::Asked(is_killed).on(&server.instance));
     }
     caching::begin(server, session, spec, &args);
     match run_alone(server, session, spec, &args, &mut reply, turn) {
+        Ok(Outcome::Slow) if !busy.is_killed.load(Ordering::Relaxed) => {
+            reply.rewind(0);
+            reply.error("ERR the script was stopped, because it held up the replication of this replica; make it shorter");
+        }
         Ok(Outcome::Slow) => {
             reply.rewind(0);
             let by = if busy.is_function {

@@ -23,8 +23,8 @@ pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     growth: Growth,
     /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
-    /// Whether commands that add data are rejected. That ends with the first write, so that a script is not torn.
-    is_full: bool,
+    /// The error for commands that add data. It ends with the first write, so that a script is not torn.
+    refusal: Option<&'static str>,
 }
 
 impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
@@ -33,8 +33,9 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         database: u32,
         invocation: &Invocation<'h>,
     ) -> Self {
+        let refusal = running.server.eviction.refusal(&running.server.instance);
         Self {
-            is_full: running.server.eviction.is_full() && !invocation.has_flags,
+            refusal: refusal.filter(|_| !invocation.has_flags),
             running,
             database,
             is_read_only: invocation.is_read_only,
@@ -87,10 +88,12 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             if let Err(refusal) = crate::commands::quorum::check_write(server, spec) {
                 return Some(refusal);
             }
-            if self.is_full && spec.flags.contains(Flags::DENYOOM) {
-                return Some(crate::state::eviction::OUT_OF_MEMORY.to_owned());
+            if let Some(refusal) = self.refusal
+                && spec.flags.contains(Flags::DENYOOM)
+            {
+                return Some(refusal.to_owned());
             }
-            self.is_full = false;
+            self.refusal = None;
             self.running.session.mark_writer(server);
         }
         None

@@ -135,8 +135,10 @@ impl<'q> Invocation<'q> {
         }
         if flags.is_some() && !says_so {
             server.accepts_writes()?;
-            if server.eviction.is_full() && !has(ScriptFlags::ALLOW_OOM) {
-                return Err(crate::state::eviction::OUT_OF_MEMORY.to_owned());
+            if let Some(refusal) = server.eviction.refusal(&server.instance)
+                && !has(ScriptFlags::ALLOW_OOM)
+            {
+                return Err(refusal.to_owned());
             }
             if is_ro_command {
                 let refusal = "ERR Can not execute a script with write flag using *_ro command.";

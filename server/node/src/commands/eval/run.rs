@@ -23,7 +23,7 @@ pub(crate) fn set_limit(server: &Server, turn: &mut Turn) {
     if let Ok(interpreter) = interpreter(turn) {
         let threshold = server.scripts.threshold();
         let end = threshold.map(|threshold| Limit::At(Instant::now() + threshold));
-        interpreter.set_limit(end.unwrap_or_default());
+        interpreter.set_limit(end.unwrap_or_default().on(&server.instance));
     }
 }
 

@@ -175,6 +175,7 @@ impl Worker {
                 connection.output.extend_from_slice(reply);
                 connection.session.shown.get_or_insert(self.turn.generation);
             }
+            self.count_buffers(ticket.slot);
         }
     }
 
@@ -188,5 +189,6 @@ impl Worker {
             connection.session.touch_at(self.turn.clock);
             connection.output.extend_from_slice(line);
         }
+        self.count_buffers(ticket.slot);
     }
 }

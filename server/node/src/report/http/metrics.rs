@@ -283,7 +283,7 @@ fn resources(server: &Server, page: &mut Page<'_>) -> Result {
 type Look = fn(&Database) -> u64;
 
 /// Gauges of each database.
-const DATABASE_GAUGES: [(&str, &str, Look); 14] = [
+const DATABASE_GAUGES: [(&str, &str, Look); 15] = [
     (
         "tandem_keys",
         "Keys, including expired keys that are not removed yet.",
@@ -337,6 +337,11 @@ const DATABASE_GAUGES: [(&str, &str, Look); 14] = [
         "tandem_holes",
         "Whether data is missing, for example after damage in the log.",
         |d| u64::from(d.has_holes()),
+    ),
+    (
+        "tandem_damaged",
+        "Whether a data file is damaged, so that some reads fail.",
+        |d| u64::from(d.damage().is_some()),
     ),
     (
         "tandem_checkpoint_running",
@@ -413,6 +418,12 @@ fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
 }
 
 fn links(server: &Server, page: &mut Page<'_>) -> Result {
+    let refills = server.links().map_or(0, |it| read(&it.shared.refills));
+    page.counter(
+        "tandem_refills",
+        "Full resyncs begun by an instance that had keys.",
+        refills,
+    )?;
     let Some(links) = server.links() else {
         return Ok(());
     };

@@ -151,6 +151,9 @@ fn serves(server: &Server) -> Result<&'static str, String> {
     if let Some(error) = stopped {
         return Err(error.to_string());
     }
+    if instance.shards.is_enabled() && instance.shards.layout().is_none() {
+        return Err("it has no map of the cluster".to_owned());
+    }
     match instance.meta().role {
         StoredRole::Waiting => Err("it waits for its role".to_owned()),
         StoredRole::Writer if instance.is_writable() => Ok("primary"),

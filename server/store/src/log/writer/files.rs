@@ -77,7 +77,10 @@ impl Log {
             next.is_some_and(|next| next.base < self.durable()),
             "a segment is purged only when its successor is durable"
         );
-        self.disk.remove(&path_of(&self.directory, number))?;
+        match self.disk.remove(&path_of(&self.directory, number)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
         segments.remove(&number);
         Ok(())
     }

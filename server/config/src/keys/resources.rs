@@ -1,0 +1,36 @@
+//! Keys that bound the memory of clients and the reads of the scrub.
+
+use super::Change::AtRunTime;
+use super::{Key, Read, key};
+use crate::output::ClientsBound;
+use crate::value::{self, Expected};
+
+pub(super) static KEYS: &[Key] = &[
+    key!(
+        "maxmemory-clients",
+        AtRunTime,
+        One,
+        |c, v| c.maxmemory_clients = clients_bound(v)?,
+        |c| match c.maxmemory_clients {
+            ClientsBound::Auto => "auto".to_owned(),
+            ClientsBound::Percent(percent) => format!("{percent}%"),
+            ClientsBound::Bytes(bytes) => bytes.to_string(),
+        }
+    ),
+    key!(
+        "scrub-rate",
+        AtRunTime,
+        One,
+        |c, v| c.scrub_rate = value::size(v, 0..=u64::MAX / 2)?,
+        |c| c.scrub_rate.to_string()
+    ),
+];
+
+fn clients_bound(text: &str) -> Result<ClientsBound, Expected> {
+    let bound = match text.strip_suffix('%') {
+        _ if text.eq_ignore_ascii_case("auto") => Ok(ClientsBound::Auto),
+        Some(percent) => value::number(percent, 0..=100).map(ClientsBound::Percent),
+        None => value::size(text, 0..=u64::MAX / 2).map(ClientsBound::Bytes),
+    };
+    bound.map_err(|_| "a size such as 256mb, a percentage of `maxmemory` up to 100%, 0 for no bound, or `auto`".to_owned())
+}

@@ -1,0 +1,259 @@
+//! Damaged files, slow replicas and stalled clients, none of which needs a person.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use tandem_proto::value::Value;
+
+use crate::quorum::{await_voters, group};
+use crate::support::{Site, converged, primary_with_replica, until};
+
+const KEYS: usize = 2_000;
+
+fn files_in(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten();
+    entries.map(|it| it.expect("an entry").path()).collect()
+}
+
+/// Flips a bit in the middle of a file, and returns the old contents.
+fn flip(path: &Path) -> Vec<u8> {
+    let bytes = std::fs::read(path).expect("a file");
+    let (file, at) = (
+        std::fs::File::options().write(true).open(path),
+        bytes.len() / 2,
+    );
+    file.and_then(|it| it.write_all_at(&[bytes[at] ^ 1], at as u64))
+        .expect("a writable file");
+    bytes
+}
+
+/// Writes a checkpoint, and returns its table.
+fn saved_table(site: &Site) -> PathBuf {
+    site.client().ok(&["SAVE"]);
+    let trees = files_in(&site.directory().join("db0"));
+    trees
+        .iter()
+        .flat_map(|it| files_in(&it.join("tables")))
+        .next()
+        .expect("a table")
+}
+
+fn on_all_keys(site: &Site, command: &str) {
+    let mut client = site.client();
+    for key in 0..KEYS {
+        client.call(&[command, &format!("key:{key}"), &"value".repeat(40)]);
+    }
+}
+
+#[test]
+fn a_replica_that_meets_a_damaged_table_is_refilled_whether_it_runs_or_starts() {
+    for is_in_log in [false, true] {
+        let (primary, mut replica) = primary_with_replica(&["--scrub-rate", "0"]);
+        on_all_keys(&primary, "SET");
+        converged(&primary, &replica);
+        let table = saved_table(&replica);
+        if is_in_log {
+            on_all_keys(&primary, "APPEND");
+            converged(&primary, &replica);
+        }
+        replica.end();
+        flip(&table);
+        replica.begin();
+        on_all_keys(&primary, "APPEND");
+        until("the replica is refilled", || {
+            replica.status().eligible && !table.exists()
+        });
+        converged(&primary, &replica);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
+    let mut site = Site::start(&[]);
+    on_all_keys(&site, "SET");
+    let (table, directory) = (saved_table(&site), site.directory());
+    let intact = flip(&table);
+    let small = ["instance.json", "db0/MANIFEST"].map(|name| directory.join(name));
+    let damaged = small
+        .each_ref()
+        .map(|path| (flip(path), std::fs::read(path).unwrap()).1);
+    flip(&directory.join("db0/log/log.0000000001"));
+    until("all damage is found", || {
+        let is_mended =
+            |(path, damaged): (&PathBuf, &Vec<u8>)| std::fs::read(path).unwrap() != *damaged;
+        !site.status().eligible
+            && site.database(0).serve_from() > 0
+            && small.iter().zip(&damaged).all(is_mended)
+    });
+
+    site.restart();
+    assert!(site.status().damage.is_some() && site.status().writable);
+    assert_eq!(site.client().integer(&["DBSIZE"]), KEYS as i64);
+    std::fs::write(&table, intact).unwrap();
+    until("the restored file is noticed", || site.status().eligible);
+}
+
+#[test]
+fn a_voter_keeps_its_seat_with_one_copy_of_its_promises_and_rejoins_without_any() {
+    let [primary, mut voter, _third] = group(&[]);
+    primary.client().ok(&["SET", "key", "1"]);
+    let id = voter.status().instance_id;
+    for names in [&["quorum.json"][..], &["quorum.json", "quorum-copy.json"]] {
+        voter.end();
+        for name in names {
+            flip(&voter.directory().join(name));
+        }
+        voter.begin();
+        let new_id = voter.status().instance_id;
+        assert_eq!(new_id == id, names.len() == 1);
+        until("it votes", || {
+            primary
+                .status()
+                .leader()
+                .is_some_and(|it| it.in_sync.contains(&new_id))
+        });
+        converged(&primary, &voter);
+    }
+}
+
+#[test]
+fn a_surviving_primary_can_be_promoted_over_voters_that_have_lost_their_disks() {
+    let [primary, mut second, mut third] = group(&[]);
+    primary.client().ok(&["SET", "key", "1"]);
+    second.end();
+    third.end();
+    for site in [&mut second, &mut third] {
+        std::fs::remove_dir_all(site.directory()).unwrap();
+        site.begin();
+    }
+    until("the majority is lost", || {
+        primary
+            .status()
+            .leader()
+            .is_some_and(|it| it.has_lost_majority)
+    });
+    primary.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    await_voters(&primary, 3);
+    assert_eq!(primary.client().text(&["GET", "key"]), "1");
+}
+
+#[test]
+fn endless_scripts_on_the_replicas_do_not_stop_the_primary() {
+    let [primary, second, third] =
+        group(&["--quorum-timeout", "3000", "--busy-reply-threshold", "50"]);
+    let mut readers = [&second, &third].map(Site::client);
+    for (reader, site) in readers.iter_mut().zip([&second, &third]) {
+        reader.ask(&[
+            "EVAL_RO",
+            "redis.call('GET', KEYS[1]) while true do end",
+            "1",
+            "key",
+        ]);
+        until("the script is busy", || {
+            site.client().line("GET other").contains("BUSY")
+        });
+    }
+    primary.client().ok(&["SET", "key", "1"]);
+    for reader in &mut readers {
+        assert!(reader.next_line().contains("held up the replication"));
+    }
+}
+
+/// Forwards connections to `target`, which sends at most 3 MB per second through each.
+fn slow_line(listener: TcpListener, target: u16) {
+    let copy = |mut from: TcpStream, mut to: TcpStream, pause: Duration| {
+        let mut buffer = vec![0; 32 << 10];
+        while let Ok(count @ 1..) = from.read(&mut buffer)
+            && to.write_all(&buffer[..count]).is_ok()
+        {
+            std::thread::sleep(pause * count as u32 / buffer.len() as u32);
+        }
+    };
+    std::thread::spawn(move || {
+        for near in listener.incoming().flatten() {
+            let far = TcpStream::connect(("127.0.0.1", target)).expect("the target listens");
+            let back = (
+                far.try_clone().expect("a socket"),
+                near.try_clone().expect("a socket"),
+            );
+            std::thread::spawn(move || copy(near, far, Duration::ZERO));
+            std::thread::spawn(move || copy(back.0, back.1, Duration::from_millis(10)));
+        }
+    });
+}
+
+#[test]
+fn a_value_that_takes_longer_than_the_quorum_timeout_to_replicate_is_confirmed() {
+    let [primary, second, mut third] = group(&[]);
+    third.end();
+    let port = crate::support::free_port();
+    slow_line(
+        TcpListener::bind(("127.0.0.1", port + 2000)).unwrap(),
+        primary.port + 2000,
+    );
+    let epoch = primary.status().epoch.to_string();
+    second
+        .client()
+        .ok(&["TANDEM", "FOLLOW", &epoch, "127.0.0.1", &port.to_string()]);
+    until("the voter uses the slow line", || {
+        second
+            .status()
+            .links
+            .iter()
+            .any(|it| it.port == port && it.last_contact_ms.is_some() && it.lag_ms == 0)
+    });
+    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
+        .take(8 << 20)
+        .collect();
+    primary.client().ok(&["SET", "large", &value]);
+}
+
+#[test]
+fn the_largest_clients_go_when_all_buffers_together_are_too_large() {
+    let site = Site::start(&["--maxmemory-clients", "27mb"]);
+    let mut stalled = [(); 6].map(|()| site.client());
+    stalled[0].ok(&["CLIENT", "NO-EVICT", "ON"]);
+    for client in &mut stalled {
+        client.line("SUBSCRIBE news");
+    }
+    let (mut publisher, message) = (site.client(), "x".repeat(1 << 20));
+    for _ in 0..24 {
+        publisher.call(&["PUBLISH", "news", &message]);
+    }
+    until("five subscribers are gone", || {
+        publisher.info("stats", "evicted_clients").unwrap() == "5"
+    });
+    for _ in 0..24 {
+        assert!(matches!(stalled[0].reply(), Value::Array(_)));
+    }
+}
+
+#[test]
+fn a_cache_counts_the_one_large_field_of_a_hash_on_disk() {
+    let site = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxdata", "100mb"]);
+    let mut client = site.client();
+    for field in 0..2_000 {
+        client.call(&[
+            "HSET",
+            "hash",
+            &format!("field:{field}"),
+            "a value of some length",
+        ]);
+    }
+    client.call(&["HSET", "hash", "blob", &"x".repeat(1 << 20)]);
+    client.ok(&["SAVE"]);
+    assert!(client.integer(&["MEMORY", "USAGE", "hash"]) > 1 << 20);
+}
+
+#[test]
+fn a_flush_frees_the_tables_of_a_quiet_database() {
+    let site = Site::start(&[]);
+    on_all_keys(&site, "SET");
+    let table = saved_table(&site);
+    site.client().ok(&["FLUSHALL"]);
+    until("the table is removed", || !table.exists());
+}

@@ -1,0 +1,81 @@
+//! Small JSON files whose first member is a checksum of the rest.
+//!
+//! Earlier releases ignore that member, and their files are read without it.
+
+use std::io;
+use std::path::Path;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::disk::Disk;
+
+const OPENING: &str = "{\n  \"checksum\": \"";
+
+fn head_of(rest: &[u8]) -> String {
+    format!("{OPENING}{:08x}\",", crc32c::crc32c(rest))
+}
+
+/// Encodes a value. Only an object with members gets a checksum.
+pub fn encode(value: &impl Serialize) -> io::Result<Vec<u8>> {
+    let plain = serde_json::to_vec_pretty(value)?;
+    Ok(
+        match plain.strip_prefix(b"{").filter(|rest| *rest != b"}") {
+            Some(rest) => [head_of(rest).as_bytes(), rest].concat(),
+            None => plain,
+        },
+    )
+}
+
+/// Decodes a value. All errors are of the kind `InvalidData`.
+pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+    let parts = bytes.split_at_checked(head_of(&[]).len());
+    let is_wrong = |(head, rest): (&[u8], &[u8])| {
+        head.starts_with(OPENING.as_bytes()) && head != head_of(rest).as_bytes()
+    };
+    if parts.is_some_and(is_wrong) {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "wrong checksum"));
+    }
+    serde_json::from_slice(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+}
+
+/// Reads a file. Returns `None` if it does not exist.
+pub fn load<T: DeserializeOwned>(disk: &dyn Disk, path: &Path) -> io::Result<Option<T>> {
+    disk.read(path)?.map(|bytes| decode(&bytes)).transpose()
+}
+
+/// Writes a file again unless it has exactly this value. Returns whether it did.
+pub fn mend(disk: &dyn Disk, path: &Path, value: &impl Serialize) -> io::Result<bool> {
+    let bytes = encode(value)?;
+    if disk.read(path).is_ok_and(|it| it.as_ref() == Some(&bytes)) {
+        return Ok(false);
+    }
+    disk.replace(path, &bytes).map(|()| true)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+
+    type Value = BTreeMap<String, serde_json::Value>;
+
+    #[test]
+    fn no_flipped_bit_changes_a_value_unnoticed() {
+        let bytes = encode(&serde_json::json!({"epoch": 17})).unwrap();
+        assert_eq!(decode::<Value>(&bytes).unwrap()["epoch"], 17);
+        for bit in 0..bytes.len() * 8 {
+            let mut damaged = bytes.clone();
+            damaged[bit / 8] ^= 1 << (bit % 8);
+            if let Ok(read) = decode::<Value>(&damaged) {
+                assert_eq!(read["epoch"], 17, "bit {bit}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_file_of_an_earlier_release_is_read() {
+        assert_eq!(decode::<Value>(b"{\"epoch\": 3}").unwrap()["epoch"], 3);
+    }
+}

@@ -1,0 +1,213 @@
+//! Space that is held back for a full volume, so that deletes, flushes, votes and a start still work.
+//!
+//! The reserve is a file. It shrinks only when a write of the server itself finds no space, and only by what that write
+//! needs, so that another program on the volume cannot take it.
+//!
+//! ```text
+//! ample ─ less than half a reserve is free, or the reserve is drawn on ─▶ short: commands that add data are refused
+//!       ◀─ the reserve is whole, and as much again is free ─────────────
+//! ```
+
+use std::fs::OpenOptions;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::SystemTime;
+
+use parking_lot::Mutex;
+use rustix::fs::{FallocateFlags, fallocate};
+
+use crate::disk::{Disk, DiskFile, Space};
+use crate::log::is_out_of_space;
+
+const FILE: &str = "RESERVE";
+/// Free space above which no file is needed yet.
+const PLENTY_BYTES: u64 = 4 << 30;
+/// Space that a write gets besides its own size, for the file system's metadata.
+const SLACK_BYTES: u64 = 64 << 10;
+/// Part of the reserve that a checkpoint does not get.
+const FLOOR_BYTES: u64 = 1 << 20;
+
+/// The reserve of one data directory.
+pub struct Reserve {
+    disk: Arc<dyn Disk>,
+    directory: PathBuf,
+    is_short: AtomicBool,
+    resizing: Mutex<()>,
+}
+
+impl std::fmt::Debug for Reserve {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.directory.fmt(f)
+    }
+}
+
+impl Reserve {
+    /// Creates the reserve of a directory. Returns it with a disk whose writes draw on it.
+    pub fn guard(disk: Arc<dyn Disk>, directory: &Path) -> (Arc<Self>, Arc<dyn Disk>) {
+        let reserve = Arc::new(Self {
+            disk: Arc::clone(&disk),
+            directory: directory.to_path_buf(),
+            is_short: AtomicBool::new(false),
+            resizing: Mutex::default(),
+        });
+        (Arc::clone(&reserve), Arc::new(Guarded(disk, reserve)))
+    }
+
+    /// Whether the volume is as good as full.
+    #[inline]
+    pub fn is_short(&self) -> bool {
+        self.is_short.load(Ordering::Relaxed)
+    }
+
+    /// Looks at the free space, and fills the reserve if it can. `is_needed` says that a checkpoint lacks room, which
+    /// then gets most of the reserve. Must be called regularly.
+    pub fn review(&self, is_needed: bool) {
+        if is_needed {
+            self.release(self.held_bytes().saturating_sub(FLOOR_BYTES));
+            drop(self.fill(FLOOR_BYTES));
+            return self.set_short(true);
+        }
+        let _resizing = self.resizing.lock();
+        let Ok(space) = self.disk.space(&self.directory) else {
+            return;
+        };
+        let size = (space.total_bytes / 32).clamp(2 << 20, 64 << 20);
+        let missing = size.saturating_sub(self.held_bytes());
+        if space.free_bytes >= missing + size {
+            if missing > 0 && space.free_bytes < PLENTY_BYTES {
+                // A file system that cannot allocate space in advance has no reserve.
+                drop(self.fill(size));
+            }
+            self.set_short(false);
+        } else if space.free_bytes < missing + size / 2 {
+            self.set_short(true);
+        }
+    }
+
+    fn set_short(&self, is_short: bool) {
+        match (self.is_short.swap(is_short, Ordering::Relaxed), is_short) {
+            (false, true) => tracing::error!("the volume is full, refusing commands that add data"),
+            (true, false) => tracing::info!("the volume has room again"),
+            _ => {}
+        }
+    }
+
+    fn held_bytes(&self) -> u64 {
+        std::fs::metadata(self.directory.join(FILE)).map_or(0, |it| it.len())
+    }
+
+    fn fill(&self, size: u64) -> io::Result<()> {
+        let mut options = OpenOptions::new();
+        let file = options
+            .append(true)
+            .create(true)
+            .open(self.directory.join(FILE))?;
+        Ok(fallocate(file, FallocateFlags::empty(), 0, size)?)
+    }
+
+    /// Gives up this much of the reserve. Returns whether there was any.
+    fn release(&self, bytes: u64) -> bool {
+        let _resizing = self.resizing.lock();
+        let held = self.held_bytes();
+        let open = || {
+            OpenOptions::new()
+                .write(true)
+                .open(self.directory.join(FILE))
+        };
+        held > 0
+            && open()
+                .and_then(|it| it.set_len(held.saturating_sub(bytes)))
+                .is_ok()
+    }
+
+    /// Runs a write of this size, and repeats it with space from the reserve while the volume is full.
+    fn draw<T>(&self, bytes: usize, write: impl Fn() -> io::Result<T>) -> io::Result<T> {
+        loop {
+            let outcome = write();
+            if !outcome.as_ref().is_err_and(is_out_of_space)
+                || !self.release(bytes as u64 + SLACK_BYTES)
+            {
+                return outcome;
+            }
+            self.set_short(true);
+        }
+    }
+}
+
+/// A disk or a file whose writes draw on the reserve.
+struct Guarded<T: ?Sized>(Arc<T>, Arc<Reserve>);
+
+impl Guarded<dyn Disk> {
+    fn guard(&self, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        Arc::new(Guarded(file, Arc::clone(&self.1)))
+    }
+}
+
+impl Disk for Guarded<dyn Disk> {
+    fn create(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.1
+            .draw(0, || self.0.create(path))
+            .map(|it| self.guard(it))
+    }
+
+    fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
+        self.0.open(path).map(|it| self.guard(it))
+    }
+
+    fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        self.0.list(directory)
+    }
+
+    fn remove(&self, path: &Path) -> io::Result<()> {
+        self.0.remove(path)
+    }
+
+    fn sync_directory(&self, directory: &Path) -> io::Result<()> {
+        self.0.sync_directory(directory)
+    }
+
+    fn create_dir(&self, path: &Path) -> io::Result<()> {
+        self.1.draw(0, || self.0.create_dir(path))
+    }
+
+    fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
+        self.0.read(path)
+    }
+
+    fn modified(&self, path: &Path) -> io::Result<Option<SystemTime>> {
+        self.0.modified(path)
+    }
+
+    fn space(&self, directory: &Path) -> io::Result<Space> {
+        self.0.space(directory)
+    }
+
+    fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        self.1.draw(bytes.len(), || self.0.replace(path, bytes))
+    }
+}
+
+impl DiskFile for Guarded<dyn DiskFile> {
+    fn append(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        self.1.draw(bytes.len(), || self.0.append(offset, bytes))
+    }
+
+    /// Is never repeated, because a failed sync may have dropped the data.
+    fn sync(&self) -> io::Result<()> {
+        self.0.sync()
+    }
+
+    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read_at(offset, buffer)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn truncate(&self, length: u64) -> io::Result<()> {
+        self.0.truncate(length)
+    }
+}
