@@ -39,6 +39,13 @@ spec:
           spec:
             description: Keys divided among shards, for clients of Redis Cluster.
             properties:
+              acceptLossAtEpoch:
+                description: |-
+                  Lets shards that have lost their volumes serve their partitions empty. It applies while it equals
+                  status.mapEpoch, and so only once.
+                minimum: 0.0
+                nullable: true
+                type: integer
               partitions:
                 default: 64
                 description: |-
@@ -722,6 +729,7 @@ spec:
                           hangTimeoutMs: 600
                           linkTimeoutMs: 600
                           probeIntervalMs: 250
+                          replaceLostAfterMs: 600000
                           restartHungMs: 15000
                           spreadDelayMs: 10000
                           startupGraceMs: 3000
@@ -780,6 +788,11 @@ spec:
                             maximum: 3600000.0
                             minimum: 0.0
                             nullable: true
+                            type: integer
+                          replaceLostAfterMs:
+                            default: 600000
+                            maximum: 604800000.0
+                            minimum: 0.0
                             type: integer
                           restartHungMs:
                             default: 15000
@@ -1655,6 +1668,12 @@ spec:
                           expand:
                             default: true
                             type: boolean
+                          maxSize:
+                            maxLength: 32
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$
+                            type: string
                           metadata:
                             properties:
                               annotations:
@@ -2407,6 +2426,7 @@ spec:
                           hangTimeoutMs: 600
                           linkTimeoutMs: 600
                           probeIntervalMs: 250
+                          replaceLostAfterMs: 600000
                           restartHungMs: 15000
                           spreadDelayMs: 10000
                           startupGraceMs: 3000
@@ -2465,6 +2485,11 @@ spec:
                             maximum: 3600000.0
                             minimum: 0.0
                             nullable: true
+                            type: integer
+                          replaceLostAfterMs:
+                            default: 600000
+                            maximum: 604800000.0
+                            minimum: 0.0
                             type: integer
                           restartHungMs:
                             default: 15000
@@ -3267,6 +3292,12 @@ spec:
                           expand:
                             default: true
                             type: boolean
+                          maxSize:
+                            maxLength: 32
+                            minLength: 1
+                            nullable: true
+                            pattern: ^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$
+                            type: string
                           metadata:
                             properties:
                               annotations:
@@ -3380,8 +3411,9 @@ spec:
               conditions:
                 default: []
                 description: |-
-                  Ready: every partition is served by a ready shard. Balanced: no partition has to move. Restored: all shards
-                  have completed restoreFrom. Reconciled: present only while the operator fails to read or write an object.
+                  Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
+                  partition has to move. BackedUp: the last backup has succeeded. Restored: all shards have completed restoreFrom.
+                  Reconciled: present only while the operator fails to read or write an object.
                 items:
                   description: One condition of a resource.
                   properties:

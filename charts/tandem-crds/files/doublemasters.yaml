@@ -56,6 +56,7 @@ spec:
                 hangTimeoutMs: 600
                 linkTimeoutMs: 600
                 probeIntervalMs: 250
+                replaceLostAfterMs: 600000
                 restartHungMs: 15000
                 spreadDelayMs: 10000
                 startupGraceMs: 3000
@@ -804,6 +805,7 @@ spec:
                   hangTimeoutMs: 600
                   linkTimeoutMs: 600
                   probeIntervalMs: 250
+                  replaceLostAfterMs: 600000
                   restartHungMs: 15000
                   spreadDelayMs: 10000
                   startupGraceMs: 3000
@@ -879,6 +881,14 @@ spec:
                     minimum: 0.0
                     nullable: true
                     type: integer
+                  replaceLostAfterMs:
+                    default: 600000
+                    description: |-
+                      Time that a node can be away before its instances get new volumes on other nodes, provided that the others have
+                      all their writes. A local volume on a node that is deleted or out of service is replaced at once. 0 disables both.
+                    maximum: 604800000.0
+                    minimum: 0.0
+                    type: integer
                   restartHungMs:
                     default: 15000
                     description: Time without an answer after which a running process is killed and restarted.
@@ -888,8 +898,8 @@ spec:
                   spreadDelayMs:
                     default: 10000
                     description: |-
-                      Time that a resource must be stable before the operator separates two masters that run on the same
-                      node, by a switchover to a replica on another node. 0 disables it.
+                      Time that a resource must be stable before the operator separates instances that would fail together: two
+                      masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
                     maximum: 86400000.0
                     minimum: 0.0
                     type: integer
@@ -1846,6 +1856,13 @@ spec:
                     default: true
                     description: Expand existing volumes when `size` grows. If false, only new volumes have the new size.
                     type: boolean
+                  maxSize:
+                    description: Size up to which the operator expands the volumes by itself, by half whenever less than a quarter of one is free.
+                    maxLength: 32
+                    minLength: 1
+                    nullable: true
+                    pattern: ^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$
+                    type: string
                   metadata:
                     description: Labels and annotations of the volume claims.
                     properties:
@@ -2400,6 +2417,10 @@ spec:
                       type: string
                     trouble:
                       description: Problem that keeps the pod from running, and its remedy.
+                      nullable: true
+                      type: string
+                    volume:
+                      description: Name of its volume claim.
                       nullable: true
                       type: string
                     writable:

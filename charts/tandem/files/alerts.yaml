@@ -36,9 +36,9 @@ groups:
       - alert: TandemFailover
         expr: >-
           sum by (namespace, resource, slot) (
-          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}
+          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted|mode_changed"}
           unless last_over_time(tandem_operator_failovers_total[1d] offset 10m))
-          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[10m])) > 0
+          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted|mode_changed"}[10m])) > 0
         for: 0s
         labels:
           severity: info
@@ -49,9 +49,9 @@ groups:
       - alert: TandemFailoverStorm
         expr: >-
           sum by (namespace, resource) (
-          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}
+          (tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted|mode_changed"}
           unless last_over_time(tandem_operator_failovers_total[1d] offset 30m))
-          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted"}[30m])) > 3
+          or increase(tandem_operator_failovers_total{cause!~"requested|leaving|outdated|surplus|together|restarted|mode_changed"}[30m])) > 3
         for: 0s
         labels:
           severity: warning
@@ -71,7 +71,7 @@ groups:
           runbook_url: 'RUNBOOKS#tandemlaghigh'
       - alert: TandemResyncs
         expr: >-
-          sum by (namespace, pod) (increase(tandem_full_resyncs_total[1h])) > 2
+          sum by (namespace, pod) (increase(tandem_refills_total[1h])) > 2
         for: 0s
         labels:
           severity: warning
@@ -79,6 +79,16 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.pod }} needs repeated full resyncs'
           description: 'It was disconnected for longer than the other instances keep their logs.'
           runbook_url: 'RUNBOOKS#tandemresyncs'
+      - alert: TandemDataDamaged
+        expr: >-
+          max by (namespace, pod) (tandem_damaged) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'a data file of {{ $labels.namespace }}/{{ $labels.pod }} is damaged'
+          description: 'Reads of some keys fail there, and no intact instance has replaced its data yet.'
+          runbook_url: 'RUNBOOKS#tandemdatadamaged'
       - alert: TandemDataHoles
         expr: >-
           max by (namespace, pod) (tandem_holes) > 0

@@ -65,11 +65,14 @@ What the operator does with objects of the namespaces it serves. A test holds th
   verbs: [create, patch]
 {{- end -}}
 
-{{- /* Rules for noticing cordoned and missing nodes. */ -}}
+{{- /* Rules for noticing cordoned and missing nodes, and the volumes that are tied to them. */ -}}
 {{- define "tandem.nodeRules" -}}
 - apiGroups: [""]
   resources: [nodes]
   verbs: [get, list, watch]
+- apiGroups: [""]
+  resources: [persistentvolumes]
+  verbs: [get]
 {{- end -}}
 
 {{- /* Rules for leader election, in the release namespace. */ -}}

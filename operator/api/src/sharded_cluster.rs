@@ -70,6 +70,10 @@ pub struct ShardedClusterSpec {
     /// Specification of each shard. Defaults to a SingleMaster with its defaults.
     #[serde(default)]
     pub template: Template,
+    /// Lets shards that have lost their volumes serve their partitions empty. It applies while it equals
+    /// status.mapEpoch, and so only once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub accept_loss_at_epoch: Option<u64>,
 }
 
 fn default_partitions() -> u16 {
@@ -117,8 +121,9 @@ fn no_archive(field: &str) -> Rule {
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardedClusterStatus {
-    /// Ready: every partition is served by a ready shard. Balanced: no partition has to move. Restored: all shards
-    /// have completed restoreFrom. Reconciled: present only while the operator fails to read or write an object.
+    /// Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
+    /// partition has to move. BackedUp: the last backup has succeeded. Restored: all shards have completed restoreFrom.
+    /// Reconciled: present only while the operator fails to read or write an object.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
     /// Generation of the resource that this status describes.

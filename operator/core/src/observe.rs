@@ -35,5 +35,6 @@ pub async fn observe<R: Runtime>(runtime: &R, tracker: &Tracker) -> Result<Obser
         retained: runtime.retained(),
         since_routed_ms: runtime.since_routed_ms(),
         obstacles: runtime.obstacles(),
+        free_nodes: runtime.free_nodes(),
     })
 }

@@ -7,6 +7,8 @@ use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance, GroupPlan};
+use tandem_plan::placement::FreeNode;
+use tandem_plan::step::Place;
 use tandem_plan::{Address, Claim, Obstacle, Placement, Process, Reply, Request};
 use tokio::sync::Notify;
 
@@ -127,6 +129,20 @@ pub trait Runtime: Send + Sync + 'static {
         instance: &DesiredInstance,
     ) -> impl Future<Output = Result<(), Self::Error>> + Send {
         self.replace(instance)
+    }
+
+    /// Recreates an instance on another node. A runtime without nodes is never asked to.
+    fn relocate(
+        &self,
+        instance: &DesiredInstance,
+        _from: &Place,
+    ) -> impl Future<Output = Result<(), Self::Error>> + Send {
+        self.replace(instance)
+    }
+
+    /// Returns, for groups with two instances in one place, the nodes to which one of them could move.
+    fn free_nodes(&self) -> BTreeMap<GroupName, Vec<FreeNode>> {
+        BTreeMap::new()
     }
 
     /// Stops an instance and keeps its data.

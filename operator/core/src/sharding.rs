@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tandem_api::Condition;
-use tandem_api::instances::RestoreFrom;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
@@ -119,7 +118,9 @@ impl<R: ShardRuntime> ShardController<R> {
     pub async fn reconcile(&mut self) -> Result<bool, R::Error> {
         let wanted = Arc::clone(&self.specification.borrow_and_update());
         let (stored, views) = (self.runtime.map().await?, self.runtime.shards().await?);
-        let mut seen = self.exchange(&views, stored.as_ref(), false).await;
+        let mut seen = self
+            .exchange(&views, stored.as_ref(), &BTreeSet::new())
+            .await;
         let plan = sharding::plan(&wanted, stored.as_ref(), &seen);
         if let Some(map) = &plan.map {
             let is_changed = plan.map != stored;
@@ -129,16 +130,18 @@ impl<R: ShardRuntime> ShardController<R> {
                 }
                 tracing::info!(cluster = wanted.name, epoch = map.epoch, "map changed");
             }
-            let is_newest = plan.conflict.is_none() && sharding::is_newest(map, &seen);
-            if is_changed || (is_newest && seen.values().any(|it| it.epoch() == Some(0))) {
-                seen = self.exchange(&views, Some(map), is_newest).await;
+            let newcomers = sharding::newcomers(&wanted, &plan, &seen);
+            if is_changed || !newcomers.is_empty() {
+                seen = self.exchange(&views, Some(map), &newcomers).await;
             }
         }
         let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
-        // A restore that was skipped stays so.
-        let conditions = status.conditions.iter();
-        let mut conditions = conditions.filter(|it| it.kind != RestoreFrom::CONDITION);
-        let is_settled = conditions.all(|it| it.status == tandem_api::ConditionStatus::True);
+        let mut awaited = status
+            .conditions
+            .iter()
+            .filter(|it| ["Ready", "Balanced"].contains(&&*it.kind));
+        let is_settled = awaited.all(|it| it.status == tandem_api::ConditionStatus::True)
+            && status.map_epoch > 1;
         self.conditions.clone_from(&status.conditions);
         self.runtime.publish(status);
         // A shard that cannot be written must not keep others from being removed.
@@ -161,12 +164,12 @@ impl<R: ShardRuntime> ShardController<R> {
     }
 
     /// Asks all shards for their status at once, and sends the stored map to those with an older one. Shards without
-    /// any get it only if it [`is_newest`](sharding::is_newest).
+    /// any get it only if they are [`newcomers`](sharding::newcomers).
     async fn exchange(
         &mut self,
         views: &BTreeMap<u32, ShardView>,
         map: Option<&Map>,
-        is_newest: bool,
+        newcomers: &BTreeSet<u32>,
     ) -> SeenShards {
         let (mut lines, mut calls) = (std::mem::take(&mut self.lines), JoinSet::new());
         // A stored map that was copied with the volumes has the addresses of the original.
@@ -176,7 +179,16 @@ impl<R: ShardRuntime> ShardController<R> {
                 shard.clone_from(&view.addresses);
             }
         }
+        let is_named = |view: &ShardView| {
+            (view.access.identity.as_ref()).is_some_and(|it| it.names(&view.addresses.primary.host))
+        };
+        // A certificate without any of the addresses is for clients that do not check them.
+        let are_names_checked = views.values().any(is_named);
         for (&shard, view) in views {
+            let (is_newcomer, is_unnamed) = (
+                newcomers.contains(&shard),
+                are_names_checked && !is_named(view),
+            );
             let listed = map.as_ref().filter(|it| it.shards.contains_key(&shard));
             let assignment = listed.map(|it| Assignment {
                 shard,
@@ -188,9 +200,10 @@ impl<R: ShardRuntime> ShardController<R> {
                     addresses: view.addresses.clone(),
                     is_ready: view.is_ready,
                     conditions: view.conditions.clone(),
+                    is_unnamed,
                     ..SeenShard::default()
                 };
-                let asked = ask(&view, &mut line, (assignment, is_newest), &mut seen).await;
+                let asked = ask(&view, &mut line, (assignment, is_newcomer), &mut seen).await;
                 seen.error = asked.err().map(|error| chain(&error));
                 (shard, seen, line)
             });
@@ -208,7 +221,7 @@ impl<R: ShardRuntime> ShardController<R> {
 async fn ask(
     view: &ShardView,
     line: &mut Option<Line>,
-    (assignment, is_newest): (Option<Assignment>, bool),
+    (assignment, is_newcomer): (Option<Assignment>, bool),
     seen: &mut SeenShard,
 ) -> Result<(), Error> {
     let Some(writer) = &view.writer else {
@@ -219,7 +232,7 @@ async fn ask(
         _ => InstanceClient::connect_with_any(writer, &view.access, COMMAND_TIMEOUT).await?,
     };
     seen.status = Some(client.shard_status().await?);
-    let older = |it: &Assignment| u64::from(!is_newest)..it.map.epoch;
+    let older = |it: &Assignment| u64::from(!is_newcomer)..it.map.epoch;
     let epoch = seen.epoch().unwrap_or_default();
     if let Some(assignment) = assignment.filter(|it| older(it).contains(&epoch)) {
         client.assign(assignment).await?;

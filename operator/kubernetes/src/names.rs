@@ -61,6 +61,12 @@ pub const VOTERS: &str = "tandem.dev/voters";
 /// Taint that declares a node shut down, so that its pods and volumes can be released.
 pub const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
+/// Label of a node with its zone.
+pub const ZONE: &str = "topology.kubernetes.io/zone";
+/// Annotation of a volume claim that its instance has left for good: the reason.
+pub const RETIRED: &str = "tandem.dev/retired";
+/// Annotation of a volume claim: when its instance was moved out of a crowded place, in Unix milliseconds.
+pub const MOVED_AT: &str = "tandem.dev/moved-at-ms";
 /// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.
 pub const POD: &str = "tandem.dev/pod";
 /// Label of an `EndpointSlice` with the name of its Service.
@@ -166,14 +172,14 @@ pub fn slot_labels(resource: &ResourceName, slot: &GroupName) -> BTreeMap<String
     all
 }
 
-/// Name of an instance's volume claim.
+/// Name of an instance's first volume claim. Later ones have `.1`, `.2` and so on appended.
 pub fn volume(instance: &InstanceName) -> String {
     format!("data-{instance}")
 }
 
 /// The instance of a volume claim.
 pub fn instance_of_volume(volume: &str) -> Option<InstanceName> {
-    InstanceName::parse(volume.strip_prefix("data-")?).ok()
+    InstanceName::parse(volume.strip_prefix("data-")?.split('.').next()?).ok()
 }
 
 /// Name of a group's claim.

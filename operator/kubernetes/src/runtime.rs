@@ -6,6 +6,7 @@ pub mod backend;
 mod certificate;
 pub mod claims;
 mod invitations;
+mod nodes;
 mod owned;
 pub mod password;
 mod pod_actions;

@@ -1,8 +1,8 @@
 //! Failure detection: decides by a vote of witnesses whether the primary of a group has failed.
 //!
 //! The witnesses are the operator, the replicas of the group, and the primaries of linked groups. An instance judges by
-//! its replication link to the suspect. A witness does not count if its process has exited, or if it answers but never
-//! had such a link. A silent witness counts, but cannot vote. The primary has failed if the operator and a majority of
+//! its replication link to the suspect. A witness does not count if its process has exited, or if it answers but has
+//! no such link. A silent witness counts, but cannot vote. The primary has failed if the operator and a majority of
 //! all witnesses have lost contact, including at least one instance if any is running.
 //!
 //! | Replicas         | Witnesses                  | Votes needed | Sufficient votes                     |
@@ -26,9 +26,14 @@
 //! process that predates the operator does not count as restarted while any witness reaches it, and the vote on it is
 //! conclusive after twice the hang timeout.
 
+mod cause;
+
+pub use cause::Cause;
+
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::LinkState;
 
 use crate::observed::{Address, InstanceObservation, Observed, Process};
 use crate::step::Step;
@@ -51,112 +56,6 @@ pub enum Verdict {
     },
     /// The instance has failed.
     Dead(Cause),
-}
-
-/// Reason for replacing a primary.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Cause {
-    /// The process has exited, or was never started.
-    Exited {
-        /// Exit status, or why the process does not run.
-        how: String,
-    },
-    /// An fsync failed. The instance refuses writes until it is restarted.
-    Poisoned,
-    /// Writes wait for the disk.
-    DiskHung {
-        /// Age of the oldest write that is not durable.
-        unsynced_ms: u64,
-    },
-    /// The process runs but does not answer.
-    Hung {
-        /// Milliseconds since its last answer.
-        silent_ms: u64,
-    },
-    /// The process was restarted and has not answered since.
-    NotBack {
-        /// Milliseconds since it was started.
-        since_ms: u64,
-    },
-    /// The promotion of the holder of the claim timed out.
-    NotOpened {
-        /// The claimed instance.
-        instance: InstanceName,
-        /// Milliseconds since the claim.
-        waited_ms: u64,
-    },
-    /// In quorum mode, most of its voters have lost their links to it.
-    NoMajority,
-    /// The primary stays, and begins an epoch in the other mode.
-    ModeChanged,
-    /// A user requested another primary.
-    Requested,
-    /// The pod is terminating, its node is being drained, or the instance is fenced.
-    Leaving {
-        /// Which of these applies.
-        why: String,
-    },
-    /// The pod differs from the specification and has to be replaced.
-    Outdated {
-        /// The difference from the specification.
-        what: String,
-    },
-    /// A scale-down removes the instance.
-    Surplus,
-    /// The primary shares its node with that of another group, so both could fail together.
-    Together {
-        /// The shared node.
-        node: String,
-    },
-}
-
-impl std::fmt::Display for Cause {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Exited { how } => write!(f, "process ended: {how}"),
-            Self::Poisoned => f.write_str("disk failed, an fsync returned an error"),
-            Self::DiskHung { unsynced_ms } => write!(f, "disk hung for {unsynced_ms} ms"),
-            Self::Hung { silent_ms } => write!(f, "no answer for {silent_ms} ms"),
-            Self::NotBack { since_ms } => {
-                write!(f, "no answer within {since_ms} ms of its start")
-            }
-            Self::NotOpened {
-                instance,
-                waited_ms,
-            } => write!(f, "{instance} was not promoted within {waited_ms} ms"),
-            Self::NoMajority => f.write_str("cut off from most of its voters"),
-            Self::ModeChanged => f.write_str(
-                "spec.sync.mode, or its default for this number of replicas, has changed",
-            ),
-            Self::Requested => f.write_str("requested"),
-            Self::Leaving { why } => f.write_str(why),
-            Self::Outdated { what } => write!(f, "to be replaced, changed: {what}"),
-            Self::Surplus => f.write_str("the number of replicas was lowered"),
-            Self::Together { node } => write!(f, "both masters are on node {node}"),
-        }
-    }
-}
-
-impl Cause {
-    /// Describes the cause without its duration, so that a message stays stable.
-    pub fn kind(&self) -> String {
-        match self {
-            Self::DiskHung { .. } => "disk hung".into(),
-            Self::Hung { .. } => "no answer".into(),
-            Self::NotBack { .. } => "no answer since its start".into(),
-            Self::NotOpened { instance, .. } => format!("{instance} was not promoted in time"),
-            other => other.to_string(),
-        }
-    }
-
-    /// Whether the cause is a timeout, to which the failover cooldown applies.
-    pub fn is_silence(&self) -> bool {
-        matches!(
-            self,
-            Self::Hung { .. } | Self::NotBack { .. } | Self::NoMajority
-        )
-    }
 }
 
 /// A witness and its vote.
@@ -515,7 +414,7 @@ fn data_plane_testimony(
     let suspect_id = suspect
         .last_status()
         .map_or("", |status| status.instance_id.as_str());
-    match freshest_contact_ms(status, &suspect.address, suspect_id) {
+    match freshest_contact_ms(status, &suspect.address, suspect_id, timing) {
         None => Testimony::NoLink,
         Some(contact_ms) => {
             let silent_ms = contact_ms + answer_age_ms;
@@ -548,6 +447,7 @@ fn freshest_contact_ms(
     status: &InstanceStatus,
     suspect: &Address,
     suspect_id: &str,
+    timing: &Timing,
 ) -> Option<u64> {
     let is_suspect = |host: &str, port: u16, id: &str| {
         (port == suspect.port && host == suspect.host) || (!id.is_empty() && id == suspect_id)
@@ -556,7 +456,12 @@ fn freshest_contact_ms(
         .links
         .iter()
         .filter(|link| is_suspect(&link.host, link.port, &link.instance_id))
-        .filter_map(|link| link.last_contact_ms);
+        .filter_map(|link| {
+            // A witness that has restarted has had no contact yet, but has been trying for this long.
+            let has_tried =
+                link.state == LinkState::Connecting && link.lag_ms >= timing.idle_link_lost_ms();
+            link.last_contact_ms.or(has_tried.then_some(link.lag_ms))
+        });
     let serving = status
         .receivers
         .iter()

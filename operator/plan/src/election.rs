@@ -3,7 +3,7 @@
 //! An instance with incomplete data is never elected, nor in quorum mode one that too few voters can vouch for.
 //! The others are ranked by these criteria, in order:
 //!
-//! 1. Fewest recent failed promotions.
+//! 1. No damaged file and no full volume, then fewest recent failed promotions.
 //! 2. Not far behind the best candidate.
 //! 3. Fewest absent receivers whose log it has purged.
 //! 4. Most records written by its group, then most records in total. Version vectors are only partially ordered, so
@@ -21,6 +21,7 @@ use crate::claim::FailedPromotion;
 use crate::diagnosis::{why_absent, why_silent};
 use crate::electorate::Electorate;
 use crate::observed::Observed;
+use crate::observed::defect;
 use crate::timing::Timing;
 
 /// Number of records that a replica may lack without being behind. They are in flight, and the promotion collects them.
@@ -120,18 +121,7 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
         passed,
         electorate: _,
     } = input;
-    let is_new = |name: &InstanceName| {
-        observed
-            .fresh_status(name, timing)
-            .is_some_and(|status| records_from(status, server_id) == 0)
-    };
-    // If all disks of the group are new, its earlier writes are on the peer, which returns them to the new primary.
-    // While any instance of the group may still have them, empty instances are not eligible.
-    let known_records = if group.iter().all(is_new) {
-        0
-    } else {
-        most_records_reported(server_id, observed)
-    };
+    let known_records = known_records(group, server_id, observed, timing);
     let mut ranked: Vec<(Option<u32>, Candidate)> = candidates
         .iter()
         .map(|name| {
@@ -169,9 +159,11 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
         let all = status.iter().flat_map(|status| &status.reservations);
         all.filter(|one| one.needs_full_resync).count()
     };
+    let defect_of = |name: &InstanceName| observed.fresh_status(name, timing).and_then(defect);
     ranked.sort_by_key(|(priority, candidate)| {
         (
             priority.is_none(),
+            defect_of(&candidate.instance).is_some(),
             attempts(&candidate.instance),
             is_behind(candidate),
             lost_reservations(&candidate.instance),
@@ -190,12 +182,50 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
     let best = ranked.first().map(|(_, candidate)| candidate.clone());
     let candidates = ranked
         .into_iter()
-        .map(|(_, candidate)| {
+        .map(|(priority, mut candidate)| {
+            let has_lost = priority.is_some() && chosen.as_ref() != Some(&candidate.instance);
+            if let Some(defect) = defect_of(&candidate.instance).filter(|_| has_lost) {
+                candidate.refused = defect.into();
+            }
             let times = attempts(&candidate.instance).0;
             explain_rejection(candidate, best.as_ref(), chosen.as_ref(), times)
         })
         .collect();
     Election { chosen, candidates }
+}
+
+/// Returns how many records of a group are known to exist. If all its disks are new, its earlier writes are on the peer,
+/// which returns them to the new primary. While any instance of the group may still have them, empty instances are not
+/// eligible.
+fn known_records(
+    group: &[InstanceName],
+    server_id: u32,
+    observed: &Observed,
+    timing: &Timing,
+) -> u64 {
+    let is_new = |name: &InstanceName| {
+        let status = observed.fresh_status(name, timing);
+        status.is_some_and(|status| records_from(status, server_id) == 0)
+    };
+    if group.iter().all(is_new) {
+        0
+    } else {
+        most_records_reported(server_id, observed)
+    }
+}
+
+/// Returns why an election would refuse an instance, if it would.
+pub(crate) fn refusal(
+    name: &InstanceName,
+    input: ElectionInput<'_>,
+    observed: &Observed,
+    timing: &Timing,
+) -> Option<String> {
+    let known = known_records(input.group, input.server_id, observed, timing);
+    let verdict = eligibility(name, input.server_id, known, observed, timing);
+    verdict
+        .and_then(|_| check_voters(name, input, observed, timing))
+        .err()
 }
 
 /// Checks that enough voters answer for the promotion of an instance.
@@ -250,7 +280,7 @@ fn eligibility(
     if seen.is_late(timing) {
         return Err("does not answer".into());
     }
-    if !status.eligible {
+    if !status.is_complete() {
         let why = status.not_eligible_reason.as_deref();
         let why = why.unwrap_or("no reason was given");
         return Err(format!("has incomplete data: {why}"));
@@ -258,7 +288,11 @@ fn eligibility(
     let defects = [
         (status.poisoned, "has a failed disk"),
         (seen.has_hung_disk(timing), "has a hung disk"),
-        (status.volume_full, "has a full volume"),
+        // Releases that do not report their space have no reserve, and could not store the role.
+        (
+            status.volume_full && status.volume.is_none(),
+            "has a full volume",
+        ),
         (seen.placement.terminating, "is being deleted"),
         (seen.placement.fenced, "is fenced"),
         (

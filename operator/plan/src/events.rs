@@ -56,6 +56,8 @@ pub enum Reason {
     SwitchoverStarted,
     /// An outdated instance is replaced.
     InstanceReplaced,
+    /// An instance leaves a node that is lost, or that has too many instances of its group.
+    InstanceRelocated,
     /// Requests and limits are changed while an instance runs.
     InstanceResized,
     /// Configuration is changed while an instance runs.
@@ -100,6 +102,7 @@ impl Reason {
             | Self::SlotLost
             | Self::ResyncRequested
             | Self::InstanceRestarted
+            | Self::InstanceRelocated
             | Self::RequestRefused
             | Self::DuplicationInterrupted
             | Self::VolumeNotExpanded => Severity::Warning,

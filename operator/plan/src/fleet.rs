@@ -3,6 +3,7 @@
 mod archive;
 mod bounds;
 mod conditions;
+mod exposure;
 mod groups;
 mod health;
 mod invalid;
@@ -13,6 +14,7 @@ mod members;
 mod obstacles;
 mod phrases;
 mod plan;
+mod relocation;
 mod reservations;
 mod resync;
 mod rollout;

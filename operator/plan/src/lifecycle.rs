@@ -107,20 +107,21 @@ fn reason_to_restart(
     running_ms: u64,
     timing: &Timing,
 ) -> Option<String> {
-    if seen
-        .fresh_status(timing)
-        .is_some_and(|status| status.poisoned)
-    {
-        return Some("its disk failed: an fsync returned an error".into());
+    if let Some(status) = seen.fresh_status(timing).filter(|status| status.poisoned) {
+        let what = status
+            .damage
+            .as_ref()
+            .map_or("an fsync returned an error", |_| "a data file is damaged");
+        return Some(format!("its disk failed: {what}"));
     }
     if seen.missed_probes < MISSED_PROBES_MIN {
         return None;
     }
     let silent_ms = seen.silent_ms.min(running_ms);
-    let timeout_ms = if seen.has_answered() {
-        timing.restart_hung_ms
-    } else {
+    let timeout_ms = if seen.is_starting(timing) {
         timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR
+    } else {
+        timing.restart_hung_ms
     };
     (silent_ms >= seen.with_grace(timeout_ms)).then(|| format!("no answer for {silent_ms} ms"))
 }
@@ -158,6 +159,10 @@ pub fn event(step: &Step, observed: &Observed) -> Option<Event> {
                 format!("{instance} is {how}; its volume is kept"),
             ))
         }
+        Step::Relocate { instance, from } => Some(Event::new(
+            Reason::InstanceRelocated,
+            format!("{instance} moves away from {from}; no volume is deleted"),
+        )),
         Step::Resize { instance } => Some(Event::new(
             Reason::InstanceResized,
             format!("{instance} gets its new requests and limits, if possible without a restart"),

@@ -9,10 +9,12 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus, Role};
 
 use crate::claim::Claim;
 use crate::obstacle::Obstacle;
+use crate::placement::FreeNode;
 use crate::placement::Placement;
 use crate::request::Request;
 use crate::stalls::Allowance;
 use crate::step::StepKey;
+use crate::timing::BOOT_TIMEOUT_FACTOR;
 use crate::timing::Timing;
 
 /// The input of a plan, besides the specification and the time.
@@ -35,6 +37,8 @@ pub struct Observed {
     pub since_routed_ms: BTreeMap<InstanceName, u64>,
     /// Problems with objects other than the instances.
     pub obstacles: Vec<Obstacle>,
+    /// For groups with two instances in one place: the nodes to which one of them could move.
+    pub free_nodes: BTreeMap<GroupName, Vec<FreeNode>>,
 }
 
 /// Identity of the data on a volume.
@@ -134,6 +138,13 @@ impl InstanceObservation {
         }
     }
 
+    /// Whether the process may still be starting. A new operator has heard from none, so it goes by their age.
+    pub fn is_starting(&self, timing: &Timing) -> bool {
+        let boot_ms = timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR;
+        let is_old = matches!(self.process, Process::Running { age_ms } if age_ms >= boot_ms);
+        !(self.has_answered() || (self.predates_operator && is_old))
+    }
+
     /// Whether the current process has answered since it started.
     pub fn has_answered(&self) -> bool {
         let Some(answer) = &self.answer else {
@@ -225,6 +236,12 @@ pub fn is_writer(role: Role) -> bool {
 pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
     let refusal = status.not_writable_reason.as_deref().unwrap_or_default();
     status.writable && !refusal.starts_with("NOREPLICAS")
+}
+
+/// Returns what is wrong with the disk of an instance that works otherwise. It is promoted only if no other can be.
+pub(crate) fn defect(status: &InstanceStatus) -> Option<&'static str> {
+    let damaged = status.damage.as_ref().map(|_| "has a damaged data file");
+    damaged.or(status.volume_full.then_some("has a full volume"))
 }
 
 /// Returns the link of this kind whose source is `address`.

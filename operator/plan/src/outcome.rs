@@ -84,6 +84,8 @@ pub struct GroupPlan {
     pub paired: bool,
     /// Primaries that no disruption budget has to protect: they have no replica, and a peer serves their clients.
     pub released: Vec<InstanceName>,
+    /// A larger size for its volumes, if less than a quarter of one is free.
+    pub wanted_volume_bytes: Option<u64>,
 }
 
 impl GroupPlan {
@@ -290,6 +292,7 @@ mod tests {
         GroupPlan {
             group: GroupName::a(),
             server_id: 1,
+            wanted_volume_bytes: None,
             state: State::Opening {
                 primary: instance.clone(),
                 epoch,

@@ -14,6 +14,10 @@ pub(crate) const ONLY_COPY: &str = "its volume was deleted, and no other instanc
 pub struct Placement {
     /// Name of its node.
     pub node: Option<String>,
+    /// Zone of its node.
+    pub zone: Option<String>,
+    /// With [`Trouble::NodeLost`]: for how long. The largest value if the volume is known to be gone with the node.
+    pub away_ms: u64,
     /// Why it has to leave its node, for example `node n1 is cordoned`. A primary switches over first.
     pub leaving: Option<String>,
     /// Whether its pod has a deletion timestamp. No replacement can start until the pod is gone, which may be never.
@@ -32,6 +36,15 @@ pub struct Placement {
     pub ready: Option<bool>,
     /// Whether the runtime restarts the process by itself, as a kubelet does. No start is planned then.
     pub restarts_itself: bool,
+}
+
+/// A node that would accept an instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FreeNode {
+    /// Its name.
+    pub name: String,
+    /// Its zone.
+    pub zone: Option<String>,
 }
 
 /// A persistent problem that keeps an instance from running.
@@ -54,6 +67,13 @@ pub enum Trouble {
     Unschedulable {
         /// The scheduler's message or, if known, the node to which its volume is bound.
         why: String,
+    },
+    /// The node of its pod or of its volume does not report, is out of service, or was deleted.
+    NodeLost {
+        /// The node.
+        node: String,
+        /// Whether it was deleted or declared out of service.
+        is_gone: bool,
     },
     /// It was killed at its memory limit.
     OutOfMemory {
@@ -85,6 +105,7 @@ impl Trouble {
             Self::NotCreated { .. } => "NotCreated",
             Self::Image { .. } => "ImageNotPulled",
             Self::Unschedulable { .. } => "Unschedulable",
+            Self::NodeLost { .. } => "NodeLost",
             Self::OutOfMemory { .. } => "OutOfMemory",
             Self::CrashLoop { .. } => "CrashLoop",
             Self::Other { reason, .. } => reason,
@@ -103,6 +124,14 @@ impl Trouble {
             }
             Self::Unschedulable { .. } => {
                 "Free resources on a suitable node, or restore the node of its volume."
+            }
+            Self::NodeLost { is_gone: false, .. } => {
+                "It is replaced after spec.failover.replaceLostAfterMs. If the node is shut down for good, `kubectl delete \
+                 node` ends the wait."
+            }
+            Self::NodeLost { .. } => {
+                "It gets a new volume once the others have all its writes. If they cannot get them, `kubectl tandem \
+                 rebuild --force` gives them up."
             }
             Self::OutOfMemory { .. } => "Raise spec.resources.limits.memory.",
             Self::CrashLoop { .. } => "`kubectl tandem logs --previous` shows why.",
@@ -134,6 +163,11 @@ impl std::fmt::Display for Trouble {
             }
             Self::NotCreated { why } => write!(f, "cannot be created: {why}"),
             Self::Unschedulable { why } => write!(f, "cannot be scheduled: {why}"),
+            Self::NodeLost {
+                node,
+                is_gone: true,
+            } => write!(f, "has lost its node {node}"),
+            Self::NodeLost { node, .. } => write!(f, "is on node {node}, which does not report"),
             Self::OutOfMemory { times, limit } => {
                 let limit = limit
                     .as_ref()

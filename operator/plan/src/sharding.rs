@@ -15,7 +15,7 @@ mod map;
 mod status;
 mod validate;
 
-pub use map::{MapPlan, is_newest, plan};
+pub use map::{MapPlan, newcomers, plan};
 pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 
@@ -41,6 +41,8 @@ pub struct SeenShard {
     pub status: Option<ShardStatus>,
     /// Why it has not answered, or has refused the map.
     pub error: Option<String>,
+    /// Whether the certificate lacks its address, but names that of another shard.
+    pub is_unnamed: bool,
 }
 
 /// Whether a shard with these conditions can serve and move partitions. The loss of the writer in another cluster

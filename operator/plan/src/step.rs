@@ -117,6 +117,13 @@ pub enum Step {
         /// The reason for the replacement.
         reason: String,
     },
+    /// Recreates an instance on another node. If its volume cannot follow, it gets a new one, and the old one is kept.
+    Relocate {
+        /// The instance.
+        instance: InstanceName,
+        /// What it has to leave.
+        from: Place,
+    },
     /// Changes the requests and limits of a running instance.
     Resize {
         /// The instance.
@@ -158,6 +165,28 @@ pub enum Step {
         /// Keys and their new values.
         settings: BTreeMap<String, String>,
     },
+}
+
+/// The place that a relocated instance leaves.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Place {
+    /// A node that is lost.
+    LostNode(String),
+    /// A node with too many instances of its group.
+    Node(String),
+    /// A zone with too many instances of its group.
+    Zone(String),
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::LostNode(name) => write!(f, "the lost node {name}"),
+            Self::Node(name) => write!(f, "node {name}"),
+            Self::Zone(name) => write!(f, "zone {name}"),
+        }
+    }
 }
 
 /// The part of a promotion that concerns quorum mode.
@@ -213,6 +242,7 @@ impl Step {
             | Self::Restart { instance, .. }
             | Self::Stop { instance }
             | Self::Replace { instance, .. }
+            | Self::Relocate { instance, .. }
             | Self::Resize { instance }
             | Self::Disconnect { instance }
             | Self::EndArchive { instance }
@@ -255,6 +285,7 @@ impl Step {
             Self::Restart { instance, .. } => format!("restart {instance}"),
             Self::Stop { instance } => format!("remove {instance}"),
             Self::Replace { instance, .. } => format!("replace {instance}"),
+            Self::Relocate { instance, from } => format!("move {instance} away from {from}"),
             Self::Resize { instance } => format!("resize {instance}"),
             Self::Disconnect { instance } => format!("disconnect the clients of {instance}"),
             Self::EndArchive { instance } => format!("end the archive of {instance}"),
@@ -274,6 +305,7 @@ impl Step {
             | Self::FullResync { .. }
             | Self::Restart { .. }
             | Self::Stop { .. }
+            | Self::Relocate { .. }
             | Self::Resize { .. }
             | Self::Replace { .. } => true,
             Self::Follow { .. }
@@ -430,6 +462,7 @@ impl fmt::Display for Step {
             Self::Replace { instance, reason } => {
                 write!(f, "replace {instance}{}", because(reason))
             }
+            Self::Relocate { instance, from } => write!(f, "relocate {instance} from {from}"),
             Self::Resize { instance } => write!(f, "resize {instance}"),
             Self::Disconnect { instance } => write!(f, "disconnect {instance}"),
             Self::EndArchive { instance } => write!(f, "end archive {instance}"),

@@ -38,8 +38,10 @@ pub struct Timing {
     pub restart_hung_ms: u64,
     /// Time that a promotion may take before another instance is promoted.
     pub promotion_timeout_ms: u64,
-    /// Time that roles must be stable before two primaries on one node are separated; 0 disables it.
+    /// Time that roles must be stable before instances on one node are separated; 0 disables it.
     pub spread_delay_ms: u64,
+    /// Time that a node can be away before its instances get new volumes; 0 disables it.
+    pub replace_lost_after_ms: u64,
 }
 
 /// Minimum of the default promotion timeout.
@@ -67,6 +69,7 @@ impl From<&Failover> for Timing {
                 .promotion_timeout_ms
                 .unwrap_or_else(|| default_promotion_timeout_ms(spec)),
             spread_delay_ms: spec.spread_delay_ms,
+            replace_lost_after_ms: spec.replace_lost_after_ms,
         }
     }
 }

@@ -117,7 +117,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 43] = [
+pub const LIVE_KEYS: [LiveKey; 45] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -141,6 +141,8 @@ pub const LIVE_KEYS: [LiveKey; 43] = [
     live("maxmemory", "0"),
     live("maxmemory-policy", "noeviction"),
     live("maxmemory-samples", "5"),
+    live("maxmemory-clients", "auto"),
+    live("scrub-rate", "8mb"),
     live("maxdata", "0"),
     live("lfu-log-factor", "10"),
     live("lfu-decay-time", "1"),

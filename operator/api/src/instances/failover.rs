@@ -67,10 +67,14 @@ pub struct Failover {
     #[schemars(range(min = 1000, max = 3_600_000))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub promotion_timeout_ms: Option<u64>,
-    /// Time that a resource must be stable before the operator separates two masters that run on the same
-    /// node, by a switchover to a replica on another node. 0 disables it.
+    /// Time that a resource must be stable before the operator separates instances that would fail together: two
+    /// masters by a switchover, and too many instances of a slot by moving one to a free node. 0 disables it.
     #[schemars(range(min = 0, max = 86_400_000))]
     pub spread_delay_ms: u64,
+    /// Time that a node can be away before its instances get new volumes on other nodes, provided that the others have
+    /// all their writes. A local volume on a node that is deleted or out of service is replaced at once. 0 disables both.
+    #[schemars(range(min = 0, max = 604_800_000))]
+    pub replace_lost_after_ms: u64,
     /// Deprecated name of `failoverCooldownMs`.
     #[schemars(range(min = 0, max = 3_600_000))]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -137,6 +141,7 @@ impl Default for Failover {
             restart_hung_ms: 15_000,
             promotion_timeout_ms: None,
             spread_delay_ms: 10_000,
+            replace_lost_after_ms: 600_000,
             quiet_ms: None,
             assemble_ms: None,
             open_ms: None,

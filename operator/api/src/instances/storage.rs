@@ -17,6 +17,13 @@ pub struct Storage {
         regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
     )]
     pub size: String,
+    /// Size up to which the operator expands the volumes by itself, by half whenever less than a quarter of one is free.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 32),
+        regex(pattern = r"^[0-9]+(\.[0-9]+)?([kKMGTPE]i?)?$")
+    )]
+    pub max_size: Option<String>,
     /// Storage class of new volumes. Defaults to the default class of the cluster.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
@@ -37,6 +44,7 @@ impl Default for Storage {
     fn default() -> Self {
         Self {
             size: default_size(),
+            max_size: None,
             class_name: None,
             expand: true,
             metadata: Metadata::default(),

@@ -115,6 +115,9 @@ impl<R: Runtime> StepTask<R> {
             Step::Start { .. } => from_runtime(self.runtime.start(self.desired()?).await)?,
             Step::Restart { .. } => from_runtime(self.runtime.restart(self.desired()?).await)?,
             Step::Replace { .. } => from_runtime(self.runtime.replace(self.desired()?).await)?,
+            Step::Relocate { from, .. } => {
+                from_runtime(self.runtime.relocate(self.desired()?, from).await)?;
+            }
             Step::Resize { .. } => from_runtime(self.runtime.resize(self.desired()?).await)?,
             Step::Stop { instance } => from_runtime(self.runtime.stop(instance).await)?,
             Step::Disconnect { .. } => {

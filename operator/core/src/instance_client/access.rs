@@ -5,8 +5,11 @@ use std::io;
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
+use rustls::client::verify_server_name;
+use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, RootCertStore};
 use tandem_client::tls::{InvalidIdentity, client_config, handshake};
 use tandem_client::{Connection, Stream};
@@ -36,7 +39,7 @@ impl Access {
     /// # Errors
     /// Fails if the TLS handshake fails.
     pub async fn connect(&self, stream: impl Stream + 'static) -> io::Result<Connection> {
-        let Some(Identity(config)) = &self.identity else {
+        let Some(Identity(config, _)) = &self.identity else {
             return Ok(Connection::new(stream));
         };
         let session = handshake(Arc::clone(config), SERVER_NAME, stream).await?;
@@ -46,7 +49,7 @@ impl Access {
 
 /// A certificate, its key, and the CAs that verify the other side.
 #[derive(Debug, Clone)]
-pub struct Identity(Arc<ClientConfig>);
+pub struct Identity(Arc<ClientConfig>, Arc<[CertificateDer<'static>]>);
 
 /// Reason why the certificate in a Secret is unusable.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +88,20 @@ impl Identity {
         for authority in certificates(AUTHORITIES_KEY)? {
             roots.add(authority).map_err(InvalidIdentity::from)?;
         }
-        Ok(Self(client_config(chain, key, Arc::new(roots))?))
+        Ok(Self(
+            client_config(chain.clone(), key, Arc::new(roots))?,
+            chain.into(),
+        ))
+    }
+
+    /// Whether the certificate is valid for a host.
+    pub fn names(&self, host: &str) -> bool {
+        let parsed = self
+            .1
+            .first()
+            .and_then(|it| ParsedCertificate::try_from(it).ok());
+        let both = parsed.zip(ServerName::try_from(host).ok());
+        both.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
     }
 }
 

@@ -213,6 +213,8 @@ async function refresh() {
   }
   const isKnown = resources.some(({ id }) => id === chosen);
   document.querySelector("main").hidden = !isKnown;
+  byId("subject").hidden = !(cluster && isKnown);
+  byId("subject").textContent = `Everything below is about the shard ${chosen?.split("/").pop()}`;
   if (cluster && !isKnown) return;
   if (!isKnown) return `This operator does not manage ${chosen ?? "any resource"}. "kubectl tandem page" connects to the leading one.`;
 

@@ -4,6 +4,7 @@
 //! cached object has to keep it here.
 
 use k8s_openapi::api::coordination::v1::Lease;
+use k8s_openapi::api::core::v1::Volume;
 use k8s_openapi::api::core::v1::{
     Container, ContainerStatus, Node, NodeCondition, NodeStatus, PersistentVolumeClaim, Pod,
     PodSpec, PodStatus, ResourceRequirements, Secret,
@@ -38,6 +39,10 @@ impl Cached for Pod {
         let namespace = self.metadata.namespace.as_deref();
         self.spec = self.spec.take().map(|spec| PodSpec {
             node_name: spec.node_name,
+            // A first claim has the name that follows from the pod's.
+            volumes: (spec.volumes.into_iter().flatten())
+                .find(is_later_claim)
+                .map(|it| vec![it]),
             containers: spec
                 .containers
                 .into_iter()
@@ -48,6 +53,26 @@ impl Cached for Pod {
         });
         self.status = self.status.take().map(pod_status);
     }
+}
+
+fn is_later_claim(volume: &Volume) -> bool {
+    let name = volume
+        .persistent_volume_claim
+        .as_ref()
+        .map(|it| it.claim_name.as_str());
+    name.is_some_and(|name| name.contains('.') && instance_of_volume(name).is_some())
+}
+
+/// Returns the claim for the data of a cached pod, unless that is the first one of its instance.
+pub(crate) fn claim_of(pod: &Pod) -> Option<&str> {
+    let volume = pod
+        .spec
+        .as_ref()?
+        .volumes
+        .as_ref()?
+        .iter()
+        .find(|it| is_later_claim(it))?;
+    Some(&volume.persistent_volume_claim.as_ref()?.claim_name)
 }
 
 /// Keeps the limits of a container, and the name of its deployment if that is in another namespace.
@@ -161,7 +186,7 @@ pub(crate) fn field(object: &DynamicObject, name: &str) -> Option<Value> {
     }
 }
 
-/// Keeps neither version nor times, so that a heartbeat of the kubelet is not a change.
+/// Keeps neither version nor heartbeat time, so that a heartbeat of the kubelet is not a change.
 impl Cached for Node {
     fn is_same(&self, old: &Self) -> bool {
         self == old
@@ -170,6 +195,7 @@ impl Cached for Node {
     fn slim(&mut self) {
         self.metadata = ObjectMeta {
             name: self.metadata.name.take(),
+            labels: self.metadata.labels.take(),
             ..ObjectMeta::default()
         };
         let conditions = self.status.take().and_then(|status| status.conditions);
@@ -180,6 +206,7 @@ impl Cached for Node {
         let ready = ready.map(|one| NodeCondition {
             type_: one.type_,
             status: one.status,
+            last_transition_time: one.last_transition_time,
             ..NodeCondition::default()
         });
         self.status = Some(NodeStatus {

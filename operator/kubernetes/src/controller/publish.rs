@@ -53,11 +53,7 @@ impl<S: Status> Publish<S> for Publisher<S> {
                     names::service_address(&desired.valid, &name, &self.key.namespace);
             }
         }
-        let members = fleet_status
-            .members
-            .iter()
-            .map(|member| member.name.as_str());
-        fleet_status.unused_volumes = self.runtime.unused_volumes(members);
+        self.runtime.report_volumes(fleet_status);
         fleet_status.operator_lease.clone_from(&self.lease);
         self.runtime
             .report_backups(self.status.borrow().as_ref(), fleet_status);

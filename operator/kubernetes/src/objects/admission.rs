@@ -23,7 +23,10 @@ pub(super) fn is_as_written(spec: &Value, live: &ObjectMeta) -> bool {
     let noted = || {
         let (noted_hash, generation) = live.annotations.as_ref()?.get(WRITTEN)?.split_once('/')?;
         // The generation does not increase if admission has undone the whole write.
-        Some(noted_hash == hash(spec) && live.generation? <= generation.parse::<i64>().ok()?)
+        Some(
+            noted_hash == hash(spec)
+                && live.generation.unwrap_or(1) <= generation.parse::<i64>().ok()?,
+        )
     };
     noted().unwrap_or(false)
 }

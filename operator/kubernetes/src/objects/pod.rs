@@ -28,6 +28,7 @@ use super::meta::meta_with;
 use super::resources::resources;
 use super::security::{container_security, pod_security};
 use crate::desired::Desired;
+use crate::names::ZONE;
 use crate::names::{
     self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, PORT_SENTINEL, REVISION,
     REVISION_PARTS, ROLE_REPLICA, selector, slot_labels,
@@ -45,7 +46,6 @@ const USERS_KEY: &str = "users.acl";
 /// Mode of the mounted Secret files, which the server reads through its group.
 const SECRET_MODE: i32 = 0o440;
 const HOST: &str = "kubernetes.io/hostname";
-const ZONE: &str = "topology.kubernetes.io/zone";
 const HEX_DIGITS: usize = 16;
 /// Link timeouts in seconds. Reconnecting uses a restored network sooner than TCP retransmission would.
 const LINK_TIMEOUTS: [(&str, &str); 2] =

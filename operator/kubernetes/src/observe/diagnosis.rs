@@ -1,12 +1,13 @@
 //! Diagnoses a pod that does not run from its status. Pure.
 
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
+use k8s_openapi::jiff::Timestamp;
 use tandem_plan::Trouble;
 
 /// Termination reason of a container that exceeded its memory limit.
 const OUT_OF_MEMORY: &str = "OOMKilled";
 /// Annotation of a volume claim: the node on which its volume was provisioned.
-const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
+pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Reasons of the scheduler for a volume that is on another node, by older and newer releases of Kubernetes.
 const ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
 
@@ -90,6 +91,22 @@ pub(crate) fn diagnose(
             message,
         }),
     }
+}
+
+/// Returns since when a pod cannot be scheduled because of the place of its volume.
+pub(crate) fn stranded_since(pod: &Pod) -> Option<Timestamp> {
+    let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+    let found = conditions.find(|it| it.type_ == "PodScheduled" && it.status == "False")?;
+    let is_stranded = ELSEWHERE
+        .iter()
+        .any(|words| found.message.iter().any(|it| it.contains(words)));
+    Some(
+        found
+            .last_transition_time
+            .as_ref()
+            .filter(|_| is_stranded)?
+            .0,
+    )
 }
 
 /// Explains why a pod cannot be scheduled.

@@ -7,6 +7,7 @@ use tandem_api::instances::bytes;
 use tandem_plan::{Address, Placement};
 
 use super::diagnosis::{condition, diagnose, ended, has_ended, memory_limit};
+use super::volumes::is_retired;
 use crate::cache::nodes::NodeView;
 use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
 
@@ -178,7 +179,7 @@ fn placement(
     let volume_deleted = volume.is_some_and(|claim| claim.metadata.deletion_timestamp.is_some());
     // Kubernetes does not keep the claim of a pod that has no node.
     let lacks_volume = volume.is_none() && name.is_none();
-    let outdated = (volume_deleted || lacks_volume)
+    let outdated = (volume_deleted || lacks_volume || volume.is_some_and(is_retired))
         .then(|| "volume".into())
         .or_else(|| desired.differs(pod));
     let pending = condition(pod, "PodResizePending").filter(|(is_true, _)| *is_true);

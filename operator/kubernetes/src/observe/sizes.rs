@@ -14,8 +14,37 @@ pub(crate) fn change(volume: &PersistentVolumeClaim, storage: &Storage) -> Optio
     let desired_bytes = bytes(size)?;
     let grows = storage.expand && desired_bytes > bytes(asked)?;
     // The requested expansion has not happened.
-    let is_withdrawn = desired_bytes < bytes(asked)? && desired_bytes > bytes(capacity?)?;
+    let is_withdrawn = !is_grown(asked, storage)
+        && desired_bytes < bytes(asked)?
+        && desired_bytes > bytes(capacity?)?;
     (grows || is_withdrawn).then(|| size.clone())
+}
+
+/// Returns the size to request for a volume that should have `wanted_bytes`, within `maxSize`.
+pub(crate) fn growth(
+    volume: &PersistentVolumeClaim,
+    storage: &Storage,
+    wanted_bytes: u64,
+) -> Option<String> {
+    let (asked, _) = sizes(volume)?;
+    let (wanted, limit) = (
+        format!("{}Mi", wanted_bytes >> 20),
+        storage.max_size.as_ref()?,
+    );
+    let size = if bytes(&wanted)? < bytes(limit)? {
+        wanted
+    } else {
+        limit.clone()
+    };
+    (bytes(&size)? > bytes(asked)?).then_some(size)
+}
+
+/// Whether the operator may have chosen this size itself.
+fn is_grown(size: &str, storage: &Storage) -> bool {
+    storage
+        .max_size
+        .as_ref()
+        .is_some_and(|limit| bytes(size) <= bytes(limit))
 }
 
 /// Returns the size of a new volume: at least that of the smallest volume with the same settings, because all instances
@@ -37,7 +66,8 @@ pub(crate) fn obstacle<'a>(
     storage: &Storage,
 ) -> Option<Obstacle> {
     let size = &storage.size;
-    let smallest = smallest(volumes).filter(|smallest| bytes(smallest) > bytes(size))?;
+    let smallest =
+        smallest(volumes).filter(|it| bytes(it) > bytes(size) && !is_grown(it, storage))?;
     let message = format!(
         "spec.storage.size is {size}, but volumes have {smallest} and cannot shrink: new ones get \
          {smallest}, too. Set it to at least {smallest}."
@@ -141,5 +171,23 @@ mod tests {
         assert_eq!(of_new("1Gi", &refused), ("1Gi".into(), None));
         let rounded = [volume("10G", "10Gi")];
         assert_eq!(of_new("10G", &rounded), ("10G".into(), None));
+    }
+
+    #[test]
+    fn a_volume_grows_up_to_its_maximum_and_is_not_too_large_then() {
+        let limited = Storage {
+            max_size: Some("2Gi".into()),
+            ..storage("1Gi")
+        };
+        let grown =
+            |asked, wanted_mib: u64| growth(&volume(asked, "1Gi"), &limited, wanted_mib << 20);
+        assert_eq!(grown("1Gi", 1536).as_deref(), Some("1536Mi"));
+        assert_eq!(grown("1536Mi", 1536), None);
+        assert_eq!(grown("1536Mi", 2304).as_deref(), Some("2Gi"));
+        assert_eq!(
+            growth(&volume("1Gi", "1Gi"), &storage("1Gi"), 2 << 30),
+            None
+        );
+        assert!(obstacle([volume("2Gi", "2Gi")].iter(), &limited).is_none());
     }
 }

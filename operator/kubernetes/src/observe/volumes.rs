@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use tandem_api::instances::FleetStatus;
 use tandem_api::instances::Storage;
 use tandem_api::{GroupName, InstanceName, labels};
 use tandem_plan::Obstacle;
@@ -16,12 +17,46 @@ use crate::names;
 /// Volume claims by name.
 pub(crate) type Volumes = BTreeMap<String, Arc<PersistentVolumeClaim>>;
 
-/// Returns the volumes that no instance in `members` uses.
-pub(crate) fn unused<'a>(volumes: Volumes, members: impl Iterator<Item = &'a str>) -> Vec<String> {
-    let members = members.filter_map(|member| InstanceName::parse(member).ok());
-    let used: Vec<String> = members.map(|member| names::volume(&member)).collect();
-    let volumes = volumes.into_keys();
-    volumes.filter(|name| !used.contains(name)).collect()
+/// Returns an annotation of a claim.
+pub(crate) fn annotation<'a>(volume: &'a PersistentVolumeClaim, key: &str) -> Option<&'a str> {
+    Some(volume.metadata.annotations.as_ref()?.get(key)?)
+}
+
+/// Whether its instance has left a volume for good.
+pub(crate) fn is_retired(volume: &PersistentVolumeClaim) -> bool {
+    annotation(volume, names::RETIRED).is_some()
+}
+
+/// Returns the name of the claim for the next pod of an instance: its latest one, or a new one if that is retired.
+pub(crate) fn current(volumes: &Volumes, instance: &InstanceName) -> String {
+    let first = names::volume(instance);
+    let numbered = volumes.iter().filter_map(|(name, volume)| {
+        let number = match name.strip_prefix(&first)? {
+            "" => 0,
+            suffix => suffix.strip_prefix('.')?.parse::<u32>().ok()?,
+        };
+        Some(number.saturating_add(u32::from(is_retired(volume))))
+    });
+    match numbered.max() {
+        None | Some(0) => first,
+        Some(number) => format!("{first}.{number}"),
+    }
+}
+
+/// Names the volume of each member in a status, and lists the other volumes as unused.
+pub(crate) fn report(mut volumes: Volumes, status: &mut FleetStatus) {
+    for member in &mut status.members {
+        member.volume = InstanceName::parse(&member.name)
+            .ok()
+            .map(|it| current(&volumes, &it));
+    }
+    volumes.retain(|name, _| {
+        status
+            .members
+            .iter()
+            .all(|it| it.volume.as_ref() != Some(name))
+    });
+    status.unused_volumes = volumes.into_keys().collect();
 }
 
 /// Returns the server id and epoch in the annotations of each volume.

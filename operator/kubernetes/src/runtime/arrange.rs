@@ -27,6 +27,7 @@ use crate::objects::volume::volume_meta;
 use crate::objects::{meta, missing_meta};
 use crate::observe::sizes;
 use crate::observe::volumes::Volumes;
+use crate::observe::volumes::is_retired;
 use crate::patch::{Tie, content, entries, metadata, present};
 use crate::restore::marks::{self, Stage};
 use crate::write::failures::{Part, Target};
@@ -162,7 +163,10 @@ pub(crate) fn volumes(
             let change = missing_meta(&volume_meta(desired, name, &group), live)?;
             return Some(vec![Repair::new(kind, Part::Metadata, live, change)]);
         };
-        let group = groups.iter().find(|plan| plan.group == instance.group);
+        let is_used = !is_retired(volume);
+        let group = groups
+            .iter()
+            .find(|plan| is_used && plan.group == instance.group);
         let found = live.annotations.as_ref();
         let found = found.and_then(|all| all.get(labels::SERVER_ID));
         let (entries, mut annotations) =
@@ -186,7 +190,9 @@ pub(crate) fn volumes(
         };
         let change = metadata(live, &entries, annotations, (&desired.owner, tie));
         let storage = &desired.template(&instance.group).storage;
-        let resize = sizes::change(volume, storage).map(|size| {
+        let grown = || sizes::growth(volume, storage, group?.wanted_volume_bytes?);
+        let size = sizes::change(volume, storage).or_else(grown);
+        let resize = size.filter(|_| is_used).map(|size| {
             let change = json!({"spec": {"resources": {"requests": {"storage": size}}}});
             Repair::new(kind, Part::Size, live, change)
         });

@@ -2,6 +2,7 @@
 //! Services, labels and volumes are only queued here, and [`super::repair::Repairer`] writes them.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
@@ -13,7 +14,10 @@ use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime,
 use tandem_operator_core::view::Announcer;
 use tandem_plan::duplication::{Declared, Ingress, Report};
 use tandem_plan::observed::VolumeIdentity;
+use tandem_plan::outcome::GroupPlan;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
+use tandem_plan::placement::FreeNode;
+use tandem_plan::step::Place;
 use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 use tandem_plan::{Claim, Obstacle, ObstacleKind, Request};
 use tokio::sync::Notify;
@@ -22,6 +26,7 @@ use super::answered::Answered;
 use super::arrange::{self, Repair, Services};
 use super::claims::Claims;
 use super::invitations::Invitations;
+use super::nodes::{self, Pins};
 use super::owned::Owned;
 use super::pod_actions::PodActions;
 use super::specification::Specification;
@@ -51,6 +56,9 @@ pub struct KubernetesRuntime {
     /// Problems with the Secrets that pods need.
     secret_problems: Mutex<Vec<String>>,
     runs: RunHistory,
+    pins: Pins,
+    /// Whether the latest plan wants volumes to grow beyond `storage.size`.
+    is_growing: AtomicBool,
     answered: Answered,
     /// Service targets of the latest plan.
     targets: Mutex<Option<Services>>,
@@ -82,6 +90,8 @@ impl KubernetesRuntime {
             access: RwLock::default(),
             secret_problems: Mutex::default(),
             runs: RunHistory::default(),
+            pins: Pins::default(),
+            is_growing: AtomicBool::default(),
             answered: Answered::default(),
             targets: Mutex::default(),
             routes: Routes::default(),
@@ -160,9 +170,9 @@ impl KubernetesRuntime {
         }
     }
 
-    /// Returns the volume claims that belong to none of `members`.
-    pub fn unused_volumes<'a>(&self, members: impl Iterator<Item = &'a str>) -> Vec<String> {
-        volumes::unused(self.own(&self.desired()).volumes(), members)
+    /// Adds the volume claims to `status`.
+    pub fn report_volumes(&self, status: &mut FleetStatus) {
+        volumes::report(self.own(&self.desired()).all_volumes(), status);
     }
 
     /// Adds the backups, the archive and the restore to `status`. `previous` is the status that was published last.
@@ -205,11 +215,13 @@ impl KubernetesRuntime {
 
     fn view(&self, name: &InstanceName, pod: &Pod, specification: &Specification) -> InstanceView {
         let desired = &specification.desired;
-        let volume = self.world.volumes.get(&desired.key, &names::volume(name));
+        let volume = self.own(desired).volume_of(name, pod);
         let none = Revision::default();
         let revision = specification.revision(name).unwrap_or(&none);
         let node = self.own(desired).node_of(pod);
-        let found = observe_pod(pod, node, volume.as_deref(), revision);
+        let mut found = observe_pod(pod, node, volume.as_deref(), revision);
+        self.pins
+            .locate(&self.world, (pod, volume.as_ref()), &mut found.placement);
         let mut seen = self.runs.note(name, found);
         if desired.refused_config.is_some() {
             // An invalid configuration is not applied.
@@ -373,6 +385,14 @@ impl Runtime for KubernetesRuntime {
         }
     }
 
+    async fn relocate(&self, instance: &DesiredInstance, from: &Place) -> Result<(), Error> {
+        Box::pin(self.pod_actions(&self.desired()).relocate(instance, from)).await
+    }
+
+    fn free_nodes(&self) -> BTreeMap<GroupName, Vec<FreeNode>> {
+        nodes::free_nodes(self.own(&self.desired()))
+    }
+
     async fn stop(&self, instance: &InstanceName) -> Result<(), Error> {
         self.pod_actions(&self.desired()).stop(instance).await
     }
@@ -454,7 +474,7 @@ impl Runtime for KubernetesRuntime {
         let stage = self.restore.stage(&desired, &volumes);
         obstacles.extend(self.restore.obstacle(&desired, stage));
         // A size that was set back is no longer refused.
-        if volumes::are_resized(&volumes, &desired) {
+        if volumes::are_resized(&volumes, &desired) && !self.is_growing.load(Ordering::Relaxed) {
             obstacles.retain(|one| one.kind != ObstacleKind::VolumeNotResized);
         }
         obstacles.extend(volumes::obstacles(&volumes, &desired));
@@ -492,7 +512,13 @@ impl Runtime for KubernetesRuntime {
             .restore
             .advance(&self.world, desired, stage, is_restore_settled);
         due.extend(arrange::restore_marks(desired, &volumes, stage));
-        due.extend(arrange::volumes(desired, &volumes, groups));
+        let may_grow = |it: &GroupPlan| {
+            it.wanted_volume_bytes.is_some()
+                && desired.template(&it.group).storage.max_size.is_some()
+        };
+        self.is_growing
+            .store(groups.iter().any(may_grow), Ordering::Relaxed);
+        due.extend(arrange::volumes(desired, &own.all_volumes(), groups));
         due.extend(arrange::leases(
             desired,
             &self.world.leases.of(&desired.key),

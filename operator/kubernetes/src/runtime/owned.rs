@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::DynamicObject;
 use tandem_api::{InstanceName, ServiceName};
@@ -16,6 +17,7 @@ use crate::desired::Desired;
 use crate::names::{self, READER};
 use crate::objects::backup;
 use crate::observe::volumes::Volumes;
+use crate::observe::volumes::is_retired;
 use crate::ownership;
 use crate::watch::world::World;
 
@@ -74,7 +76,25 @@ impl Owned<'_> {
         self.world.node(name)
     }
 
+    /// Returns the volumes that instances use or may use again.
     pub(crate) fn volumes(self) -> Volumes {
+        let mut volumes = self.all_volumes();
+        volumes.retain(|_, volume| !is_retired(volume));
+        volumes
+    }
+
+    /// Returns the claim that a pod mounts.
+    pub(crate) fn volume_of(
+        self,
+        name: &InstanceName,
+        pod: &Pod,
+    ) -> Option<Arc<PersistentVolumeClaim>> {
+        let claim = slim::claim_of(pod).map_or_else(|| names::volume(name), str::to_owned);
+        self.world.volumes.get(&self.desired.key, &claim)
+    }
+
+    /// Returns the volumes, including retired ones.
+    pub(crate) fn all_volumes(self) -> Volumes {
         let mut volumes = self.world.volumes.of(&self.desired.key);
         let kind = "PersistentVolumeClaim";
         volumes.retain(|_, volume| ownership::check(kind, &volume.metadata, self.desired).is_ok());

@@ -3,17 +3,23 @@
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::Api;
 use kube::api::{Patch, PatchParams};
+use serde_json::Map;
 use serde_json::json;
 use tandem_api::InstanceName;
+use tandem_operator_core::system::clock::unix_ms;
 use tandem_plan::outcome::DesiredInstance;
+use tandem_plan::step::Place;
 
+use super::nodes::read_pin;
 use super::owned::Owned;
 use super::secret;
 use crate::cache::slim::is_misplaced;
 use crate::error::Error;
 use crate::names::{self, CONTAINER, RESIZE_REFUSED, REVISION, REVISION_PARTS};
+use crate::names::{MOVED_AT, RETIRED};
 use crate::objects::{self, children};
 use crate::observe::diagnosis::has_ended;
+use crate::observe::volumes;
 use crate::observe::volumes::size_of_new;
 use crate::ownership;
 use crate::restore::{Restore, marks};
@@ -55,8 +61,10 @@ impl PodActions<'_> {
             }
         }
         self.ensure_prerequisites().await?;
-        self.ensure_volume(instance).await?;
-        let pod = objects::pod(self.own.desired, instance);
+        let claim = volumes::current(&own.all_volumes(), name);
+        self.ensure_volume(instance, claim.clone()).await?;
+        let mut pod = objects::pod(self.own.desired, instance);
+        mount(&mut pod, &names::volume(name), claim);
         self.create("Pod", instance.name.to_string(), &pod).await
     }
 
@@ -83,6 +91,41 @@ impl PodActions<'_> {
             }
             None => self.start(instance).await,
         }
+    }
+
+    /// Removes the pod of an instance, so that the next plan creates it elsewhere. A volume that cannot follow is retired
+    /// first. The pod of a lost node may still run, but then on a volume and with an id that no longer count.
+    pub(crate) async fn relocate(
+        self,
+        instance: &DesiredInstance,
+        from: &Place,
+    ) -> Result<(), Error> {
+        let Some(pod) = self.own.pod(&instance.name) else {
+            return Ok(());
+        };
+        self.check_successor(instance).await?;
+        let is_lost = matches!(from, Place::LostNode(_));
+        if let Some(claim) = self.own.volume_of(&instance.name, &pod) {
+            let can_follow = matches!(from, Place::Node(_))
+                && read_pin(self.own.world, &claim)
+                    .await
+                    .map_err(Error::api("read the volume of", instance.name.as_str()))?
+                    .is_none();
+            let mut annotations = Map::new();
+            annotations
+                .extend((!can_follow).then(|| (RETIRED.into(), json!(format!("left {from}")))));
+            annotations.extend((!is_lost).then(|| (MOVED_AT.into(), json!(unix_ms().to_string()))));
+            let target = Target {
+                kind: "PersistentVolumeClaim",
+                name: claim.metadata.name.clone().unwrap_or_default(),
+                part: Part::Metadata,
+            };
+            let change = json!({"metadata": {"annotations": annotations}});
+            self.writes
+                .merge(self.own.desired, &target, &claim.metadata, change)
+                .await?;
+        }
+        self.delete(&pod, is_lost.then_some(0)).await
     }
 
     /// Validates the next pod of an instance with a dry run, so that a mistake does not cost the running pod.
@@ -165,10 +208,9 @@ impl PodActions<'_> {
     }
 
     /// Creates the volume of an instance. Volumes outlive the resource, so the resource must still exist.
-    async fn ensure_volume(self, instance: &DesiredInstance) -> Result<(), Error> {
+    async fn ensure_volume(self, instance: &DesiredInstance, name: String) -> Result<(), Error> {
         let Owned { world, desired } = self.own;
         let kind = "PersistentVolumeClaim";
-        let name = names::volume(&instance.name);
         let volumes = self.own.volumes();
         if let Some(found) = volumes.get(&name) {
             return if found.metadata.deletion_timestamp.is_some() {
@@ -187,6 +229,7 @@ impl PodActions<'_> {
         }
         let size = size_of_new(&volumes, desired, &instance.group);
         let mut volume = objects::volume(desired, instance, size);
+        volume.metadata.name = Some(name.clone());
         let mark = marks::of_new(desired, self.restore.stage(desired, &volumes));
         let annotations = volume.metadata.annotations.get_or_insert_default();
         annotations.extend(mark.map(|mark| (names::RESTORE.into(), mark)));
@@ -248,5 +291,14 @@ impl PodActions<'_> {
             Some(Some(node)) => node.out_of_service,
             None => false,
         }
+    }
+}
+
+/// Makes a pod mount `claim` instead of the first claim of its instance.
+fn mount(pod: &mut Pod, first: &str, claim: String) {
+    let volumes = pod.spec.iter_mut().flat_map(|it| &mut it.volumes).flatten();
+    let mut claims = volumes.filter_map(|it| it.persistent_volume_claim.as_mut());
+    if let Some(found) = claims.find(|it| it.claim_name == first) {
+        found.claim_name = claim;
     }
 }

@@ -247,6 +247,11 @@ impl World {
         Some(node.as_deref().map(NodeView::of))
     }
 
+    /// Returns the cache of nodes, unless they cannot be listed.
+    pub(crate) fn nodes(&self) -> Option<&Store<Node>> {
+        self.nodes.get()
+    }
+
     pub(crate) fn add_secrets(&self, store: Store<PartialObjectMeta<Secret>>) {
         let mut stores = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
         stores.push(store);

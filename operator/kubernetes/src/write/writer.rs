@@ -154,8 +154,11 @@ impl Writes {
             Ok(object) => {
                 let stored = serde_json::to_value(&object).unwrap_or_default();
                 self.world.cache_response(&desired.key, target.kind, object);
-                // The API server normalises quantities, so sizes cannot be compared as text.
-                if target.part != Part::Size && !is_merged(&change, Some(&stored)) {
+                // The API server normalises quantities, so sizes cannot be compared as text. Admission may rewrite a CronJob.
+                if target.part != Part::Size
+                    && target.kind != "CronJob"
+                    && !is_merged(&change, Some(&stored))
+                {
                     let (kind, name) = (target.kind, target.name.clone());
                     return Err(Error::Reverted { kind, name });
                 }

@@ -87,6 +87,7 @@ impl Fixture {
             followers: Vec::new(),
             merged: BTreeMap::new(),
             not_following: Vec::new(),
+            wanted_volume_bytes: None,
             paired: true,
             released: Vec::new(),
         };

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 
+use super::exposure;
 use super::phrases::{other, pair_or_more};
 use super::specification::GroupKind;
 use super::state::GroupState;
@@ -20,17 +21,19 @@ use crate::suffix::SUFFIX_RW;
 pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec<Condition> {
     let writable = writable(input);
     let paired = (!input.fleet.is_single()).then(|| paired(input));
-    let redundant = redundant(input);
+    let in_sync = in_sync(input);
     let foreign = foreign_volumes(input);
     let full = full_volumes(input);
+    let damaged = damaged_data(input);
     let joining = joining(input);
     let missing = foreign
         .iter()
         .chain(&full)
+        .chain(&damaged)
         .chain(&joining)
         .chain([&writable])
         .chain(&paired)
-        .chain([&redundant])
+        .chain([&in_sync])
         .find(|part| part.status != ConditionStatus::True);
     let ready = match missing {
         None => {
@@ -59,6 +62,13 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
         hibernation(input)
     } else {
         ready
+    };
+    // A resource on a single node is as ready as it can be.
+    let redundant = match exposure::describe(input.fleet, input.groups, input.observed) {
+        Some((reason, message)) if in_sync.status == ConditionStatus::True => {
+            condition(input, "Redundant", ConditionStatus::False, reason, message)
+        }
+        _ => in_sync,
     };
     let progressing = progressing(input);
     let blocked = failover_blocked(input);
@@ -251,6 +261,34 @@ fn full_volumes(input: &StatusInput<'_>) -> Option<Condition> {
     })
 }
 
+/// Reports instances with a damaged data file.
+fn damaged_data(input: &StatusInput<'_>) -> Option<Condition> {
+    let names = input.groups.iter().flat_map(|state| &state.instances);
+    let statuses = names.map(|name| (name, input.observed.fresh_status(name, &input.fleet.timing)));
+    let damaged = statuses
+        .clone()
+        .filter(|(_, status)| status.is_some_and(|it| it.damage.is_some()));
+    let damaged: Vec<&str> = damaged.map(|(name, _)| name.as_str()).collect();
+    let may_be_intact = statuses.clone().any(|(_, status)| {
+        status.is_none_or(|it| it.eligible && it.databases.iter().any(|database| database.keys > 0))
+    });
+    let remedy = if may_be_intact {
+        "It is refilled as soon as an intact instance answers."
+    } else {
+        "No instance is intact, and reads of some keys fail. Create a new resource with spec.restoreFrom."
+    };
+    let message = format!("A data file of {} is damaged. {remedy}", damaged.join(", "));
+    (!damaged.is_empty()).then(|| {
+        condition(
+            input,
+            "Ready",
+            ConditionStatus::False,
+            "DataDamaged",
+            message,
+        )
+    })
+}
+
 fn paired(input: &StatusInput<'_>) -> Condition {
     let mut missing = Vec::new();
     for (state, steps) in input.groups.iter().zip(input.steps) {
@@ -274,7 +312,7 @@ fn paired(input: &StatusInput<'_>) -> Condition {
     condition(input, kind, status, reason, missing.join(" "))
 }
 
-fn redundant(input: &StatusInput<'_>) -> Condition {
+fn in_sync(input: &StatusInput<'_>) -> Condition {
     let wanted = |state: &GroupState<'_>| match state.spec.kind {
         GroupKind::Member | GroupKind::Hub => usize::from(state.spec.replicas),
         GroupKind::Leaving | GroupKind::Removed => 0,

@@ -9,6 +9,8 @@ use tandem_api::{FleetStatus, InstanceName, ServiceName};
 use super::archive;
 use super::joining::hold_back_clients;
 use super::maintenance::{mark_fenced, unknown_fences};
+use super::relocation;
+use super::rollout::Rollout;
 use super::rollout::plan_rollout;
 use super::rw;
 use super::services::{ClientDrain, client_drain, plan_services, service_events};
@@ -65,9 +67,7 @@ fn plan_fleet(
         answers = answer_requests(fleet, &mut groups, observed, clock);
         plan_switchovers(fleet, &mut groups, &rollout, observed, clock);
     }
-    if groups.iter().any(|group| group.decision.claim.is_some()) {
-        rollout.replace = None;
-    }
+    rollout.replace = next_replacement(fleet, &groups, &rollout, observed, now_ms);
     if let Some(group) = rollout.vacate.and_then(|index| groups.get_mut(index)) {
         let what = "its replacement".into();
         let (cause, next) = (Cause::Outdated { what }, StepDownAction::MoveClients);
@@ -126,7 +126,7 @@ fn plan_fleet(
     Plan {
         instances,
         groups: finished
-            .map(|((state, steps), released)| finish(state, steps, released, fleet.pause))
+            .map(|((state, steps), released)| finish(fleet, state, steps, released, observed))
             .collect(),
         services,
         rw_ports: rw::ports(fleet, observed),
@@ -137,6 +137,23 @@ fn plan_fleet(
         requeue_after_ms: requeue_after_ms(fleet, &waits_for),
         waits_for,
         is_restore_settled,
+    }
+}
+
+/// Returns the step of the rollout, or else a move to a free node. Neither runs while a claim changes.
+fn next_replacement(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    rollout: &Rollout,
+    observed: &Observed,
+    now_ms: u64,
+) -> Option<Step> {
+    if groups.iter().any(|group| group.decision.claim.is_some()) {
+        None
+    } else if rollout.outdated.is_empty() {
+        relocation::of_exposed(fleet, groups, observed, now_ms)
+    } else {
+        rollout.replace.clone()
     }
 }
 
@@ -236,12 +253,17 @@ fn desired(groups: &[GroupState<'_>]) -> Vec<DesiredInstance> {
 }
 
 fn finish(
+    fleet: &Fleet,
     state: GroupState<'_>,
     steps: GroupSteps,
     released: Vec<InstanceName>,
-    pause: bool,
+    observed: &Observed,
 ) -> GroupPlan {
-    let decision = state.decision;
+    let (decision, pause) = (state.decision, fleet.pause);
+    let volumes = observed
+        .fresh_statuses(&state.instances, &fleet.timing)
+        .filter_map(|it| it.volume);
+    let short = volumes.filter(|it| it.free_bytes < it.total_bytes / 4);
     let plan = GroupPlan {
         group: state.spec.name.clone(),
         server_id: state.spec.server_id,
@@ -253,6 +275,7 @@ fn finish(
         merged: decision.merged,
         not_following: decision.not_following,
         paired: steps.unpaired.is_empty(),
+        wanted_volume_bytes: short.map(|it| it.total_bytes / 2 * 3).max(),
         released,
     };
     plan.assert_invariants(state.claim);

@@ -13,6 +13,7 @@ use super::obstacles::add_obstacles;
 use super::state::GroupState;
 use super::status_input::StatusInput;
 use crate::diagnosis::{trouble, why_silent};
+use crate::election::{ElectionInput, refusal};
 use crate::observed::{InstanceObservation, Observed, Process, is_writer};
 use crate::outcome::Waiting;
 use crate::timing::Timing;
@@ -143,6 +144,16 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
     if let Some(status) = seen.fresh_status(timing) {
         member.reason = restrictions(seen);
         member.lag_records = member.lag_records.max(input.backlog(status));
+        let is_primary = state.decision.state.primary() == Some(name);
+        if member.eligible
+            && !is_primary
+            && let Some(refused) = why_not_promoted(input, state, name)
+        {
+            member.eligible = false;
+            if member.reason.is_empty() {
+                member.reason = refused;
+            }
+        }
     } else {
         member.role = role_of_silent(seen, timing).into();
         member.writable = false;
@@ -152,6 +163,24 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
         member.epoch = claimed.map_or(member.epoch, |claim| claim.epoch);
     }
     member
+}
+
+/// Returns why an instance would not be promoted although its data is complete.
+fn why_not_promoted(
+    input: &StatusInput<'_>,
+    state: &GroupState<'_>,
+    name: &InstanceName,
+) -> Option<String> {
+    let electorate = state.claim.and_then(|it| it.electorate.as_ref());
+    let election = ElectionInput {
+        candidates: &[],
+        group: &state.participants,
+        server_id: state.spec.server_id,
+        holder: None,
+        passed: &[],
+        electorate: electorate.filter(|_| state.spec.is_quorum),
+    };
+    refusal(name, election, input.observed, &input.fleet.timing)
 }
 
 fn describe(member: &mut MemberStatus, status: &InstanceStatus, observed: &Observed) {
@@ -225,7 +254,7 @@ fn role_of_silent(seen: &InstanceObservation, timing: &Timing) -> &'static str {
         Process::Absent if seen.placement.fenced => "stopped",
         Process::Absent => "absent",
         Process::Exited { .. } => "exited",
-        Process::Running { .. } if !seen.has_answered() => "starting",
+        Process::Running { .. } if seen.is_starting(timing) => "starting",
         Process::Running { .. } if seen.silent_ms >= timing.hang_ms => "hung",
         Process::Running { .. } | Process::Unknown => "unknown",
     }

@@ -24,13 +24,12 @@ pub(super) struct StatusInput<'a> {
 }
 
 impl StatusInput<'_> {
-    /// Returns the number of records that an instance lacks while one of its links is down. It cannot know that itself.
+    /// Returns the number of records that an instance lacks while one of its links is down or stuck. It cannot know that itself.
     pub(super) fn backlog(&self, status: &InstanceStatus) -> u64 {
-        if status
-            .links
-            .iter()
-            .all(|link| link.state == LinkState::Streaming)
-        {
+        if status.links.iter().all(|link| {
+            link.state == LinkState::Streaming
+                && link.lag_ms < self.fleet.timing.idle_link_lost_ms()
+        }) {
             return 0;
         }
         let all = self

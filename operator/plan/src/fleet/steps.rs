@@ -7,6 +7,7 @@ use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
 use super::members::plan_members;
+use super::relocation;
 use super::reservations::lost_reservations;
 use super::specification::{DUPLICATION_KEY, Fleet, GroupKind};
 use super::state::GroupState;
@@ -114,6 +115,12 @@ pub(super) fn plan_group(
         }
     }
     non_disruptive.extend(plan_peers(fleet, groups, index, observed));
+    disruptive.extend(relocation::of_lost(
+        fleet,
+        group,
+        observed,
+        &mut steps.waits_for,
+    ));
     disruptive.extend(actions.replace.cloned());
     let left = group
         .decision
@@ -439,6 +446,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         | Step::Restart { .. }
         | Step::Stop { .. }
         | Step::Replace { .. }
+        | Step::Relocate { .. }
         | Step::Resize { .. } => lifecycle::event(step, observed),
     }
 }

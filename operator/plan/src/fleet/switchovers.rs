@@ -1,9 +1,10 @@
-//! Decides which primaries switch over: on request, because of their node, after a scale-down, or for an update. At
+//! Decides which primaries switch over: on request, because of their node or disk, after a scale-down, or for an update. At
 //! most one group switches at a time, and a blocked switchover is reported.
 
 use std::collections::BTreeSet;
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::status::InstanceStatus;
 
 use super::health::health_problems;
 use super::phrases;
@@ -17,6 +18,7 @@ use crate::election::Candidate;
 use crate::events::{Event, Reason};
 use crate::group::{Blocked, Clock, Switchover, switch_over};
 use crate::observed::Observed;
+use crate::observed::defect;
 use crate::outcome::Waiting;
 use crate::placement::Placement;
 use crate::request::{Reply, Request, RequestKind, Target};
@@ -227,6 +229,19 @@ fn no_such_slot(groups: &[GroupState<'_>], wanted: &GroupName) -> String {
     format!("there is no slot {wanted}; use {names}")
 }
 
+/// Free space that is enough for a new primary on a volume of any size.
+const ROOM_BYTES: u64 = 256 << 20;
+
+/// Objects to a replica that would soon have to hand back the role of a primary with a defect.
+fn lacks_room(status: &InstanceStatus, cause: &Cause) -> Option<&'static str> {
+    let volume = status
+        .volume
+        .as_ref()
+        .filter(|_| matches!(cause, Cause::Defect { .. }))?;
+    (volume.free_bytes < (volume.total_bytes / 8).min(ROOM_BYTES))
+        .then_some("has an almost full volume")
+}
+
 /// Returns the candidates for a switchover of the group at `index`, and why other instances are not.
 fn candidates(
     groups: &[GroupState<'_>],
@@ -270,6 +285,12 @@ fn candidates(
             Some("is fenced".to_string())
         } else if !is_forced && !group.decision.followers.contains(name) {
             Some("has not caught up with the master".to_string())
+        } else if let Some(defect) = observed
+            .fresh_status(name, clock.timing)
+            .and_then(|status| defect(status).or_else(|| lacks_room(status, &wanted.cause)))
+            .filter(|_| !is_forced)
+        {
+            Some(defect.to_string())
         } else if let Some(going) = going {
             Some(format!("must leave its node too: {going}"))
         } else if !matches!(wanted.cause, Cause::Requested)
@@ -344,6 +365,22 @@ fn plan_step_down(
             },
             // Spreading is optional, so the lack of a candidate is not reported.
             Err(_) if matches!(cause, Cause::Together { .. }) => return None,
+            // The condition `Ready` reports the defect. Another master can still take the clients.
+            Err(_) if matches!(cause, Cause::Defect { .. }) => {
+                let is_sound = |other: &GroupState<'_>| {
+                    let primary = other
+                        .decision
+                        .state
+                        .serving()
+                        .filter(|_| other.takes_clients);
+                    let status = primary.and_then(|it| observed.fresh_status(it, clock.timing));
+                    status.is_some_and(|it| defect(it).is_none())
+                };
+                groups
+                    .iter()
+                    .any(is_sound)
+                    .then_some(StepDownAction::MoveClients)?
+            }
             Err(why) => {
                 let blocked = Blocked::new("NoSwitchoverCandidate", why.clone());
                 StepDownAction::Blocked(Waiting::new(what, why), blocked)
@@ -370,6 +407,14 @@ fn step_down_cause(
     let placement = &observed.instances.get(primary)?.placement;
     if let Some(why) = placement.leaving_reason() {
         return Some(Cause::Leaving { why: why.into() });
+    }
+    let found = observed
+        .fresh_status(primary, clock.timing)
+        .and_then(defect);
+    if let Some(found) = found.filter(|_| !fleet.maintenance.pause_failover) {
+        return Some(Cause::Defect {
+            why: format!("it {found}"),
+        });
     }
     if let Some((at, cause)) = &rollout.switch_over
         && *at == index

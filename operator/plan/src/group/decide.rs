@@ -2,6 +2,7 @@
 
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::Role;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::failover::{
@@ -70,7 +71,10 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
                     decision.blocked = Some(blocked);
                     decision
                 }
-                PromotionTimeout::NotExpired => suspect(claim, &missing, &witnesses),
+                PromotionTimeout::NotExpired => Decision {
+                    repairs: enlist_witnesses(group, claim, observed, clock),
+                    ..suspect(claim, &missing, &witnesses)
+                },
             }
         }
         Verdict::Dead(cause) => {
@@ -99,6 +103,30 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
             elect_primary(group, Some(claim), vacancy, observed, clock)
         }
     }
+}
+
+/// Points the instances without a role at a silent primary. Only a link lets them vote on it.
+fn enlist_witnesses(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Vec<Step> {
+    let is_idle = |name: &&InstanceName| {
+        let status = observed.fresh_status(name, clock.timing);
+        status.is_some_and(|it| it.role == Role::Waiting && it.epoch <= claim.epoch)
+    };
+    let follow = |name: &InstanceName| Step::Follow {
+        instance: name.clone(),
+        epoch: claim.epoch,
+        primary: claim.instance.clone(),
+    };
+    let others = group
+        .instances
+        .iter()
+        .filter(|name| **name != claim.instance);
+    let others = others.filter(|_| was_promoted(group, claim, observed));
+    others.filter(is_idle).map(follow).collect()
 }
 
 fn suspect(claim: &Claim, missing: &str, witnesses: &[Witness]) -> Decision {
@@ -243,7 +271,8 @@ fn continue_promotion(
     // Voters may have lost their volumes since the election. Another one finds a better candidate, or says why not.
     let answering = observed.fresh_statuses(group.instances, clock.timing);
     let has_voters = (claim.electorate.as_ref()).is_none_or(|it| it.admits(status, answering));
-    if status.epoch < claim.epoch && status.eligible && has_voters && !was_used && !is_outdated {
+    if status.epoch < claim.epoch && status.is_complete() && has_voters && !was_used && !is_outdated
+    {
         let mut decision = Decision::in_state(opening);
         decision.disruptive = Some(next_promotion_step(group, claim, observed, clock));
         return decision;

@@ -1,5 +1,6 @@
 //! Keeps the other instances of a group replicating from its primary.
 
+use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
@@ -10,6 +11,7 @@ use crate::observed::{Observed, is_writer, link_to};
 use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::Step;
+use crate::timing::BOOT_TIMEOUT_FACTOR;
 
 /// Points all reachable replicas at the primary, and fences any former primary.
 pub(super) fn reconcile_replicas(
@@ -46,6 +48,29 @@ pub(super) fn reconcile_replicas(
             if must_vote && status.ballot().synced.epoch < claim.epoch {
                 state = ReplicaState::CatchingUp("it does not vote yet".into());
             }
+            let stalled_ms = stalled_ms(status, primary, observed, clock);
+            let is_hung = observed
+                .instances
+                .get(name)
+                .is_some_and(|it| it.has_hung_disk(clock.timing));
+            if status.damage.is_some() {
+                state = ReplicaState::CatchingUp(
+                    "a data file is damaged, and it waits for a full resync".into(),
+                );
+            } else if is_hung || stalled_ms >= clock.timing.link_silent_ms() {
+                state = ReplicaState::CatchingUp("it stores no records".into());
+            }
+            if stalled_ms >= clock.timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR
+                && !status.volume_full
+            {
+                let (instance, reason) = (
+                    name.clone(),
+                    format!("no record applied for {stalled_ms} ms"),
+                );
+                decision
+                    .disruptive
+                    .get_or_insert(Step::Restart { instance, reason });
+            }
         }
         match state {
             ReplicaState::Streaming => decision.followers.push(name.clone()),
@@ -68,6 +93,20 @@ pub(super) fn reconcile_replicas(
     reconcile_voters(group, (claim, &streaming), &mut decision, observed, clock);
     decision.merged = merged_followers(group, &decision, observed, clock);
     decision
+}
+
+/// Returns for how long a replica has taken in none of the records that the primary has for it.
+fn stalled_ms(
+    replica: &InstanceStatus,
+    primary: &InstanceName,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> u64 {
+    let primary = observed.fresh_status(primary, clock.timing);
+    let links = primary.iter().flat_map(|it| &it.receivers);
+    let links =
+        links.filter(|it| it.kind == LinkKind::Replica && it.instance_id == replica.instance_id);
+    links.map(|it| it.stalled_ms).min().unwrap_or(0)
 }
 
 enum ReplicaState {

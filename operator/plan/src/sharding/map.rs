@@ -100,12 +100,34 @@ fn may_change(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
     !wanted.template.is_paused() && map.shards.keys().all(has_confirmed)
 }
 
-/// Whether all shards of a map have answered, and none has a newer one. Only then may a shard without a map get it:
-/// with an outdated one, it would serve partitions that have left an earlier shard of its number.
-pub fn is_newest(map: &Map, seen: &SeenShards) -> bool {
-    let epoch = |number| seen.get(number).and_then(SeenShard::epoch);
-    let mut listed = map.shards.keys();
-    listed.all(|number| epoch(number).is_some_and(|it| it <= map.epoch))
+/// Returns the shards without a map that may get this one. All shards must have answered, and none may have a newer
+/// map: with an outdated one, a shard would serve partitions that have left an earlier shard of its number.
+pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeSet<u32> {
+    let epoch = |number: &u32| seen.get(number).and_then(SeenShard::epoch);
+    let is_newest = |map: &&Map| {
+        map.shards
+            .keys()
+            .all(|number| epoch(number).is_some_and(|it| it <= map.epoch))
+    };
+    let Some(map) = plan
+        .map
+        .as_ref()
+        .filter(is_newest)
+        .filter(|_| plan.conflict.is_none())
+    else {
+        return BTreeSet::new();
+    };
+    let is_accepted = wanted.accept_loss_at_epoch == Some(map.epoch);
+    let may_begin = |number: &&u32| {
+        epoch(number) == Some(0) && (is_accepted || !has_lost_data(map, seen, **number))
+    };
+    map.shards.keys().filter(may_begin).copied().collect()
+}
+
+/// Whether a shard has partitions but no map, which it stores with its data. Every shard has confirmed the first map
+/// before there is a second, and a new one confirms a map before it gets a partition.
+pub(super) fn has_lost_data(map: &Map, seen: &SeenShards, shard: u32) -> bool {
+    map.epoch > 1 && is_used(map, shard) && seen.get(&shard).and_then(SeenShard::epoch) == Some(0)
 }
 
 /// Whether a shard owns or receives a partition.
@@ -161,7 +183,9 @@ fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
                 || !leftovers(seen, *number).is_empty()
         });
     }
-    map.epoch += u64::from(map != *current);
+    // A later epoch shows that all shards have had data, and that an accepted loss is over.
+    let is_used_up = current.epoch == 1 || wanted.accept_loss_at_epoch == Some(current.epoch);
+    map.epoch += u64::from(map != *current || is_used_up);
     map
 }
 
@@ -200,7 +224,10 @@ fn start_move(wanted: &Sharding, map: &mut Map, seen: &SeenShards) -> bool {
     let idle: Vec<(i64, u32)> = idle
         .map(|shard| (surplus(wanted, map, shard), shard))
         .collect();
-    let (Some(&(1.., from)), Some(&(..0, to))) = (idle.iter().max(), idle.iter().min()) else {
+    let is_reachable = |(_, shard): &&(i64, u32)| seen.get(shard).is_some_and(|it| !it.is_unnamed);
+    let (Some(&(1.., from)), Some(&(..0, to))) =
+        (idle.iter().max(), idle.iter().filter(is_reachable).min())
+    else {
         return false;
     };
     let can_arrive = |number: &u32| !leftovers(seen, to).contains(number);

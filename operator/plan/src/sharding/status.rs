@@ -1,11 +1,14 @@
 //! The status of a `ShardedCluster`.
 
 use tandem_api::condition::rfc3339;
+use tandem_api::instances::BackupStatus;
 use tandem_api::instances::RestoreFrom;
 use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::Map;
 
+use super::SeenShard;
+use super::map::has_lost_data;
 use super::map::{MapPlan, is_used, surplus};
 use super::{SeenShards, Sharding};
 use crate::duplication::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};
@@ -56,6 +59,16 @@ pub fn status(
             balanced(wanted, plan, seen, (&moves, moves_left)),
         ),
     ];
+    for kind in ["Writable", "Redundant"] {
+        conditions.push(condition(kind, of_all(wanted, plan, seen, kind)));
+    }
+    let backed_up = seen
+        .get(&0)
+        .and_then(|it| it.condition(BackupStatus::CONDITION));
+    conditions.extend(backed_up.map(|it| Condition {
+        observed_generation: wanted.generation,
+        ..it.clone()
+    }));
     conditions.extend(restored(wanted, seen).map(|it| condition(RestoreFrom::CONDITION, it)));
     ShardedClusterStatus {
         conditions,
@@ -109,13 +122,76 @@ fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
 fn trouble(wanted: &Sharding, seen: &SeenShards, number: u32) -> Option<String> {
     let name = wanted.shard_name(number);
     let Some(shard) = seen.get(&number).filter(|it| it.is_ready) else {
-        return Some(format!("{name} is not ready; see its status"));
+        let ready = seen.get(&number).and_then(|it| it.condition("Ready"));
+        let why = ready
+            .filter(|it| it.status != ConditionStatus::True)
+            .map(|it| format!(": {}", it.message));
+        return Some(format!("{name} is not ready{}", why.unwrap_or_default()));
     };
     match (&shard.error, shard.epoch()) {
         (Some(error), _) => Some(format!("{name}: {error}")),
         (None, None | Some(0)) => Some(format!("{name} has no map yet")),
         (None, Some(_)) => None,
     }
+}
+
+/// Joins the problems of some shards, and counts the others.
+fn listed(problems: &[String]) -> String {
+    const LISTED_MAX: usize = 3;
+    let first = problems
+        .iter()
+        .take(LISTED_MAX)
+        .map(|it| it.trim_end_matches('.').to_owned());
+    let more = problems.len().saturating_sub(LISTED_MAX);
+    let rest = (more > 0).then(|| format!("and {more} more"));
+    first.chain(rest).collect::<Vec<_>>().join("; ")
+}
+
+/// Returns the shards that have partitions.
+fn in_use(plan: &MapPlan) -> impl Iterator<Item = u32> {
+    let is_needed = |number: &u32| plan.map.as_ref().is_none_or(|map| is_used(map, *number));
+    plan.shards.iter().copied().filter(is_needed)
+}
+
+/// Returns the verdict if shards have lost their data.
+fn lost(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> Option<Verdict<'static>> {
+    let map = plan.map.as_ref()?;
+    let lost = in_use(plan).filter(|it| has_lost_data(map, seen, *it));
+    let names: Vec<String> = lost.map(|it| wanted.shard_name(it)).collect();
+    let message = format!(
+        "the data of {} is gone, and its partitions are not served. Restore its volumes, or give the keys up: kubectl \
+         patch shc {} --type merge -p '{{\"spec\":{{\"acceptLossAtEpoch\":{}}}}}'",
+        names.join(", "),
+        wanted.name,
+        map.epoch
+    );
+    (!names.is_empty()).then_some((false, "DataLost", message))
+}
+
+/// Returns whether all shards with partitions have a condition.
+fn of_all<'a>(wanted: &Sharding, plan: &MapPlan, seen: &'a SeenShards, kind: &str) -> Verdict<'a> {
+    let failing = in_use(plan).filter_map(|number| {
+        let (name, shard) = (wanted.shard_name(number), seen.get(&number));
+        match shard.and_then(|it| it.condition(kind)) {
+            Some(it) if it.status != ConditionStatus::True => {
+                Some((it.reason.as_str(), format!("{name}: {}", it.message)))
+            }
+            Some(_) if shard.and_then(SeenShard::epoch) > Some(0) => None,
+            _ => Some((
+                "ShardNotReady",
+                format!("{name} does not serve its partitions"),
+            )),
+        }
+    });
+    let (reasons, problems): (Vec<&str>, Vec<String>) = failing.unzip();
+    let verdict = || {
+        (
+            reasons.is_empty(),
+            *reasons.first().unwrap_or(&"AllShards"),
+            listed(&problems),
+        )
+    };
+    lost(wanted, plan, seen).unwrap_or_else(verdict)
 }
 
 /// Returns the verdict of the first shard whose restore is not complete, or `None` if no shard restores.
@@ -149,13 +225,14 @@ fn ready<'a>(
     if let Some(conflict) = &plan.conflict {
         return (false, "Conflict", conflict.clone());
     }
-    let is_needed = |number: &&u32| {
-        let map = plan.map.as_ref();
-        map.is_none_or(|map| is_used(map, **number))
-    };
-    let mut needed = plan.shards.iter().filter(is_needed);
-    if let Some(trouble) = needed.find_map(|it| trouble(wanted, seen, *it)) {
-        return (false, "ShardNotReady", trouble);
+    if let Some(lost) = lost(wanted, plan, seen) {
+        return lost;
+    }
+    let troubles: Vec<String> = in_use(plan)
+        .filter_map(|it| trouble(wanted, seen, it))
+        .collect();
+    if !troubles.is_empty() {
+        return (false, "ShardNotReady", listed(&troubles));
     }
     if plan.map.is_none() {
         return (false, "ShardNotReady", "the map is not stored yet".into());
@@ -178,6 +255,17 @@ fn balanced(
     }
     let mut all = plan.shards.iter();
     let is_exact = seen.keys().copied().eq(0..wanted.shards);
+    let unnamed = seen.range(..wanted.shards).find(|(_, it)| it.is_unnamed);
+    if let Some((_, shard)) = unnamed.filter(|_| moves.is_empty() && moves_left > 0) {
+        let host = &shard.addresses.primary.host;
+        return (
+            false,
+            "NotInCertificate",
+            format!(
+                "clients would refuse {host}; add that name to the certificate in tls.secretName"
+            ),
+        );
+    }
     match (moves.first(), all.find_map(|it| trouble(wanted, seen, *it))) {
         _ if moves_left > 0 && wanted.template.is_paused() => (
             false,

@@ -21,6 +21,8 @@ pub struct Sharding {
     pub partitions: u32,
     /// The specification of each shard.
     pub template: ShardSpec,
+    /// The epoch of the map at which shards without data may serve their partitions empty.
+    pub accept_loss_at_epoch: Option<u64>,
 }
 
 /// The specification of a shard.
@@ -95,6 +97,7 @@ impl Sharding {
             generation: meta.generation.unwrap_or_default(),
             shards: spec.shards.into(),
             partitions: spec.partitions.into(),
+            accept_loss_at_epoch: spec.accept_loss_at_epoch,
             template,
         })
     }

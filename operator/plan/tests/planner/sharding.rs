@@ -2,11 +2,12 @@
 
 mod world;
 
+use std::collections::BTreeSet;
 use std::panic::catch_unwind;
 
 use serde_json::json;
 use tandem_api::{Condition, ConditionStatus};
-use tandem_plan::sharding::{events, is_ready, plan, status};
+use tandem_plan::sharding::{events, is_ready, newcomers, plan, status};
 
 use world::{World, sharding};
 
@@ -107,7 +108,7 @@ fn the_volumes_of_another_cluster_stop_the_growth_until_it_is_undone() {
     );
     world.wanted.shards = 1;
     world.settle();
-    assert_eq!(world.history.len(), 1);
+    assert_eq!(world.history.len(), 2);
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn nothing_moves_while_the_template_is_paused() {
     let spec = json!({"shards": 1, "partitions": 4, "template": {"singleMaster": {"pause": true}}});
     world.wanted = sharding(spec).unwrap();
     assert_eq!(world.round().conditions[1].reason, "Paused");
-    assert_eq!(world.history.len(), 1);
+    assert_eq!(world.history.len(), 2);
 }
 
 #[test]
@@ -163,7 +164,7 @@ fn a_template_with_what_shards_cannot_do_is_refused() {
 /// Returns a condition of a cluster whose two shards have it with these values and reasons.
 fn combined(kind: &str, of_shards: [(bool, &str); 2]) -> String {
     let mut world = settled(2, 4);
-    let mut seen = world.exchange(true);
+    let mut seen = world.exchange(&BTreeSet::new());
     for (shard, (holds, reason)) in seen.values_mut().zip(of_shards) {
         shard.conditions.push(Condition {
             kind: kind.into(),
@@ -208,6 +209,58 @@ fn a_cluster_reports_the_writer_that_its_first_shard_knows() {
     );
     assert_eq!(
         combined("Ready", [elsewhere, (false, "NoMaster")]),
-        "False ShardNotReady: sc-1 is not ready; see its status"
+        "False ShardNotReady: sc-1 is not ready: why"
     );
+}
+
+#[test]
+fn a_shard_without_its_data_gets_no_map_until_that_loss_is_accepted() {
+    let mut world = settled(2, 4);
+    let mut seen = world.exchange(&BTreeSet::new());
+    seen.get_mut(&1)
+        .unwrap()
+        .status
+        .as_mut()
+        .unwrap()
+        .assignment = None;
+    let epoch = world.stored.as_ref().unwrap().epoch;
+    for stored in [world.stored.as_ref(), None] {
+        let planned = plan(&world.wanted, stored, &seen);
+        assert!(newcomers(&world.wanted, &planned, &seen).is_empty());
+        let ready = &status(&world.wanted, &planned, &seen, (&[], 0)).conditions[0];
+        assert_eq!(ready.reason, "DataLost");
+        assert!(
+            ready
+                .message
+                .contains(&format!("\"acceptLossAtEpoch\":{epoch}"))
+        );
+    }
+
+    world.wanted.accept_loss_at_epoch = Some(epoch);
+    let accepted = |world: &World| {
+        newcomers(
+            &world.wanted,
+            &plan(&world.wanted, world.stored.as_ref(), &seen),
+            &seen,
+        )
+    };
+    assert_eq!(accepted(&world), [1].into());
+    world.settle();
+    assert!(
+        accepted(&world).is_empty(),
+        "the decision applies only once"
+    );
+}
+
+#[test]
+fn no_partition_moves_to_a_shard_that_the_certificate_lacks() {
+    let mut world = settled(2, 6);
+    (world.wanted.shards, world.shard(2).is_unnamed) = (3, true);
+    let status = (0..20).map(|_| world.round()).last().unwrap();
+    assert_eq!(
+        (world.moves(), &*status.conditions[1].reason),
+        (0, "NotInCertificate")
+    );
+    world.shard(2).is_unnamed = false;
+    world.settle();
 }

@@ -12,6 +12,7 @@ mod disruptions;
 mod duplication;
 mod failover;
 mod fixture;
+mod healing;
 mod hub;
 mod maintenance;
 mod messages;

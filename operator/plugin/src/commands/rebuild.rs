@@ -2,11 +2,14 @@
 //! the permissions of the user, because the operator has none for that.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use tandem_api::hub_cluster::HUB;
 use tandem_api::instances::MemberStatus;
+use tandem_api::instances::SyncMode;
 use tandem_api::{FleetStatus, InstanceName};
 use tandem_kubernetes::names;
 use tandem_operator_core::view;
 use tandem_plan::report::Phase;
+use tandem_proto::status::quorum::majority_of;
 
 use super::maintenance::{fence, is_in_service, running, unfence, wait};
 use super::request::known;
@@ -25,7 +28,8 @@ pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
     running(&object)?;
     known(instance.as_str(), None, &object.spec, before)?;
     check_copy(before, instance, force)?;
-    if !force && !is_in_service(before, instance.as_str()) {
+    if !force && !is_in_service(before, instance.as_str()) && !has_quorum_without(before, instance)
+    {
         return Err(may_lose(instance, "it is not replicating"));
     }
     check_not_awaited(before, instance)?;
@@ -37,13 +41,16 @@ pub(crate) async fn run(cluster: &Cluster, target: &OfInstance, force: bool) -> 
             return Err(Error::NoOperator(since));
         }
         check_copy(&snapshot.status, instance, force)?;
-        if !force && !has_handed_over(before, &snapshot, instance) {
+        if !force
+            && !has_handed_over(before, &snapshot, instance)
+            && !has_quorum_without(&snapshot.status, instance)
+        {
             return Err(may_lose(
                 instance,
                 "the new master was not seen to merge its last writes",
             ));
         }
-        delete_volume(cluster, target).await
+        delete_volume(cluster, target, volume_of(&snapshot.status, instance)).await
     };
     deleting.await.inspect_err(|_| {
         view::complain(&format!(
@@ -127,6 +134,31 @@ fn has_handed_over(before: &FleetStatus, now: &Snapshot, instance: &InstanceName
     }
 }
 
+/// Whether a majority of the group is in service without this instance. It then has every acknowledged write.
+fn has_quorum_without(status: &FleetStatus, instance: &InstanceName) -> bool {
+    let group = || {
+        status
+            .members
+            .iter()
+            .filter(|it| it.slot == instance.group())
+    };
+    let others = group().filter(|it| {
+        it.name != instance.as_str() && it.eligible && is_in_service(status, &it.name)
+    });
+    status.sync_mode == Some(SyncMode::Quorum)
+        && instance.group() != HUB
+        && !status.is_master(instance.as_str())
+        && others.count() >= majority_of(group().count())
+}
+
+/// Returns the name of the claim that an instance uses.
+pub(super) fn volume_of(status: &FleetStatus, instance: &InstanceName) -> String {
+    let named = status
+        .member(instance.as_str())
+        .and_then(|it| it.volume.clone());
+    named.unwrap_or_else(|| names::volume(instance))
+}
+
 fn may_lose(instance: &InstanceName, why: &str) -> Error {
     Error::invalid(
         format!("the volume of {instance} may hold writes that no other instance has: {why}"),
@@ -134,8 +166,7 @@ fn may_lose(instance: &InstanceName, why: &str) -> Error {
     )
 }
 
-async fn delete_volume(cluster: &Cluster, target: &OfInstance) -> Result<(), Error> {
-    let name = names::volume(&target.instance);
+async fn delete_volume(cluster: &Cluster, target: &OfInstance, name: String) -> Result<(), Error> {
     let get = async || {
         let found = cluster.api::<PersistentVolumeClaim>().get_opt(&name).await;
         found.map_err(Error::api(format!("get persistentvolumeclaims/{name}")))

@@ -14,7 +14,7 @@ use kube::{Api, ResourceExt as _};
 use serde::Serialize;
 use serde_json::Value;
 use tandem_api::{Duplication, InstanceName, ShardedCluster, labels};
-use tandem_kubernetes::names::{self, CONTAINER};
+use tandem_kubernetes::names::CONTAINER;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
 use tandem_operator_core::resource::{kinds, yaml};
@@ -159,7 +159,12 @@ impl Report<'_> {
         self.passwords.extend(access.passwords.clone());
         let members = snapshot.status.members.iter();
         for instance in members.filter_map(|member| InstanceName::parse(&member.name).ok()) {
-            self.add_instance(&instance, &access).await;
+            self.add_instance(
+                &instance,
+                &super::rebuild::volume_of(&snapshot.status, &instance),
+                &access,
+            )
+            .await;
         }
         if self
             .operators
@@ -174,7 +179,7 @@ impl Report<'_> {
         Ok(())
     }
 
-    async fn add_instance(&mut self, instance: &InstanceName, access: &Access) {
+    async fn add_instance(&mut self, instance: &InstanceName, claim: &str, access: &Access) {
         let (cluster, pods, name) = (self.cluster, self.cluster.pods(), instance.as_str());
         let pod = async {
             yaml(
@@ -186,7 +191,7 @@ impl Report<'_> {
             )
         };
         self.add(&format!("{name}: pod"), pod).await;
-        let volume = async { yaml(&cluster.volume(&names::volume(instance)).await?.status) };
+        let volume = async { yaml(&cluster.volume(claim).await?.status) };
         self.add(&format!("{name}: volume"), volume).await;
         let answers = async {
             let mut tunnel = Tunnel::open(&pods, name, access).await?;

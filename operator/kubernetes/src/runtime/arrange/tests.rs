@@ -35,6 +35,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
         followers: Vec::new(),
         merged: BTreeMap::new(),
         not_following: Vec::new(),
+        wanted_volume_bytes: None,
         paired: true,
         released: released.iter().map(|released| name(released)).collect(),
     }

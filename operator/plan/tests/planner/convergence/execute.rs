@@ -162,6 +162,7 @@ impl World {
             | Step::ForwardRw { .. }
             | Step::Start { .. }
             | Step::Restart { .. }
+            | Step::Relocate { .. }
             | Step::Resize { .. }
             | Step::Replace { .. }
             | Step::Configure { .. }

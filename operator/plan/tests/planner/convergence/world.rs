@@ -480,6 +480,8 @@ impl World {
             members: instance.members.clone(),
             last_sync_age_ms: 0,
             poisoned: false,
+            damage: None,
+            volume: None,
             volume_full: false,
             clock_skew_ms: 0,
             memory_bytes: 0,

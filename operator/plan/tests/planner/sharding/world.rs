@@ -2,13 +2,13 @@
 
 #![expect(clippy::unwrap_used, reason = "an error fails the test")]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use fastrand::Rng;
 use serde_json::json;
 use tandem_api::ShardedCluster;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
-use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, is_newest, plan, status};
+use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, newcomers, plan, status};
 use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, Map, Partition, ShardStatus};
 
 /// Validates a specification.
@@ -23,6 +23,7 @@ pub(super) fn sharding(spec: serde_json::Value) -> Result<Sharding, String> {
 pub(super) struct Shard {
     pub(super) exists: bool,
     pub(super) is_down: bool,
+    pub(super) is_unnamed: bool,
     pub(super) assignment: Option<Assignment>,
     /// The partitions on its disks, each with the number and the target of the last move in its log.
     copies: BTreeMap<u32, (u32, u32)>,
@@ -112,13 +113,13 @@ impl World {
         self.shards.entry(number).or_default()
     }
 
-    pub(super) fn exchange(&mut self, is_newest: bool) -> SeenShards {
+    pub(super) fn exchange(&mut self, newcomers: &BTreeSet<u32>) -> SeenShards {
         let mut all = SeenShards::new();
         for (&number, shard) in self.shards.iter_mut().filter(|(_, it)| it.exists) {
             let seen: &mut SeenShard = all.entry(number).or_default();
             (seen.addresses.primary.host, seen.addresses.primary.port) =
                 (format!("sc-{number}"), 6379);
-            seen.is_ready = !shard.is_down;
+            (seen.is_ready, seen.is_unnamed) = (!shard.is_down, shard.is_unnamed);
             if shard.is_down || self.rng.f32() < self.mishap {
                 continue;
             }
@@ -126,7 +127,7 @@ impl World {
                 .stored
                 .as_ref()
                 .filter(|it| it.shards.contains_key(&number))
-                .filter(|_| is_newest || shard.assignment.is_some())
+                .filter(|_| newcomers.contains(&number) || shard.assignment.is_some())
             {
                 shard.assign(number, map);
             }
@@ -143,7 +144,7 @@ impl World {
 
     /// Runs one round of the operator, and lets the shards work. Returns the status.
     pub(super) fn round(&mut self) -> ShardedClusterStatus {
-        let seen = self.exchange(false);
+        let seen = self.exchange(&BTreeSet::new());
         let plan = plan(&self.wanted, self.stored.as_ref(), &seen);
         if let Some(map) = plan.map.as_ref().filter(|_| plan.map != self.stored) {
             assert!(map.is_valid(), "{map:?}");
@@ -152,8 +153,8 @@ impl World {
             self.stored = Some(map.clone());
         }
         if self.rng.f32() >= self.mishap {
-            if let Some(map) = &plan.map {
-                self.exchange(plan.conflict.is_none() && is_newest(map, &seen));
+            if plan.map.is_some() {
+                self.exchange(&newcomers(&self.wanted, &plan, &seen));
             }
             for number in &plan.shards {
                 self.shard(*number).exists = true;
@@ -235,8 +236,12 @@ impl World {
     /// Runs until the cluster is balanced, and checks the result.
     pub(super) fn settle(&mut self) {
         let is_settled = (0..400).any(|_| {
-            let conditions = self.round().conditions;
-            conditions.iter().all(|it| it.status.as_str() == "True")
+            let status = self.round();
+            let mut awaited = status
+                .conditions
+                .iter()
+                .filter(|it| ["Ready", "Balanced"].contains(&&*it.kind));
+            awaited.all(|it| it.status.as_str() == "True") && status.map_epoch > 1
         });
         assert!(is_settled, "{:?}", self.round());
         let (

@@ -167,14 +167,14 @@ fn a_failed_fsync_causes_a_failover_without_a_vote() {
           claim epoch 1 => 2 dm-a-1
           witness operator: no contact for 20 ms
           candidate dm-a-1 own 9 total 9 chosen
-          candidate dm-a-0 own 9 total 9 not chosen: disk failed, an fsync returned an error
+          candidate dm-a-0 own 9 total 9 not chosen: disk failed
           step! promote dm-a-1 epoch 2 collecting from dm-a-0
         group b: serving dm-b-0 epoch 1
         service dm-a -> none
         service dm-b -> dm-b-0
         service dm-ro -> dm-b-1
         service dm-rw -> dm-b-0
-        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: disk failed, an fsync returned an error. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
+        event Warning FailoverStarted: dm-a-1 replaces dm-a-0 as the master of slot a, epoch 2. Cause: disk failed. Writes of the last 20 ms may be missing until the volume of dm-a-0 is back.
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
@@ -281,7 +281,7 @@ instances:
 }
 
 #[test]
-fn a_full_disk_moves_rw_without_a_promotion() {
+fn a_full_disk_moves_rw_if_the_replica_has_no_room_either() {
     expect![[r#"
         group a: serving dm-a-0 epoch 1
         group b: serving dm-b-0 epoch 1
@@ -296,7 +296,7 @@ fn a_full_disk_moves_rw_without_a_promotion() {
         "{HEALTHY_PAIR}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, volume_full: true}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
+  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, volume_full: true}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "

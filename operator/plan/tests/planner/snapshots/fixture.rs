@@ -21,15 +21,18 @@ use tandem_plan::claim::FailedPromotion;
 use tandem_plan::electorate::Electorate;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::observed::is_writer;
+use tandem_plan::placement::FreeNode;
 use tandem_plan::stalls::Allowance;
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Kind, Observed, Obstacle, Placement,
     Process, Request, Step, StepKey, VolumeIdentity,
 };
+use tandem_proto::status::quorum::{LeaderStatus, QuorumStatus, Term, Voters};
 use tandem_proto::status::{
     ArchiveStatus, DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus,
     ReservationStatus, Role, Route, RwStatus, VvRow,
 };
+use tandem_proto::status::{ReceiverStatus, VolumeStatus};
 
 const NOW_MS: u64 = 1_000_000_000;
 const RUNNING_MS: u64 = 60_000;
@@ -62,6 +65,9 @@ struct Fixture<S> {
     since_routed_ms: BTreeMap<InstanceName, u64>,
     #[serde(default)]
     obstacles: Vec<Obstacle>,
+    /// Nodes with room for slot `a`, each with its zone.
+    #[serde(default)]
+    free: BTreeMap<String, Option<String>>,
     /// The conditions that were published last.
     #[serde(default)]
     conditions: Vec<tandem_api::Condition>,
@@ -142,6 +148,13 @@ struct InstanceFixture {
     priority: u32,
     read_only: bool,
     poisoned: bool,
+    damage: Option<String>,
+    /// Free and total bytes of its volume.
+    volume: Option<(u64, u64)>,
+    /// Whether it is one of the three voters of a `SingleMaster`.
+    votes: bool,
+    /// A replica for which its records have been waiting, and for how long.
+    stalled: Option<(String, u64)>,
     volume_full: bool,
     /// Id of its data directory, if that was replaced.
     directory: Option<String>,
@@ -185,6 +198,10 @@ impl Default for InstanceFixture {
             priority: 100,
             read_only: false,
             poisoned: false,
+            damage: None,
+            volume: None,
+            votes: false,
+            stalled: None,
             volume_full: false,
             directory: None,
             clients_gone: None,
@@ -262,6 +279,15 @@ where
             })
             .collect(),
         services: fixture.services,
+        free_nodes: [(
+            GroupName::parse("a").expect("a name"),
+            fixture
+                .free
+                .into_iter()
+                .map(|(name, zone)| FreeNode { name, zone })
+                .collect(),
+        )]
+        .into(),
         attempts: fixture
             .attempts
             .into_iter()
@@ -372,6 +398,16 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
     }
 }
 
+fn row((server_id, high): (&u32, &u64)) -> VvRow {
+    VvRow {
+        server_id: *server_id,
+        epoch: 1,
+        incarnation: "0000000000000001".into(),
+        high: *high,
+        holes: Vec::new(),
+    }
+}
+
 fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
     let link = |kind, source: &InstanceName| LinkStatus {
         kind,
@@ -400,17 +436,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
                 .map(|source| link(LinkKind::Peer, source)),
         )
         .collect();
-    let version_vector = fixture
-        .holds
-        .iter()
-        .map(|(server_id, high)| VvRow {
-            server_id: *server_id,
-            epoch: 1,
-            incarnation: "0000000000000001".into(),
-            high: *high,
-            holes: Vec::new(),
-        })
-        .collect();
+    let version_vector = fixture.holds.iter().map(row).collect();
     InstanceStatus {
         format: 1,
         instance_id: fixture.directory.unwrap_or_else(|| name.to_string()),
@@ -428,7 +454,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         not_writable_reason: fixture
             .volume_full
             .then(|| "no space left for the log".into()),
-        eligible: fixture.not_eligible.is_none(),
+        eligible: fixture.not_eligible.is_none() && fixture.damage.is_none(),
         not_eligible_reason: fixture.not_eligible,
         priority: fixture.priority,
         now_ms: NOW_MS,
@@ -442,11 +468,18 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
             keys: 0,
         }],
         links,
-        receivers: Vec::new(),
+        receivers: fixture.stalled.into_iter().map(stalled_receiver).collect(),
         reservations: fixture.reservations,
         members: fixture.members,
         last_sync_age_ms: 0,
         poisoned: fixture.poisoned,
+        damage: fixture.damage,
+        volume: fixture
+            .volume
+            .map(|(free_bytes, total_bytes)| VolumeStatus {
+                free_bytes,
+                total_bytes,
+            }),
         volume_full: fixture.volume_full,
         clock_skew_ms: 0,
         memory_bytes: 0,
@@ -455,8 +488,47 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         siblings: fixture.siblings,
         hub: name.group() == "hub",
         can_vote: true,
-        quorum: None,
+        quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,
+    }
+}
+
+fn quorum(role: Role, epoch: u64) -> QuorumStatus {
+    let (term, ids) = (
+        Term { epoch, round: 0 },
+        ["sm-a-0", "sm-a-1", "sm-a-2"].map(String::from),
+    );
+    let leader = LeaderStatus {
+        voters: Voters {
+            version: 1,
+            current: ids.to_vec(),
+            earlier: Vec::new(),
+        },
+        in_sync: ids.into(),
+        has_lost_majority: false,
+    };
+    QuorumStatus {
+        promised: term,
+        synced: term,
+        is_doubtful: false,
+        leader: is_writer(role).then_some(leader),
+    }
+}
+
+fn stalled_receiver((instance_id, stalled_ms): (String, u64)) -> ReceiverStatus {
+    ReceiverStatus {
+        kind: LinkKind::Replica,
+        host: String::new(),
+        port: 0,
+        server_id: 1,
+        instance_id,
+        state: LinkState::Streaming,
+        lag_bytes: 1,
+        lag_records: 1,
+        last_ack_ms: 0,
+        last_durable_ms: stalled_ms,
+        echoes: 0,
+        stalled_ms,
     }
 }
 

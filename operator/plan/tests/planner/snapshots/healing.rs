@@ -1,0 +1,173 @@
+//! Lost and crowded nodes, damaged files, full volumes, and replicas that make no progress.
+
+use tandem_plan::fleet::FleetPlan;
+
+use super::disruptions::steps;
+use super::fixture::single_plan_of;
+
+const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
+
+/// Plans for three voters. `head` adds entries to the fixture, and the others add fields to the instances.
+fn voters(head: &str, [first, second, third]: [&str; 3]) -> FleetPlan {
+    let spec = if head.contains("spec:") {
+        ""
+    } else {
+        "spec: {}"
+    };
+    single_plan_of(&format!(
+        "
+{spec}
+{head}
+claims: {{a: {{epoch: 1, instance: sm-a-0, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+services: {{sm-rw: [sm-a-0], sm-ro: [sm-a-1, sm-a-2]}}
+instances:
+  sm-a-0: {{role: primary, epoch: 1, votes: true, members: [1], holds: {{1: 9}}{first}}}
+  sm-a-1: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 9}}{second}}}
+  sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}{third}}}
+"
+    ))
+}
+
+fn reason<'p>(plan: &'p FleetPlan, kind: &str) -> &'p str {
+    &plan.status.condition(kind).expect("a condition").reason
+}
+
+fn claimed(plan: &FleetPlan) -> Option<&str> {
+    Some(plan.groups[0].claim.as_ref()?.claim.instance.as_str())
+}
+
+#[test]
+fn a_voter_on_a_lost_node_gets_a_new_volume_when_the_time_is_up() {
+    let plan = voters("", ["", "", GONE]);
+    assert_eq!(steps(&plan), ["relocate sm-a-2 from the lost node n3"]);
+    assert_eq!(reason(&plan, "Ready"), "NodeLost");
+
+    let recent = GONE.replace("600000", "599999");
+    let never = "spec: {failover: {replaceLostAfterMs: 0}}";
+    for plan in [
+        voters("", ["", "", &recent]),
+        voters(never, ["", "", GONE]),
+        voters("", [", damage: bit", ", damage: bit", GONE]),
+    ] {
+        assert!(steps(&plan).is_empty(), "{plan}");
+    }
+}
+
+#[test]
+fn the_volume_of_a_lost_primary_in_async_mode_is_not_given_up() {
+    for (lost, is_replaced) in [
+        ("role: primary, epoch: 1, holds: {1: 9}", false),
+        ("never_answered: true", false),
+        ("role: replica, epoch: 2, holds: {1: 10}", false),
+        ("role: replica, epoch: 2, holds: {1: 9}", true),
+    ] {
+        let plan = single_plan_of(&format!(
+            "
+spec: {{replicas: 1}}
+claims: {{a: {{epoch: 2, instance: sm-a-1, from: sm-a-0}}}}
+instances:
+  sm-a-0: {{{lost}{GONE}}}
+  sm-a-1: {{role: primary, epoch: 2, members: [1], holds: {{1: 9}}}}
+"
+        ));
+        assert_eq!(!steps(&plan).is_empty(), is_replaced, "{plan}");
+        assert!(
+            plan.status
+                .condition("Ready")
+                .unwrap()
+                .message
+                .contains("rebuild --force")
+        );
+    }
+}
+
+#[test]
+fn a_majority_in_one_place_is_ready_but_not_redundant_until_a_replica_can_move() {
+    let placed = |free: &str, places: [(&str, &str); 3]| {
+        let fields =
+            places.map(|(node, zone)| format!(", placement: {{node: {node}, zone: {zone}}}"));
+        voters(
+            &format!("free: {{{free}}}"),
+            fields.each_ref().map(String::as_str),
+        )
+    };
+    let on_node = [("n1", "x"), ("n1", "x"), ("n2", "x")];
+    let in_zone = [("n1", "x"), ("n2", "y"), ("n3", "y")];
+    for (free, places, redundant, step) in [
+        ("n1: x, n2: x", on_node, "SharedNode", None),
+        (
+            "n1: x, n3: x",
+            on_node,
+            "SharedNode",
+            Some("relocate sm-a-1 from node n1"),
+        ),
+        ("n4: x", in_zone, "SharedZone", None),
+        (
+            "n4: z",
+            in_zone,
+            "SharedZone",
+            Some("relocate sm-a-2 from zone y"),
+        ),
+        (
+            "n4: z",
+            [("n1", "x"), ("n2", "x"), ("n3", "x")],
+            "ReplicasStream",
+            None,
+        ),
+    ] {
+        let plan = placed(free, places);
+        assert!(plan.status.holds("Ready"), "{plan}");
+        assert_eq!(reason(&plan, "Redundant"), redundant);
+        assert_eq!(steps(&plan), Vec::from_iter(step));
+    }
+}
+
+#[test]
+fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
+    for (defect, ready) in [
+        (", damage: bit", "DataDamaged"),
+        (", volume_full: true, volume: [0, 99]", "VolumeFull"),
+    ] {
+        assert_eq!(claimed(&voters("", [defect, defect, ""])), Some("sm-a-2"));
+        assert_eq!(
+            claimed(&voters("", [defect, defect, ", volume: [9, 99]"])),
+            None
+        );
+        let plan = voters("", [defect; 3]);
+        assert_eq!((claimed(&plan), reason(&plan, "Ready")), (None, ready));
+
+        let crashed = ", exited: 5";
+        assert_eq!(claimed(&voters("", [crashed, defect, ""])), Some("sm-a-2"));
+        assert_eq!(
+            claimed(&voters("", [crashed, defect, defect])),
+            Some("sm-a-1")
+        );
+    }
+}
+
+#[test]
+fn a_volume_with_less_than_a_quarter_free_should_grow_by_half() {
+    let wanted = |volume| voters("", ["", volume, ""]).groups[0].wanted_volume_bytes;
+    assert_eq!(wanted(", volume: [25, 100]"), None);
+    assert_eq!(wanted(", volume: [24, 100]"), Some(150));
+}
+
+#[test]
+fn a_replica_without_progress_is_not_in_sync_and_is_restarted_in_the_end() {
+    let stalled = |ms: u64| voters("", [&format!(", stalled: [sm-a-2, {ms}]"), "", ""]);
+    assert!(stalled(1_000).status.holds("Redundant"));
+    let plan = stalled(5_000);
+    assert!(
+        !plan.status.holds("Redundant") && steps(&plan).is_empty(),
+        "{plan}"
+    );
+    assert!(steps(&stalled(150_000))[0].starts_with("restart sm-a-2"));
+}
+
+#[test]
+fn an_instance_that_no_election_would_choose_is_not_shown_as_eligible() {
+    let plan = voters("", ["", ", priority: 0", ""]);
+    let eligible: Vec<bool> = plan.status.members.iter().map(|it| it.eligible).collect();
+    assert_eq!(eligible, [true, false, true]);
+    assert!(plan.status.members[1].reason.contains("replica-priority 0"));
+}
