@@ -49,4 +49,5 @@ pub use faults::Fault;
 pub use local::OnProcesses;
 pub use resharding::Resharding;
 pub use rounds::Rounds;
+pub use routed::tag_of;
 pub use runtime::{Direction, Runtime};

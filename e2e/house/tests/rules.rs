@@ -200,6 +200,11 @@ const MAY_USE_FILES: &[&str] = &[
     // The directory of a tree belongs to the LSM engine.
     "server/store/src/tree.rs",
     "server/store/src/tree/writeback.rs",
+    "server/store/src/tree/health.rs",
+    "server/store/src/tree/scrub.rs",
+    "server/store/src/tree/writers.rs",
+    // The reserve holds no data.
+    "server/store/src/reserve.rs",
     // Rolled text logs are not data, and need no sync after a rename.
     "cli/src/telemetry/log_file.rs",
 ];

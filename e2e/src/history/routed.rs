@@ -29,7 +29,7 @@ const PROGRESS: usize = 20;
 const LIMIT: Duration = Duration::from_mins(1);
 
 /// Returns a hash tag of a partition, in a cluster with `count` partitions.
-pub(super) fn tag_of(partition: u32, count: u32) -> String {
+pub fn tag_of(partition: u32, count: u32) -> String {
     let mut tags = (0..u32::MAX).map(|at| format!("{{{at}}}"));
     let tag = tags.find(|tag| partition_of(slot_of(tag.as_bytes()), count) == partition);
     tag.unwrap_or_default()

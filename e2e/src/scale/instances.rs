@@ -283,6 +283,8 @@ impl Instances {
             members: instance.members.clone(),
             last_sync_age_ms: 10,
             poisoned: false,
+            damage: None,
+            volume: None,
             volume_full: false,
             clock_skew_ms: 0,
             memory_bytes: 0,
@@ -346,6 +348,7 @@ impl Instances {
                         lag_records: 0,
                         last_ack_ms: 5,
                         last_durable_ms: 5,
+                        stalled_ms: 0,
                         echoes: 0,
                     })
             })

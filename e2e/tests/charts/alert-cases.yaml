@@ -55,10 +55,17 @@
   labels: '{namespace="shop", resource="bad"}'
 - alert: TandemResyncs
   series:
-    'tandem_full_resyncs_total{namespace="shop", pod="bad"}': 0x60 1 2 3x10
-    'tandem_full_resyncs_total{namespace="shop", pod="good"}': 0x60 1x10
+    'tandem_refills_total{namespace="shop", pod="bad"}': 0x60 1 2 3x10
+    'tandem_refills_total{namespace="shop", pod="good"}': 0x60 1x10
   silent: 60m
   fires: 65m
+  labels: '{namespace="shop", pod="bad"}'
+- alert: TandemDataDamaged
+  series:
+    'tandem_damaged{namespace="shop", pod="bad"}': 1x30
+    'tandem_damaged{namespace="shop", pod="good"}': 1 1 0x30
+  silent: 4m
+  fires: 5m
   labels: '{namespace="shop", pod="bad"}'
 - alert: TandemDataHoles
   series:

@@ -125,14 +125,15 @@ fn alerts_and_dashboard_use_metrics_that_exist() {
 
 #[test]
 fn causes_that_alerts_exclude_exist() {
-    let source = read("operator/plan/src/detection.rs");
+    let source = read("operator/plan/src/detection/cause.rs");
     for alert in alerts() {
         let expression = alert["expr"].as_str().unwrap();
         for part in expression.split("cause!~\"").skip(1) {
             for cause in part.split('"').next().unwrap().split('|') {
-                let mut letters = cause.chars();
-                let first = letters.next().unwrap().to_uppercase().to_string();
-                let variant = format!("    {first}{}", letters.as_str());
+                let words = cause
+                    .split('_')
+                    .map(|word| word[..1].to_uppercase() + &word[1..]);
+                let variant = format!("    {}", words.collect::<String>());
                 let is_cause = source.lines().any(|line| {
                     line.strip_prefix(&variant)
                         .is_some_and(|rest| rest.starts_with([' ', ',']))

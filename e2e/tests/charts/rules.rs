@@ -45,7 +45,8 @@ fn stated() -> Value {
 
 /// Cluster-wide permissions.
 fn of_nodes() -> Value {
-    json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]}])
+    json!([{"apiGroups": [""], "resources": ["nodes"], "verbs": ["get", "list", "watch"]},
+           {"apiGroups": [""], "resources": ["persistentvolumes"], "verbs": ["get"]}])
 }
 
 /// Permissions in the operator's own namespace.

@@ -26,6 +26,7 @@ mod history;
 mod hub;
 mod late;
 mod lose;
+mod lost_node;
 mod maintenance;
 mod measure;
 mod memory;

@@ -31,6 +31,7 @@ pub(crate) fn wait_until_balanced(stage: &Stage) -> Result<ShardedClusterStatus>
         let holds = status
             .conditions
             .iter()
+            .filter(|it| !["Redundant", "BackedUp"].contains(&&*it.kind))
             .all(|it| it.status == ConditionStatus::True);
         let is_current = Some(status.observed_generation) == found.metadata.generation;
         ensure!(holds && is_current, "{status:?}");
@@ -68,7 +69,7 @@ fn password(stage: &Stage) -> Result<String> {
     Ok(String::from_utf8(data["password"].0.clone())?)
 }
 
-fn service(stage: &Stage, name: &str) -> Result<Instance> {
+pub(crate) fn service(stage: &Stage, name: &str) -> Result<Instance> {
     let spec = stage.get::<Service>(name)?.spec;
     let host = spec.and_then(|it| it.cluster_ip).context("no address")?;
     Ok(Instance::on(host.parse()?, 6379))

@@ -4,6 +4,7 @@
 
 mod copy;
 mod disk;
+mod driver;
 mod duplication;
 mod hang;
 mod history;

@@ -38,6 +38,8 @@ impl Ledger {
             std::thread::sleep(left);
         }
         let mut connection = instance.connect()?;
+        // The replicas of a shard would redirect. Other instances refuse the command.
+        redis::cmd("READONLY").exec(&mut connection).ok();
         let mut wrong = Vec::new();
         self.check_strings(&mut connection, &mut wrong)?;
         self.check_fields(&mut connection, &mut wrong)?;

@@ -34,23 +34,24 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// The `number`-th step of a writer whose keys begin with `own`.
+    /// The `number`-th step of a writer whose keys begin with `own`. The counters share a hash tag at its start.
     pub(super) fn choose(own: &str, number: u64, ledger: &Ledger) -> Self {
         let round = number / STEPS;
         let key = |kind: char, count: u64| format!("{own}{kind}{}", round % count);
         let value = format!("{number}");
+        let tag = own.find('}').map_or("", |end| &own[..=end]);
         match number % STEPS {
             0 => Self::set(key('s', 40), &value),
             1 => Self::set(key('t', 40), &value),
-            2 => Self::counter("INCR", "ledger:count", None),
+            2 => Self::counter("INCR", &format!("{tag}ledger:count"), None),
             3 => Self::field(key('h', 7), format!("f{}", round % 19), Some(value)),
             4 => Self::append(key('a', 5), "x", ledger),
-            5 => Self::counter("HINCRBY", "ledger:counts", Some("sum")),
+            5 => Self::counter("HINCRBY", &format!("{tag}ledger:counts"), Some("sum")),
             6 => Self::delete(key('t', 80)),
             7 => Self::set_with_ttl(key('e', 20), &value),
             8 => Self::field(key('h', 7), format!("f{}", (round * 5) % 19), None),
             9 => Self::twins(key('p', 10), key('q', 10), value),
-            10 => Self::counter("INCR", &format!("ledger:count:{}", round % 8), None),
+            10 => Self::counter("INCR", &format!("{tag}ledger:count:{}", round % 8), None),
             _ => Self::short_lived(format!("{own}x{round}"), &value),
         }
     }

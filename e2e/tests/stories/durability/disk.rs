@@ -16,9 +16,6 @@ use tandem_e2e::story::{Instance, Server, Story, ports, scaled, wait_until_equal
 use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of, streams_from_primary};
 
 const DISK_MEGABYTES: u64 = 64;
-/// A write that has no reply after this long counts as held back.
-const HELD_AFTER: Duration = Duration::from_secs(1);
-
 /// Returns the command prefix that runs a program in its own mount namespace.
 fn own_mounts() -> Result<&'static [&'static str]> {
     let ways: [&[&str]; 2] = [&["unshare", "-m"], &["unshare", "-r", "-m"]];
@@ -65,42 +62,19 @@ pub(crate) fn fill(path: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Behaviour of a server on a full disk.
-struct Refused {
-    taken: usize,
-    /// Writes that ran out of space. They get no reply until space is freed.
-    held: usize,
-    refusal: String,
-}
-
-/// Writes until a write is refused.
-fn write_until_refused(instance: Instance) -> Result<Refused> {
-    let value = "v".repeat(4096);
-    let (mut taken, mut held) = (0, 0);
-    let mut connection = instance.connect_with(HELD_AFTER)?;
-    for index in 0..DISK_MEGABYTES as usize * 1024 {
-        let mut set = redis::cmd("SET");
-        set.arg(format!("until:{index}")).arg(&value);
-        match set.query::<String>(&mut connection) {
-            Ok(_) => taken += 1,
-            Err(error) if error.is_timeout() => {
-                held += 1;
-                ensure!(
-                    held < 5,
-                    "writes hang on a full disk instead of being refused"
-                );
-                connection = instance.connect_with(HELD_AFTER)?;
-            }
-            Err(error) => {
-                return Ok(Refused {
-                    taken,
-                    held,
-                    refusal: error.to_string(),
-                });
-            }
-        }
-    }
-    anyhow::bail!("all writes fit onto a full disk")
+/// Writes until a write is refused, and returns the error.
+fn write_until_refused(instance: Instance) -> Result<String> {
+    let (value, mut connection) = ("v".repeat(4096), instance.connect()?);
+    let mut set = |index| {
+        redis::cmd("SET")
+            .arg(format!("until:{index}"))
+            .arg(&value)
+            .exec(&mut connection)
+    };
+    let refusal = (0..DISK_MEGABYTES * 1024).find_map(|index| set(index).err());
+    Ok(refusal
+        .context("all writes fit onto a full disk")?
+        .to_string())
 }
 
 #[test]
@@ -116,11 +90,9 @@ fn a_full_disk_refuses_writes_and_recovers_by_itself() -> Result<()> {
     before.write(both[0], 2)?;
 
     fill(&ballast(&primary))?;
-    let refused = write_until_refused(both[0])?;
-    story.says(format_args!(
-        "full disk of the master: {} more writes taken, {} held back, then: {}",
-        refused.taken, refused.held, refused.refusal
-    ));
+    let refusal = write_until_refused(both[0])?;
+    ensure!(refusal.contains("MISCONF"), refusal);
+    both[0].ask::<()>(&["DEL", "until:0"])?;
     before.check(both[0], &[])?;
     std::fs::remove_file(ballast(&primary))?;
     let begun = Instant::now();
@@ -166,6 +138,38 @@ fn a_full_disk_of_a_replica_stops_only_it_and_it_catches_up() -> Result<()> {
         lag.as_millis()
     ));
     Ok(())
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_volume_that_the_data_has_filled_is_freed_by_a_flush() -> Result<()> {
+    let _story = Story::begin();
+    let options = [("binlog-file-size", "2mb"), ("maxmemory", "32mb")];
+    let mut server = Server::prepare(ports::free()?, &options)?;
+    on_small_disk(&mut server)?;
+    server.start_again()?;
+    let instance = server.instance();
+    let mut round = 0;
+    wait_for("a full volume", 4 * TIMEOUT, || {
+        round += 1;
+        let value: String = std::iter::repeat_with(fastrand::alphanumeric)
+            .take(1 << 18)
+            .collect();
+        let refusal = instance
+            .ask::<()>(&["SET", &format!("key:{round}"), &value])
+            .err();
+        Ok(refusal.filter(|it| format!("{it:#}").contains("MISCONF") && round > 150))
+    })?;
+    ensure!(instance.ask::<u64>(&["STRLEN", "key:1"])? == 1 << 18);
+    ensure!(instance.ask::<u64>(&["DEL", "key:1"])? == 1);
+    instance.ask::<()>(&["FLUSHALL"])?;
+    wait_for("most of the volume free", TIMEOUT, || {
+        let status = instance.status()?;
+        Ok(status
+            .volume
+            .filter(|it| status.writable && it.free_bytes > it.total_bytes / 4 * 3)
+            .map(drop))
+    })
 }
 
 /// Counts the syncs of a server during `run`.

@@ -1,0 +1,142 @@
+//! The fault driver. A seed draws a resource, its features, and a sequence of faults and edits, which it plays on real
+//! processes under load. After each round, the resource must have healed by itself, with a status that was true, and
+//! with every acknowledged write on every instance.
+//!
+//! `TANDEM_DRIVER_SEED` plays one seed, which fixes the choices but not their timing. `TANDEM_DRIVER_MINUTES` plays
+//! fresh seeds for that long. A failure prints its seed and where its logs are.
+
+mod archive;
+mod check;
+mod fault;
+mod world;
+
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use fastrand::Rng;
+use tandem_e2e::story::ledger::Pace;
+use tandem_e2e::story::{Ledger, Story, Writers};
+use tandem_support::child;
+
+use archive::Archiver;
+use fault::Fault;
+use world::{Kind, World};
+
+/// One seed for each kind of resource.
+const SEEDS: [u64; 4] = [0, 2, 3, 4];
+const ROUNDS: usize = 4;
+const PACE: Pace = Pace {
+    pause: Duration::from_millis(10),
+    timeout: Duration::from_secs(2),
+};
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn random_faults_heal_without_a_person() {
+    if !child::is_child() {
+        let _story = Story::alone();
+        let (test, mut command) = (child::command(), Command::new("unshare"));
+        command
+            .arg("-rm")
+            .arg(test.get_program())
+            .args(test.get_args());
+        command.envs(
+            test.get_envs()
+                .filter_map(|(name, value)| Some((name, value?))),
+        );
+        let output = command
+            .stderr(std::process::Stdio::inherit())
+            .output()
+            .unwrap();
+        return assert!(
+            child::has_passed(&output),
+            "{}",
+            String::from_utf8_lossy(&output.stdout)
+        );
+    }
+    let story = Story::alone();
+    let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
+    let seeds: Box<dyn Iterator<Item = u64>> = match (
+        number("TANDEM_DRIVER_SEED"),
+        number("TANDEM_DRIVER_MINUTES"),
+    ) {
+        (Some(seed), _) => Box::new([seed].into_iter()),
+        (None, Some(minutes)) => {
+            let fresh = std::iter::repeat_with(|| fastrand::u32(..).into());
+            let story = &story;
+            Box::new(fresh.take_while(move |_| story.elapsed() < Duration::from_mins(minutes)))
+        }
+        (None, None) => Box::new(SEEDS.into_iter()),
+    };
+    let has_failed = |seed: &u64| {
+        let failure = play(&story, *seed).err();
+        failure
+            .inspect(|error| story.says(format_args!("seed {seed} FAILED: {error:#}")))
+            .is_some()
+    };
+    let failed: Vec<u64> = seeds.filter(has_failed).collect();
+    assert!(
+        failed.is_empty(),
+        "repeat with TANDEM_DRIVER_SEED, one of {failed:?}"
+    );
+}
+
+fn play(story: &Story, seed: u64) -> Result<()> {
+    let mut random = Rng::with_seed(seed);
+    let mut world = World::draw(seed, &mut random)?;
+    let has_archive = world.kind != Kind::Shards && random.u8(..3) == 0;
+    story.says(format_args!("seed {seed}: {world}, archive: {has_archive}"));
+    let archiver = has_archive
+        .then(|| Archiver::start(world.entrances("")?[0]))
+        .transpose()?;
+    let mut ledgers: Vec<Ledger> = world.tags().iter().map(|_| Ledger::default()).collect();
+    for number in 0..ROUNDS {
+        let fault = Fault::draw(&world, &mut random);
+        let begun = story.elapsed();
+        round(
+            &mut world,
+            (number, fault),
+            &mut ledgers,
+            &mut random.fork(),
+        )
+        .with_context(|| format!("round {number}, {fault:?}; {}", world.keep_logs()))?;
+        story.says(format_args!(
+            "{fault:?}: healed, {:.0?}",
+            story.elapsed().saturating_sub(begun)
+        ));
+    }
+    archiver.map_or(Ok(()), |it| {
+        it.check(&ledgers[0]).with_context(|| world.keep_logs())
+    })
+}
+
+fn round(
+    world: &mut World,
+    (number, fault): (usize, Fault),
+    ledgers: &mut [Ledger],
+    random: &mut Rng,
+) -> Result<()> {
+    world.add_data(random)?;
+    let mut writers = Vec::new();
+    for tag in world.tags() {
+        let one = Writers::start(
+            &format!("{tag}r{number}-"),
+            &world.entrances(&tag)?,
+            1,
+            PACE,
+        );
+        one.wait_for_more(30)?;
+        writers.push(one);
+    }
+    fault.play(world, random)?;
+    check::heals(world, false)?;
+    for (writers, ledger) in writers.into_iter().zip(&mut *ledgers) {
+        ledger.merge(writers.finish()?);
+    }
+    check::heals(world, true)?;
+    for (tag, ledger) in world.tags().iter().zip(&*ledgers) {
+        ledger.check_all(&world.unit_of(tag)?.instances()?)?;
+    }
+    Ok(())
+}
