@@ -23,8 +23,8 @@ use archive::Archiver;
 use fault::Fault;
 use world::{Kind, World};
 
-/// One seed for each kind of resource.
-const SEEDS: [u64; 4] = [0, 2, 3, 4];
+/// One seed for each kind of resource. That of the pair damages a master that has no replica and has purged its log.
+const SEEDS: [u64; 4] = [0, 956_223_757, 3, 4];
 const ROUNDS: usize = 4;
 const PACE: Pace = Pace {
     pause: Duration::from_millis(10),

@@ -107,12 +107,11 @@ fn reason_to_restart(
     running_ms: u64,
     timing: &Timing,
 ) -> Option<String> {
-    if let Some(status) = seen.fresh_status(timing).filter(|status| status.poisoned) {
-        let what = status
-            .damage
-            .as_ref()
-            .map_or("an fsync returned an error", |_| "a data file is damaged");
-        return Some(format!("its disk failed: {what}"));
+    if seen
+        .fresh_status(timing)
+        .is_some_and(|status| status.poisoned)
+    {
+        return Some("its disk failed, in an fsync or with a damaged file".into());
     }
     if seen.missed_probes < MISSED_PROBES_MIN {
         return None;

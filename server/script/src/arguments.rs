@@ -33,7 +33,18 @@ pub(crate) struct Arguments<'l> {
     values: Vec<Value>,
 }
 
+/// Says whether the running script must stop. It is kept in the application data of the machine.
+pub(crate) struct MustStop(pub(crate) Box<dyn Fn() -> bool>);
+
 impl Arguments<'_> {
+    /// Fails if the script must stop. A function whose work can outgrow its arguments calls this as it goes.
+    pub(crate) fn check_running(&self) -> Result<(), CallError> {
+        match self.lua.app_data_ref::<MustStop>() {
+            Some(must_stop) if must_stop.0() => Err(CallError("stopped".to_owned())),
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the number of arguments.
     pub(crate) fn count(&self) -> usize {
         self.values.len()

@@ -71,8 +71,15 @@ local function give(is_done, ...)
   error((...), 3)
 end
 
+-- Length of a string from which a call is slow enough to check first whether the script must stop.
+local LONG = 1000
+
+local function poll_if_long(text)
+  if type(text) == 'string' and #text >= LONG then native.poll() end
+end
+
 local function raising(body)
-  return function(...) return give(body(...)) end
+  return function(...) poll_if_long((...)) return give(body(...)) end
 end
 
 local function library(functions)
@@ -122,6 +129,7 @@ redis.log = log
 
 function redis.sha1hex(...)
   if select('#', ...) ~= 1 then fail('wrong number of arguments') end
+  poll_if_long((...))
   return native.sha1hex(tostring((...)))
 end
 
@@ -268,6 +276,7 @@ local function check_pattern(how, text, pattern, start)
   start = tonumber(start) or 1
   if start < 0 then start = #text + start + 1 end
   local skipped = start > #text and #text or start >= 1 and floor(start) - 1 or 0
+  native.poll()
   if not native.is_affordable(text, pattern, how, skipped) then error('pattern too complex', 3) end
 end
 
@@ -279,7 +288,15 @@ function lua.string.find(...)
 end
 function lua.string.match(...) check_pattern(FIRST, ...) return match(...) end
 function lua.string.gmatch(...) local text, pattern = ... check_pattern(ALL, text, pattern) return gmatch(...) end
-function lua.string.gsub(...) local text, pattern = ... check_pattern(ALL_ANCHORED, text, pattern) return gsub(...) end
+function lua.string.gsub(...)
+  local text, pattern, replacement = ...
+  check_pattern(ALL_ANCHORED, text, pattern)
+  -- A reference to an empty capture takes time but no memory.
+  if type(text) == 'string' and type(replacement) == 'string' and #replacement >= 64 then
+    if #text * select(2, gsub(replacement, '%%%d', '')) > 2 ^ 30 then error('pattern too complex', 2) end
+  end
+  return gsub(...)
+end
 lua.string.gfind = lua.string.gmatch
 
 -- Repeating an empty string takes no memory, but could run for seconds without being stopped.
@@ -305,6 +322,16 @@ function tables.insert(...)
     error("bad argument #2 to 'insert' (position out of bounds)", 2)
   end
   return insert(...)
+end
+
+-- A sort can be stopped only while it runs Lua code.
+local sort = lua.table.sort
+local function is_less(one, other) return one < other end
+function tables.sort(...)
+  local list, compare = ...
+  if compare ~= nil or type(list) ~= 'table' then return sort(...) end
+  native.poll()
+  return sort(list, #list > (type(list[1]) == 'string' and 100 or 100000) and is_less or nil)
 end
 
 local numbers = {}

@@ -64,12 +64,17 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
         ready
     };
     // A resource on a single node is as ready as it can be.
-    let redundant = match exposure::describe(input.fleet, input.groups, input.observed) {
-        Some((reason, message)) if in_sync.status == ConditionStatus::True => {
-            condition(input, "Redundant", ConditionStatus::False, reason, message)
-        }
-        _ => in_sync,
-    };
+    let defect = full
+        .as_ref()
+        .or(damaged.as_ref())
+        .map(|it| (it.reason.as_str(), it.message.clone()));
+    let redundant =
+        match defect.or_else(|| exposure::describe(input.fleet, input.groups, input.observed)) {
+            Some((reason, message)) if in_sync.status == ConditionStatus::True => {
+                condition(input, "Redundant", ConditionStatus::False, reason, message)
+            }
+            _ => in_sync,
+        };
     let progressing = progressing(input);
     let blocked = failover_blocked(input);
     [ready, writable]

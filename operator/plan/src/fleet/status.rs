@@ -191,7 +191,7 @@ fn describe(member: &mut MemberStatus, status: &InstanceStatus, observed: &Obser
     member.instance_id = Some(status.instance_id.clone());
     member.pid = Some(status.pid);
     member.writable = status.writable;
-    member.eligible = status.eligible;
+    member.eligible = status.eligible && !status.volume_full;
     let positions: Vec<String> = status
         .databases
         .iter()

@@ -24,12 +24,20 @@ impl Topic {
 
 /// Subscriptions of a client, by kind.
 #[derive(Debug, Default)]
-pub struct Subscriptions([BTreeSet<Vec<u8>>; 3]);
+pub struct Subscriptions {
+    names: [BTreeSet<Vec<u8>>; 3],
+    bytes: usize,
+}
+
+/// Returns the memory of a subscription, whose name the table of all clients has too.
+fn bytes_of(name: &[u8]) -> usize {
+    2 * name.len() + 128
+}
 
 impl Subscriptions {
     /// Returns the names of one kind.
     pub fn of(&self, topic: Topic) -> &BTreeSet<Vec<u8>> {
-        &self.0[topic as usize]
+        &self.names[topic as usize]
     }
 
     /// Returns the subscription count that a reply to `SUBSCRIBE` or `SSUBSCRIBE` reports.
@@ -41,17 +49,26 @@ impl Subscriptions {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.iter().all(BTreeSet::is_empty)
+        self.bytes == 0
+    }
+
+    /// Returns their memory.
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Adds a subscription. Returns false if it exists.
     pub fn add(&mut self, topic: Topic, name: &[u8]) -> bool {
-        self.0[topic as usize].insert(name.to_vec())
+        let is_new = self.names[topic as usize].insert(name.to_vec());
+        self.bytes += usize::from(is_new) * bytes_of(name);
+        is_new
     }
 
     /// Removes a subscription. Returns false if it does not exist.
     pub fn remove(&mut self, topic: Topic, name: &[u8]) -> bool {
-        self.0[topic as usize].remove(name)
+        let has_existed = self.names[topic as usize].remove(name);
+        self.bytes -= usize::from(has_existed) * bytes_of(name);
+        has_existed
     }
 
     fn listens_to(&self, publication: &Publication) -> bool {

@@ -54,6 +54,13 @@ impl Instance {
         None
     }
 
+    /// Whether data is missing that other masters may supply. A voter takes records only from its leader.
+    pub(crate) fn fills_from_peers(&self) -> bool {
+        self.is_managed()
+            && !self.quorum.is_member()
+            && self.store.opened().any(|it| it.has_holes())
+    }
+
     /// Describes a damaged data file. Such an instance is promoted only if no other can be.
     pub fn damage(&self) -> Option<String> {
         self.store.opened().find_map(|database| database.damage())

@@ -24,6 +24,7 @@ pub(crate) async fn run(server: Arc<Server>) {
         sleep(PERIOD).await;
         let is_wanted = instance.is_writable()
             && instance.is_managed()
+            && !instance.quorum.is_member()
             && instance.damage().is_some()
             && instance.not_eligible().is_none();
         waited = if is_wanted { waited + 1 } else { 0 };
@@ -48,6 +49,7 @@ async fn has_intact_peer(instance: &Instance) -> bool {
         let follows = status.links.iter().any(|link| {
             (link.kind, link.state) == (LinkKind::Peer, LinkState::Streaming)
                 && link.instance_id == meta.instance_id
+                && link.lag_records == 0
                 && link.lag_ms < PERIOD.as_millis() as u64
         });
         if follows && status.eligible && status.writable {

@@ -118,6 +118,12 @@ fn write_checkpoint(database: &Database) {
 /// Updates the free space and purges the logs up to `horizon`, the LSN from which receivers need
 /// them.
 pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep: Retention) {
+    // The checkpoint must come while the volume still has room for it.
+    let unsaved: u64 = instance.store.opened().map(|it| it.unsaved_log()).sum();
+    let is_tight = instance
+        .store
+        .space()
+        .is_ok_and(|it| unsaved > (it.free_bytes / 3).max(1 << 20));
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
             tracing::info!(
@@ -127,7 +133,7 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep:
         }
         // Log that is needed for recovery cannot be purged, so a short limit requires frequent
         // checkpoints.
-        if keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2 {
+        if is_tight || (keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2) {
             checkpoint(database);
         }
         if instance.is_short_of_space() {

@@ -360,7 +360,8 @@ impl Connection {
             .outlet
             .as_ref()
             .map_or(self.output.len(), |_| 0);
-        self.input.bytes.len() + queued + output
+        let subscribed = self.session.subscriptions.as_ref();
+        self.input.bytes.len() + queued + output + subscribed.map_or(0, |it| it.bytes())
     }
 
     /// Discards all unsent replies.

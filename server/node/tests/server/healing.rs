@@ -233,6 +233,25 @@ fn the_largest_clients_go_when_all_buffers_together_are_too_large() {
 }
 
 #[test]
+fn the_names_of_channels_count_towards_the_buffers() {
+    let site = Site::start(&["--maxmemory-clients", "4mb"]);
+    let mut subscriber = site.client();
+    for channel in 0..20 {
+        subscriber.call(&["SUBSCRIBE", &format!("{channel}{}", "x".repeat(100_000))]);
+    }
+    subscriber.send(
+        format!(
+            "*2\r\n$9\r\nSUBSCRIBE\r\n$500000\r\n{}\r\n",
+            "x".repeat(500_000)
+        )
+        .as_bytes(),
+    );
+    until("the subscriber is gone", || {
+        site.client().info("stats", "evicted_clients").unwrap() == "1"
+    });
+}
+
+#[test]
 fn a_cache_counts_the_one_large_field_of_a_hash_on_disk() {
     let site = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxdata", "100mb"]);
     let mut client = site.client();

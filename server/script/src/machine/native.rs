@@ -62,6 +62,9 @@ pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<Table> {
     let is_stopped = move |_: &Lua, ()| Ok(shared.is_stopped.get());
     native.raw_set("is_stopped", lua.create_function(is_stopped)?)?;
     let shared = Rc::clone(state);
+    let poll = move |lua: &Lua, ()| super::stop::poll(lua, &shared);
+    native.raw_set("poll", lua.create_function(poll)?)?;
+    let shared = Rc::clone(state);
     let log = move |lua: &Lua, (level, words): (i64, Variadic<Value>)| {
         let Some(level) = LogLevel::of(level) else {
             return Ok(false);

@@ -1,23 +1,33 @@
 //! Stops a running script.
 
 use super::state::State;
+use crate::arguments::MustStop;
 use mlua::{HookTriggers, Lua, VmState};
 use std::rc::Rc;
 
-/// Number of instructions between two checks whether the script must stop. A call of a library function is only one.
+/// Number of instructions between two checks whether the script must stop. A call of a library function is only one, so
+/// those that can take long check too.
 const CHECK_INSTRUCTIONS: u32 = 2_000;
 
 /// Installs the hook that polls whether the script must stop.
 pub(super) fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
-    let state = Rc::clone(state);
+    let (state, shared) = (Rc::clone(state), Rc::clone(state));
+    lua.set_app_data(MustStop(Box::new(move || {
+        shared.is_stopped.update(|was| was || (shared.must_stop)());
+        shared.is_stopped.get()
+    })));
     let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
     lua.set_global_hook(triggers, move |lua, _| {
-        if (state.must_stop)() {
-            Err(stop(lua, &state)?)
-        } else {
-            Ok(VmState::Continue)
-        }
+        poll(lua, &state).map(|()| VmState::Continue)
     })
+}
+
+/// Stops the script if it must stop.
+pub(super) fn poll(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
+    if state.is_stopped.get() || (state.must_stop)() {
+        return Err(stop(lua, state)?);
+    }
+    Ok(())
 }
 
 /// Stops the running script. Returns the error to raise.

@@ -43,7 +43,7 @@ fn pack(call: &Arguments<'_>) -> Results {
     }
     let (mut out, bytes_max) = (Vec::new(), memory::bytes_left(call.lua));
     for value in call.values() {
-        write(value, 0, bytes_max, &mut out)?;
+        write(value, 0, (call, bytes_max), &mut out)?;
     }
     call.returning(call.lua.create_string(&out)?)
 }
@@ -58,7 +58,7 @@ fn done<T, E>(result: Result<T, E>) -> Result<(), CallError> {
 fn write(
     value: &Value,
     depth: usize,
-    bytes_max: usize,
+    limits @ (_, bytes_max): (&Arguments<'_>, usize),
     out: &mut Vec<u8>,
 ) -> Result<(), CallError> {
     memory::check(out.len(), bytes_max)?;
@@ -82,7 +82,7 @@ fn write(
             }
         }
         Value::Table(table) if depth < ENCODE_DEPTH_MAX => {
-            write_table(table, depth + 1, bytes_max, out)
+            write_table(table, depth + 1, limits, out)
         }
         _ => done(write_nil(out)),
     }
@@ -91,9 +91,10 @@ fn write(
 fn write_table(
     table: &Table,
     depth: usize,
-    bytes_max: usize,
+    limits @ (call, _): (&Arguments<'_>, usize),
     out: &mut Vec<u8>,
 ) -> Result<(), CallError> {
+    call.check_running()?;
     let (mut count, mut last, mut is_array) = (0, 0, true);
     for pair in table.pairs::<Value, Value>() {
         match pair?.0 {
@@ -104,14 +105,13 @@ fn write_table(
     }
     if is_array && last == count {
         done(write_array_len(out, count as u32))?;
-        return (1..=count)
-            .try_for_each(|index| write(&table.raw_get(index)?, depth, bytes_max, out));
+        return (1..=count).try_for_each(|index| write(&table.raw_get(index)?, depth, limits, out));
     }
     done(write_map_len(out, count as u32))?;
     for pair in table.pairs::<Value, Value>() {
         let (key, value) = pair?;
-        write(&key, depth, bytes_max, out)?;
-        write(&value, depth, bytes_max, out)?;
+        write(&key, depth, limits, out)?;
+        write(&value, depth, limits, out)?;
     }
     Ok(())
 }

@@ -285,10 +285,11 @@ fn a_full_disk_moves_rw_if_the_replica_has_no_room_either() {
     expect![[r#"
         group a: serving dm-a-0 epoch 1
         group b: serving dm-b-0 epoch 1
-        service dm-a -> dm-a-0
+        service dm-a -> dm-b-0
         service dm-b -> dm-b-0
         service dm-ro -> dm-a-1 dm-b-1
         service dm-rw -> dm-b-0
+        event Normal SlotSwitched: dm-a now routes to dm-b-0 instead of dm-a-0, whose volume is full
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0, whose volume is full
         requeue after 1000 ms
     "#]]

@@ -135,6 +135,9 @@ fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
         );
         let plan = voters("", [defect; 3]);
         assert_eq!((claimed(&plan), reason(&plan, "Ready")), (None, ready));
+        let plan = voters("", ["", "", defect]);
+        assert!(!plan.status.holds("Redundant"));
+        assert!(!plan.status.members[2].eligible);
 
         let crashed = ", exited: 5";
         assert_eq!(claimed(&voters("", [crashed, defect, ""])), Some("sm-a-2"));

@@ -171,6 +171,9 @@ fn serves(server: &Server) -> Result<&'static str, String> {
             if let Some(reason) = instance.not_eligible() {
                 return Err(reason);
             }
+            if instance.store.opened().any(|it| it.log.is_full()) {
+                return Err(LogError::Full.to_string());
+            }
             let streams = server.links().is_some_and(|links| {
                 links.status().0.iter().any(|link| {
                     link.kind == LinkKind::Replica && link.state == LinkState::Streaming

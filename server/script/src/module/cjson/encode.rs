@@ -12,6 +12,7 @@ pub(super) fn encode(call: &Arguments<'_>, settings: Settings) -> Results {
         return Err(call.bad_argument(1, "expected 1 argument"));
     };
     let mut encoder = Encoder {
+        call,
         settings,
         out: Vec::new(),
         bytes_max: memory::bytes_left(call.lua),
@@ -20,7 +21,8 @@ pub(super) fn encode(call: &Arguments<'_>, settings: Settings) -> Results {
     call.returning(call.lua.create_string(&encoder.out)?)
 }
 
-struct Encoder {
+struct Encoder<'c> {
+    call: &'c Arguments<'c>,
     settings: Settings,
     out: Vec<u8>,
     bytes_max: usize,
@@ -31,7 +33,7 @@ fn cannot_serialise(value: &Value, reason: &str) -> CallError {
     CallError(format!("Cannot serialise {name}: {reason}"))
 }
 
-impl Encoder {
+impl Encoder<'_> {
     fn value(&mut self, value: &Value, depth: i64) -> Result<(), CallError> {
         match value {
             Value::String(text) => self.string(&text.as_bytes())?,
@@ -92,6 +94,7 @@ impl Encoder {
     }
 
     fn table(&mut self, table: &Table, depth: i64) -> Result<(), CallError> {
+        self.call.check_running()?;
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
             return Err(CallError(format!(
                 "Cannot serialise, excessive nesting ({depth})"
