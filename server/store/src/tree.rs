@@ -151,6 +151,14 @@ impl std::fmt::Debug for Tree {
 
 impl Drop for Tree {
     fn drop(&mut self) {
+        // The engine would keep the tables open, and a removed file holds its space until it is closed.
+        if let (Some(Rows::Files { tree, .. }), Backend::Files { descriptors, .. }) =
+            (self.rows.get(), &self.engine.backend)
+        {
+            for table in tree.current_version().iter_tables() {
+                descriptors.remove_for_table(&(tree.id(), table.id()).into());
+            }
+        }
         if self.is_to_be_deleted()
             && let Err(error) = self.engine.remove(&self.directory)
             && error.kind() != io::ErrorKind::NotFound
