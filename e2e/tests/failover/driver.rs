@@ -70,7 +70,9 @@ fn random_faults_heal_without_a_person() {
         (None, None) => Box::new(SEEDS.into_iter()),
     };
     let has_failed = |seed: &u64| {
-        let failure = play(&story, *seed).err();
+        // Ports are free again only when their thread has ended.
+        let played = std::thread::scope(|scope| scope.spawn(|| play(&story, *seed)).join());
+        let failure = played.unwrap().err();
         failure
             .inspect(|error| story.says(format_args!("seed {seed} FAILED: {error:#}")))
             .is_some()
