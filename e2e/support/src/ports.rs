@@ -54,16 +54,11 @@ fn find(count: u16) -> Result<u16> {
             .get(&port)
             .is_some_and(|it| it.strong_count() > 0)
     };
-    // A client port must not be the link port of another server, which may not be listening at the moment.
-    let is_for_clients = |port: u16| ((port - FIRST) / LINK_OFFSET).is_multiple_of(2);
-    // Nor must the link port of a proxy be the duplication port of the resource that it leads to.
-    let is_shadowed = |port: u16| count == 1 && is_owned(port - LINK_OFFSET / 2);
+    // A client port must not be, or have as its link port, the link port or duplication port of another server, which
+    // may not be listening at the moment.
+    let is_for_clients = |port: u16| (port - FIRST) % (2 * LINK_OFFSET) < LINK_OFFSET / 2;
     let is_usable = |port: u16| {
-        is_for_clients(port)
-            && !is_owned(port)
-            && !is_shadowed(port)
-            && is_free(port)
-            && is_free(port + LINK_OFFSET)
+        is_for_clients(port) && !is_owned(port) && is_free(port) && is_free(port + LINK_OFFSET)
     };
     let mut run = 0;
     let last = (start..LAST).chain(FIRST..LAST).find(|port| {
