@@ -20,11 +20,6 @@ fn a_password_is_changed_without_breaking_a_link() {
     ]);
     wait_for_link(&replica);
     let connected = |client: &mut super::support::Client| client.info("stats", "sync_partial_ok");
-    // The first write opens the database, which adds its stream to the link's counters.
-    master.ok(&["SET", "k", "0"]);
-    until("the write is replicated", || {
-        replica.client().call(&["GET", "k"]) == bulk("0")
-    });
     let before = connected(&mut master);
     master.ok(&[
         "CONFIG",

@@ -94,6 +94,13 @@ impl SourceSession {
         let is_early = hello.kind == LinkKind::Replica
             && hello.can_vote
             && matches!(welcome.lead, Lead::Unknown | Lead::Member);
+        if welcome
+            .databases
+            .iter()
+            .all(|it| it.verdict == Verdict::Partial)
+        {
+            count(&endpoint.served.partial);
+        }
         for answer in &welcome.databases {
             if state_of(&answer.verdict) == LinkState::LostPlace {
                 count(&endpoint.served.lost_places);
@@ -107,6 +114,7 @@ impl SourceSession {
             } else if let Some(database) = store.get(answer.number) {
                 let announced = answer.origins.len();
                 session.begin_database(database, &answer.verdict, announced, now)?;
+
                 let is_ahead = |it: &HelloDatabase| {
                     it.number == answer.number
                         && Held::new(&it.origins, &it.vv, &answer.origins).is_ahead_of(&answer.vv)
@@ -170,9 +178,7 @@ impl SourceSession {
             DatabaseProgress::new(database, view, window, numbering, feed.lsn(), now);
         progress.state = state_of(verdict);
         self.receiver.enter(progress);
-        if *verdict == Verdict::Partial {
-            count(&self.endpoint.served.partial);
-        }
+
         self.feeds.insert(database.number, feed);
         Ok(())
     }
