@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
+use tandem_proto::status::InstanceStatus;
 
 use super::exposure;
 use super::phrases::{other, pair_or_more};
@@ -63,7 +64,6 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
     } else {
         ready
     };
-    // A resource on a single node is as ready as it can be.
     let defect = full
         .as_ref()
         .or(damaged.as_ref())
@@ -268,30 +268,39 @@ fn full_volumes(input: &StatusInput<'_>) -> Option<Condition> {
 
 /// Reports instances with a damaged data file.
 fn damaged_data(input: &StatusInput<'_>) -> Option<Condition> {
+    let status = |name: &InstanceName| input.observed.fresh_status(name, &input.fleet.timing);
+    let is_damaged = |name: &InstanceName| status(name).is_some_and(|it| it.damage.is_some());
     let names = input.groups.iter().flat_map(|state| &state.instances);
-    let statuses = names.map(|name| (name, input.observed.fresh_status(name, &input.fleet.timing)));
-    let damaged = statuses
-        .clone()
-        .filter(|(_, status)| status.is_some_and(|it| it.damage.is_some()));
-    let damaged: Vec<&str> = damaged.map(|(name, _)| name.as_str()).collect();
-    let may_be_intact = statuses.clone().any(|(_, status)| {
-        status.is_none_or(|it| it.eligible && it.databases.iter().any(|database| database.keys > 0))
-    });
-    let remedy = if may_be_intact {
+    let damaged: Vec<&str> = names
+        .filter(|it| is_damaged(it))
+        .map(|it| it.as_str())
+        .collect();
+    if damaged.is_empty() {
+        return None;
+    }
+    let may_be_intact = |state: &GroupState| {
+        let has_keys = |it: &InstanceStatus| it.databases.iter().any(|database| database.keys > 0);
+        let mut statuses = state.instances.iter().map(status);
+        statuses.any(|it| it.is_none_or(|it| it.eligible && has_keys(it)))
+    };
+    // A voter takes records only from its own group.
+    let has_source = |state: &GroupState| {
+        may_be_intact(state) || (!state.spec.is_quorum && input.groups.iter().any(may_be_intact))
+    };
+    let is_affected = |state: &&GroupState| state.instances.iter().any(is_damaged);
+    let remedy = if input.groups.iter().filter(is_affected).all(has_source) {
         "It is refilled as soon as an intact instance answers."
     } else {
-        "No instance is intact, and reads of some keys fail. Create a new resource with spec.restoreFrom."
+        "No instance can refill it, and reads of some keys fail. Create a new resource with spec.restoreFrom."
     };
     let message = format!("A data file of {} is damaged. {remedy}", damaged.join(", "));
-    (!damaged.is_empty()).then(|| {
-        condition(
-            input,
-            "Ready",
-            ConditionStatus::False,
-            "DataDamaged",
-            message,
-        )
-    })
+    Some(condition(
+        input,
+        "Ready",
+        ConditionStatus::False,
+        "DataDamaged",
+        message,
+    ))
 }
 
 fn paired(input: &StatusInput<'_>) -> Condition {

@@ -3,7 +3,7 @@
 use tandem_plan::fleet::FleetPlan;
 
 use super::disruptions::steps;
-use super::fixture::single_plan_of;
+use super::fixture::{HEALTHY_PAIR, plan_of, single_plan_of};
 
 const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
 
@@ -145,6 +145,23 @@ fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
             claimed(&voters("", [crashed, defect, defect])),
             Some("sm-a-1")
         );
+    }
+}
+
+#[test]
+fn another_master_is_named_as_a_remedy_only_if_it_can_refill_the_damaged_one() {
+    for (mode, remedy) in [("Async", "It is refilled"), ("Quorum", "spec.restoreFrom")] {
+        let plan = plan_of(&format!(
+            "{HEALTHY_PAIR}
+spec: {{replicasPerMaster: 1, sync: {{mode: {mode}}}}}
+instances:
+  dm-a-0: {{role: primary, epoch: 1, damage: bit}}
+  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, damage: bit}}
+  dm-b-0: {{unknown: true, age: 9000, missed: 9}}
+"
+        ));
+        let ready = plan.status.condition("Ready").unwrap();
+        assert!(ready.message.contains(remedy), "{mode}: {plan}");
     }
 }
 
