@@ -121,7 +121,7 @@ pub enum Step {
     Relocate {
         /// The instance.
         instance: InstanceName,
-        /// What it has to leave.
+        /// The node or zone that it must leave.
         from: Place,
     },
     /// Changes the requests and limits of a running instance.

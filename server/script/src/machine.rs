@@ -223,14 +223,10 @@ impl Machine {
             let words = (&self.call, body, keys, arguments, is_function);
             let (is_ok, result): (bool, Value) = call::with_host(host, || self.run.call(words))?;
             if is_ok {
-                let must_stop = || {
-                    state.is_stopped.update(|was| was || (state.must_stop)());
-                    state.is_stopped.get()
-                };
                 reply::write_result(
                     &result,
                     state.protocol.get(),
-                    (state.bytes_max, &must_stop),
+                    (state.bytes_max, &|| state.check_stop()),
                     reply,
                 )
             } else {

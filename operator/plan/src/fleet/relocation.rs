@@ -62,7 +62,7 @@ fn is_dispensable(
     if primary.leader().is_some() {
         return true;
     }
-    // In Async mode, a primary acknowledges writes that nobody has seen.
+    // In Async mode, a primary acknowledges writes that no replica has yet.
     let was_primary = claim.from.as_ref() == Some(name);
     match observed.instances.get(name).and_then(|it| it.last_status()) {
         Some(last) => {

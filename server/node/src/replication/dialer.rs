@@ -33,12 +33,9 @@ fn wanted(shared: &Shared) -> Vec<LinkSpec> {
     };
     match meta.role {
         StoredRole::Replica => meta.follow.into_iter().map(primary).collect(),
-        StoredRole::Writer => meta.peers.into_iter().map(peer).collect(),
         // A former master with holes cannot be promoted before it has merged the data of a peer.
-        StoredRole::Waiting if shared.instance.fills_from_peers() => {
-            meta.peers.into_iter().map(peer).collect()
-        }
-        StoredRole::Waiting => Vec::new(),
+        StoredRole::Waiting if !shared.instance.fills_from_peers() => Vec::new(),
+        StoredRole::Writer | StoredRole::Waiting => meta.peers.into_iter().map(peer).collect(),
     }
 }
 

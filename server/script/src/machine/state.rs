@@ -27,3 +27,11 @@ pub(super) struct State {
     /// Memory use of `log`.
     pub(super) log_bytes: Cell<usize>,
 }
+
+impl State {
+    /// Returns whether the running script must stop. Once it must, the answer stays the same.
+    pub(super) fn check_stop(&self) -> bool {
+        self.is_stopped.update(|was| was || (self.must_stop)());
+        self.is_stopped.get()
+    }
+}

@@ -12,10 +12,7 @@ const CHECK_INSTRUCTIONS: u32 = 2_000;
 /// Installs the hook that polls whether the script must stop.
 pub(super) fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
     let (state, shared) = (Rc::clone(state), Rc::clone(state));
-    lua.set_app_data(MustStop(Box::new(move || {
-        shared.is_stopped.update(|was| was || (shared.must_stop)());
-        shared.is_stopped.get()
-    })));
+    lua.set_app_data(MustStop(Box::new(move || shared.check_stop())));
     let triggers = HookTriggers::new().every_nth_instruction(CHECK_INSTRUCTIONS);
     lua.set_global_hook(triggers, move |lua, _| {
         poll(lua, &state).map(|()| VmState::Continue)
@@ -24,7 +21,7 @@ pub(super) fn install_hook(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
 
 /// Stops the script if it must stop.
 pub(super) fn poll(lua: &Lua, state: &Rc<State>) -> mlua::Result<()> {
-    if state.is_stopped.get() || (state.must_stop)() {
+    if state.check_stop() {
         return Err(stop(lua, state)?);
     }
     Ok(())

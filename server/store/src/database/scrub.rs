@@ -51,7 +51,7 @@ impl Database {
             self.needs_checkpoint.store(true, Ordering::Release);
         }
         let tree = self.cells.tree().scrub(pace);
-        // The error was transient, so nobody will replace the tree. Only a restart applies the record that it lacks.
+        // The error was transient, so the tree is not replaced. Only a restart applies the record that it lacks.
         if let Err(error) = self.check_complete()
             && self.damage().is_none()
         {

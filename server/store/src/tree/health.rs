@@ -1,5 +1,5 @@
-//! Whether a tree is known to be damaged. Every failed operation passes through here, so whoever finds damage first
-//! marks the tree: a client, a link, a compaction or the scrub. A file keeps the mark across restarts.
+//! Whether a tree is known to be damaged. Every failed operation passes through here, so a client, a link, a
+//! compaction and the scrub all mark the tree if they find damage. A file keeps the mark across restarts.
 
 use std::path::{Path, PathBuf};
 
