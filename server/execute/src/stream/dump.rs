@@ -30,17 +30,23 @@ pub(crate) enum Format {
 impl Format {
     /// Returns the oldest format that holds a stream, apart from its statistics.
     pub(crate) fn of(draft: &Draft<'_>, key: &[u8], now_ms: u64) -> Result<Self, Refusal> {
-        let stream = Stream::open(draft, key)?;
-        let is_basic = Limit::ALL.map(|limit| stream.limit(limit)) == [Limit::DEFAULT; 2]
-            && stream.receipt_counts(now_ms).is_empty()
-            && stream
+        Ok(Stream::open(draft, key)?.format(now_ms))
+    }
+}
+
+impl Stream<'_> {
+    /// See [`Format::of`].
+    pub(super) fn format(&self, now_ms: u64) -> Format {
+        let is_basic = Limit::ALL.map(|limit| self.limit(limit)) == [Limit::DEFAULT; 2]
+            && self.receipt_counts(now_ms).is_empty()
+            && self
                 .groups()
-                .all(|(name, _)| stream.released_count(name) == 0);
-        Ok(if is_basic {
-            Self::Basic
+                .all(|(name, _)| self.released_count(name) == 0);
+        if is_basic {
+            Format::Basic
         } else {
-            Self::Extended
-        })
+            Format::Extended
+        }
     }
 }
 

@@ -1,10 +1,11 @@
 //! XINFO.
 
+use super::dump::Format;
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
 use super::layout::{Name, id_in};
-use super::producers::Limit;
+use super::producers::{Limit, Tally};
 use super::refuse;
 use super::state::State;
 use super::unread::lag;
@@ -118,8 +119,16 @@ fn progress(stream: &Stream<'_>, state: &State, group: &Group, reply: &mut Reply
     maybe_number("lag", lag(stream, state, group), reply);
 }
 
-/// Writes the 13 fields that both forms of XINFO STREAM start with.
-fn summary(stream: &Stream<'_>, state: &State, env: &Env<'_>, reply: &mut Reply<'_>) {
+/// Whether a stream has used idempotent producers or XNACK. Only then does XINFO STREAM have their fields, because
+/// older clients refuse fields that they do not know.
+fn is_extended(stream: &Stream<'_>, env: &Env<'_>) -> bool {
+    stream.format(env.wall_ms) == Format::Extended || stream.tally() != Tally::default()
+}
+
+/// Starts either form of XINFO STREAM with the fields that both have. `more` is the number of the others.
+fn summary(stream: &Stream<'_>, state: &State, env: &Env<'_>, more: usize, reply: &mut Reply<'_>) {
+    let is_extended = is_extended(stream, env);
+    reply.map(more + if is_extended { 13 } else { 7 });
     let length = stream.length();
     number("length", length, reply);
     // Entries are not kept in a radix tree; Redis would have about this many nodes.
@@ -131,6 +140,9 @@ fn summary(stream: &Stream<'_>, state: &State, env: &Env<'_>, reply: &mut Reply<
     number("entries-added", state.added as usize, reply);
     let first = stream.ends().map_or(StreamId::MIN, |(first, _)| first);
     id("recorded-first-entry-id", first, reply);
+    if !is_extended {
+        return;
+    }
     number(
         "idmp-duration",
         stream.limit(Limit::Duration) as usize,
@@ -145,8 +157,7 @@ fn summary(stream: &Stream<'_>, state: &State, env: &Env<'_>, reply: &mut Reply<
 }
 
 fn overview(stream: &Stream<'_>, state: &State, env: &Env<'_>, reply: &mut Reply<'_>) {
-    reply.map(16);
-    summary(stream, state, env, reply);
+    summary(stream, state, env, 3, reply);
     number("groups", stream.groups().len(), reply);
     let ends = stream.ends();
     for (name, end) in [
@@ -162,8 +173,7 @@ fn overview(stream: &Stream<'_>, state: &State, env: &Env<'_>, reply: &mut Reply
 }
 
 fn details(stream: &Stream<'_>, state: &State, env: &Env<'_>, count: usize, reply: &mut Reply<'_>) {
-    reply.map(15);
-    summary(stream, state, env, reply);
+    summary(stream, state, env, 2, reply);
     reply.bulk(b"entries");
     let entries = stream.range(stream.prefixed(&Name::entries())).take(count);
     reply.array(entries.len());
@@ -171,12 +181,15 @@ fn details(stream: &Stream<'_>, state: &State, env: &Env<'_>, count: usize, repl
     reply.bulk(b"groups");
     let groups = stream.groups();
     reply.array(groups.len());
+    let is_extended = is_extended(stream, env);
     for (name, group) in groups {
-        reply.map(8);
+        reply.map(7 + usize::from(is_extended));
         text("name", name, reply);
         progress(stream, state, &group, reply);
         number("pel-count", stream.pending_count(name), reply);
-        number("nacked-count", stream.released_count(name), reply);
+        if is_extended {
+            number("nacked-count", stream.released_count(name), reply);
+        }
         pending(stream, (name, None), count, reply);
         let (consumers, counts) = (stream.consumers(name), stream.pending_counts(name));
         reply.bulk(b"consumers");

@@ -245,3 +245,28 @@ fn approximate_trimming_removes_whole_steps() {
     }
     assert_eq!(shown(&site.run("XLEN large")), ":2");
 }
+
+#[test]
+fn xinfo_has_the_fields_of_redis_7_until_a_stream_uses_newer_features() {
+    for newer in [
+        "XADD s IDMP p a * f v",
+        "XCFGSET s IDMP-MAXSIZE 5",
+        "XNACK s g FAIL IDS 1 1",
+    ] {
+        let mut site = Site::new();
+        for line in [
+            "XADD s 1 f v",
+            "XGROUP CREATE s g 0",
+            "XREADGROUP GROUP g ann STREAMS s >",
+        ] {
+            site.run(line);
+        }
+        let has = |site: &mut Site, field| shown(&site.run("XINFO STREAM s FULL")).contains(field);
+        assert!(!has(&mut site, "idmp-duration") && !has(&mut site, "nacked-count"));
+        site.run(newer);
+        assert!(
+            has(&mut site, "idmp-duration") && has(&mut site, "nacked-count"),
+            "{newer}"
+        );
+    }
+}
