@@ -34,6 +34,9 @@ use tandem_merge::{Origin, OriginIndex, SparseVector};
 /// Marks a `Pong` that answers nothing, and says that a long frame is still arriving.
 pub const RECEIVING: u64 = 0;
 
+/// Marks a `Pong` of the source that asks the receiver to sync the records before it. Earlier releases ignore it.
+pub const SYNC_WANTED: u64 = 1;
+
 /// Version of the link protocol of this release. Each side sends its version in the hello, and both
 /// use the older one.
 pub const FORMAT: u32 = 2;
@@ -131,7 +134,7 @@ pub enum Message<'a> {
     Pong {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// Time in the `Ping`, or [`RECEIVING`].
+        /// Time in the `Ping`, [`RECEIVING`] or [`SYNC_WANTED`].
         asked_ms: u64,
     },
     /// Begins the full resync of a database.

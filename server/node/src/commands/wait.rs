@@ -153,6 +153,12 @@ async fn wait(
     if request.local {
         server.instance.syncer.request();
     }
+    if let Some(links) = server
+        .links()
+        .filter(|_| request.durable && request.replicas > 0)
+    {
+        links.request_sync(&request.writes);
+    }
     loop {
         let counts = request.count(server);
         let left = deadline.map_or(CLIENT_PERIOD, |deadline| {

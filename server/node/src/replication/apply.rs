@@ -110,6 +110,10 @@ impl Applier {
                 // The report about these records waits behind them.
                 self.upstream.lags(session.lag_records().max(1));
             }
+            if matches!(message, Message::Pong { .. }) {
+                self.shared.instance.syncer.request();
+                continue;
+            }
             if let Message::Publication {
                 database,
                 publisher,

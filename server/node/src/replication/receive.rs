@@ -23,8 +23,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::handshake::check_welcome;
-use tandem_link::message::RECEIVING;
-use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane};
+use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane, RECEIVING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
@@ -211,17 +210,17 @@ pub(crate) async fn pull(
     let (reading, mut writing) = tokio::io::split(socket);
     let mut reading = BufReader::new(reading);
     let ended = tokio::select! {
-            ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
-            ended = write(settings, &mut writing, to_send) => ended,
-            ended = run_timers(shared, &acks, &outgoing) => ended,
-            ended = retry_refused(refused) => ended,
-    ended = await_damage(shared, upstream, has_asked) => ended,
-            applied = &mut applying => {
-                let message = Message::Bye { reason: "done".to_owned() };
-                drop(write_message(&mut writing, &message, settings.timeout).await);
-                return Ok(applied.map_err(|_| ApplyError::Gone)??);
-            }
-        };
+        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
+        ended = write(settings, &mut writing, to_send) => ended,
+        ended = run_timers(shared, &acks, &outgoing) => ended,
+        ended = retry_refused(refused) => ended,
+        ended = await_damage(shared, upstream, has_asked) => ended,
+        applied = &mut applying => {
+            let message = Message::Bye { reason: "done".to_owned() };
+            drop(write_message(&mut writing, &message, settings.timeout).await);
+            return Ok(applied.map_err(|_| ApplyError::Gone)??);
+        }
+    };
     // Applies all received frames before the next attempt. An error of the session takes
     // precedence.
     applying.await.map_err(|_| ApplyError::Gone)??;
@@ -424,12 +423,21 @@ async fn read(
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;
-                let mut answer = Vec::new();
-                receiver::control(&shared.endpoint, message, now(), &mut answer)?;
-                if !answer.is_empty() {
-                    drop(outgoing.send(answer));
+                // A request to sync has to wait for the records before it.
+                if !matches!(
+                    message,
+                    Message::Pong {
+                        asked_ms: SYNC_WANTED,
+                        ..
+                    }
+                ) {
+                    let mut answer = Vec::new();
+                    receiver::control(&shared.endpoint, message, now(), &mut answer)?;
+                    if !answer.is_empty() {
+                        drop(outgoing.send(answer));
+                    }
+                    continue;
                 }
-                continue;
             }
             Lane::State => {
                 let rate = shared.settings().throttle;
