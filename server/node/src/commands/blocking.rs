@@ -91,5 +91,6 @@ pub(super) fn run(
         keys,
         deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),
         retry: retry.map(|time| Instant::now() + time),
+        began_on_writer: server.instance.is_writable(),
     }))
 }

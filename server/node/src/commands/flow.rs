@@ -18,6 +18,8 @@ pub struct Wait {
     pub deadline: Option<Instant>,
     /// When the command runs again, because it can find data then without a write.
     pub retry: Option<Instant>,
+    /// Whether the instance was a writer. As in Redis, the loss of that role also ends a read.
+    pub began_on_writer: bool,
 }
 
 impl Wait {

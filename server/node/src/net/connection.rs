@@ -281,7 +281,13 @@ impl Connection {
                 .get(session.id)
                 .is_some_and(|it| it.spec.is_write())
         };
-        self.wait.is_some() && (!instance.is_writable() || (is_closed() && writes()))
+        self.wait.as_ref().is_some_and(|wait| {
+            if instance.is_writable() {
+                is_closed() && writes()
+            } else {
+                wait.began_on_writer || writes()
+            }
+        })
     }
 
     /// Whether the waiting replies exceed their limits.

@@ -133,3 +133,28 @@ fn saves_answer_as_tools_expect() {
     assert!(client.integer(&["MEMORY", "USAGE", "k"]) > 1);
     assert_eq!(client.call(&["MEMORY", "USAGE", "none"]), Value::Null);
 }
+
+#[test]
+fn waitaof_makes_replicas_sync_at_once() {
+    let (primary, _replica) = primary_with_replica(&[]);
+    let mut client = primary.client();
+    // Periodic syncs are a second apart, so they cannot end three of these waits in a row.
+    until("three writes in a row are synced promptly", || {
+        (0..3).all(|_| {
+            client.integer(&["INCR", "n"]);
+            client.line("WAITAOF 1 1 200") == "[1 1]"
+        })
+    });
+}
+
+#[test]
+fn a_read_blocks_on_a_replica_until_its_timeout_or_an_entry() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut reader = replica.client();
+    reader.ask(&["XREAD", "BLOCK", "0", "STREAMS", "s", "0"]);
+    replica
+        .client()
+        .expect(&[("XREAD BLOCK 1500 STREAMS s $", "nil")]);
+    primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
+    assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
+}
