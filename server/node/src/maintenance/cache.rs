@@ -13,6 +13,7 @@ use crate::base::machine::uptime_ms;
 use crate::base::memory;
 use crate::base::publication::{Topic, USES_CHANNEL};
 use crate::notify::keyspace_events::{Event, KeyEvent};
+use crate::state::eviction::totals;
 use crate::state::server::Server;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -157,6 +158,10 @@ impl<'s> Cache<'s> {
         let own = totals(self.writable());
         let (fill, can_evict) = (limits.fill(own), limits.candidates(own) > 0);
         let is_full = fill > 1.0 && !can_evict;
+        state
+            .bytes_max
+            .store(limits.bytes.unwrap_or(0), Ordering::Relaxed);
+        state.keys_max.store(limits.keys, Ordering::Relaxed);
         state.is_full.store(is_full, Ordering::Relaxed);
         let all = totals(store.selectable());
         state.data_bytes.store(all.bytes, Ordering::Relaxed);
@@ -357,12 +362,4 @@ impl<'s> Cache<'s> {
         }
         Ok(!chosen.is_empty())
     }
-}
-
-fn totals<'d>(databases: impl Iterator<Item = &'d Arc<Database>>) -> Totals {
-    let mut totals = Totals::default();
-    for database in databases {
-        totals += database.cells.usage.totals();
-    }
-    totals
 }

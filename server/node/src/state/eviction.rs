@@ -1,6 +1,10 @@
 //! Eviction state that commands read without a lock. The memory thread updates it.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use tandem_store::Database;
+use tandem_store::usage::Totals;
 
 use crate::instance::Instance;
 
@@ -14,6 +18,9 @@ pub(crate) struct EvictionState {
     pub(crate) counts_reads: AtomicBool,
     /// Whether the data exceeds its bound and no key may be evicted.
     pub(crate) is_full: AtomicBool,
+    /// The bounds that made it so.
+    pub(crate) bytes_max: AtomicU64,
+    pub(crate) keys_max: AtomicU64,
     /// Size of the data that counts against the bound.
     pub(crate) data_bytes: AtomicU64,
 }
@@ -29,8 +36,31 @@ impl EvictionState {
         if instance.is_short_of_space() {
             return Some(OUT_OF_SPACE);
         }
-        self.is_full
-            .load(Ordering::Relaxed)
+        (self.is_full.load(Ordering::Relaxed) && self.is_still_full(instance))
             .then_some(OUT_OF_MEMORY)
     }
+
+    /// Measures the data again, because a client that has just deleted keys expects room.
+    #[cold]
+    fn is_still_full(&self, instance: &Instance) -> bool {
+        let used = totals(
+            instance
+                .store
+                .selectable()
+                .filter(|it| it.check_open().is_ok()),
+        );
+        let exceeds = |count: u64, bound: &AtomicU64| count > bound.load(Ordering::Relaxed);
+        let is_full = exceeds(used.bytes, &self.bytes_max) || exceeds(used.keys, &self.keys_max);
+        self.is_full.fetch_and(is_full, Ordering::Relaxed);
+        is_full
+    }
+}
+
+/// Returns the sums over the keys of some databases.
+pub(crate) fn totals<'d>(databases: impl Iterator<Item = &'d Arc<Database>>) -> Totals {
+    let mut totals = Totals::default();
+    for database in databases {
+        totals += database.cells.usage.totals();
+    }
+    totals
 }

@@ -111,9 +111,7 @@ fn a_full_cache_without_candidates_only_accepts_removals() {
         assert!(is_refused(&mut client, &["EVAL", &script("#!lua\n"), "0"]));
         client.ok(&["EVAL", &script("#!lua flags=allow-oom\n"), "0"]);
         assert_eq!(client.integer(&["DEL", "large"]), 1);
-        until("there is room", || {
-            !is_refused(&mut client, &["SET", "k", "v"])
-        });
+        client.ok(&["SET", "k", "v"]);
     }
 }
 
