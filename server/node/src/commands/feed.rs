@@ -89,9 +89,6 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
     if session.outlet.is_some() {
         return Err("ERR this connection already receives the feed");
     }
-    if !options.accepts_end_mark {
-        return Err("ERR the snapshot is streamed without a length; send REPLCONF capa eof first");
-    }
     if options.omits_keys && !options.is_snapshot_only {
         return Err("ERR a filtered snapshot cannot be followed; send REPLCONF rdb-only 1 first");
     }

@@ -7,6 +7,7 @@ use crate::base::random::random_hex;
 use crate::instance::Instance;
 use std::cell::Cell;
 use std::collections::BTreeMap;
+use std::io::{self, Read as _, Seek as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Dialect, KeyState, RdbWriter};
@@ -17,6 +18,8 @@ use tandem_store::{SYSTEM, read_copies};
 const STEP_BYTES: usize = 1 << 20;
 /// Interval at which a waiting thread checks its connection and the numbering of the databases.
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
+/// Interval of the line ends that tell a client that its snapshot is still being written.
+const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(1);
 /// Interval at which the commit point is checked in quorum mode.
 const COMMIT_PERIOD: Duration = Duration::from_millis(1);
 
@@ -96,7 +99,7 @@ impl Follower {
         }
         let sent_at = Instant::now();
         // Redis finds the end mark only if nothing follows it.
-        while !self.outlet.await_acknowledgement(IDLE_PERIOD) {
+        while self.options.accepts_end_mark && !self.outlet.await_acknowledgement(IDLE_PERIOD) {
             self.check_connection()?;
             self.check_silence(sent_at)?;
             self.feed.check(&id, offset)?;
@@ -162,10 +165,56 @@ impl Follower {
 
     fn send_snapshot(&self, start: &Start) -> Result<(), Error> {
         self.await_commit()?;
+        if !self.options.accepts_end_mark {
+            return self.send_with_length(start);
+        }
         let mark = random_hex(40);
         self.send(format!("$EOF:{mark}\r\n").as_bytes())?;
-        let is_sent = Cell::new(true);
-        let mut sink = |part: &[u8]| is_sent.set(is_sent.get() && self.send(part).is_ok());
+        self.write_snapshot(start, |part| self.send(part))?;
+        self.send(mark.as_bytes())
+    }
+
+    /// Writes the snapshot to a file without a name first, to learn its length.
+    fn send_with_length(&self, start: &Start) -> Result<(), Error> {
+        let directory = self.instance.config.read().dir.clone();
+        let mut file = tempfile::tempfile_in(directory).map_err(Error::Spool)?;
+        let (mut length, mut sent_at) = (0, Instant::now());
+        self.write_snapshot(start, |part| {
+            length += part.len() as u64;
+            // The server keeps half of its free space.
+            if self
+                .instance
+                .store
+                .space()
+                .is_ok_and(|it| it.free_bytes < length)
+            {
+                return Err(Error::Spool(io::ErrorKind::StorageFull.into()));
+            }
+            if sent_at.elapsed() >= KEEP_ALIVE_PERIOD {
+                sent_at = Instant::now();
+                self.send(b"\n")?;
+            }
+            file.write_all(part).map_err(Error::Spool)
+        })?;
+        file.rewind().map_err(Error::Spool)?;
+        self.send(format!("${length}\r\n").as_bytes())?;
+        let mut part = vec![0; STEP_BYTES];
+        loop {
+            match file.read(&mut part).map_err(Error::Spool)? {
+                0 => return Ok(()),
+                count => self.send(&part[..count])?,
+            }
+        }
+    }
+
+    fn write_snapshot(
+        &self,
+        start: &Start,
+        mut take: impl FnMut(&[u8]) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        let failure = Cell::new(None);
+        let mut sink = |part: &[u8]| failure.set(failure.take().or_else(|| take(part).err()));
+        let check = || failure.take().map_or(Ok(()), Err);
         let mut file = RdbWriter::new(self.options.dialect, &mut sink);
         let count = if self.options.omits_keys {
             0
@@ -178,7 +227,7 @@ impl Follower {
                 let objects;
                 (objects, cursor) = self.scan(database, from)?;
                 read_copies(|| self.write(&objects, start, &mut file))?;
-                is_sent.get().then_some(()).ok_or(Error::Gone)?;
+                check()?;
             }
         }
         self.feed.end_snapshot(self.client)?;
@@ -189,8 +238,7 @@ impl Follower {
             );
         }
         file.finish();
-        is_sent.get().then_some(()).ok_or(Error::Gone)?;
-        self.send(mark.as_bytes())
+        check()
     }
 
     /// Runs one step of the scan. Returns the objects to write with their databases, and the next cursor.

@@ -39,6 +39,10 @@ pub(super) enum Error {
     Unconfirmed,
     #[error("an import has begun, which could copy the follower's data back to it")]
     Importing,
+    #[error(
+        "failed to write the snapshot to a file; free some space, or let the follower send `REPLCONF capa eof`"
+    )]
+    Spool(#[source] std::io::Error),
     #[error("failed to read the data")]
     Read(#[from] StoreError),
 }
@@ -153,7 +157,9 @@ impl Feed {
         if follows && state.backlog.is_none() {
             let bytes_max = self.bytes_max.load(Ordering::Relaxed);
             let numbering = store.numberings().current();
-            state.backlog = Some(Backlog::new(state.next_start, numbering, bytes_max));
+            // RedisShake acknowledges no offset of 0.
+            let start = state.next_start.max(1);
+            state.backlog = Some(Backlog::new(start, numbering, bytes_max));
         }
         self.publish(&state);
     }

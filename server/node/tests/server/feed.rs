@@ -308,7 +308,7 @@ fn a_write_that_exceeds_the_backlog_requires_a_new_snapshot() {
     let site = Site::start(&["--repl-backlog-size", "16kb"]);
     let first = Tap::request(&site, "PSYNC ? -1").line();
     let id = first.split(' ').nth(1).expect("an id");
-    let again = || Tap::request(&site, &format!("PSYNC {id} 1")).line();
+    let again = || Tap::request(&site, &format!("PSYNC {id} 2")).line();
     assert_eq!(again(), format!("+CONTINUE {id}"));
     site.client().ok(&["SET", "k", &"v".repeat(20_000)]);
     let reply = again();
@@ -329,7 +329,6 @@ fn the_feed_has_results_and_expiry_but_no_users() {
     client.integer(&["PEXPIRE", "n", "200"]);
     assert_eq!(tap.commands(2), ["SELECT 0", "SET n 5"]);
     while tap.next_command().expect("the removal") != "DEL n" {}
-    assert!(client.error(&["SYNC"]).contains("REPLCONF capa eof"));
     client.ok(&["AUTH", "app", "secret"]);
     assert!(client.error(&["PSYNC", "?", "-1"]).starts_with("NOPERM"));
 }
@@ -401,4 +400,34 @@ fn line_ends_and_acknowledgements_keep_a_follower_connected() {
     for mut tap in [streaming, loading] {
         assert_eq!(tap.commands(2), ["SELECT 0", "SET k v"]);
     }
+}
+
+#[test]
+fn a_tool_that_announces_nothing_gets_a_length_and_then_the_writes() {
+    let site = Site::start(&[]);
+    site.client().ok(&["SET", "before", "1"]);
+    let mut link = site.client();
+    link.ask(&["PSYNC", "?", "-1"]);
+    let mut input = BufReader::new(link.socket());
+    let mut lines = (&mut input).lines().map(|line| line.expect("a line"));
+    let head = lines.next().expect("a reply");
+    assert!(
+        head.starts_with("+FULLRESYNC") && !head.ends_with(" 0"),
+        "{head}"
+    );
+    let length = lines.find(|line| !line.is_empty()).expect("a length");
+    let mut snapshot = vec![0; length[1..].parse().expect("a number")];
+    input.read_exact(&mut snapshot).expect("a snapshot");
+    let text = snapshot.escape_ascii().to_string();
+    assert!(
+        text.starts_with("REDIS") && text.contains("before"),
+        "{text}"
+    );
+    assert_eq!(
+        snapshot[snapshot.len() - 9],
+        0xff,
+        "the end mark and the checksum"
+    );
+    site.client().ok(&["SET", "after", "1"]);
+    assert!(input.lines().any(|line| line.expect("a line") == "after"));
 }
