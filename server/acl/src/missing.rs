@@ -7,7 +7,7 @@ const COMMANDS: &str = "\
     arnext arop arring arscan arseek arset cluster|cancelslotmigrations \
     cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
     cluster|slot-stats cluster|syncslots clusterscan host: module|load \
-    module|loadex module|unload pfselftest post restore-asking sentinel sflush \
+    module|loadex module|unload pfselftest post sentinel sflush \
     stralgo trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
     vrem vsetattr vsim \
     expiremember expirememberat pexpirememberat replping rreplay \

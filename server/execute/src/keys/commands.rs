@@ -41,7 +41,7 @@ pub(crate) fn run(
         CommandId::Move => copy::move_here(args),
         CommandId::Sort | CommandId::SortRo => sort::sort(id, args, draft, env.style, reply),
         CommandId::Dump => dump::dump(args, draft, env.present(), reply),
-        CommandId::Restore => dump::restore(args, draft, env, reply),
+        CommandId::Restore | CommandId::RestoreAsking => dump::restore(args, draft, env, reply),
         CommandId::Object => object::object(args, draft, reply),
         CommandId::Memory => object::memory(args, draft, reply),
         _ => return None,

@@ -19,10 +19,7 @@ const LEFT_OUT: &[(&[&str], &str)] = &[
         &["MODULE LOAD", "MODULE LOADEX", "MODULE UNLOAD"],
         "there are no modules",
     ),
-    (
-        &["RESTORE-ASKING", "TRIMSLOTS"],
-        "slots move with their partition",
-    ),
+    (&["TRIMSLOTS"], "slots move with their partition"),
     (&["PFSELFTEST"], "it tests the internals of Redis"),
     (
         &["BGSAVE CANCEL"],

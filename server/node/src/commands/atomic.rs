@@ -379,7 +379,7 @@ impl AtomicRun<'_, '_, '_, '_> {
                 self.turn.now,
                 (reply, start),
             );
-        } else if step.spec.id == CommandId::Restore {
+        } else if matches!(step.spec.id, CommandId::Restore | CommandId::RestoreAsking) {
             let restored = Restored::of(step.database, step.args, &reply.written()[start..]);
             self.outbox.extend(restored.map(Outgoing::Restored));
         }

@@ -161,3 +161,18 @@ fn every_key_needs_permission_and_transactions_are_refused() {
     let answer = here.error(&migrate(target.port, "a 0 1"));
     assert_eq!(answer, "ERR Command not allowed inside a transaction");
 }
+
+#[test]
+fn the_command_that_a_node_of_redis_cluster_migrates_with_restores_a_key() {
+    let site = Site::start(&[]);
+    let mut client = site.client();
+    client.ok(&["SET", "k", "v"]);
+    let dump = client.call(&["DUMP", "k"]);
+    client.ok(&[
+        b"RESTORE-ASKING",
+        &b"copy"[..],
+        b"0",
+        dump.as_bytes().expect("a payload"),
+    ]);
+    client.expect(&[("GET copy", "v")]);
+}

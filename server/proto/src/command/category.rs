@@ -102,7 +102,14 @@ fn is_admin(named: Named) -> bool {
 
 fn is_dangerous(named: Named) -> bool {
     let others = [
-        "flushall", "flushdb", "info", "keys", "migrate", "restore", "swapdb",
+        "flushall",
+        "flushdb",
+        "info",
+        "keys",
+        "migrate",
+        "restore",
+        "restore-asking",
+        "swapdb",
     ];
     is_admin(named) || sorts(named) || others.contains(&named.spec.name)
 }

@@ -91,6 +91,10 @@ macro_rules! generic_commands {
             "2.6.0" "O(N * log(N)) for N elements"
             "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
             "Creates a key from the output of DUMP.",
+        RestoreAsking "restore-asking" -4 [WRITE DENYOOM] [at(1, Replace)]
+            "3.0.0" "O(N * log(N)) for N elements"
+            "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]"
+            "RESTORE, as a node of Redis Cluster sends it for MIGRATE.",
         Scan "scan" -2 [READONLY] []
             "2.8.0" "O(1) per call, O(N) for a whole database of N keys"
             "cursor [MATCH pattern] [COUNT count] [TYPE type]"
