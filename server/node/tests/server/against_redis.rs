@@ -1,13 +1,15 @@
 //! Runs random commands of several clients on both Redis and this server: transactions, watched keys, databases, and
 //! keyspace-wide commands. Single commands are compared in the execute crate.
 
-use super::support::{Client, Site};
+use super::support::{Client, Site, primary_with_replica};
 use std::collections::VecDeque;
 use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
 use tandem_support::reference::generator::Generator;
 use tandem_support::reference::patterns;
-use tandem_support::reference::replies::{agree, agree_encoded, is_disputed, is_inexact, whole};
+use tandem_support::reference::replies::{
+    agree, agree_encoded, is_disputed, is_inexact, lookup_name, whole,
+};
 
 /// Random lines of one run.
 const LINES: usize = 8000;
@@ -71,6 +73,14 @@ struct Twin {
 }
 
 impl Twin {
+    fn connect(ours: u16, theirs: u16) -> Self {
+        Self {
+            ours: Client::connect(ours),
+            theirs: Client::connect(theirs),
+            queued: Vec::new(),
+        }
+    }
+
     /// Resets both connections.
     fn begin(&mut self, version: &str) {
         self.queued.clear();
@@ -120,25 +130,74 @@ impl Twin {
 #[test]
 #[ignore = "needs Redis 8 and Valkey 9"]
 fn several_clients_are_answered_alike_in_resp2() {
-    compare("2", 0x7461_6e64_656d_0004);
+    compare(&Site::start(&[]), &[], "2", 0x7461_6e64_656d_0004);
 }
 
 #[test]
 #[ignore = "needs Redis 8 and Valkey 9"]
 fn several_clients_are_answered_alike_in_resp3() {
-    compare("3", 0x7461_6e64_656d_0005);
+    compare(&Site::start(&[]), &[], "3", 0x7461_6e64_656d_0005);
 }
 
-fn compare(version: &str, seed: u64) {
+#[test]
+#[ignore = "needs Redis 8 and Valkey 9"]
+fn the_primary_of_a_quorum_answers_alike() {
+    let voters = crate::quorum::group(&[]);
+    // It refuses writes to two databases at once.
+    compare(
+        &voters[0],
+        &["MOVE K", "SELECT 1", "SELECT I", " DB 1"],
+        "2",
+        0x7461_6e64_656d_0006,
+    );
+}
+
+#[test]
+#[ignore = "needs Redis 8 and Valkey 9"]
+fn a_replica_answers_like_one_of_redis() {
+    const SEED: u64 = 0x7461_6e64_656d_0007;
+    let (primary, replica) = primary_with_replica(&[]);
+    let redis = Redis::start_current(&["--repl-diskless-sync-delay", "0"]);
+    let directory = tempfile::tempdir().unwrap();
+    let follower = Redis::start_current(&["--dir", directory.path().to_str().unwrap()]);
+    Client::connect(follower.port).ok(&["REPLICAOF", "127.0.0.1", &redis.port.to_string()]);
+    let mut writer = Twin::connect(primary.port, redis.port);
+    let mut reader = Twin::connect(replica.port, follower.port);
+    let waits = ["XREAD BLOCK 1 STREAMS K $", "XREAD BLOCK 1 STREAMS K 0"];
+    let mut generator = Generator::new(SEED, &[patterns::PATTERNS, &waits].concat());
+    let words = |line: &str| -> Vec<Vec<u8>> { line.split(' ').map(Vec::from).collect() };
+    let mut is_over = true;
+    for number in 0..LINES / 2 {
+        let is_new_round = is_over || number % ROUND_LINES == 0;
+        let args = if is_new_round {
+            words("FLUSHALL")
+        } else {
+            generator.command()
+        };
+        if is_disputed(&args) {
+            continue;
+        }
+        let run = |twin: &mut Twin, args: &[Vec<u8>]| {
+            twin.run(args).unwrap_or_else(|(ours, theirs)| {
+                let text = args.join(&b' ').escape_ascii().to_string();
+                panic!("seed {SEED}, line {number}: {text}\n  ours  {ours:?}\n  Redis {theirs:?}")
+            })
+        };
+        is_over = run(&mut reader, &args);
+        if lookup_name(&args[0]).is_write() {
+            is_over |= run(&mut writer, &args);
+            run(&mut writer, &words("WAIT 1 0"));
+        }
+    }
+}
+
+/// Leaves out the patterns that contain one of the `omitted` texts.
+fn compare(site: &Site, omitted: &[&str], version: &str, seed: u64) {
     let redis = Redis::start_current(&[]);
-    let site = Site::start(&[]);
-    let connect = || Twin {
-        ours: Client::connect(site.port),
-        theirs: Client::connect(redis.port),
-        queued: Vec::new(),
-    };
-    let mut clients: [Twin; CLIENTS] = std::array::from_fn(|_| connect());
-    let mut generator = Generator::new(seed, &[patterns::PATTERNS, PATTERNS].concat());
+    let mut clients = [(); CLIENTS].map(|()| Twin::connect(site.port, redis.port));
+    let mut patterns = [patterns::PATTERNS, PATTERNS].concat();
+    patterns.retain(|it| !omitted.iter().any(|text| it.contains(text)));
+    let mut generator = Generator::new(seed, &patterns);
     let mut recent: VecDeque<String> = VecDeque::new();
     let mut is_over = true;
     for number in 0..LINES {
