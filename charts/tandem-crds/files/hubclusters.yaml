@@ -709,9 +709,78 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: this key is set by the operator; remove it from spec.config
-                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
+                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                 - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+              externalAccess:
+                description: |-
+                  Lets Sentinel and cluster clients connect from outside of Kubernetes. It needs a password. Adding or
+                  removing it restarts the instances one at a time. Ignored by `tandem local`.
+                nullable: true
+                properties:
+                  addresses:
+                    additionalProperties:
+                      description: The host and the ports at which clients reach an instance.
+                      properties:
+                        host:
+                          description: Host name or IP address.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-A-Za-z0-9._:]+$
+                          type: string
+                        port:
+                          description: Port at which it serves clients in any role.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        rwPort:
+                          description: Port at which it serves clients as the master.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        sentinelPort:
+                          description: Port at which it answers as a Sentinel.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - host
+                      type: object
+                    description: |-
+                      The addresses that clients are given instead, by the name of the instance. A port defaults to that of the
+                      Service, or to its node port.
+                    maxProperties: 1024
+                    type: object
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Additional annotations, for example for a load balancer.
+                    maxProperties: 32
+                    type: object
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Additional labels.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
+                      rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                  type:
+                    description: |-
+                      Type of the Services. Clients are given the address of the load balancer, or that of the instance's node. With
+                      ClusterIP, route to the Services yourself, and set `addresses`.
+                    enum:
+                    - ClusterIP
+                    - NodePort
+                    - LoadBalancer
+                    type: string
+                required:
+                - type
+                type: object
               extras:
                 default: {}
                 description: Environment variables, sidecars and volumes to add to the pods. Ignored by `tandem local`.
@@ -3070,6 +3139,8 @@ spec:
               rule: "!has(self.sentinel.enabled) || !self.sentinel.enabled || self.members.all(m, m.name != 'sentinel')"
             - message: auth cannot be removed; change auth.secretName, or create a new resource
               rule: "!has(oldSelf.auth) || has(self.auth)"
+            - message: externalAccess needs a password; set auth.enabled to true
+              rule: "!has(self.externalAccess) || !has(self.auth) || self.auth.enabled"
             - message: "tls can only be set when the resource is created: encrypted and unencrypted instances cannot replicate to each other; restore the previous value"
               rule: has(self.tls) == has(oldSelf.tls)
             - message: restoreFrom cannot change; to restore other data, create a new resource
@@ -3414,6 +3485,37 @@ spec:
                       description: Highest epoch that the instance has seen, or the claimed epoch if it does not answer.
                       minimum: 0.0
                       type: integer
+                    externalAddress:
+                      description: The address that clients outside of Kubernetes are given, with `spec.externalAccess`.
+                      nullable: true
+                      properties:
+                        host:
+                          description: Host name or IP address.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-A-Za-z0-9._:]+$
+                          type: string
+                        port:
+                          description: Port at which it serves clients in any role.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        rwPort:
+                          description: Port at which it serves clients as the master.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        sentinelPort:
+                          description: Port at which it answers as a Sentinel.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - host
+                      type: object
                     incarnation:
                       description: "Incarnation: random id of the current term as a writer."
                       nullable: true
@@ -3422,6 +3524,37 @@ spec:
                       description: Random id of the data directory.
                       nullable: true
                       type: string
+                    internalAddress:
+                      description: The stable name and the ports at which clients inside of Kubernetes reach it.
+                      nullable: true
+                      properties:
+                        host:
+                          description: Host name or IP address.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-A-Za-z0-9._:]+$
+                          type: string
+                        port:
+                          description: Port at which it serves clients in any role.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        rwPort:
+                          description: Port at which it serves clients as the master.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                        sentinelPort:
+                          description: Port at which it answers as a Sentinel.
+                          maximum: 65535.0
+                          minimum: 1.0
+                          nullable: true
+                          type: integer
+                      required:
+                      - host
+                      type: object
                     lagRecords:
                       description: Replication lag over all links, in records.
                       minimum: 0.0

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use fastrand::Rng;
-use tandem_proto::shards::{partition_of, slot_of};
+use tandem_proto::shards::{ShardStatus, partition_of, slot_of};
 use tandem_proto::value::Value;
 
 use super::record::{Call, History, Outcome, reply_text};
@@ -140,7 +140,7 @@ impl Drop for RoutedClients {
 struct Route {
     seed: SocketAddr,
     offset: u16,
-    /// The `-rw` address of the shard that it asks next.
+    /// The master of the shard that it asks next, or its `-rw` address if there is an offset.
     shard: SocketAddr,
     connection: Option<Client>,
 }
@@ -157,7 +157,10 @@ impl Route {
         };
         let reply = connection.call(words).map_err(|_| Outcome::Unknown)?;
         if let Value::Error(text) = &reply {
-            self.shard = moved_to(text).unwrap_or(shard);
+            self.shard = match moved_to(text) {
+                Some(master) if self.offset > 0 => service_of(master).unwrap_or(self.seed),
+                master => master.unwrap_or(shard),
+            };
         } else {
             (self.shard, self.connection) = (shard, Some(connection));
         }
@@ -170,6 +173,14 @@ impl Route {
         connection.call(["PING"])?;
         Ok(connection)
     }
+}
+
+/// Returns the `-rw` address of the shard of an instance.
+fn service_of(instance: SocketAddr) -> Result<SocketAddr> {
+    let reply = Client::connect(instance)?.ask(["TANDEM", "SHARDS", "STATUS"])?;
+    let status: ShardStatus = serde_json::from_slice(reply.as_bytes().unwrap_or_default())?;
+    let held = status.assignment.context("no map")?;
+    Ok(held.map.shards[&held.shard].primary.to_string().parse()?)
 }
 
 /// Returns the address in a redirection.

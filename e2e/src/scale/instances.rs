@@ -294,6 +294,7 @@ impl Instances {
             hub: false,
             cluster: None,
             rw: None,
+            contacts: Box::default(),
             can_vote: true,
             quorum: None,
             archive: None,

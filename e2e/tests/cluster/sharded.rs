@@ -39,7 +39,7 @@ pub(crate) fn wait_until_balanced(stage: &Stage) -> Result<ShardedClusterStatus>
     })
 }
 
-fn template(replicas: u8) -> Value {
+pub(crate) fn template(replicas: u8) -> Value {
     let mut template = usual_spec();
     (template["auth"], template["replicas"]) = (json!({}), json!(replicas));
     template
@@ -54,7 +54,7 @@ fn encrypt(stage: &Stage, mut template: Value) -> (Value, Authority) {
     (template, authority)
 }
 
-fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
+pub(crate) fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
     apply(
         stage,
         &json!({"shards": shards, "partitions": 6, "template": {"singleMaster": template}}),
@@ -64,7 +64,7 @@ fn resize(stage: &Stage, template: &Value, shards: usize) -> Result<()> {
     Ok(())
 }
 
-fn password(stage: &Stage) -> Result<String> {
+pub(crate) fn password(stage: &Stage) -> Result<String> {
     let data = stage.get::<Secret>("sc-auth")?.data.context("no data")?;
     Ok(String::from_utf8(data["password"].0.clone())?)
 }
@@ -95,9 +95,13 @@ impl<'a> Client<'a> {
     /// Sends a command to the Service of the cluster until the reply is `expected`, and follows redirections. The
     /// test has no cluster DNS.
     fn expect(&self, words: &[&str], expected: &str) {
-        let mut name = "sc".to_string();
+        let (mut name, mut port) = ("sc".to_string(), 0);
         let answered = wait_until("a shard answers", HEAL_LIMIT, || {
-            let mut instance = service(self.stage, &name)?;
+            let mut instance = match self.stage.get::<Pod>(&name) {
+                Ok(pod) => Instance::on(pod_address(&pod)?, port),
+                Err(_) => service(self.stage, &name)?,
+            };
+            name = "sc".into();
             if let Some(tunnels) = &self.tunnels {
                 instance = Instance::at(tunnels.port_to(instance.address())?);
             }
@@ -106,6 +110,7 @@ impl<'a> Client<'a> {
                 let error = error.downcast_ref::<redis::RedisError>();
                 if let Some((address, _)) = error.and_then(redis::RedisError::redirect_node) {
                     name = address.split('.').next().unwrap_or_default().into();
+                    port = address.rsplit(':').next().unwrap().parse().unwrap();
                 }
             })?;
             ensure!(reply == expected, "{words:?}: {reply}");

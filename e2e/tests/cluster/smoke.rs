@@ -1,5 +1,6 @@
 //! The few reliable stories that CI runs.
 
+mod external;
 mod hub;
 mod pair;
 mod pod;

@@ -106,9 +106,8 @@ fn shards_share_a_password_and_keep_their_data_across_runs() {
     }
     cluster.local.start_runtime(false).unwrap();
     cluster.wait_until_balanced().unwrap();
-    let second = &stopped.shards[1].address;
-    let moved = connect(&seed).ask(["GET", "foo"]).unwrap_err();
-    assert_eq!(moved.to_string(), format!("MOVED 12182 {second}"));
+    let moved = connect(&seed).ask(["GET", "foo"]).unwrap_err().to_string();
+    let second = moved.strip_prefix("MOVED 12182 ").unwrap();
     let value = connect(second).ask(["GET", "foo"]).unwrap();
     assert_eq!(value.as_bytes(), Some(&b"kept"[..]));
 }

@@ -3,6 +3,7 @@
 mod auth;
 mod backup;
 pub mod config;
+mod external;
 mod extras;
 mod failover;
 mod image;
@@ -22,6 +23,7 @@ mod tls;
 pub use auth::{Auth, is_secured, link_secret_name, secret_name};
 pub use backup::{ArchivePeriod, Backup, BackupStatus, RestoreFrom};
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
+pub use external::{ExternalAccess, InstanceAddress};
 pub use extras::{Extras, PodExtras};
 pub use failover::{Failover, Sync, SyncMode};
 pub use image::ImagePullPolicy;

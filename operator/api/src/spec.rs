@@ -39,6 +39,8 @@ macro_rules! resource {
         #[x_kube(
             validation = Rule::new("!has(oldSelf.auth) || has(self.auth)")
                 .message("auth cannot be removed; change auth.secretName, or create a new resource"),
+            validation = Rule::new("!has(self.externalAccess) || !has(self.auth) || self.auth.enabled")
+                .message("externalAccess needs a password; set auth.enabled to true"),
             validation = Rule::new("has(self.tls) == has(oldSelf.tls)")
                 .message("tls can only be set when the resource is created: encrypted and unencrypted instances \
                           cannot replicate to each other; restore the previous value"),
@@ -105,6 +107,11 @@ macro_rules! resource {
             /// Answers for clients that speak the Sentinel protocol.
             #[serde(default)]
             pub sentinel: instances::Sentinel,
+
+            /// Lets Sentinel and cluster clients connect from outside of Kubernetes. It needs a password. Adding or
+            /// removing it restarts the instances one at a time. Ignored by `tandem local`.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            pub external_access: Option<instances::ExternalAccess>,
 
             /// Failure detection and failover timing.
             #[serde(default)]
@@ -174,6 +181,7 @@ macro_rules! resource {
                     restore_from: self.spec.restore_from.as_ref(),
                     sync: self.spec.sync,
                     sentinel: &self.spec.sentinel,
+                    external_access: self.spec.external_access.as_ref(),
                     failover: &self.spec.failover,
                     scheduling: &self.spec.scheduling,
                     common_metadata: &self.spec.common_metadata,

@@ -12,7 +12,7 @@ use tandem_plan::Address;
 use tandem_proto::admin::{
     AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
-use tandem_proto::shards::{Assignment, ShardStatus};
+use tandem_proto::shards::{Assignment, Directory, ShardStatus};
 use tandem_proto::status::quorum::Voters;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
@@ -183,6 +183,12 @@ impl InstanceClient {
     /// Sends [`ShardsCommand::Set`].
     pub async fn assign(&mut self, assignment: Assignment) -> Result<(), Error> {
         self.run(AdminCommand::Shards(ShardsCommand::Set(assignment)))
+            .await
+    }
+
+    /// Sends [`ShardsCommand::Directory`].
+    pub async fn list_nodes(&mut self, directory: Directory) -> Result<(), Error> {
+        self.run(AdminCommand::Shards(ShardsCommand::Directory(directory)))
             .await
     }
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use tandem_api::Condition;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
-use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
-use tandem_proto::shards::{Assignment, Map, Shard};
+use tandem_plan::sharding::{self, SeenShard, SeenShards, ShardInstances, Sharding};
+use tandem_proto::shards::{Assignment, Directory, Map, Shard};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -34,6 +34,8 @@ pub struct ShardView {
     pub is_ready: bool,
     /// The conditions of its resource.
     pub conditions: Vec<Condition>,
+    /// The instances in the status of its resource.
+    pub instances: ShardInstances,
     /// Address at which the operator reaches the instance that takes its writes, if there is one.
     pub writer: Option<Address>,
     pub access: Access,
@@ -82,6 +84,12 @@ pub struct ShardController<R> {
     lines: BTreeMap<u32, Line>,
     /// When each shard was first seen to be unwanted.
     unwanted: BTreeMap<u32, Instant>,
+    /// The nodes that clients should see.
+    directory: Arc<Directory>,
+    /// The highest version of a directory that a shard has reported.
+    version_seen: u64,
+    /// The shards that had lost their data in the last round.
+    emptied: BTreeSet<u32>,
 }
 
 impl<R: ShardRuntime> ShardController<R> {
@@ -97,6 +105,9 @@ impl<R: ShardRuntime> ShardController<R> {
             conditions,
             lines: BTreeMap::new(),
             unwanted: BTreeMap::new(),
+            directory: Arc::default(),
+            version_seen: 0,
+            emptied: BTreeSet::new(),
         }
     }
 
@@ -118,6 +129,9 @@ impl<R: ShardRuntime> ShardController<R> {
     pub async fn reconcile(&mut self) -> Result<bool, R::Error> {
         let wanted = Arc::clone(&self.specification.borrow_and_update());
         let (stored, views) = (self.runtime.map().await?, self.runtime.shards().await?);
+        if let Some(map) = &stored {
+            self.update_directory(map, &views);
+        }
         let mut seen = self
             .exchange(&views, stored.as_ref(), &BTreeSet::new())
             .await;
@@ -132,8 +146,13 @@ impl<R: ShardRuntime> ShardController<R> {
             }
             let newcomers = sharding::newcomers(&wanted, &plan, &seen);
             if is_changed || !newcomers.is_empty() {
+                self.update_directory(map, &views);
                 seen = self.exchange(&views, Some(map), &newcomers).await;
             }
+            let numbers = map.shards.keys().copied();
+            self.emptied = numbers
+                .filter(|it| sharding::has_lost_data(map, &seen, *it))
+                .collect();
         }
         let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
         let mut awaited = status
@@ -163,8 +182,31 @@ impl<R: ShardRuntime> ShardController<R> {
         kept.map(|()| is_settled)
     }
 
-    /// Asks all shards for their status at once, and sends the stored map to those with an older one. Shards without
-    /// any get it only if they are [`newcomers`](sharding::newcomers).
+    /// Lists the current instances of the shards.
+    fn update_directory(&mut self, map: &Map, views: &BTreeMap<u32, ShardView>) {
+        let are_names_checked = are_names_checked(views);
+        let roster = |(number, view): (&u32, &ShardView)| {
+            let is_accepted = |host: &str| !are_names_checked || is_in_certificate(view, host);
+            let mut roster = view
+                .instances
+                .roster(self.directory.shards.get(number), is_accepted);
+            roster.is_down |= self.emptied.contains(number);
+            (*number, roster)
+        };
+        let shards = views.iter().map(roster).collect();
+        let old = &self.directory;
+        if shards != old.shards || map.id != old.cluster || self.version_seen > old.version {
+            self.directory = Arc::new(Directory {
+                cluster: map.id.clone(),
+                // The time keeps it from equalling a version of an earlier operator.
+                version: unix_ms().max(old.version.max(self.version_seen) + 1),
+                shards,
+            });
+        }
+    }
+
+    /// Asks all shards for their status at once, and sends the stored map and the directory to those with older ones.
+    /// Shards without a map get one only if they are [`newcomers`](sharding::newcomers).
     async fn exchange(
         &mut self,
         views: &BTreeMap<u32, ShardView>,
@@ -179,15 +221,11 @@ impl<R: ShardRuntime> ShardController<R> {
                 shard.clone_from(&view.addresses);
             }
         }
-        let is_named = |view: &ShardView| {
-            (view.access.identity.as_ref()).is_some_and(|it| it.names(&view.addresses.primary.host))
-        };
-        // A certificate without any of the addresses is for clients that do not check them.
-        let are_names_checked = views.values().any(is_named);
+        let are_names_checked = are_names_checked(views);
         for (&shard, view) in views {
             let (is_newcomer, is_unnamed) = (
                 newcomers.contains(&shard),
-                are_names_checked && !is_named(view),
+                are_names_checked && !is_in_certificate(view, &view.addresses.primary.host),
             );
             let listed = map.as_ref().filter(|it| it.shards.contains_key(&shard));
             let assignment = listed.map(|it| Assignment {
@@ -195,6 +233,7 @@ impl<R: ShardRuntime> ShardController<R> {
                 map: it.clone(),
             });
             let (view, mut line) = (view.clone(), lines.remove(&shard));
+            let directory = Arc::clone(&self.directory);
             calls.spawn(async move {
                 let mut seen = SeenShard {
                     addresses: view.addresses.clone(),
@@ -203,7 +242,14 @@ impl<R: ShardRuntime> ShardController<R> {
                     is_unnamed,
                     ..SeenShard::default()
                 };
-                let asked = ask(&view, &mut line, (assignment, is_newcomer), &mut seen).await;
+                let asked = ask(
+                    &view,
+                    &mut line,
+                    (assignment, is_newcomer),
+                    &directory,
+                    &mut seen,
+                )
+                .await;
                 seen.error = asked.err().map(|error| chain(&error));
                 (shard, seen, line)
             });
@@ -211,10 +257,26 @@ impl<R: ShardRuntime> ShardController<R> {
         let mut all = SeenShards::new();
         for (shard, seen, line) in calls.join_all().await {
             self.lines.extend(line.map(|it| (shard, it)));
+            let version = seen.status.as_ref().and_then(|it| it.directory_version);
+            self.version_seen = self.version_seen.max(version.unwrap_or(0));
             all.insert(shard, seen);
         }
         all
     }
+}
+
+fn is_in_certificate(view: &ShardView, host: &str) -> bool {
+    view.access
+        .identity
+        .as_ref()
+        .is_some_and(|it| it.names(host))
+}
+
+/// A certificate without the address of any shard is for clients that do not check names.
+fn are_names_checked(views: &BTreeMap<u32, ShardView>) -> bool {
+    views
+        .values()
+        .any(|view| is_in_certificate(view, &view.addresses.primary.host))
 }
 
 /// Fills in the status of a shard. The connection is kept unless a command fails.
@@ -222,6 +284,7 @@ async fn ask(
     view: &ShardView,
     line: &mut Option<Line>,
     (assignment, is_newcomer): (Option<Assignment>, bool),
+    directory: &Directory,
     seen: &mut SeenShard,
 ) -> Result<(), Error> {
     let Some(writer) = &view.writer else {
@@ -237,6 +300,10 @@ async fn ask(
     if let Some(assignment) = assignment.filter(|it| older(it).contains(&epoch)) {
         client.assign(assignment).await?;
         seen.status = Some(client.shard_status().await?);
+    }
+    let held = seen.status.as_ref().and_then(|it| it.directory_version);
+    if held.is_some_and(|it| it < directory.version) {
+        client.list_nodes(directory.clone()).await?;
     }
     *line = Some((writer.clone(), client));
     Ok(())

@@ -31,6 +31,8 @@ pub const PORT_LINK: u16 = 8379;
 pub const PORT_DUPLICATION: u16 = PORT_REDIS + DUPLICATION_PORT_OFFSET;
 /// Port for clients that speak the Sentinel protocol.
 pub const PORT_SENTINEL: u16 = 26379;
+/// Distance of the ports for external clients from those for internal ones.
+pub const EXTERNAL_OFFSET: u16 = 1;
 /// Port for metrics and probes.
 pub const PORT_METRICS: u16 = 9121;
 
@@ -208,6 +210,11 @@ pub const REPORTS_SUFFIX: &str = "-failovers";
 /// Returns the name of the `ConfigMap` with the failover reports.
 pub fn failovers(resource: &ResourceName) -> String {
     format!("{resource}{REPORTS_SUFFIX}")
+}
+
+/// Returns the DNS name of an instance, which the headless Service of its resource provides.
+pub fn instance_host(instance: &InstanceName, namespace: &str) -> String {
+    format!("{instance}.{}.{namespace}.svc", instance.resource())
 }
 
 /// Returns the address of a Service inside the cluster.

@@ -4,6 +4,7 @@ mod admission;
 pub(crate) mod backup;
 pub mod children;
 mod connection;
+pub(crate) mod external;
 mod meta;
 mod network;
 pub mod pod;

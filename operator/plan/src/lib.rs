@@ -11,6 +11,7 @@
 //! groups of a resource. Every kind of resource uses both.
 
 pub mod claim;
+pub mod contact;
 pub mod detection;
 pub mod diagnosis;
 mod double_master;

@@ -36,6 +36,8 @@ pub enum ObstacleKind {
     NotRouted,
     /// A volume cannot be resized as specified. The resource stays ready.
     VolumeNotResized,
+    /// An instance has no address for external clients. The resource stays ready.
+    NoExternalAddress,
 }
 
 impl ObstacleKind {
@@ -54,6 +56,7 @@ impl ObstacleKind {
             ),
             Self::NotRouted => ("Routed", ConditionStatus::False, "EndpointsBehind"),
             Self::VolumeNotResized => ("StorageResized", ConditionStatus::False, "Refused"),
+            Self::NoExternalAddress => ("Exposed", ConditionStatus::False, "NoAddress"),
         }
     }
 
@@ -67,7 +70,7 @@ impl ObstacleKind {
             Self::Restoring => Some("Restoring"),
             Self::RestoreFailed => Some("RestoreFailed"),
             Self::NotRouted => Some("NotRouted"),
-            Self::VolumeNotResized => None,
+            Self::VolumeNotResized | Self::NoExternalAddress => None,
         }
     }
 

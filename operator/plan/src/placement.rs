@@ -2,6 +2,7 @@
 //! run. A runtime without such information uses the default.
 
 use serde::{Deserialize, Serialize};
+use tandem_proto::Contact;
 
 /// Why the pod of an instance is kept although its volume was deleted.
 pub(crate) const ONLY_COPY: &str = "its volume was deleted, and no other instance has all its writes yet; if that \
@@ -36,6 +37,8 @@ pub struct Placement {
     pub ready: Option<bool>,
     /// Whether the runtime restarts the process by itself, as a kubelet does. No start is planned then.
     pub restarts_itself: bool,
+    /// Where external clients reach it, once that is known.
+    pub external: Option<Contact>,
 }
 
 /// A node that would accept an instance.

@@ -12,10 +12,12 @@
 //! ```
 
 mod map;
+mod roster;
 mod status;
 mod validate;
 
-pub use map::{MapPlan, newcomers, plan};
+pub use map::{MapPlan, has_lost_data, newcomers, plan};
+pub use roster::ShardInstances;
 pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 

@@ -21,6 +21,7 @@ pub(crate) fn check(config: &Config, origin: &dyn Fn(&str) -> Option<Origin>) ->
     let results = [
         check_clients(config, &refuse),
         check_ports(config, &refuse),
+        check_external(config, &refuse),
         check_tls(config, &refuse),
         check_passwords(config, origin, &refuse),
         check_pair(config, &refuse),
@@ -110,6 +111,44 @@ fn check_ports(
         );
     }
     Ok(())
+}
+
+fn check_external(
+    config: &Config,
+    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
+) -> Result<(), ConfigError> {
+    const KEY: &str = "external-port-offset";
+    let ports = [
+        config.client_port(),
+        config.rw_port.unwrap_or(0),
+        config.sentinel_port,
+    ];
+    let highest = ports.into_iter().max().unwrap_or(0);
+    let (problem, remedy) = match config.external_port_offset {
+        0 if config.external_address.is_some() => (
+            "is 0, but `external-address` is set",
+            "set both, or neither",
+        ),
+        0 => return Ok(()),
+        _ if !has_password(config) => ("is set, and there is no password", "set `requirepass`"),
+        _ if config.rw_port == Some(0) => {
+            ("is set, and `rw-port` is `auto`", "give `rw-port` a number")
+        }
+        offset if highest.checked_add(offset).is_none() => ("leads beyond port 65535", "lower it"),
+        _ => return Ok(()),
+    };
+    refuse(
+        &[KEY, "external-address"],
+        format!("`{KEY}` {problem}"),
+        remedy,
+    )
+}
+
+fn has_password(config: &Config) -> bool {
+    let default = config.users.get(DEFAULT_USER);
+    config.requirepass.is_some()
+        || config.requirepass_file.is_some()
+        || default.is_some_and(|user| !user.is_open())
 }
 
 fn check_tls(
@@ -267,9 +306,7 @@ fn is_self(config: &Config, address: &Address) -> bool {
 /// Returns warnings about valid but risky settings. Password files have been read before.
 pub(crate) fn warnings(config: &Config) -> Vec<String> {
     let mut warnings = Vec::new();
-    let default = config.users.get(DEFAULT_USER);
-    let has_password = config.requirepass.is_some() || default.is_some_and(|user| !user.is_open());
-    if config.is_exposed() && !has_password {
+    if config.is_exposed() && !has_password(config) {
         let consequence = if config.protected_mode {
             "clients of other machines are refused"
         } else {

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tandem_acl::{DefaultChannels, User};
 use tandem_proto::admin::Peer;
+use tandem_proto::{Contact, Side};
 
 /// Default of `sync-window-size`.
 pub(crate) const WINDOW_RECORDS: u64 = 9000;
@@ -52,6 +53,10 @@ pub struct Config {
     pub sentinel_port: u16,
     /// Name under which those clients ask for the master.
     pub sentinel_master_name: String,
+    /// Distance of the ports for external clients from the client, `rw-port` and `sentinel-port`; 0 for none.
+    pub external_port_offset: u16,
+    /// Where external clients reach those ports.
+    pub external_address: Option<Contact>,
     /// Port for metrics and probes over HTTP; 0 for none.
     pub metrics_port: u16,
     /// Addresses for metrics and probes; if empty, those of `bind`.
@@ -280,6 +285,8 @@ impl Default for Config {
             rw_port: None,
             sentinel_port: 0,
             sentinel_master_name: "mymaster".to_owned(),
+            external_port_offset: 0,
+            external_address: None,
             metrics_port: 0,
             metrics_bind: Vec::new(),
             tcp_backlog: 511,
@@ -456,6 +463,15 @@ impl Config {
             self.tls_port
         } else {
             self.port
+        }
+    }
+
+    /// Returns the port that stands in for `port` on one side, if there is one.
+    pub fn port_on(&self, side: Side, port: u16) -> Option<u16> {
+        match (side, self.external_port_offset) {
+            (Side::Internal, _) => Some(port),
+            (Side::External, 0) => None,
+            (Side::External, offset) => port.checked_add(offset),
         }
     }
 

@@ -5,6 +5,8 @@ pub const IDENTITY_FILE: &str = "instance.json";
 
 /// Environment variable with the name of the deployment.
 pub const VARIABLE: &str = "TANDEM_DEPLOYMENT";
+/// Environment variable with a host name that leads to the instance, wherever it runs.
+pub const HOST_VARIABLE: &str = "TANDEM_HOST";
 /// Environment variable that a server takes its password from.
 pub const PASSWORD_VARIABLE: &str = "TANDEM_PASSWORD";
 /// Environment variable that a server takes the secret of its links from.
@@ -13,6 +15,13 @@ pub const LINK_SECRET_VARIABLE: &str = "TANDEM_LINK_SECRET";
 /// Returns the name of the deployment; `None` for a server without an operator.
 pub fn name() -> Option<String> {
     std::env::var(VARIABLE).ok().filter(|name| !name.is_empty())
+}
+
+/// Returns the host name in [`HOST_VARIABLE`], if that is set.
+pub fn host() -> Option<String> {
+    std::env::var(HOST_VARIABLE)
+        .ok()
+        .filter(|name| crate::is_host(name))
 }
 
 /// Returns the password in the value of a Secret or a variable. A line end is not part of it, because `echo` and

@@ -394,7 +394,7 @@ fn dispatch(
     };
     if spec.id == CommandId::Object {
         uses::show(server, session.database, args, turn.now, (reply, start));
-    } else if spec.id == CommandId::Restore
+    } else if matches!(spec.id, CommandId::Restore | CommandId::RestoreAsking)
         && done.is_ok()
         && let Some(restored) =
             uses::Restored::of(session.database, args, &reply.written()[start..])
@@ -403,7 +403,7 @@ fn dispatch(
     }
     done.unwrap_or_else(|error| {
         reply.rewind(start);
-        slots::refuse_or_redirect(server, session.hash_slot, &error, reply);
+        slots::refuse_or_redirect(server, Some(session), &error, reply);
         Flow::Next
     })
 }

@@ -10,6 +10,7 @@ pub(crate) mod catalog;
 pub mod clock;
 pub(crate) mod damage;
 mod deployment;
+mod directory;
 pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;

@@ -15,6 +15,7 @@ mod group;
 pub(crate) mod leave;
 
 use crate::base::tasks::Tasks;
+use crate::instance::shards::Stored;
 use crate::instance::shards::{Layout, OnChange, Shards};
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
@@ -99,6 +100,13 @@ pub(crate) fn status(server: &Server, shared: &Shared) -> ShardStatus {
         assignment: Some(Assignment::clone(&layout.assignment)),
         arrivals: arrive::report(server, shared, &layout),
         leftovers: discard::leftovers(shared, &layout, true),
+        directory_version: Some(
+            shared
+                .instance
+                .shards
+                .directory()
+                .map_or(0, |it| it.version),
+        ),
     }
 }
 
@@ -147,8 +155,14 @@ pub(crate) fn assign(shared: &Shared, new: &Assignment) -> Result<()> {
             "this instance has data from before it became a shard; start with empty volumes, and use `tandem copy`"
         );
     }
-    Shards::store(store, instance.clock.now(), new)
-        .context("the map was not stored; send it to the primary")?;
+    keep(shared, new)
+}
+
+/// Stores a map or a directory and puts it into effect, unless a newer one is stored. Blocks.
+pub(crate) fn keep(shared: &Shared, new: &impl Stored) -> Result<()> {
+    let instance = &shared.instance;
+    Shards::store(&instance.store, instance.clock.now(), new)
+        .context("it was not stored; send it to the primary")?;
     instance.announce_log();
     Ok(instance.refresh_shards()?)
 }

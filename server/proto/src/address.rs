@@ -39,3 +39,77 @@ pub fn parse_host(text: &str) -> Option<&str> {
 pub fn is_host(text: &str) -> bool {
     parse_host(text).is_some()
 }
+
+/// The network from which a client has come.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Side {
+    /// That of the instances.
+    #[default]
+    Internal,
+    /// One that reaches them only through a load balancer or a gateway.
+    External,
+}
+
+/// The host and the ports at which the clients of one side reach an instance. A port that it lacks is 0.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contact {
+    /// Host name or IP address. Empty if the instance has no stable one.
+    pub host: String,
+    /// The client port.
+    pub port: u16,
+    /// The `rw-port`.
+    pub rw_port: u16,
+    /// The `sentinel-port`.
+    pub sentinel_port: u16,
+}
+
+impl Contact {
+    /// Returns the address of the instance as a master, or as a replica.
+    pub fn address(&self, is_master: bool) -> Address {
+        let has_own_port = is_master && self.rw_port != 0;
+        Address {
+            host: self.host.clone(),
+            port: if has_own_port {
+                self.rw_port
+            } else {
+                self.port
+            },
+        }
+    }
+}
+
+/// Writes the value of `external-address`.
+impl fmt::Display for Contact {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            host,
+            port,
+            rw_port,
+            sentinel_port,
+        } = self;
+        write!(f, "{host} {port} {rw_port} {sentinel_port}")
+    }
+}
+
+/// How the clients of each side reach an instance, if they can.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Contacts {
+    /// For [`Side::Internal`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub internal: Option<Contact>,
+    /// For [`Side::External`].
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub external: Option<Contact>,
+}
+
+impl Contacts {
+    /// Returns the contact for one side.
+    pub fn on(&self, side: Side) -> Option<&Contact> {
+        match side {
+            Side::Internal => self.internal.as_ref(),
+            Side::External => self.external.as_ref(),
+        }
+    }
+}

@@ -20,7 +20,7 @@ pub mod status;
 pub mod value;
 pub mod words;
 
-pub use address::{Address, is_host, parse_host};
+pub use address::{Address, Contact, Contacts, Side, is_host, parse_host};
 pub use command::{CommandId, CommandSpec, Flags, Group};
 pub use error::ProtocolError;
 pub use reply::{Protocol, Reply};

@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
-use crate::address::{Address, is_host};
+use crate::address::{Address, Contacts, is_host};
 
 /// Number of hash slots, as in Redis Cluster.
 pub const SLOTS: u32 = 16_384;
@@ -123,6 +123,52 @@ pub struct Assignment {
     pub map: Map,
 }
 
+/// The instances of all shards, which clients see as nodes. Unlike the map, it changes with every failover, and no
+/// guarantee depends on it.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Directory {
+    /// Id of the cluster.
+    pub cluster: String,
+    /// Rises with every change.
+    pub version: u64,
+    /// The shards by number. Clients reach one that has no nodes at its addresses in the map.
+    pub shards: BTreeMap<u32, Roster>,
+}
+
+/// The instances of one shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Roster {
+    /// Whether the partitions of the shard are not served.
+    pub is_down: bool,
+    /// The instance that takes the writes, or took them last, comes first.
+    pub nodes: Vec<Node>,
+}
+
+/// An instance of a shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Node {
+    /// Its name, which outlasts its volume.
+    pub name: String,
+    /// Id of its data directory.
+    pub instance_id: String,
+    /// Its addresses.
+    pub contacts: Contacts,
+    /// Whether clients should use it.
+    pub health: Health,
+}
+
+/// The state of a node, as in `CLUSTER SHARDS`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Health {
+    /// It serves clients.
+    #[default]
+    Online,
+    /// It answers, but its data may be old or incomplete.
+    Loading,
+    /// It does not answer.
+    Failed,
+}
+
 /// Identifies one move of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
@@ -144,6 +190,8 @@ pub struct ShardStatus {
     pub arrivals: BTreeMap<u32, Arrival>,
     /// Partitions that have left, and of which an instance still has a copy. They cannot come back yet.
     pub leftovers: BTreeSet<u32>,
+    /// Version of the stored directory, or 0. Absent before the first map, and in releases without a directory.
+    pub directory_version: Option<u64>,
 }
 
 /// Progress of a partition towards its new shard.

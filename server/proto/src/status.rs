@@ -9,7 +9,7 @@ pub mod quorum;
 
 use serde::{Deserialize, Serialize};
 
-use crate::address::Address;
+use crate::address::{Address, Contacts};
 use quorum::{Ballot, LeaderStatus, Term};
 
 /// Largest server id. Every id fits into a signed 32-bit integer.
@@ -117,6 +117,9 @@ pub struct InstanceStatus {
     /// Absent unless an archiver has reported to this group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchiveStatus>,
+    /// The addresses that clients are given for this instance.
+    #[serde(default)]
+    pub contacts: Box<Contacts>,
 }
 
 /// Space of the file system under the data directory.

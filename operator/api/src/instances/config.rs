@@ -4,7 +4,7 @@
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 59] = [
+pub const OPERATOR_KEYS: [&str; 61] = [
     "port",
     "bind",
     "dir",
@@ -47,6 +47,8 @@ pub const OPERATOR_KEYS: [&str; 59] = [
     "duplication-enabled",
     "sentinel-port",
     "sentinel-master-name",
+    "external-port-offset",
+    "external-address",
     "tls-port",
     "tls-cert-file",
     "tls-key-file",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::auth::Auth;
 use super::backup::{Backup, RestoreFrom};
+use super::external::ExternalAccess;
 use super::extras::Extras;
 use super::failover::{Failover, Sync};
 use super::image::ImagePullPolicy;
@@ -32,6 +33,7 @@ pub struct SharedFields<'a> {
     pub restore_from: Option<&'a RestoreFrom>,
     pub sync: Sync,
     pub sentinel: &'a Sentinel,
+    pub external_access: Option<&'a ExternalAccess>,
     pub failover: &'a Failover,
     pub scheduling: &'a Scheduling,
     pub common_metadata: &'a Metadata,

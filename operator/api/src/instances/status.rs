@@ -10,6 +10,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::backup::{ArchivePeriod, BackupStatus};
+use super::external::InstanceAddress;
 use super::failover::SyncMode;
 use crate::condition::{Condition, ConditionStatus};
 
@@ -184,6 +185,12 @@ pub struct MemberStatus {
     pub epoch: u64,
     /// `host:port` for clients.
     pub address: String,
+    /// The stable name and the ports at which clients inside of Kubernetes reach it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub internal_address: Option<InstanceAddress>,
+    /// The address that clients outside of Kubernetes are given, with `spec.externalAccess`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_address: Option<InstanceAddress>,
     /// Incarnation: random id of the current term as a writer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub incarnation: Option<String>,

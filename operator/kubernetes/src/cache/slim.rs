@@ -18,6 +18,9 @@ use tandem_config::deployment;
 
 use crate::names::{CONTAINER, REPORTS_SUFFIX, SLICE_SERVICE, instance_of_volume};
 
+/// Field of a cached Service with the host of its load balancer.
+const LOAD_BALANCER: &str = "loadBalancer";
+
 /// An object that is cached.
 pub trait Cached: Clone {
     /// Removes the fields that the operator does not read.
@@ -128,6 +131,7 @@ fn pod_status(mut status: PodStatus) -> PodStatus {
         phase: status.phase,
         reason: status.reason,
         pod_ip: status.pod_ip,
+        host_ip: status.host_ip,
         conditions: status.conditions,
         container_statuses: Some(server.collect()),
         ..PodStatus::default()
@@ -165,7 +169,11 @@ impl Cached for DynamicObject {
         let Some(fields) = self.data.as_object_mut() else {
             return;
         };
-        fields.remove("status");
+        let status = fields.remove("status").unwrap_or_default();
+        let ingress = &status["loadBalancer"]["ingress"][0];
+        if let Some(host) = ingress.get("hostname").or(ingress.get("ip")) {
+            fields.insert(LOAD_BALANCER.into(), host.clone());
+        }
         // The text takes a tenth of the memory of the parsed value. `field` parses it again.
         if let Some(spec) = fields.get_mut("spec").filter(|spec| spec.is_object()) {
             *spec = spec.to_string().into();
@@ -176,6 +184,11 @@ impl Cached for DynamicObject {
             fields.remove("data");
         }
     }
+}
+
+/// Returns the host of the load balancer of a cached Service.
+pub(crate) fn load_balancer(service: &DynamicObject) -> Option<&str> {
+    service.data.get(LOAD_BALANCER)?.as_str()
 }
 
 /// Returns a top-level field of a cached object.

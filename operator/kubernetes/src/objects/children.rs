@@ -18,10 +18,10 @@ use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_DUPLICATION, SUFFIX_RW, SUFFIX_
 
 use super::admission::{WRITTEN, is_as_written, only_adds, written};
 use super::meta::meta;
-use super::{backup, network, service};
+use super::{backup, external, network, service};
 use crate::cache::slim;
 use crate::desired::Desired;
-use crate::names::{self, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, selector};
+use crate::names::{self, NO_POD, POD, PORT_RW, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, selector};
 use crate::patch::{Tie, content, entries, metadata};
 
 /// A desired object.
@@ -70,7 +70,7 @@ impl Child {
     /// Returns the difference in the specification of a Service.
     fn of_service(&self, mut spec: Value, stored: Option<&Value>) -> Option<Value> {
         // The selector follows the roles and is written separately.
-        if spec["selector"].get(POD).is_some() {
+        if spec["selector"][POD] == NO_POD {
             spec.as_object_mut()?.remove("selector");
         }
         // The target port of `-rw` is written with the selector.
@@ -133,6 +133,7 @@ pub fn children(desired: &Desired) -> Vec<Child> {
     for suffix in desired.valid.service_suffixes() {
         all.push(child(&service::pointed(desired, suffix)));
     }
+    all.extend(external::services(desired).iter().map(child));
     all.extend(backup::schedule(desired).iter().map(child));
     if desired.valid.budgets.enabled {
         all.extend(budgets(desired).iter().map(child));
@@ -168,7 +169,7 @@ pub fn for_remotes(desired: &Desired) -> Vec<Child> {
 }
 
 /// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`,
-/// and the Services for other clusters, for Sentinel clients and for the archiver.
+/// and the Services for other clusters, for Sentinel clients, for external clients and for the archiver.
 pub fn optional_names(fleet: &Fleet) -> Vec<String> {
     let resource = &fleet.name;
     let mut all = vec![

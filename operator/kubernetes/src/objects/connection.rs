@@ -4,7 +4,7 @@ use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tandem_operator_core::instance_client::AUTHORITIES_KEY;
-use tandem_plan::suffix::{SUFFIX_RW, SUFFIX_SENTINEL};
+use tandem_plan::suffix::SUFFIX_RW;
 
 use super::meta::meta;
 use crate::desired::Desired;
@@ -17,8 +17,7 @@ pub(crate) fn connection(
     authorities: Option<&ByteString>,
 ) -> Secret {
     let name = &desired.valid.name;
-    let host_of = |suffix| format!("{}.{}.svc", name.service(suffix), desired.key.namespace);
-    let host = host_of(SUFFIX_RW);
+    let host = format!("{}.{}.svc", name.service(SUFFIX_RW), desired.key.namespace);
     let scheme = authorities.map_or("redis", |_| "rediss");
     let login = password.map(|password| {
         format!(
@@ -41,12 +40,16 @@ pub(crate) fn connection(
         ("password", password.unwrap_or_default().into()),
     ];
     let sentinel = desired.valid.sentinel.iter().flat_map(|master| {
+        let hosts = desired
+            .valid
+            .client_instances()
+            .map(|it| names::instance_host(&it, &desired.key.namespace));
+        let nodes: Vec<String> = hosts
+            .map(|host| format!("{host}:{PORT_SENTINEL}"))
+            .collect();
         [
             ("sentinel.master", master.clone()),
-            (
-                "sentinel.nodes",
-                format!("{}:{PORT_SENTINEL}", host_of(SUFFIX_SENTINEL)),
-            ),
+            ("sentinel.nodes", nodes.join(",")),
         ]
     });
     let texts = texts.into_iter().chain(sentinel);

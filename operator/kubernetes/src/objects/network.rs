@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use tandem_plan::suffix::SUFFIX_DUPLICATION;
 
+use super::external;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
@@ -114,6 +115,7 @@ pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
     let declared = sidecars.flat_map(|sidecar| sidecar.ports.iter().flatten());
     let mut open = ports(&["redis", "metrics"]);
     open.push(numbered(PORT_RW));
+    open.extend(external::target_ports(&desired.valid).map(numbered));
     open.extend(
         desired
             .valid

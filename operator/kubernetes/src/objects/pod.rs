@@ -24,15 +24,16 @@ use tandem_operator_core::instance_client::{AUTHORITIES_KEY, CERTIFICATE_KEY, PR
 use tandem_plan::fleet::{GroupKind, HUB_KEY, Template};
 use tandem_plan::outcome::DesiredInstance;
 
+use super::external::HAS_PORTS;
 use super::meta::meta_with;
 use super::resources::resources;
 use super::security::{container_security, pod_security};
 use crate::desired::Desired;
-use crate::names::ZONE;
 use crate::names::{
     self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, PORT_SENTINEL, REVISION,
     REVISION_PARTS, ROLE_REPLICA, selector, slot_labels,
 };
+use crate::names::{EXTERNAL_OFFSET, ZONE};
 
 /// Without it, the Cluster Autoscaler keeps the node of a pod whose controller it does not know.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";
@@ -79,6 +80,10 @@ pub fn revision_parts(desired: &Desired, template: &Template) -> BTreeMap<&'stat
         ("users", value(&desired.valid.users_secret)),
         ("tls", value(&desired.valid.tls)),
         ("sentinel", value(&desired.valid.sentinel)),
+        (
+            "externalAccess",
+            value(&desired.valid.external_access.as_ref().map(|_| true)),
+        ),
         ("scheduling", value(&template.scheduling)),
         ("securityContext", value(&security)),
         ("env", value(&extras.env)),
@@ -154,6 +159,9 @@ pub fn pod(desired: &Desired, instance: &DesiredInstance) -> Pod {
     if desired.valid.link_secret.is_some() {
         annotations.insert(labels::SECURED.into(), "true".into());
     }
+    if desired.valid.external_access.is_some() {
+        annotations.insert(HAS_PORTS.into(), "true".into());
+    }
     let sidecars = desired
         .valid
         .extras
@@ -214,7 +222,7 @@ fn container(desired: &Desired, template: &Template, instance: &DesiredInstance)
     }
     let env = [
         secrets(desired),
-        settings(desired),
+        settings(desired, &instance.name),
         desired.valid.extras.env.clone(),
     ]
     .concat();
@@ -327,6 +335,9 @@ fn arguments(desired: &Desired, instance: &DesiredInstance) -> Vec<String> {
     let users = users.map(|_| ("aclfile", format!("{USERS}/{USERS_KEY}")));
     let given = given.chain(hub).chain(open).chain(users);
     let given = given.chain(desired.valid.sentinel_config(PORT_SENTINEL));
+    let external = desired.valid.external_access.as_ref();
+    let given =
+        given.chain(external.map(|_| ("external-port-offset", EXTERNAL_OFFSET.to_string())));
     let all = given.chain(silence).chain(at_start);
     for (key, value) in all {
         arguments.extend([format!("--{key}"), value]);
@@ -351,11 +362,15 @@ fn encryption(tls: &Tls) -> [(&'static str, String); 6] {
 }
 
 /// Settings that are variables, because servers of earlier releases would refuse them as arguments.
-fn settings(desired: &Desired) -> Vec<EnvVar> {
+fn settings(desired: &Desired, instance: &InstanceName) -> Vec<EnvVar> {
     let name = format!("{}/{}", desired.key.namespace, desired.key.name);
     let all = [
         (RW_PORT_VARIABLE, PORT_RW.to_string()),
         (deployment::VARIABLE, name),
+        (
+            deployment::HOST_VARIABLE,
+            names::instance_host(instance, &desired.key.namespace),
+        ),
     ];
     let variable = |(name, value): (&str, String)| EnvVar {
         name: name.into(),

@@ -222,6 +222,7 @@ impl KubernetesRuntime {
         let mut found = observe_pod(pod, node, volume.as_deref(), revision);
         self.pins
             .locate(&self.world, (pod, volume.as_ref()), &mut found.placement);
+        found.placement.external = self.own(desired).external_contact(name, pod);
         let mut seen = self.runs.note(name, found);
         if desired.refused_config.is_some() {
             // An invalid configuration is not applied.
@@ -478,6 +479,7 @@ impl Runtime for KubernetesRuntime {
             obstacles.retain(|one| one.kind != ObstacleKind::VolumeNotResized);
         }
         obstacles.extend(volumes::obstacles(&volumes, &desired));
+        obstacles.extend(own.external_obstacle());
         let rw = desired.valid.name.service(SUFFIX_RW);
         let slices = self.world.slices.of(&desired.key);
         let target = own.selected(&rw);

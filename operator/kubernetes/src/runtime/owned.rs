@@ -8,6 +8,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::DynamicObject;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_plan::suffix::SUFFIX_RO;
+use tandem_plan::{Obstacle, ObstacleKind};
+use tandem_proto::Contact;
 
 use super::arrange::Services;
 use crate::cache::nodes::NodeView;
@@ -15,7 +17,7 @@ use crate::cache::slim;
 use crate::cache::store::Key;
 use crate::desired::Desired;
 use crate::names::{self, READER};
-use crate::objects::backup;
+use crate::objects::{backup, external};
 use crate::observe::volumes::Volumes;
 use crate::observe::volumes::is_retired;
 use crate::ownership;
@@ -104,6 +106,38 @@ impl Owned<'_> {
     pub(crate) fn service(self, name: &str) -> Option<Arc<DynamicObject>> {
         let services = self.world.children.get("Service")?;
         services.get(&self.desired.key, name)
+    }
+
+    /// Returns where external clients reach the server of a pod.
+    pub(crate) fn external_contact(self, name: &InstanceName, pod: &Pod) -> Option<Contact> {
+        let service = self
+            .service(name.as_str())
+            .filter(|_| external::has_ports(pod))?;
+        external::contact(&self.desired.valid, name, pod, &service)
+    }
+
+    /// Reports the instances that wait for an external address.
+    pub(crate) fn external_obstacle(self) -> Option<Obstacle> {
+        let fleet = &self.desired.valid;
+        fleet.external_access.as_ref()?;
+        let lacks_one = |name: &InstanceName| {
+            let pod = self.pod(name).filter(|it| external::has_ports(it));
+            pod.is_some_and(|pod| self.external_contact(name, &pod).is_none())
+        };
+        let names: Vec<String> = fleet
+            .client_instances()
+            .filter(lacks_one)
+            .map(|it| it.to_string())
+            .collect();
+        (!names.is_empty()).then(|| Obstacle {
+            kind: ObstacleKind::NoExternalAddress,
+            message: format!(
+                "External clients cannot reach {}. Check the Services of these names, or set \
+                 spec.externalAccess.addresses.",
+                names.join(", ")
+            ),
+            cuts_off: false,
+        })
     }
 
     /// Returns the instance that a Service selects.

@@ -35,7 +35,7 @@ use crate::names::{self, FIELD_OWNER, PORT_REDIS, create_params};
 use crate::objects::pod::hash;
 use crate::objects::shards::{Cluster, MAP_KEY};
 use crate::ownership;
-use crate::watch::shards::{ShardObject, Shards};
+use crate::watch::shards::{ShardObject, Shards, Status};
 use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
@@ -335,6 +335,11 @@ impl ShardRuntime for KubernetesShards {
                 addresses: cluster.addresses(number),
                 is_ready: is_staying && sharding::is_ready(&conditions),
                 conditions,
+                instances: shard
+                    .status
+                    .as_ref()
+                    .map(Status::instances)
+                    .unwrap_or_default(),
                 writer: self.writer(&shard),
                 access: access.clone(),
             };

@@ -8,8 +8,9 @@ use futures::future::join_all;
 use kube::ResourceExt as _;
 use kube::runtime::watcher::Event;
 use serde::Deserialize;
-use tandem_api::instances::{GroupStatus, RestoreFrom, ServiceStatus};
+use tandem_api::instances::{GroupStatus, MemberStatus, RestoreFrom, ServiceStatus};
 use tandem_api::{Condition, DoubleMaster, Object as _, SingleMaster, labels};
+use tandem_plan::sharding::ShardInstances;
 use tandem_plan::suffix::SUFFIX_RW;
 use tokio::sync::watch;
 
@@ -37,9 +38,17 @@ pub(crate) struct Status {
     pub(crate) conditions: Vec<Condition>,
     groups: Vec<GroupStatus>,
     services: Vec<ServiceStatus>,
+    members: Vec<MemberStatus>,
 }
 
 impl Status {
+    pub(crate) fn instances(&self) -> ShardInstances {
+        ShardInstances {
+            members: self.members.clone(),
+            services: self.services.clone(),
+        }
+    }
+
     /// Returns the instance behind `-rw`, or any primary while clients are kept away.
     pub(crate) fn writer(&self, shard: &str) -> Option<&String> {
         let name = format!("{shard}-{SUFFIX_RW}");

@@ -1,5 +1,6 @@
 //! A `SingleMaster` from its specification to its objects, and their adoption by a `DoubleMaster`.
 
+use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use tandem_api::{SingleMaster, labels};
 use tandem_kubernetes::desired::Desired;
@@ -127,7 +128,44 @@ async fn sentinel_clients_reach_every_ready_instance() {
     let policy = server.get("networkpolicies", "dm").unwrap();
     assert!(policy["spec"]["ingress"][0].to_string().contains("26379"));
     let secret = server.get("secrets", "dm-connection").unwrap();
-    assert!(secret["data"]["sentinel.nodes"].is_string(), "{secret}");
+    let nodes: ByteString =
+        serde_json::from_value(secret["data"]["sentinel.nodes"].clone()).unwrap();
+    let nodes = String::from_utf8(nodes.0).unwrap();
+    let hosts: Vec<&str> = nodes
+        .split(',')
+        .filter_map(|it| it.split('.').next())
+        .collect();
+    assert_eq!(hosts, ["dm-a-0", "dm-a-1", "dm-a-2"]);
+}
+
+#[test]
+fn external_access_needs_a_password_and_gives_each_instance_a_service() {
+    let access = json!({"type": "LoadBalancer", "annotations": {"a": "b"}});
+    let open = object(json!({"externalAccess": access, "auth": {"enabled": false}}));
+    let refusals = [
+        validate_cel(&open).unwrap_err().to_string(),
+        tandem_operator_core::error::chain(&Desired::read(&open, "").unwrap_err()),
+    ];
+    assert!(
+        refusals.iter().all(|it| it.contains("needs a password")),
+        "{refusals:?}"
+    );
+
+    let all = children::children(&desired(json!({"externalAccess": access, "auth": {}})));
+    let service = &all.iter().find(|it| it.name() == "dm-a-2").unwrap().value;
+    assert_eq!(service["metadata"]["annotations"]["a"], "b");
+    assert_eq!(service["spec"]["type"], "LoadBalancer");
+    assert_eq!(service["spec"]["selector"]["tandem.dev/pod"], "dm-a-2");
+    let policy = all.iter().find(|it| it.kind == "NetworkPolicy").unwrap();
+    for port in service["spec"]["ports"].as_array().unwrap() {
+        let open = policy.value["spec"]["ingress"][0]["ports"]
+            .as_array()
+            .unwrap();
+        assert!(
+            open.iter().any(|it| it["port"] == port["targetPort"]),
+            "{port}"
+        );
+    }
 }
 
 #[tokio::test]

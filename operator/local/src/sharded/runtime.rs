@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, join_all};
 use parking_lot::Mutex;
-use tandem_api::InstanceName;
 use tandem_api::sharded_cluster::{MoveStatus, ShardedClusterStatus};
+use tandem_api::{FleetStatus, InstanceName};
 use tandem_operator_core::error::{BoxError, chain};
 use tandem_operator_core::page::{Board, ClusterPanel, Fault, FaultInjector};
 use tandem_operator_core::runtime::{Claimed, Runtime as _};
@@ -16,7 +16,7 @@ use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Kind;
 use tandem_plan::duplication::Declared;
-use tandem_plan::sharding::{self, ShardSpec, Sharding};
+use tandem_plan::sharding::{self, ShardInstances, ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::{self, Map};
 use tokio::sync::watch;
@@ -205,7 +205,12 @@ impl<K: Kind> Shard<K> {
         let (mut addresses, targets) = (ports.services(), runtime.services());
         let has_replicas = fleet.groups.iter().any(|group| group.replicas > 0);
         let writer = targets.get(&rw).and_then(|all| all.first());
-        let conditions = self.resource.status.borrow().conditions.clone();
+        let FleetStatus {
+            conditions,
+            members,
+            services,
+            ..
+        } = self.resource.status.borrow().clone();
         ShardView {
             addresses: shards::Shard {
                 primary: addresses.remove(&rw).unwrap_or_default(),
@@ -213,6 +218,7 @@ impl<K: Kind> Shard<K> {
             },
             is_ready: sharding::is_ready(&conditions),
             conditions,
+            instances: ShardInstances { members, services },
             writer: writer.map(|name| ports.instance(name)),
             access: runtime.access(),
         }

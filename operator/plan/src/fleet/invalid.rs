@@ -52,6 +52,9 @@ pub enum InvalidSpec {
         "member {0} is external and is configured where it runs; keep only its name and `external`"
     )]
     ExternalSettings(String),
+    /// Clients outside of Kubernetes would need no password.
+    #[error("spec.externalAccess needs a password; set spec.auth.enabled to true")]
+    ExternalWithoutPassword,
     /// The name of a member is taken.
     #[error("spec.members contains `{name}`, which is already in use; choose another name")]
     MemberNameTaken {

@@ -108,6 +108,7 @@ impl Topology {
             backup: spec.backup.cloned(),
             restore_from: spec.restore_from.cloned(),
             sentinel: has_sentinel.then(|| sentinel.master_name.clone()),
+            external_access: spec.external_access.cloned(),
             timing,
             services,
             budgets: spec.pdb,
@@ -120,8 +121,16 @@ impl Topology {
             pause: spec.pause,
         };
         check_service_names(&fleet)?;
+        check_external_access(&fleet)?;
         Ok(fleet)
     }
+}
+
+fn check_external_access(fleet: &Fleet) -> Result<(), InvalidSpec> {
+    if fleet.external_access.is_some() && fleet.secret_name.is_none() {
+        return Err(InvalidSpec::ExternalWithoutPassword);
+    }
+    Ok(())
 }
 
 /// Checks that no member has the name of the Service `-archive`.

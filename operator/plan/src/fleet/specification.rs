@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use tandem_api::duplication::DuplicationSpec;
 use tandem_api::instances::{
-    Auth, Backup, Budgets, ImagePullPolicy, LIVE_KEYS, Maintenance, Metadata, NetworkPolicy,
-    PodExtras, ReclaimPolicy, Resources, RestoreFrom, Scheduling, SecurityContext, Service,
-    Storage, Tls, live_key,
+    Auth, Backup, Budgets, ExternalAccess, ImagePullPolicy, LIVE_KEYS, Maintenance, Metadata,
+    NetworkPolicy, PodExtras, ReclaimPolicy, Resources, RestoreFrom, Scheduling, SecurityContext,
+    Service, Storage, Tls, live_key,
 };
 use tandem_api::{GroupName, InstanceName, ResourceName};
 
@@ -41,6 +41,9 @@ const FIELD_KEYS: [(&str, &str); 5] = [
 pub const HUB_KEY: &str = "hub";
 /// Configuration key of the port for the clients of `-rw`.
 pub const RW_PORT_KEY: &str = "rw-port";
+
+/// Server configuration key of the address that external clients are given.
+pub(super) const EXTERNAL_ADDRESS_KEY: &str = "external-address";
 
 /// Server configuration key for what a link does if its source has purged the log that it needs.
 pub const ON_LOST_PLACE_KEY: &str = "on-lost-place";
@@ -143,6 +146,8 @@ pub struct Fleet {
     pub restore_from: Option<RestoreFrom>,
     /// Name under which Sentinel clients ask for the master, or `None` if the instances do not answer them.
     pub sentinel: Option<String>,
+    /// The Services for clients outside of Kubernetes, if there are any.
+    pub external_access: Option<ExternalAccess>,
     /// Server configuration from other fields of the specification. It applies live.
     pub derived_config: BTreeMap<&'static str, String>,
     /// Intervals and timeouts.
@@ -195,6 +200,12 @@ impl Fleet {
             names.push(claim.instance.clone());
         }
         names
+    }
+
+    /// Iterates over the instances that clients may use.
+    pub fn client_instances(&self) -> impl Iterator<Item = InstanceName> {
+        let groups = self.groups.iter().filter(|group| group.takes_clients());
+        groups.flat_map(|group| self.instances(group, None))
     }
 
     /// Returns the group that an instance belongs to by its name.

@@ -12,6 +12,7 @@ use super::groups::{active_members, groups};
 use super::obstacles::add_obstacles;
 use super::state::GroupState;
 use super::status_input::StatusInput;
+use crate::contact::to_address;
 use crate::diagnosis::{trouble, why_silent};
 use crate::election::{ElectionInput, refusal};
 use crate::observed::{InstanceObservation, Observed, Process, is_writer};
@@ -140,6 +141,17 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
     member.trouble = trouble.map(|trouble| format!("{trouble}. {}", trouble.remedy()));
     if let Some(status) = seen.last_status() {
         describe(&mut member, status, input.observed);
+        let internal = status.contacts.internal.clone().map(|mut contact| {
+            if contact.host.is_empty() {
+                contact.host.clone_from(&seen.address.host);
+            }
+            contact
+        });
+        member.internal_address = internal
+            .filter(|it| !it.host.is_empty())
+            .as_ref()
+            .map(to_address);
+        member.external_address = status.contacts.external.as_ref().map(to_address);
     }
     if let Some(status) = seen.fresh_status(timing) {
         member.reason = restrictions(seen);

@@ -9,6 +9,7 @@ use super::maintenance::plan_stops;
 use super::members::plan_members;
 use super::relocation;
 use super::reservations::lost_reservations;
+use super::specification::EXTERNAL_ADDRESS_KEY;
 use super::specification::{DUPLICATION_KEY, Fleet, GroupKind};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
@@ -348,6 +349,12 @@ fn plan_settings(fleet: &Fleet, group: &GroupState<'_>, observed: &Observed) -> 
                 settings
                     .entry(DUPLICATION_KEY.into())
                     .or_insert_with(|| "yes".into());
+            }
+            let placement = &observed.instances.get(name)?.placement;
+            if let Some(wanted) = &placement.external
+                && have.get(EXTERNAL_ADDRESS_KEY) != Some(&wanted.to_string())
+            {
+                settings.insert(EXTERNAL_ADDRESS_KEY.into(), wanted.to_string());
             }
             let instance = name.clone();
             (!settings.is_empty()).then_some(Step::Configure { instance, settings })

@@ -126,7 +126,7 @@ pub fn newcomers(wanted: &Sharding, plan: &MapPlan, seen: &SeenShards) -> BTreeS
 
 /// Whether a shard has partitions but no map, which it stores with its data. Every shard has confirmed the first map
 /// before there is a second, and a new one confirms a map before it gets a partition.
-pub(super) fn has_lost_data(map: &Map, seen: &SeenShards, shard: u32) -> bool {
+pub fn has_lost_data(map: &Map, seen: &SeenShards, shard: u32) -> bool {
     map.epoch > 1 && is_used(map, shard) && seen.get(&shard).and_then(SeenShard::epoch) == Some(0)
 }
 

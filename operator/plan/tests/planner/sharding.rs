@@ -1,5 +1,6 @@
 //! The planner of a `ShardedCluster`, against simulated shards.
 
+mod roster;
 mod world;
 
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Keys that concern the process: how it is started, found by clients and logged.
 
-use super::Change::AtStart;
+use super::Change::{AtRunTime, AtStart};
 use super::words::{LOG_LEVEL_WORDS, SUPERVISED_WORDS};
 use super::{Key, Read, key, read, show};
 use crate::value;
@@ -40,6 +40,20 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.sentinel_master_name = read::master_name(v)?,
         |c| c.sentinel_master_name.clone()
+    ),
+    key!(
+        "external-port-offset",
+        AtStart,
+        One,
+        |c, v| c.external_port_offset = value::number(v, 0..=65_535)?,
+        |c| c.external_port_offset.to_string()
+    ),
+    key!(
+        "external-address",
+        AtRunTime,
+        Words,
+        |c, v| c.external_address = read::contact(v)?,
+        |c| show::join(c.external_address.as_slice())
     ),
     key!(
         "daemonize",

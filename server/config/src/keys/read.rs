@@ -1,5 +1,7 @@
 //! Parsers that only one key needs.
 
+use tandem_proto::Contact;
+
 use crate::value::{self, Expected};
 use crate::{OutputBufferLimit, OutputBufferLimits};
 use std::path::PathBuf;
@@ -46,6 +48,24 @@ pub(super) fn rw_port(text: &str) -> Result<Option<u16>, Expected> {
     }
     let port: u16 = value::number(text, 0..=65_535).map_err(|_| "a port, 0 for none, or `auto`")?;
     Ok((port != 0).then_some(port))
+}
+
+/// Parses a host and three ports, or nothing.
+pub(super) fn contact(words: &[&str]) -> Result<Option<Contact>, Expected> {
+    let number = |text| value::number(text, 0..=65_535);
+    match *words {
+        [] | [""] => Ok(None),
+        [host, port, rw_port, sentinel_port] => Ok(Some(Contact {
+            host: value::host(host)?,
+            port: value::number(port, 1..=65_535)?,
+            rw_port: number(rw_port)?,
+            sentinel_port: number(sentinel_port)?,
+        })),
+        _ => Err(
+            "a host, followed by its ports for `port`, `rw-port` and `sentinel-port`, or \"\""
+                .into(),
+        ),
+    }
 }
 
 /// Parses the name of a Sentinel master. Events separate it from addresses by spaces, and `INFO` by commas.

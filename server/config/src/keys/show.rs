@@ -1,6 +1,6 @@
 //! Formatters of values for `CONFIG GET`. Their results can be parsed again.
 
-use crate::{Address, BindAddress, OutputBufferLimit, OutputBufferLimits, Secret};
+use crate::{Address, OutputBufferLimit, OutputBufferLimits, Secret};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ pub(super) fn address(address: Option<&Address>) -> String {
         .unwrap_or_default()
 }
 
-pub(super) fn join(addresses: &[BindAddress]) -> String {
+pub(super) fn join(addresses: &[impl ToString]) -> String {
     addresses
         .iter()
         .map(ToString::to_string)

@@ -9,6 +9,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
+use tandem_proto::Side;
 
 /// Token of the event that wakes a worker for its inbox.
 pub const INBOX: Token = Token(usize::MAX);
@@ -59,6 +60,8 @@ pub struct ListenerKind {
     pub is_rw: bool,
     /// Whether it is the `unixsocket`.
     pub is_unix: bool,
+    /// The network that its clients come from.
+    pub side: Side,
 }
 
 /// Identifies a blocked connection by slot and id, so that a late reply cannot reach another

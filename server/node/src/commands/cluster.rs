@@ -26,7 +26,10 @@ pub(super) fn run(
             reply.error("ERR This instance has cluster support disabled");
         }
         CommandId::Cluster if reads_keys(args) => return keys_in_slot(server, args, reply, now),
-        CommandId::Cluster => describe(server, args, reply),
+        CommandId::Cluster if args[1].eq_ignore_ascii_case(b"keyslot") => {
+            reply.integer(slot_of(args[2]).into())
+        }
+        CommandId::Cluster => describe(&Topology::of(server, session.side), args, reply),
         CommandId::Asking => reply.ok(),
         _ => {
             session.reads_replicas = id == CommandId::ReadOnly;
@@ -42,11 +45,9 @@ pub(super) fn reads_keys(args: &[&[u8]]) -> bool {
     names.iter().any(|name| args[1].eq_ignore_ascii_case(name))
 }
 
-fn describe(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
-    let topology = Topology::of(server);
+fn describe(topology: &Topology, args: &[&[u8]], reply: &mut Reply<'_>) {
     let name = args[1].to_ascii_lowercase();
     match name.as_slice() {
-        b"keyslot" => reply.integer(slot_of(args[2]).into()),
         b"info" => reply.verbatim(*b"txt", topology.summary().as_bytes()),
         b"nodes" => reply.verbatim(*b"txt", topology.lines().as_bytes()),
         b"slots" => topology.write_slots(reply),

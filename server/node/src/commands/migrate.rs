@@ -35,7 +35,7 @@ pub(super) fn run(
     if let Some(migration) = session.migration.take() {
         let (start, delivery) = (reply.written().len(), Arc::clone(&migration.delivery));
         if let Err(error) = finish(server, session, *migration, reply, turn) {
-            refuse_or_redirect(server, session.hash_slot, &error, reply);
+            refuse_or_redirect(server, Some(session), &error, reply);
             name_copies(delivery.get(), reply, start);
         }
         return Ok(Flow::Next);

@@ -66,6 +66,10 @@ async fn answer(
             block_in_place(|| moves::assign(shared, &new))?;
             reply.ok();
         }
+        ShardsCommand::Directory(new) => {
+            block_in_place(|| moves::keep(shared, &new))?;
+            reply.ok();
+        }
         ShardsCommand::Size(id) => match block_in_place(|| leave::size(&server.instance, &id))? {
             Some(bytes) => reply.integer(bytes as i64),
             None => reply.null(),

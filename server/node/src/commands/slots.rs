@@ -15,6 +15,7 @@ use tandem_link::shards::Place;
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::slot_of;
+use tandem_proto::{Address, Side};
 use tandem_store::StoreError;
 
 /// Interval at which a command that waits for its partition is tried again.
@@ -94,7 +95,7 @@ pub(super) fn route(
         return Ok(());
     };
     let partition = shards.partition_of(slot);
-    if !shards.serves(partition) && !has_arrived(server, slot)? {
+    if !shards.serves(partition) && !has_arrived(server, slot, session.side)? {
         let since_ms = waiting_since_ms.unwrap_or_else(uptime_ms);
         if uptime_ms() - since_ms > WAIT_MS_MAX {
             return Err(STUCK.into());
@@ -116,7 +117,7 @@ pub(super) fn route(
 
 /// Decides about a slot whose partition was not served a moment ago. Returns false if it is about to arrive.
 #[cold]
-fn has_arrived(server: &Server, slot: u16) -> Result<bool, Detour> {
+fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
     let shards = &server.instance.shards;
     // Read first: the request is forgotten only after the layout has changed.
     let partition = shards.partition_of(slot);
@@ -127,10 +128,16 @@ fn has_arrived(server: &Server, slot: u16) -> Result<bool, Detour> {
         Place::Arriving { .. } => is_asked,
         place => matches!(place, Place::Due { .. }),
     };
-    match layout.shard(layout.owner(partition)) {
-        Some(owner) if !is_due => Err(Detour::Refuse(format!("MOVED {slot} {}", owner.primary))),
-        _ => Ok(false),
-    }
+    let owner = layout.owner(partition);
+    let Some(shard) = layout.shard(owner).filter(|_| !is_due) else {
+        return Ok(false);
+    };
+    let master = server.instance.master_of(&layout, owner, side);
+    Err(moved(slot, master.as_ref().unwrap_or(&shard.primary)))
+}
+
+fn moved(slot: u16, to: &Address) -> Detour {
+    Detour::Refuse(format!("MOVED {slot} {to}"))
 }
 
 /// Sends a client to the primary of this shard, unless it may read from a replica.
@@ -151,10 +158,14 @@ fn check_on_replica(
         return Ok(());
     }
     let layout = server.instance.shards.layout().ok_or(NO_MAP)?;
-    let own = layout.shard(layout.assignment.shard).ok_or(NO_MAP)?;
-    // A failover changes no address, so a client would follow the redirection over the same connection for ever.
+    let number = layout.assignment.shard;
+    if let Some(master) = server.instance.master_of(&layout, number, session.side) {
+        return Err(moved(slot, &master));
+    }
+    // A failover does not change the address in the map, so a client would follow the redirection over the same
+    // connection for ever.
     session.is_misdirected = std::mem::replace(&mut session.expects_primary, true);
-    Err(Detour::Refuse(format!("MOVED {slot} {}", own.primary)))
+    Err(moved(slot, &layout.shard(number).ok_or(NO_MAP)?.primary))
 }
 
 /// Checks a command of a script. If the script has no slot yet, the first key selects it.
@@ -182,11 +193,11 @@ pub(super) fn route_in_script(
     Ok(())
 }
 
-/// Writes the reply to a command on `slot` that the store has failed. That is a redirection if its partition has left.
+/// Writes the reply to a command that the store has failed. That is a redirection if its partition has left.
 #[cold]
 pub(super) fn refuse_or_redirect(
     server: &Server,
-    slot: Option<u16>,
+    session: Option<&Session>,
     error: &StoreError,
     reply: &mut Reply<'_>,
 ) {
@@ -195,7 +206,7 @@ pub(super) fn refuse_or_redirect(
     if !server.instance.shards.is_enabled() || !may_have_left {
         return refuse(error, reply);
     }
-    match slot.map(|slot| has_arrived(server, slot)) {
+    match session.and_then(|it| Some(has_arrived(server, it.hash_slot?, it.side))) {
         Some(Err(Detour::Refuse(redirection))) => reply.error(&redirection),
         _ if has_moved || server.instance.is_writable() => reply.error(INTERRUPTED),
         _ => refuse(error, reply),

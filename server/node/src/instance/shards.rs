@@ -1,21 +1,59 @@
-//! The map of a sharded cluster, as a hash in the system database, and the partitions that follow from it.
+//! The map and the directory of a sharded cluster, as hashes in the system database, and the partitions that follow
+//! from the map.
 //!
-//! Each epoch has its own field, so that a late write of an older map cannot replace a newer one.
+//! Each version has its own field, so that a late write of an older one cannot replace a newer one.
 
 use parking_lot::{Mutex, RwLock};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_config::{Config, deployment};
 use tandem_link::duplication::Stay;
 use tandem_link::shards::{Handoff, Marks, Place};
 use tandem_merge::{Kind, Stamp, VersionVector};
-use tandem_proto::shards::{Assignment, Move, Shard, partition_of};
+use tandem_proto::shards::{Assignment, Directory, Move, Shard, partition_of};
 use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;
 
-const KEY: &[u8] = b"shards";
 /// A host name that never resolves (RFC 6761).
 const NOWHERE: &str = "copy.invalid";
+
+/// What the operator stores in every shard.
+pub(crate) trait Stored: Serialize + DeserializeOwned {
+    const KEY: &[u8];
+
+    fn version(&self) -> u64;
+
+    /// Removes the addresses of the instances.
+    fn forget_addresses(&mut self);
+}
+
+impl Stored for Assignment {
+    const KEY: &[u8] = b"shards";
+
+    fn version(&self) -> u64 {
+        self.map.epoch
+    }
+
+    fn forget_addresses(&mut self) {
+        for shard in self.map.shards.values_mut() {
+            (shard.primary.host, shard.replicas) = (NOWHERE.to_owned(), None);
+        }
+    }
+}
+
+impl Stored for Directory {
+    const KEY: &[u8] = b"directory";
+
+    fn version(&self) -> u64 {
+        self.version
+    }
+
+    fn forget_addresses(&mut self) {
+        self.shards.clear();
+    }
+}
 
 /// The map and the state of each partition at one moment.
 #[derive(Debug)]
@@ -90,6 +128,7 @@ pub(crate) struct Shards {
     /// Whether each partition is [`Place::Here`]. Empty without `cluster-enabled`.
     is_served: Box<[AtomicBool]>,
     layout: RwLock<Option<Arc<Layout>>>,
+    directory: RwLock<Option<Arc<Directory>>>,
     /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
     read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
     /// Signalled when the layout has changed.
@@ -103,6 +142,7 @@ impl Shards {
         Self {
             is_served: (0..count).map(|_| AtomicBool::new(false)).collect(),
             layout: RwLock::default(),
+            directory: RwLock::default(),
             read: Mutex::default(),
             changed: Notify::new(),
             on_change: OnceLock::new(),
@@ -132,6 +172,11 @@ impl Shards {
         self.layout.read().clone()
     }
 
+    /// Returns the directory as of the last refresh.
+    pub(crate) fn directory(&self) -> Option<Arc<Directory>> {
+        self.directory.read().clone()
+    }
+
     /// Reads the map and the marks. A partition that has left accepts no write after this call.
     pub(super) fn refresh(
         &self,
@@ -143,9 +188,19 @@ impl Shards {
         };
         let mut read = self.read.lock();
         if system.commit().history.vv != read.0 {
-            let locked = system.lock_one(KEY, now)?;
+            // Read first, so that a write in between causes another reading.
             let vv = system.commit().history.vv.clone();
-            *read = (vv, stored(&locked)?.map(Arc::new));
+            let assignment: Option<Assignment> = stored(&system.lock_one(Assignment::KEY, now)?)?;
+            let mut directory: Option<Directory> = stored(&system.lock_one(Directory::KEY, now)?)?;
+            if let Some(directory) = &mut directory
+                && assignment
+                    .as_ref()
+                    .is_none_or(|it| it.map.id != directory.cluster)
+            {
+                directory.forget_addresses();
+            }
+            *self.directory.write() = directory.map(Arc::new);
+            *read = (vv, assignment.map(Arc::new));
         }
         let Some(assignment) = read.1.clone() else {
             self.publish(None);
@@ -200,16 +255,16 @@ impl Shards {
         }
     }
 
-    /// Stores a map durably, unless a newer one is stored. It takes effect with the next refresh.
-    pub(crate) fn store(store: &Store, now: Stamp, new: &Assignment) -> Result<(), StoreError> {
+    /// Stores a map or a directory durably, unless a newer one is stored. It takes effect with the next refresh.
+    pub(crate) fn store<T: Stored>(store: &Store, now: Stamp, new: &T) -> Result<(), StoreError> {
         let system = store.open_stored(SYSTEM)?;
-        let mut locked = system.lock_one(KEY, now)?;
+        let mut locked = system.lock_one(T::KEY, now)?;
         locked.own().ok_or(StoreError::NotWriter)?;
-        if stored(&locked)?.is_none_or(|old| old.map.epoch < new.map.epoch) {
+        if stored::<T>(&locked)?.is_none_or(|old| old.version() < new.version()) {
             let value = serde_json::to_vec(&(deployment::name(), new)).unwrap_or_default();
             let ((), effects) = locked.draft(|draft| {
-                draft.delete(KEY);
-                draft.put(KEY, Kind::Hash, &new.map.epoch.to_be_bytes(), &value);
+                draft.delete(T::KEY);
+                draft.put(T::KEY, Kind::Hash, &new.version().to_be_bytes(), &value);
             })?;
             locked.commit(&effects)?;
         }
@@ -219,30 +274,27 @@ impl Shards {
     }
 }
 
-fn stored(locked: &Locked<'_>) -> Result<Option<Assignment>, StoreError> {
+fn stored<T: Stored>(locked: &Locked<'_>) -> Result<Option<T>, StoreError> {
     locked.read(|view| {
         let draft = view.draft();
-        let values = draft.elements(KEY, Kind::Hash);
+        let values = draft.elements(T::KEY, Kind::Hash);
         let all = values.filter_map(|(_, value)| decode(&value, deployment::name().as_deref()));
-        all.max_by_key(|one| one.map.epoch)
+        all.max_by_key(T::version)
     })
 }
 
-/// Decodes a map, which is stored with the name of its deployment. In a copy of the volumes, its addresses would lead
-/// to the original, so they are replaced until the copy's operator sends its own.
-fn decode(value: &[u8], deployment: Option<&str>) -> Option<Assignment> {
-    let (home, mut assignment): (Option<String>, Assignment) =
-        serde_json::from_slice(value).ok()?;
+/// Decodes a value, which is stored with the name of its deployment. In a copy of the volumes, its addresses would lead
+/// to the original, so they are left out until the copy's operator sends its own.
+fn decode<T: Stored>(value: &[u8], deployment: Option<&str>) -> Option<T> {
+    let (home, mut stored): (Option<String>, T) = serde_json::from_slice(value).ok()?;
     if home
         .as_deref()
         .zip(deployment)
         .is_some_and(|(home, own)| home != own)
     {
-        for shard in assignment.map.shards.values_mut() {
-            (shard.primary.host, shard.replicas) = (NOWHERE.to_owned(), None);
-        }
+        stored.forget_addresses();
     }
-    Some(assignment)
+    Some(stored)
 }
 
 #[cfg(test)]
@@ -256,7 +308,7 @@ mod tests {
         shard.primary.host = "shop-0-rw.production.svc".to_owned();
         let value = serde_json::to_vec(&("production/shop-0", &original)).unwrap();
         assert_eq!(decode(&value, Some("production/shop-0")), Some(original));
-        let copy = decode(&value, Some("staging/shop-0")).unwrap();
+        let copy: Assignment = decode(&value, Some("staging/shop-0")).unwrap();
         assert_eq!(copy.map.shards[&0].primary.host, NOWHERE);
     }
 }

@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tandem_proto::Side;
 
 /// Delay before the next attempt after a failure.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -58,7 +59,9 @@ impl Acceptor {
         let mut rw_port = None;
         for (at, listen) in binds.iter().enumerate() {
             let mut address = listen.address;
-            if let Some(port) = rw_port.filter(|_| listen.listener_kind.is_rw) {
+            let ListenerKind { is_rw, side, .. } = listen.listener_kind;
+            let is_rw = is_rw && side == Side::Internal;
+            if let Some(port) = rw_port.filter(|_| is_rw) {
                 address.set_port(port);
             }
             let mut listener = match crate::base::listener::bind(address, backlog, true) {
@@ -73,7 +76,7 @@ impl Acceptor {
             };
             poll.registry()
                 .register(&mut listener, Token(at), Interest::READABLE)?;
-            if listen.listener_kind.is_rw {
+            if is_rw {
                 rw_port = Some(listener.local_addr()?.port());
             }
             listeners.push((listener, listen.listener_kind));
@@ -142,6 +145,7 @@ impl Acceptor {
                     is_encrypted: false,
                     is_rw: false,
                     is_unix: true,
+                    side: Side::Internal,
                 };
                 accept_waiting(|| listener.accept(), |socket| take(socket, listener_kind))
             });

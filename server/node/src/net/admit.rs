@@ -24,6 +24,7 @@ pub(super) fn admit(
         is_encrypted,
         is_rw,
         is_unix,
+        side,
     }: ListenerKind,
     (inbox, registry): (&Arc<Inbox>, &Registry),
     slot: usize,
@@ -59,7 +60,7 @@ pub(super) fn admit(
         }
         return None;
     };
-    session.is_rw = is_rw;
+    (session.is_rw, session.side) = (is_rw, side);
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
     let registered = registry.register(&mut socket, Token(slot), interest);

@@ -60,7 +60,14 @@ async fn route(
         return Ok(());
     }
     match decided {
-        Ok(Destination::Holder(holder)) => {
+        Ok(Destination::Holder(mut holder)) => {
+            // The holder tells the side of a client by the port.
+            let port = server
+                .instance
+                .config
+                .read()
+                .port_on(listener_kind.side, holder.port);
+            holder.port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
             // Counted as a writer, so that the operator sees that routes still lead here.
             let id = server.clients.next_id();
             server.clients.wrote(id);

@@ -25,6 +25,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tandem_config::{BindAddress, Config};
+use tandem_proto::Side;
 use tandem_store::database::Repair;
 use tandem_store::disk::Disk;
 use tandem_store::reserve::Reserve;
@@ -231,19 +232,33 @@ fn io_threads(config: &Config) -> usize {
 
 /// Returns the addresses for clients with and without TLS.
 fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
-    let ports = [(config.port, false, false), (config.tls_port, true, false)];
-    let ports = ports.into_iter().filter(|(port, ..)| *port != 0);
-    let rw = config.rw_port.filter(|_| config.client_port() != 0);
-    let rw = rw.map(|port| (port, config.port == 0, true));
-    let binds = ports.chain(rw).flat_map(|(port, is_encrypted, is_rw)| {
+    let listener = |is_encrypted, is_rw, side| ListenerKind {
+        is_encrypted,
+        is_rw,
+        is_unix: false,
+        side,
+    };
+    let mut ports = Vec::new();
+    if config.port != 0 && config.tls_port != 0 {
+        ports.push((config.tls_port, listener(true, false, Side::Internal)));
+    }
+    let main = Some((config.client_port(), false));
+    let rw = config.rw_port.map(|port| (port, true));
+    for (port, is_rw) in main
+        .into_iter()
+        .chain(rw)
+        .filter(|_| config.client_port() != 0)
+    {
+        for side in [Side::Internal, Side::External] {
+            let kind = listener(config.port == 0, is_rw, side);
+            ports.extend(config.port_on(side, port).map(|port| (port, kind)));
+        }
+    }
+    let binds = ports.into_iter().flat_map(|(port, listener_kind)| {
         config.bind.iter().map(move |bind| ListenAddress {
             address: SocketAddr::new(bind.ip, port),
             is_optional: bind.is_optional,
-            listener_kind: ListenerKind {
-                is_encrypted,
-                is_rw,
-                is_unix: false,
-            },
+            listener_kind,
         })
     });
     binds.collect()

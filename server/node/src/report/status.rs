@@ -105,6 +105,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         can_vote: true,
         quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
+        contacts: Box::new(instance.contacts()),
     }
 }
 

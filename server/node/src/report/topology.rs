@@ -1,23 +1,26 @@
 //! The map of a sharded cluster as Redis Cluster describes one.
 //!
-//! A node is an address of the map, not an instance: each shard has a master node, and a replica node if it has
-//! replicas. So a failover changes no node, and the health of a node is unknown here.
+//! The nodes are the instances in the directory. A shard that it does not list for the side of the client has its two
+//! addresses in the map as nodes, which never fail.
 
 use crate::state::server::Server;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
-use tandem_proto::Address;
+use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
-use tandem_proto::shards::{SLOTS, slots_of};
+use tandem_proto::shards::{Health, Roster, slots_of};
+use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{Address, Side};
 use tandem_script::{Digest, digest};
 
-/// An address of a shard.
+/// An instance of a shard, or an address of it.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) id: Digest,
     address: Address,
     is_master: bool,
     is_myself: bool,
+    health: Health,
 }
 
 impl Node {
@@ -35,6 +38,8 @@ pub(crate) struct Shard {
     pub(crate) nodes: Vec<Node>,
     /// In ascending order. No two are adjacent.
     ranges: Vec<RangeInclusive<u16>>,
+    /// Whether its slots are not served.
+    is_down: bool,
 }
 
 /// All shards. There are none before the first map.
@@ -49,8 +54,8 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    /// Returns the cluster as this instance routes it.
-    pub(crate) fn of(server: &Server) -> Self {
+    /// Returns the cluster as this instance routes the clients of one side.
+    pub(crate) fn of(server: &Server, side: Side) -> Self {
         let instance = &server.instance;
         let Some(layout) = instance.shards.layout() else {
             return Self::default();
@@ -62,21 +67,29 @@ impl Topology {
             layout.shard(owner).map_or(entry.shard, |_| owner)
         };
         let owners: Vec<u32> = map.numbered().map(owner).collect();
+        let own_id = instance.meta().instance_id;
         let shards = map.shards.iter().map(|(number, shard)| {
             let id = |part: &str| digest(format!("{}/{number}/{part}", map.id).as_bytes());
-            let node = |address: &Address, is_master: bool| Node {
+            let is_own = *number == layout.assignment.shard;
+            let address = |address: &Address, is_master: bool| Node {
                 id: id(if is_master { "master" } else { "replica" }),
                 address: address.clone(),
                 is_master,
-                is_myself: *number == layout.assignment.shard
-                    && is_master == (is_primary || shard.replicas.is_none()),
+                is_myself: is_own && is_master == (is_primary || shard.replicas.is_none()),
+                health: Health::Online,
             };
-            let mut nodes = vec![node(&shard.primary, true)];
-            nodes.extend(shard.replicas.iter().map(|address| node(address, false)));
+            let addresses = || {
+                let replicas = shard.replicas.iter().map(|it| address(it, false));
+                std::iter::once(address(&shard.primary, true))
+                    .chain(replicas)
+                    .collect()
+            };
+            let roster = instance.roster(&layout, *number).unwrap_or_default();
             Shard {
                 id: id("shard"),
-                nodes,
+                nodes: instances(&roster, side, &own_id, id).unwrap_or_else(addresses),
                 ranges: ranges_of(&owners, *number),
+                is_down: roster.is_down || (is_own && is_cut_off(server)),
             }
         });
         let is_encrypted = instance.config.read().port == 0;
@@ -111,12 +124,25 @@ impl Topology {
             .iter()
             .filter(|it| !it.ranges.is_empty())
             .count();
-        let (state, slots) = if size > 0 { ("ok", SLOTS) } else { ("fail", 0) };
+        let count = |is_down: bool| -> usize {
+            let shards = self.shards.iter().filter(|it| it.is_down == is_down);
+            shards
+                .flat_map(|it| &it.ranges)
+                .map(ExactSizeIterator::len)
+                .sum()
+        };
+        let (served, failed) = (count(false), count(true));
+        let state = if served > 0 && failed == 0 {
+            "ok"
+        } else {
+            "fail"
+        };
+        let slots = served + failed;
         let (nodes, epoch) = (self.nodes().count(), self.epoch);
         format!(
-            "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{slots}\r\n\
-             cluster_slots_pfail:0\r\ncluster_slots_fail:0\r\ncluster_known_nodes:{nodes}\r\ncluster_size:{size}\r\n\
-             cluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
+            "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{served}\r\n\
+             cluster_slots_pfail:0\r\ncluster_slots_fail:{failed}\r\ncluster_known_nodes:{nodes}\r\n\
+             cluster_size:{size}\r\ncluster_current_epoch:{epoch}\r\ncluster_my_epoch:{epoch}\r\n\
              cluster_stats_messages_sent:0\r\ncluster_stats_messages_received:0\r\n"
         )
     }
@@ -131,13 +157,17 @@ impl Topology {
     pub(crate) fn line(&self, shard: &Shard, node: &Node) -> String {
         let (id, address, epoch) = (node.id.escape_ascii(), &node.address, self.epoch);
         let myself = if node.is_myself { "myself," } else { "" };
+        let (fail, link) = match node.health {
+            Health::Failed => (",fail", "disconnected"),
+            Health::Online | Health::Loading => ("", "connected"),
+        };
         if !node.is_master {
             let master = shard.nodes[0].id.escape_ascii();
-            return format!("{id} {address}@0 {myself}slave {master} 0 0 {epoch} connected");
+            return format!("{id} {address}@0 {myself}slave{fail} {master} 0 0 {epoch} {link}");
         }
         let ranges = shard.ranges.iter();
         let ranges = ranges.map(|range| format!(" {}-{}", range.start(), range.end()));
-        let head = format!("{id} {address}@0 {myself}master - 0 0 {epoch} connected");
+        let head = format!("{id} {address}@0 {myself}master{fail} - 0 0 {epoch} {link}");
         std::iter::once(head).chain(ranges).collect()
     }
 
@@ -149,9 +179,13 @@ impl Topology {
         ranges.sort_unstable_by_key(|(range, _)| range.start());
         reply.array(ranges.len());
         for (range, shard) in ranges {
-            reply.array(2 + shard.nodes.len());
+            let usable = shard
+                .nodes
+                .iter()
+                .filter(|it| it.is_master || it.health == Health::Online);
+            reply.array(2 + usable.clone().count());
             write_range(range, reply);
-            for node in &shard.nodes {
+            for node in usable {
                 reply.array(4);
                 reply.bulk(node.address.host.as_bytes());
                 reply.integer(node.address.port.into());
@@ -205,8 +239,45 @@ impl Topology {
             0
         });
         reply.bulk(b"health");
-        reply.bulk(b"online");
+        reply.bulk(match node.health {
+            Health::Online => b"online",
+            Health::Loading => b"loading",
+            Health::Failed => b"fail",
+        });
     }
+}
+
+/// Returns the instances that the clients of one side can reach; `None` if the master is not among them.
+fn instances(
+    roster: &Roster,
+    side: Side,
+    own_id: &str,
+    id: impl Fn(&str) -> Digest,
+) -> Option<Vec<Node>> {
+    roster.nodes.first()?.contacts.on(side)?;
+    let nodes = roster.nodes.iter().enumerate().filter_map(|(at, node)| {
+        let (is_master, is_myself) = (at == 0, node.instance_id == own_id);
+        Some(Node {
+            id: id(&node.name),
+            address: node.contacts.on(side)?.address(is_master),
+            is_master,
+            is_myself,
+            health: node.health,
+        })
+    });
+    Some(nodes.collect())
+}
+
+/// Whether this instance lacks its primary or its majority. No directory can reach it then.
+fn is_cut_off(server: &Server) -> bool {
+    if server.instance.is_writable() {
+        return server.instance.gate() == Gate::Shut;
+    }
+    let links = server.links().map(|it| it.status().0).unwrap_or_default();
+    let is_up = |state| matches!(state, LinkState::Streaming | LinkState::FullResync);
+    !links
+        .iter()
+        .any(|it| it.kind == LinkKind::Replica && is_up(it.state))
 }
 
 /// Returns the slots of a shard, given the owner of each partition.

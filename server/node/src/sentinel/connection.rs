@@ -12,7 +12,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_client::Stream;
-use tandem_proto::{Args, Limits, Parsed, Protocol, Reply, parse_command};
+use tandem_proto::{Args, Limits, Parsed, Protocol, Reply, Side, parse_command};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
@@ -40,7 +40,7 @@ static FAILURES: LogLimiter = LogLimiter::new();
 /// Accepts connections until the task is dropped.
 pub(super) async fn listen(
     server: Arc<Server>,
-    listener: TcpListener,
+    (listener, side): (TcpListener, Side),
     limiter: Arc<ConnectionLimiter>,
     views: watch::Receiver<View>,
 ) {
@@ -57,7 +57,7 @@ pub(super) async fn listen(
                 let Some(mut permit) = limiter.admit(peer.ip()) else {
                     continue;
                 };
-                let serving = serve(Arc::clone(&server), socket, views.clone());
+                let serving = serve(Arc::clone(&server), socket, side, views.clone());
                 tokio::spawn(async move {
                     if let Some(Err(error)) = permit.hold(serving).await {
                         let error = &error as &dyn std::error::Error;
@@ -85,6 +85,7 @@ fn is_encrypted(server: &Server) -> bool {
 async fn serve(
     server: Arc<Server>,
     socket: TcpStream,
+    side: Side,
     views: watch::Receiver<View>,
 ) -> io::Result<()> {
     socket.set_nodelay(true)?;
@@ -98,7 +99,7 @@ async fn serve(
     } else {
         Box::new(socket)
     };
-    let session = Session::new(Arc::clone(&server), peer, local, &views.borrow());
+    let session = Session::new(Arc::clone(&server), (peer, local, side), &views.borrow());
     let mut connection = Connection {
         server,
         socket,

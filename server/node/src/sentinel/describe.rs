@@ -1,8 +1,10 @@
 //! Describes a view in the formats of Redis Sentinel. Fields about a Sentinel's own pings and elections are left out.
 
-use super::view::{Member, Replica, View};
+use super::view::{Member, Replica, Sentinel, View};
+use crate::base::machine::uptime_ms;
 use crate::base::version::REDIS_VERSION;
 use std::net::IpAddr;
+use tandem_proto::status::quorum::majority_of;
 use tandem_proto::{Address, Reply};
 
 /// Writes descriptions for one client.
@@ -54,36 +56,69 @@ impl Describer {
             ("role-reported", "master"),
             ("config-epoch", &master.epoch.to_string()),
             ("num-slaves", &replicas),
-            // Every instance is a Sentinel.
-            ("num-other-sentinels", &replicas),
+            ("num-other-sentinels", &view.sentinels.len().to_string()),
+            ("quorum", &majority_of(view.sentinels.len() + 1).to_string()),
         ];
-        self.member(&self.master_name, master, &fields, reply);
+        self.member(&self.master_name, master, &fields, None, reply);
     }
 
-    pub(super) fn replica(&self, replica: &Replica, reply: &mut Reply<'_>) {
-        // Clients choose replicas by their flags alone, and one without a link may have old or partial data.
-        let (flags, link) = if replica.is_streaming {
-            ("slave", "ok")
-        } else {
-            ("slave,disconnected", "err")
+    pub(super) fn replica(&self, replica: &Replica, view: &View, reply: &mut Reply<'_>) {
+        let (flags, link) = match replica.down_since_ms {
+            None => ("slave", "ok"),
+            Some(_) => ("s_down,slave,disconnected", "err"),
         };
+        // Redisson uses a replica only if this is the address of the master.
+        let master = view.master.as_ref().map(|it| &it.address);
         let fields = [
             ("flags", flags),
             ("role-reported", "slave"),
             ("master-link-status", link),
-            ("master-host", &replica.source.host),
-            ("master-port", &replica.source.port.to_string()),
+            (
+                "master-host",
+                &master.map_or("?".to_owned(), |it| self.host(it)),
+            ),
+            ("master-port", &master.map_or(0, |it| it.port).to_string()),
             ("slave-priority", &replica.priority.to_string()),
         ];
+        let name = self.name(&replica.member.address);
         self.member(
-            &self.name(&replica.member.address),
+            &name,
             &replica.member,
             &fields,
+            replica.down_since_ms,
             reply,
         );
     }
 
-    fn member(&self, name: &str, member: &Member, more: &[(&str, &str)], reply: &mut Reply<'_>) {
+    pub(super) fn sentinel(
+        &self,
+        Sentinel {
+            member,
+            silent_since_ms,
+        }: &Sentinel,
+        reply: &mut Reply<'_>,
+    ) {
+        let flags = silent_since_ms.map_or("sentinel", |_| "s_down,sentinel,disconnected");
+        self.member(
+            &member.instance_id,
+            member,
+            &[("flags", flags)],
+            *silent_since_ms,
+            reply,
+        );
+    }
+
+    /// Libraries skip a member for `s_down`, for `disconnected` or for `s-down-time`, so one that is down has all three.
+    fn member(
+        &self,
+        name: &str,
+        member: &Member,
+        more: &[(&str, &str)],
+        down_since_ms: Option<u64>,
+        reply: &mut Reply<'_>,
+    ) {
+        let down_ms = down_since_ms.map(|since| uptime_ms().saturating_sub(since).to_string());
+        let down = down_ms.as_deref().map(|ms| ("s-down-time", ms));
         let (host, port) = (self.host(&member.address), member.address.port.to_string());
         let fields = [
             ("name", name),
@@ -91,8 +126,8 @@ impl Describer {
             ("port", &port),
             ("runid", &member.instance_id),
         ];
-        reply.map(fields.len() + more.len());
-        for (field, value) in fields.iter().chain(more) {
+        reply.map(fields.len() + more.len() + down.iter().len());
+        for (field, value) in fields.iter().chain(more).chain(&down) {
             reply.bulk(field.as_bytes());
             reply.bulk(value.as_bytes());
         }
@@ -120,9 +155,24 @@ impl Describer {
             parts.push(format!(
                 "# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
                  master0:name={name},status={state},slaves={replicas},sentinels={}\r\n",
-                replicas + 1
+                view.sentinels.len() + 1
             ));
         }
         reply.verbatim(*b"txt", parts.join("\r\n").as_bytes());
+    }
+}
+
+/// Writes the reply to `SENTINEL CKQUORUM`: whether a majority of the Sentinels answers.
+pub(super) fn quorum(view: &View, reply: &mut Reply<'_>) {
+    let others = view.sentinels.iter();
+    let usable = 1 + others.filter(|it| it.silent_since_ms.is_none()).count();
+    if usable >= majority_of(view.sentinels.len() + 1) {
+        reply.simple(&format!(
+            "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
+        ));
+    } else {
+        reply.error_display(format_args!(
+            "NOQUORUM {usable} usable Sentinels. A majority of the instances does not answer"
+        ));
     }
 }

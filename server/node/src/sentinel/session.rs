@@ -1,6 +1,6 @@
 //! The commands and events of one Sentinel client.
 
-use super::describe::Describer;
+use super::describe::{self, Describer};
 use super::subscriptions::{Kind, Subscriptions};
 use super::view::View;
 use crate::auth::denials::Attempt;
@@ -12,9 +12,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::refuse_unknown;
-use tandem_proto::{Address, Protocol, Reply};
+use tandem_proto::{Address, Protocol, Reply, Side};
 
 const NO_SUCH_MASTER: &str = "ERR No such master with that name";
+const NO_AUTH: &str = "NOAUTH Authentication required.";
 const NO_MASTER: &str = "MASTERDOWN this instance reaches no master; ask again";
 
 /// How a connection continues after a command.
@@ -33,6 +34,8 @@ pub(super) struct Session {
     id: u64,
     name: Vec<u8>,
     protocol: Protocol,
+    /// Whether the client still has to send a password.
+    needs_password: bool,
     describer: Describer,
     subscriptions: Subscriptions,
     /// The master that the client knows, if it was told of one or had one when it connected.
@@ -42,7 +45,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn new(server: Arc<Server>, peer: SocketAddr, local: IpAddr, view: &View) -> Self {
+    pub(super) fn new(
+        server: Arc<Server>,
+        (peer, local, side): (SocketAddr, IpAddr, Side),
+        view: &View,
+    ) -> Self {
         let master_name = server.instance.config.read().sentinel_master_name.clone();
         Self {
             id: server.clients.next_id(),
@@ -50,6 +57,7 @@ impl Session {
             peer,
             name: Vec::new(),
             protocol: Protocol::Resp2,
+            needs_password: side == Side::External,
             describer: Describer { master_name, local },
             subscriptions: Subscriptions::default(),
             master: view.master.as_ref().map(|master| master.address.clone()),
@@ -83,6 +91,10 @@ impl Session {
         let reply = &mut Reply::new(out, self.protocol);
         let verb = command.to_ascii_lowercase();
         let shown = String::from_utf8_lossy(&verb);
+        if self.needs_password && !["auth", "hello", "quit"].contains(&&*shown) {
+            reply.error(NO_AUTH);
+            return Next::Continue;
+        }
         let is_listening = self.is_subscribed() && self.protocol == Protocol::Resp2;
         match (verb.as_slice(), words) {
             (b"subscribe", [_, ..]) => self.subscribe(Kind::Channel, &verb, words, view, reply),
@@ -166,7 +178,7 @@ impl Session {
                     describer.master(master, view, reply);
                 }
             }
-            (b"master" | b"replicas" | b"slaves" | b"sentinels", [name]) if is_other(name) => {
+            (b"master" | b"replicas" | b"slaves" | b"sentinels" | b"ckquorum", [name]) if is_other(name) => {
                 reply.error(NO_SUCH_MASTER);
             }
             (b"master", [_]) => match master {
@@ -176,16 +188,20 @@ impl Session {
             (b"replicas" | b"slaves", [_]) => {
                 reply.array(view.replicas.len());
                 for replica in &view.replicas {
-                    describer.replica(replica, reply);
+                    describer.replica(replica, view, reply);
                 }
             }
-            // go-redis and ioredis never forget a Sentinel that they were told of. They would wait for the address of a
-            // deleted pod, or believe the pod of another data set that has it by then.
-            (b"sentinels", [_]) => reply.array(0),
+            (b"sentinels", [_]) => {
+                reply.array(view.sentinels.len());
+                for sentinel in &view.sentinels {
+                    describer.sentinel(sentinel, reply);
+                }
+            }
+            (b"ckquorum", [_]) => describe::quorum(view, reply),
             (b"myid", []) => reply.bulk(self.server.instance.meta().instance_id.as_bytes()),
             (
                 known @ (b"get-master-addr-by-name" | b"masters" | b"master" | b"replicas" | b"slaves"
-                | b"sentinels" | b"myid"),
+                | b"sentinels" | b"ckquorum" | b"myid"),
                 _,
             ) => reply.error_display(format_args!(
                 "ERR wrong number of arguments for 'sentinel|{}' command",
@@ -193,7 +209,7 @@ impl Session {
             )),
             _ => reply.error(
                 "ERR unknown subcommand. This port only reports the master: try GET-MASTER-ADDR-BY-NAME, MASTERS, \
-                 MASTER, REPLICAS, SENTINELS or MYID.",
+                 MASTER, REPLICAS, SENTINELS, CKQUORUM or MYID.",
             ),
         }
     }
@@ -211,17 +227,25 @@ impl Session {
                 Err(refusal) => reply.error(&refusal),
             },
             // Libraries send it when they connect. Only `CLIENT LIST` would show it.
-            (b"setinfo", [_, _]) => reply.ok(),
+            (b"setinfo", [_, _])
+            // These concern keys, and there are none on this port.
+            | (b"tracking", [_, ..])
+            | (b"no-evict" | b"no-touch", [_]) => reply.ok(),
             _ => reply.error(
-                "ERR unknown subcommand or wrong arguments. Try ID, GETNAME, SETNAME or SETINFO.",
+                "ERR unknown subcommand or wrong arguments. Try ID, GETNAME, SETNAME, SETINFO or TRACKING.",
             ),
         }
     }
 
     /// Checks a password as the client port does, or writes the refusal.
-    fn log_in(&self, (user, password): (&[u8], &[u8]), reply: &mut Reply<'_>) -> Result<(), Next> {
+    fn log_in(
+        &mut self,
+        (user, password): (&[u8], &[u8]),
+        reply: &mut Reply<'_>,
+    ) -> Result<(), Next> {
         let frontend = &self.server.frontend;
         if authenticate(&frontend.users, &self.server.instance, user, password).is_some() {
+            self.needs_password = false;
             return Ok(());
         }
         let attempt = Attempt {
@@ -236,7 +260,7 @@ impl Session {
         Err(Next::Delay(frontend.failures.note(self.peer, "sentinel")))
     }
 
-    fn auth(&self, credentials: (&[u8], &[u8]), reply: &mut Reply<'_>) -> Next {
+    fn auth(&mut self, credentials: (&[u8], &[u8]), reply: &mut Reply<'_>) -> Next {
         if let Err(next) = self.log_in(credentials, reply) {
             return next;
         }
@@ -250,6 +274,10 @@ impl Session {
         };
         if let Some(Err(next)) = hello.credentials.map(|it| self.log_in(it, reply)) {
             return next;
+        }
+        if self.needs_password {
+            reply.error(NO_AUTH);
+            return Next::Continue;
         }
         if let Some(name) = hello.name {
             self.name = name.to_vec();
@@ -327,6 +355,6 @@ impl Session {
 }
 
 fn usable_replicas(view: &View) -> Vec<Address> {
-    let streaming = view.replicas.iter().filter(|replica| replica.is_streaming);
+    let streaming = view.replicas.iter().filter(|it| it.down_since_ms.is_none());
     streaming.map(|it| it.member.address.clone()).collect()
 }

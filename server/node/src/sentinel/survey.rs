@@ -3,7 +3,8 @@
 //! Each address has a task, so that one that does not answer delays no other. A task asks again at once when its
 //! connection closes or the local role or route changes, and in quick succession while a master has just been lost.
 
-use super::view::{self, Answer, View};
+use super::members::Members;
+use super::view::{self, Answer, Member, View};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
 use crate::instance::Instance;
@@ -14,8 +15,8 @@ use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, LinkKind};
+use tandem_proto::{Address, Side};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -57,13 +58,56 @@ struct Survey {
     outcomes: mpsc::Sender<(Address, Outcome)>,
     /// Every change makes all tasks ask again.
     rounds: watch::Sender<()>,
+    members: Members,
+    audiences: Vec<Audience>,
+}
+
+/// The clients of one side.
+pub(super) struct Audience {
+    side: Side,
+    views: watch::Sender<View>,
     /// Address of the latest master, even if it is lost.
     latest_master: Option<Address>,
     replaced: Option<Address>,
 }
 
+impl Audience {
+    pub(super) fn new(side: Side) -> (Self, watch::Receiver<View>) {
+        let (views, receiver) = watch::channel(View::default());
+        let audience = Self {
+            side,
+            views,
+            latest_master: None,
+            replaced: None,
+        };
+        (audience, receiver)
+    }
+
+    fn publish(&mut self, master: Option<Member>, members: &Members, own: &InstanceStatus) {
+        if let Some(master) = &master
+            && let Some(former) = self.latest_master.replace(master.address.clone())
+            && former != master.address
+        {
+            self.replaced = Some(former);
+        }
+        let view = View {
+            master,
+            replicas: members.replicas(own.server_id, self.side),
+            sentinels: members.sentinels(&own.instance_id, self.side),
+            replaced: self.replaced.clone(),
+            at_ms: uptime_ms(),
+        };
+        self.views.send_if_modified(|current| {
+            // Thousands of idle clients are not woken for nothing.
+            let is_news = view.is_news_after(current);
+            *current = view;
+            is_news
+        });
+    }
+}
+
 /// Publishes views until the server stops.
-pub(super) async fn run(server: Arc<Server>, views: watch::Sender<View>) {
+pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
     let instance = Arc::clone(&server.instance);
     let (outcomes, mut arrived) = mpsc::channel(TARGETS_MAX);
     let mut survey = Survey {
@@ -71,23 +115,14 @@ pub(super) async fn run(server: Arc<Server>, views: watch::Sender<View>) {
         targets: BTreeMap::new(),
         outcomes,
         rounds: watch::Sender::new(()),
-        latest_master: None,
-        replaced: None,
+        members: Members::default(),
+        audiences,
     };
     let (mut round_at, mut lost_at) = (Instant::now(), None);
     let mut generation = instance.generation();
     loop {
-        let view = survey.review();
-        lost_at = view
-            .master
-            .is_none()
-            .then(|| lost_at.unwrap_or_else(Instant::now));
-        views.send_if_modified(|current| {
-            // Thousands of idle clients are not woken for nothing.
-            let is_news = view.is_news_after(current);
-            *current = view;
-            is_news
-        });
+        let has_master = survey.review();
+        lost_at = (!has_master).then(|| lost_at.unwrap_or_else(Instant::now));
         let is_hurried = lost_at.is_some_and(|at| at.elapsed() < HURRY);
         let period = if is_hurried { HURRIED_PERIOD } else { PERIOD };
         tokio::select! {
@@ -106,10 +141,11 @@ pub(super) async fn run(server: Arc<Server>, views: watch::Sender<View>) {
 }
 
 impl Survey {
-    /// Derives the view from the recent answers, and adjusts the targets to what they mention.
-    fn review(&mut self) -> View {
+    /// Publishes the views that follow from the recent answers, and adjusts the targets to what they mention. Returns
+    /// whether there is a master.
+    fn review(&mut self) -> bool {
         let Some(links) = self.server.links() else {
-            return View::default();
+            return false;
         };
         let instance = &self.server.instance;
         let (own, meta) = (status(&self.server, links), instance.meta());
@@ -131,7 +167,9 @@ impl Survey {
             let status = status.filter(|status| status.cluster_id == own.cluster_id);
             answers.extend(status.map(|status| Answer { address, status }));
         }
-        let wanted = addresses_to_ask(&own, &meta, &answers);
+        let mut wanted = addresses_to_ask(&own, &meta, &answers);
+        // Without their primary, replicas know each other only from memory.
+        wanted.extend(self.members.addresses(own.server_id, &own.instance_id));
         is_pending |= wanted.iter().any(|it| !self.targets.contains_key(it));
         let mut ids = BTreeSet::new();
         // The port of a former holder answers with the status of the instance that it forwards to.
@@ -141,21 +179,15 @@ impl Survey {
         let is_minority = 2 * answers.len() <= 1 + meta.siblings.len() + meta.peers.len();
         let is_unsure = instance.tenure.has_lapsed(uptime_ms())
             || (is_pending && !instance.tenure.is_managed());
-        let master = view::master(&own, &answers).filter(|_| !(is_minority && is_unsure));
-        let replicas = view::replicas(&answers);
-        if let Some(master) = &master
-            && let Some(former) = self.latest_master.replace(master.address.clone())
-            && former != master.address
-        {
-            self.replaced = Some(former);
+        let master =
+            |side| view::master(&own, &answers, side).filter(|_| !(is_minority && is_unsure));
+        self.members.update(own.server_id, &answers, uptime_ms());
+        for audience in &mut self.audiences {
+            audience.publish(master(audience.side), &self.members, &own);
         }
+        let has_master = master(Side::Internal).is_some();
         self.ask(wanted);
-        View {
-            master,
-            replicas,
-            replaced: self.replaced.clone(),
-            at_ms: uptime_ms(),
-        }
+        has_master
     }
 
     /// Starts and ends tasks, so that exactly these addresses are asked.

@@ -1,11 +1,11 @@
-//! Derives the master and its replicas from the statuses of the instances.
+//! Derives the master from the statuses of the instances.
 //!
 //! An instance names a master only if that master has just answered it, and no answer knows of a successor. What it has
 //! stored or was told may be older than a failover, so one that is cut off or has just started names none.
 
 use crate::instance::boot::known_epoch;
-use tandem_proto::Address;
-use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role, Route};
+use tandem_proto::status::{InstanceStatus, Role, Route};
+use tandem_proto::{Address, Side};
 
 /// Age from which a view is not shown. A running process derives one twice a second.
 const AGE_MS_MAX: u64 = 1000;
@@ -30,17 +30,24 @@ pub(super) struct Member {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Replica {
     pub(super) member: Member,
-    /// The primary that it follows.
-    pub(super) source: Address,
-    pub(super) is_streaming: bool,
+    /// Uptime since which it is silent, or has no link and so may have old or partial data.
+    pub(super) down_since_ms: Option<u64>,
     pub(super) priority: u32,
 }
 
-/// What clients are told.
+/// Another instance that answers Sentinel clients.
+#[derive(Debug, Clone)]
+pub(super) struct Sentinel {
+    pub(super) member: Member,
+    pub(super) silent_since_ms: Option<u64>,
+}
+
+/// What the clients of one side are told.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) master: Option<Member>,
     pub(super) replicas: Vec<Replica>,
+    pub(super) sentinels: Vec<Sentinel>,
     /// Address of the previous master.
     pub(super) replaced: Option<Address>,
     /// Uptime in milliseconds at which the view was derived.
@@ -72,7 +79,7 @@ pub(super) fn latest_route<'a>(answers: &[Answer<'a>]) -> Option<&'a Route> {
 }
 
 /// Returns the master: the holder of the `rw-port`, or without such a port the primary of the local group.
-pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>]) -> Option<Member> {
+pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>], side: Side) -> Option<Member> {
     let is_current = |status: &InstanceStatus| {
         let is_later =
             |other: &Answer<'_>| known_epoch(other.status, status.server_id) > status.epoch;
@@ -83,7 +90,7 @@ pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>]) -> Option<Mem
     let mut primaries = answers.iter().filter(|answer| is_current(answer.status));
     if own.rw.is_none() {
         let primary = primaries.find(|answer| answer.status.server_id == own.server_id)?;
-        return Some(member(primary.address.clone(), primary.status));
+        return member(primary.address.clone(), primary.status, side);
     }
     let route = latest_route(answers)?;
     let holder = primaries.find(|answer| answer.status.instance_id == route.holder)?;
@@ -97,35 +104,17 @@ pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>]) -> Option<Mem
         host: holder.address.host.clone(),
         port: rw.map_or(holder.address.port, |rw| rw.port),
     };
-    Some(member(address, holder.status))
+    member(address, holder.status, side)
 }
 
-/// Returns the replicas, in the order of their ids.
-pub(super) fn replicas(answers: &[Answer<'_>]) -> Vec<Replica> {
-    let replica = |&Answer { address, status }: &Answer<'_>| {
-        let link = status
-            .links
-            .iter()
-            .find(|it| it.kind == LinkKind::Replica)?;
-        Some(Replica {
-            member: member(address.clone(), status),
-            source: Address {
-                host: link.host.clone(),
-                port: link.port,
-            },
-            is_streaming: link.state == LinkState::Streaming,
-            priority: status.priority,
-        })
+fn member(internal: Address, status: &InstanceStatus, side: Side) -> Option<Member> {
+    let address = match side {
+        Side::Internal => internal,
+        Side::External => status.contacts.on(side)?.address(true),
     };
-    let mut replicas: Vec<Replica> = answers.iter().filter_map(replica).collect();
-    replicas.sort_by(|a, b| a.member.instance_id.cmp(&b.member.instance_id));
-    replicas
-}
-
-fn member(address: Address, status: &InstanceStatus) -> Member {
-    Member {
+    Some(Member {
         address,
         instance_id: status.instance_id.clone(),
         epoch: status.epoch,
-    }
+    })
 }

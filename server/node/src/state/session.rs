@@ -20,6 +20,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_link::tenure::Doubt;
+use tandem_proto::Side;
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
 use tandem_store::Numbering;
@@ -171,6 +172,8 @@ pub struct Session {
     pub has_written: bool,
     /// Whether the client has arrived at the `rw-port`.
     pub is_rw: bool,
+    /// The network that the client has come from.
+    pub side: Side,
     /// Whether the client has closed its end of the connection.
     pub has_left: bool,
     /// Set if the next write may have waited while this instance was unreachable.
@@ -245,6 +248,7 @@ impl Session {
             subscriptions: None,
             has_written: false,
             is_rw: false,
+            side: Side::Internal,
             has_left: false,
             doubt: None,
             writes: Writes::default(),

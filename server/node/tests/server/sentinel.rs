@@ -4,6 +4,7 @@ use super::rw::{open, route, rw_port};
 use super::support::{Client, Site, free_port, until, wait_for_replica};
 use std::collections::BTreeMap;
 use tandem_proto::value::Value;
+use tandem_support::ports;
 use tandem_support::reference::Redis;
 
 const QUESTION: &str = "SENTINEL get-master-addr-by-name mymaster";
@@ -100,6 +101,122 @@ fn every_instance_names_the_primary_and_all_replicas() {
 }
 
 #[test]
+fn a_failed_instance_is_flagged_and_counted_until_it_is_removed() {
+    let [primary, mut failing, mut last] = group(&[]);
+    let mut client = primary.client();
+    let flags = |client: &mut Client, what: &str, port: u16| {
+        let all = entries(client, &format!("SENTINEL {what} mymaster"));
+        let found = all.iter().find(|it| it["port"] == port.to_string());
+        found.map(|it| (it["flags"].clone(), it.contains_key("s-down-time")))
+    };
+    until("the others are listed", || {
+        [failing.port, last.port].map(|port| flags(&mut client, "sentinels", port))
+            == [(); 2].map(|()| Some(("sentinel".to_owned(), false)))
+    });
+    assert!(
+        client
+            .line("SENTINEL CKQUORUM mymaster")
+            .starts_with("OK 3 usable")
+    );
+    let id = last.site.status().instance_id;
+
+    failing.site.end();
+    until("it is down", || {
+        flags(&mut client, "replicas", failing.site.port)
+            == Some(("s_down,slave,disconnected".into(), true))
+            && flags(&mut client, "sentinels", failing.port)
+                == Some(("s_down,sentinel,disconnected".into(), true))
+    });
+    let master = entries(&mut client, "SENTINEL masters").remove(0);
+    assert_eq!(
+        (&*master["num-slaves"], &*master["num-other-sentinels"]),
+        ("2", "2")
+    );
+    last.site.end();
+    until("there is no quorum", || {
+        client
+            .line("SENTINEL CKQUORUM mymaster")
+            .starts_with("NOQUORUM 1 usable")
+    });
+
+    primary.site.client().ok(&["TANDEM", "INSTANCES", &id]);
+    until("it is gone", || {
+        flags(&mut client, "sentinels", failing.port).is_none()
+    });
+    assert!(flags(&mut client, "sentinels", last.port).is_some());
+}
+
+#[test]
+fn replicas_still_know_each_other_without_their_primary() {
+    let [mut primary, one, other] = group(&[]);
+    let mut client = one.client();
+    let mut counts = |usable: &str| {
+        client
+            .line("SENTINEL CKQUORUM mymaster")
+            .starts_with(usable)
+    };
+    until("all are known", || counts("OK 3 usable"));
+    primary.site.end();
+    one.wait_until_it_names(None);
+    until("two are left", || counts("OK 2 usable"));
+    drop(other);
+    until("one is left", || counts("NOQUORUM 1 usable"));
+}
+
+#[test]
+fn external_clients_need_the_password_and_get_the_external_addresses() {
+    let words = ["--requirepass", "secret", "--masterauth", "secret"];
+    let all = ["a.example", "b.example"].map(|host| {
+        // Room for the ports of both sides.
+        let base = ports::free_base().unwrap();
+        let mut site = Site::prepare(&words);
+        site.port = base;
+        site.configure(&[
+            "--server-id",
+            "1",
+            "--sentinel-port",
+            &(base + 2).to_string(),
+        ]);
+        site.configure(&[
+            "--external-port-offset",
+            "1",
+            "--external-address",
+            &format!("{host} 1 2 3"),
+        ]);
+        site.begin();
+        site
+    });
+    let login = |port| {
+        let mut client = Client::connect(port);
+        client.ok(&["AUTH", "secret"]);
+        client
+    };
+    login(all[1].port + 1).ok(&["REPLICAOF", "127.0.0.1", &all[0].port_text()]);
+    let refusal = "NOAUTH Authentication required.";
+    Client::connect(all[1].port + 3).expect(&[
+        (QUESTION, refusal),
+        ("HELLO 3", refusal),
+        ("SUBSCRIBE a", refusal),
+    ]);
+    until("the master is known", || {
+        login(all[1].port + 3).line(QUESTION) == "[a.example 1]"
+    });
+    let mut outside = login(all[1].port + 3);
+    let mut first = |what: &str, fields: [&str; 2]| {
+        let entry = entries(&mut outside, &format!("SENTINEL {what} mymaster")).remove(0);
+        fields.map(|field| entry[field].clone()).join(":")
+    };
+    assert_eq!(first("replicas", ["ip", "port"]), "b.example:1");
+    assert_eq!(
+        first("replicas", ["master-host", "master-port"]),
+        "a.example:1"
+    );
+    assert_eq!(first("sentinels", ["ip", "port"]), "a.example:3");
+    let inside = format!("[127.0.0.1 {}]", all[0].port);
+    Client::connect(all[1].port + 2).expect(&[(QUESTION, &inside)]);
+}
+
+#[test]
 fn a_dead_primary_is_not_named_and_its_successor_is_announced() {
     let [mut old, new] = group(&[]);
     new.wait_until_it_names(Some(old.site.port));
@@ -145,6 +262,9 @@ fn with_an_operator_the_master_is_the_open_port_of_the_holder() {
     open(&primary.site, 1);
     replica.wait_until_it_names(Some(port));
     primary.wait_until_it_names(Some(port));
+
+    let replicas = entries(&mut replica.client(), "SENTINEL replicas mymaster");
+    assert_eq!(replicas[0]["master-port"], port.to_string());
 
     // Cut off from all others, it may have been replaced, unless the operator reaches it.
     replica.site.end();
@@ -238,7 +358,7 @@ fn replies_are_those_of_a_real_sentinel() {
     ] {
         until(&format!("equal fields in {question}"), || {
             let (real, own) = (entries(&mut real, question), entries(&mut own, question));
-            let differing = ["runid", "config-epoch", "num-other-sentinels"];
+            let differing = ["runid", "config-epoch", "num-other-sentinels", "quorum"];
             let is_shared = |name: &str| !differing.contains(&name);
             let mut fields = own.iter().flatten().filter(|(name, _)| is_shared(name));
             (real.len(), own.len()) == (1, 1)
@@ -248,7 +368,7 @@ fn replies_are_those_of_a_real_sentinel() {
     let lines = [
         QUESTION,
         "SENTINEL get-master-addr-by-name other",
-        "SENTINEL sentinels mymaster",
+        "SENTINEL ckquorum other",
         "SENTINEL master other",
         "SENTINEL replicas other",
         "SENTINEL master",
@@ -262,6 +382,7 @@ fn replies_are_those_of_a_real_sentinel() {
         "HELLO 4",
         "CLIENT SETNAME n",
         "CLIENT GETNAME",
+        "CLIENT TRACKING ON OPTIN",
         "SET k v",
         "UNSUBSCRIBE",
         "SUBSCRIBE a",

@@ -8,6 +8,7 @@ mod failures;
 mod growth;
 mod messages;
 mod moves;
+mod nodes;
 
 use crate::support::{Client, Site, until};
 use std::collections::BTreeMap;

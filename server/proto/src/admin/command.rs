@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
 use crate::secret::Secret;
-use crate::shards::{Assignment, Move};
+use crate::shards::{Assignment, Directory, Move};
 use crate::status::Route;
 use crate::status::quorum::{Term, Voters};
 
@@ -66,6 +66,8 @@ pub enum ShardsCommand {
     Status,
     /// `SET assignment`: stores a map, which is given as JSON, unless a newer one is stored.
     Set(Assignment),
+    /// `DIRECTORY directory`: stores the instances of all shards, which are given as JSON, unless newer ones are stored.
+    Directory(Directory),
     /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk; null once it is given away.
     Size(Move),
     /// `DEFINITIONS move`: returns the function libraries and the stored users, each as an array of names and values;

@@ -133,6 +133,10 @@ impl Encoder {
                 let json = serde_json::to_vec(assignment).unwrap_or_default();
                 self.arg("SET").bytes(json)
             }
+            ShardsCommand::Directory(directory) => {
+                let json = serde_json::to_vec(directory).unwrap_or_default();
+                self.arg("DIRECTORY").bytes(json)
+            }
             ShardsCommand::Size(id) => self.arg("SIZE").move_id(id),
             ShardsCommand::Definitions(id) => self.arg("DEFINITIONS").move_id(id),
             ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),

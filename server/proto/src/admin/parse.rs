@@ -60,8 +60,9 @@ pub enum ParseError {
     #[error("ERR use TANDEM ARCHIVE HEAD, READ [position], STORED progress or END")]
     ArchiveUsage,
     #[error(
-        "ERR use TANDEM SHARDS STATUS, SET assignment, SIZE move, DEFINITIONS move, PULL move bytes, GIVE move \
-         version, RELAY cluster shard or PUBLISH cluster (channel message)...; a move is: cluster partition number"
+        "ERR use TANDEM SHARDS STATUS, SET assignment, DIRECTORY directory, SIZE move, DEFINITIONS move, PULL move \
+         bytes, GIVE move version, RELAY cluster shard or PUBLISH cluster (channel message)...; a move is: cluster \
+         partition number"
     )]
     ShardsUsage,
     #[error("ERR epoch is not a number")]
@@ -361,6 +362,9 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
     Some(match *args {
         [verb] if is(verb, "status") => ShardsCommand::Status,
         [verb, json] if is(verb, "set") => ShardsCommand::Set(serde_json::from_slice(json).ok()?),
+        [verb, json] if is(verb, "directory") => {
+            ShardsCommand::Directory(serde_json::from_slice(json).ok()?)
+        }
         [verb, cluster, partition, number] if is(verb, "size") => {
             ShardsCommand::Size(id(cluster, partition, number)?)
         }

@@ -72,6 +72,7 @@ impl World {
                 route: front.routing.route().cloned(),
                 is_open: front.routing.phase() == Phase::Open,
             }),
+            contacts: Box::default(),
             can_vote: true,
             archive: None,
             quorum: instance

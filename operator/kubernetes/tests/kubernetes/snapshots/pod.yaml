@@ -78,6 +78,8 @@ spec:
       value: "5379"
     - name: TANDEM_DEPLOYMENT
       value: ns/dm
+    - name: TANDEM_HOST
+      value: dm-a-0.dm.ns.svc
     image: tandem:operator
     imagePullPolicy: IfNotPresent
     lifecycle:

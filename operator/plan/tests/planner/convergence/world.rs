@@ -491,6 +491,7 @@ impl World {
             hub: false,
             cluster: None,
             rw: None,
+            contacts: Box::default(),
             can_vote: true,
             quorum: None,
             archive: None,

@@ -487,6 +487,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         clients_gone_ms: fixture.clients_gone,
         siblings: fixture.siblings,
         hub: name.group() == "hub",
+        contacts: Box::default(),
         can_vote: true,
         quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,

@@ -94,7 +94,7 @@ fn run(
         Ok(Outcome::Done | Outcome::Changed) => {}
         Err(error) => {
             reply.rewind(0);
-            refuse_or_redirect(server, session.hash_slot, &error, &mut reply);
+            refuse_or_redirect(server, Some(session), &error, &mut reply);
         }
     }
     caching::end(session, Some(spec));

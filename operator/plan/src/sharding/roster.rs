@@ -1,0 +1,93 @@
+//! Derives the nodes that clients see from the status of a shard.
+
+use tandem_api::instances::{InstanceAddress, MemberStatus, ServiceStatus};
+use tandem_proto::shards::{Health, Node, Roster};
+use tandem_proto::status::Role;
+use tandem_proto::{Contact, Contacts};
+
+use crate::contact::to_contact;
+use crate::observed::is_writer;
+use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
+
+/// The parts of a shard's status that describe its instances.
+#[derive(Debug, Clone, Default)]
+pub struct ShardInstances {
+    /// Its instances.
+    pub members: Vec<MemberStatus>,
+    /// Its Services.
+    pub services: Vec<ServiceStatus>,
+}
+
+impl ShardInstances {
+    fn targets(&self, suffix: &str) -> &[String] {
+        let is_it = |it: &&ServiceStatus| it.name.rsplit('-').next() == Some(suffix);
+        self.services
+            .iter()
+            .find(is_it)
+            .map_or(&[], |it| &it.targets)
+    }
+
+    /// Returns the roster that follows `previous`. It has no nodes until the shard has been open to clients.
+    /// `is_accepted` says whether clients accept a host name for the certificate.
+    pub fn roster(&self, previous: Option<&Roster>, is_accepted: impl Fn(&str) -> bool) -> Roster {
+        let known = previous.map_or(&[][..], |it| &it.nodes);
+        let holder = self.targets(SUFFIX_RW).first();
+        let name = holder.or(known.first().map(|it| &it.name));
+        let Some(master) = self.members.iter().find(|it| Some(&it.name) == name) else {
+            return Roster {
+                is_down: true,
+                nodes: Vec::new(),
+            };
+        };
+        let node = |member: &MemberStatus| {
+            let before = known.iter().find(|it| it.name == member.name);
+            let contact = |it: &InstanceAddress| to_contact(it, &Contact::default());
+            let mut node = before.cloned().unwrap_or_default();
+            node.name.clone_from(&member.name);
+            node.health = self.health(member);
+            if let Some(id) = member
+                .instance_id
+                .clone()
+                .filter(|_| node.health != Health::Failed || before.is_none())
+            {
+                let internal = member
+                    .internal_address
+                    .as_ref()
+                    .filter(|it| is_accepted(&it.host));
+                // An instance that has restarted gets its external address a moment later.
+                let external = member.external_address.as_ref().map(contact);
+                node.instance_id = id;
+                node.contacts = Contacts {
+                    internal: internal.map(contact),
+                    external: external.or(node.contacts.external),
+                };
+            }
+            node
+        };
+        let mut nodes: Vec<Node> = self.members.iter().map(node).collect();
+        nodes.sort_by_key(|it| it.name != master.name);
+        let serves = holder.is_some()
+            && role(master).is_some_and(is_writer)
+            && !master.reason.contains("NOREPLICAS");
+        Roster {
+            is_down: !serves,
+            nodes,
+        }
+    }
+
+    /// A replica is online while `-ro` routes to it.
+    fn health(&self, member: &MemberStatus) -> Health {
+        match role(member) {
+            None => Health::Failed,
+            Some(role) if is_writer(role) || self.targets(SUFFIX_RO).contains(&member.name) => {
+                Health::Online
+            }
+            Some(_) => Health::Loading,
+        }
+    }
+}
+
+/// Returns the role of an instance that answers.
+fn role(member: &MemberStatus) -> Option<Role> {
+    Role::ALL.into_iter().find(|it| it.as_str() == member.role)
+}
