@@ -1,4 +1,4 @@
-//! No name that a release has offered may disappear. New names need no change here.
+//! No name that a release has offered may disappear, and no reply may change its shape. New names need no change here.
 //!
 //! Each file in `interfaces` has the names that a release added, one on a line. Most are found by asking the program.
 //! Those that only show in a cluster are read from the checkout in which the test runs.
@@ -12,9 +12,10 @@ use std::process::Command;
 
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
-use tandem_e2e::client::wait_for;
+use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
+use tandem_proto::Value as Reply;
 
 use crate::stage::{TIMEOUT, streams_from_primary};
 
@@ -39,6 +40,36 @@ const HUB_KEYS: [(&str, &str); 8] = [
     ("pika-servers", ""),
 ];
 const DEPRECATED_KEYS: [(&str, &str); 1] = [("sync-window-size", "9000")];
+
+/// Commands whose replies have several parts, in an order that gives each something to show. Client libraries parse
+/// many of them strictly, so even a new field is a change.
+const STRUCTURED: [&str; 25] = [
+    "HELLO 3",
+    "XADD stream 1 f v",
+    "XGROUP CREATE stream g 0",
+    "XREADGROUP GROUP g c STREAMS stream >",
+    "XINFO STREAM stream",
+    "XINFO STREAM stream FULL",
+    "XINFO GROUPS stream",
+    "XINFO CONSUMERS stream g",
+    "XPENDING stream g",
+    "XPENDING stream g - + 1",
+    "XAUTOCLAIM stream g c 0 0",
+    "GEOADD places 1 1 a",
+    "GEOSEARCH places FROMMEMBER a BYRADIUS 1 km WITHCOORD WITHDIST WITHHASH",
+    "ZMPOP 1 places MIN",
+    "LCS key key IDX WITHMATCHLEN",
+    "SCAN 0 MATCH key COUNT 1000",
+    "ROLE",
+    "WAITAOF 0 0 0",
+    "ACL GETUSER default",
+    "CLIENT TRACKINGINFO",
+    "CONFIG SET slowlog-log-slower-than 0",
+    "PING",
+    "SLOWLOG GET 1",
+    "FUNCTION STATS",
+    "COMMAND INFO get",
+];
 
 /// Fields whose content Kubernetes defines.
 const FOREIGN_FIELDS: [&str; 3] = ["affinity", "tolerations", "topologySpread"];
@@ -130,6 +161,33 @@ fn metrics(page: &str, names: &mut Names) {
     }
 }
 
+/// Returns the types in a reply, with the names of the fields of its maps.
+fn shape(reply: &Reply) -> String {
+    let list = |items: &[Reply]| items.iter().map(shape).collect::<Vec<_>>().join(" ");
+    match reply {
+        Reply::Array(items) => format!("[{}]", list(items)),
+        Reply::Map(pairs) => {
+            let field = |(name, value): &(Reply, Reply)| {
+                format!("{}:{}", name.as_str().unwrap_or("?"), shape(value))
+            };
+            format!(
+                "{{{}}}",
+                pairs.iter().map(field).collect::<Vec<_>>().join(" ")
+            )
+        }
+        other => format!("{other:?}").split(['(', ' ']).take(1).collect(),
+    }
+}
+
+fn shapes(at: Instance, names: &mut Names) -> Result<()> {
+    let mut client = Client::connect(at.address())?;
+    for command in STRUCTURED {
+        let reply = client.ask(command.split(' ').collect::<Vec<_>>())?;
+        names.add(&format!("shape {command}:"), [shape(&reply)]);
+    }
+    Ok(())
+}
+
 fn server(names: &mut Names) -> Result<()> {
     let monitors = [ports::free()?, ports::free()?];
     let [first, second] = monitors.map(|port| port.to_string());
@@ -137,6 +195,7 @@ fn server(names: &mut Names) -> Result<()> {
     names.add("key", DEPRECATED_KEYS.map(|(key, _)| key));
     let (at, address) = (primary.instance(), format!("127.0.0.1 {}", primary.port()));
     at.ask::<()>(&["SET", "key", "value"])?;
+    shapes(at, names)?;
     let replica = Server::start(&[("metrics-port", &second), ("replicaof", &address)])?;
     streams_from_primary(&replica)?;
 
@@ -300,7 +359,7 @@ fn every_recorded_name_is_still_offered() -> Result<()> {
     let removed: Vec<_> = recorded.difference(&offered).collect();
     ensure!(
         removed.is_empty(),
-        "these names are gone; keep them as deprecated aliases: {removed:#?}"
+        "these names or shapes are gone; keep a name as a deprecated alias: {removed:#?}"
     );
     if let Ok(version) = std::env::var("TANDEM_RECORD_INTERFACE") {
         return record(&version, &offered);
