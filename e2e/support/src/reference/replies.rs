@@ -196,7 +196,16 @@ pub fn agree(args: &[Vec<u8>], ours: &Value, theirs: &Value) -> bool {
     }
     match likeness(spec) {
         Likeness::Equal => false,
-        Likeness::AnyOrder => sorted(ours, spec) == sorted(theirs, spec),
+        Likeness::AnyOrder => {
+            let has_no_values = spec.id == CommandId::HScan
+                && args.iter().any(|it| it.eq_ignore_ascii_case(b"NOVALUES"));
+            let spec = if has_no_values {
+                CommandId::SScan.spec()
+            } else {
+                spec
+            };
+            sorted(ours, spec) == sorted(theirs, spec)
+        }
         Likeness::Shape => shape(ours) == shape(theirs),
         Likeness::Within(most) => match (ours, theirs) {
             (Value::Integer(a), Value::Integer(b)) => {
