@@ -56,8 +56,11 @@ impl Describer {
             ("role-reported", "master"),
             ("config-epoch", &master.epoch.to_string()),
             ("num-slaves", &replicas),
-            ("num-other-sentinels", &view.sentinels.len().to_string()),
-            ("quorum", &majority_of(view.sentinels.len() + 1).to_string()),
+            (
+                "num-other-sentinels",
+                &(view.sentinel_count() - 1).to_string(),
+            ),
+            ("quorum", &majority_of(view.sentinel_count()).to_string()),
         ];
         self.member(&self.master_name, master, &fields, None, reply);
     }
@@ -155,7 +158,7 @@ impl Describer {
             parts.push(format!(
                 "# Sentinel\r\nsentinel_masters:1\r\nsentinel_tilt:0\r\n\
                  master0:name={name},status={state},slaves={replicas},sentinels={}\r\n",
-                view.sentinels.len() + 1
+                view.sentinel_count()
             ));
         }
         reply.verbatim(*b"txt", parts.join("\r\n").as_bytes());
@@ -166,7 +169,7 @@ impl Describer {
 pub(super) fn quorum(view: &View, reply: &mut Reply<'_>) {
     let others = view.sentinels.iter();
     let usable = 1 + others.filter(|it| it.silent_since_ms.is_none()).count();
-    if usable >= majority_of(view.sentinels.len() + 1) {
+    if usable >= majority_of(view.sentinel_count()) {
         reply.simple(&format!(
             "OK {usable} usable Sentinels. Quorum and failover authorization can be reached"
         ));

@@ -67,16 +67,18 @@ impl Members {
             let mut links = status.links.iter();
             let is_streaming =
                 links.any(|it| it.kind == LinkKind::Replica && it.state == LinkState::Streaming);
+            let is_primary = matches!(status.role, Role::Primary | Role::DoubleMaster);
             let known = Known {
                 address: (*address).clone(),
                 contacts: Contacts::clone(&status.contacts),
                 server_id: status.server_id,
                 epoch: status.epoch,
                 priority: status.priority,
-                is_primary: matches!(status.role, Role::Primary | Role::DoubleMaster),
+                is_primary,
                 is_silent: false,
                 heard_ms: now_ms,
-                down_since_ms: (!is_streaming).then(|| down_since_ms.unwrap_or(now_ms)),
+                down_since_ms: (!is_streaming && !is_primary)
+                    .then(|| down_since_ms.unwrap_or(now_ms)),
                 named_by: before.map(|it| it.named_by).unwrap_or_default(),
             };
             self.0.insert(status.instance_id.clone(), known);
@@ -103,11 +105,22 @@ impl Members {
         others.map(|(_, known)| known.address.clone())
     }
 
-    /// Returns the replicas that the clients of one side can reach. A silent primary of the local group counts as one.
-    pub(super) fn replicas(&self, own_server_id: u32, side: Side) -> Vec<Replica> {
+    /// Returns how many of these instances have not answered since the start, or for too long.
+    pub(super) fn count_missing(&self, ids: &[String]) -> usize {
+        ids.iter().filter(|id| !self.0.contains_key(*id)).count()
+    }
+
+    /// Returns the replicas that the clients of one side can reach. A silent primary of the local group counts as one
+    /// once it has a successor.
+    pub(super) fn replicas(
+        &self,
+        own_server_id: u32,
+        has_master: bool,
+        side: Side,
+    ) -> Vec<Replica> {
         let replica = |(id, known): (&String, &Known)| {
             let is_replica = if known.is_silent {
-                known.server_id == own_server_id
+                known.server_id == own_server_id && (has_master || !known.is_primary)
             } else {
                 !known.is_primary
             };

@@ -91,8 +91,9 @@ impl Audience {
             self.replaced = Some(former);
         }
         let view = View {
+            replicas: members.replicas(own.server_id, master.is_some(), self.side),
             master,
-            replicas: members.replicas(own.server_id, self.side),
+            missing: members.count_missing(&own.siblings),
             sentinels: members.sentinels(&own.instance_id, self.side),
             replaced: self.replaced.clone(),
             at_ms: uptime_ms(),

@@ -48,6 +48,8 @@ pub(super) struct View {
     pub(super) master: Option<Member>,
     pub(super) replicas: Vec<Replica>,
     pub(super) sentinels: Vec<Sentinel>,
+    /// Number of further instances of the group, whose addresses are not known.
+    pub(super) missing: usize,
     /// Address of the previous master.
     pub(super) replaced: Option<Address>,
     /// Uptime in milliseconds at which the view was derived.
@@ -55,6 +57,11 @@ pub(super) struct View {
 }
 
 impl View {
+    /// Returns the number of Sentinels, including the local one.
+    pub(super) fn sentinel_count(&self) -> usize {
+        1 + self.sentinels.len() + self.missing
+    }
+
     /// Whether the view is so old that the process must have been stalled.
     pub(super) fn is_outdated(&self, now_ms: u64) -> bool {
         now_ms > self.at_ms + AGE_MS_MAX

@@ -148,7 +148,7 @@ fn a_failed_instance_is_flagged_and_counted_until_it_is_removed() {
 
 #[test]
 fn replicas_still_know_each_other_without_their_primary() {
-    let [mut primary, one, other] = group(&[]);
+    let [mut primary, mut one, other] = group(&[]);
     let mut client = one.client();
     let mut counts = |usable: &str| {
         client
@@ -161,6 +161,12 @@ fn replicas_still_know_each_other_without_their_primary() {
     until("two are left", || counts("OK 2 usable"));
     drop(other);
     until("one is left", || counts("NOQUORUM 1 usable"));
+    one.site.restart();
+    until("it still misses the others", || {
+        one.client()
+            .line("SENTINEL CKQUORUM mymaster")
+            .starts_with("NOQUORUM 1 usable")
+    });
 }
 
 #[test]
