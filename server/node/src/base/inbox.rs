@@ -56,12 +56,22 @@ pub enum Message {
 pub struct ListenerKind {
     /// Whether clients use TLS.
     pub is_encrypted: bool,
-    /// Whether it is the `rw-port`.
-    pub is_rw: bool,
-    /// Whether it is the `unixsocket`.
-    pub is_unix: bool,
+    pub entrance: Entrance,
     /// The network that its clients come from.
     pub side: Side,
+}
+
+/// The purpose of a port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Entrance {
+    /// `port` or `tls-port`.
+    Ordinary,
+    /// The `rw-port`.
+    Rw,
+    /// That port on the former master of a shard, whose clients are redirected.
+    Stray,
+    /// The `unixsocket`.
+    Unix,
 }
 
 /// Identifies a blocked connection by slot and id, so that a late reply cannot reach another

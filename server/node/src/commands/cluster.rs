@@ -27,7 +27,7 @@ pub(super) fn run(
         }
         CommandId::Cluster if reads_keys(args) => return keys_in_slot(server, args, reply, now),
         CommandId::Cluster if args[1].eq_ignore_ascii_case(b"keyslot") => {
-            reply.integer(slot_of(args[2]).into())
+            reply.integer(slot_of(args[2]).into());
         }
         CommandId::Cluster => describe(&Topology::of(server, session.side), args, reply),
         CommandId::Asking => reply.ok(),

@@ -14,7 +14,7 @@ use tandem_execute::is_data_command;
 use tandem_link::shards::Place;
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::reply::Reply;
-use tandem_proto::shards::slot_of;
+use tandem_proto::shards::{Shard, slot_of};
 use tandem_proto::{Address, Side};
 use tandem_store::StoreError;
 
@@ -28,6 +28,8 @@ pub(super) const NO_MAP: &str =
     "CLUSTERDOWN this shard has no map yet; only the operator of a ShardedCluster sets one";
 const STUCK: &str =
     "CLUSTERDOWN the slot is moving, and its previous shard has not let it go yet; try again";
+const UNEXPOSED: &str =
+    "CLUSTERDOWN the master of this slot has no external address yet; try again";
 const INTERRUPTED: &str = "TRYAGAIN a partition has moved while the command ran; send it again";
 
 /// Reason why a command does not run now.
@@ -103,7 +105,7 @@ pub(super) fn route(
         session.waiting_since_ms = Some(since_ms);
         return Err(Detour::Wait(RETRY_PERIOD));
     }
-    if server.instance.is_writable() {
+    if server.instance.is_writable() && !session.is_stray {
         session.expects_primary = true;
     } else {
         check_on_replica(server, session, spec, slot, is_writing_script)?;
@@ -133,11 +135,15 @@ fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
         return Ok(false);
     };
     let master = server.instance.master_of(&layout, owner, side);
-    Err(moved(slot, master.as_ref().unwrap_or(&shard.primary)))
+    Err(moved(slot, master.as_ref(), shard, side))
 }
 
-fn moved(slot: u16, to: &Address) -> Detour {
-    Detour::Refuse(format!("MOVED {slot} {to}"))
+/// Redirects to the master of a shard, or to its address in the map, which only internal clients reach.
+fn moved(slot: u16, master: Option<&Address>, shard: &Shard, side: Side) -> Detour {
+    let to = master.or((side == Side::Internal).then_some(&shard.primary));
+    to.map_or(UNEXPOSED.into(), |to| {
+        Detour::Refuse(format!("MOVED {slot} {to}"))
+    })
 }
 
 /// Sends a client to the primary of this shard, unless it may read from a replica.
@@ -154,18 +160,24 @@ fn check_on_replica(
         _ => session.reads_replicas && !spec.is_write() && !is_writing_script(),
     };
     // A client of the `rw-port` is at the primary's address already, and is about to be disconnected.
-    if may_run || session.is_rw || server.instance.meta().role == StoredRole::Writer {
+    let is_writer = || !session.is_stray && server.instance.meta().role == StoredRole::Writer;
+    if may_run || session.is_rw || is_writer() {
         return Ok(());
     }
     let layout = server.instance.shards.layout().ok_or(NO_MAP)?;
     let number = layout.assignment.shard;
-    if let Some(master) = server.instance.master_of(&layout, number, session.side) {
-        return Err(moved(slot, &master));
-    }
-    // A failover does not change the address in the map, so a client would follow the redirection over the same
-    // connection for ever.
-    session.is_misdirected = std::mem::replace(&mut session.expects_primary, true);
-    Err(moved(slot, &layout.shard(number).ok_or(NO_MAP)?.primary))
+    let master = server.instance.master_of(&layout, number, session.side);
+    // If the redirection names the address of this connection, a client would follow it here for ever.
+    session.is_misdirected = match master {
+        Some(_) => session.is_stray && server.instance.routing.serves(),
+        None => std::mem::replace(&mut session.expects_primary, true),
+    };
+    Err(moved(
+        slot,
+        master.as_ref(),
+        layout.shard(number).ok_or(NO_MAP)?,
+        session.side,
+    ))
 }
 
 /// Checks a command of a script. If the script has no slot yet, the first key selects it.

@@ -56,6 +56,12 @@ impl Instance {
         Some(roster)
     }
 
+    /// Whether the clients of one side know the shard of this instance by the addresses of its instances.
+    pub(crate) fn is_listed(&self, side: Side) -> bool {
+        let layout = self.shards.layout();
+        layout.is_some_and(|it| self.master_of(&it, it.assignment.shard, side).is_some())
+    }
+
     /// Returns the address of the master of a shard, if the directory has one for this side.
     pub(crate) fn master_of(&self, layout: &Layout, shard: u32, side: Side) -> Option<Address> {
         let roster = self.roster(layout, shard)?;

@@ -8,6 +8,8 @@ use tandem_proto::Address;
 use tandem_proto::status::RwStatus;
 use tokio::sync::watch;
 
+use crate::base::machine::uptime_ms;
+
 /// Where a new connection to the port goes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Destination {
@@ -25,6 +27,8 @@ struct RoutingState {
     is_primary: bool,
     /// Number of tasks that are ending the writes of this primary.
     leaving: usize,
+    /// Uptime at which the destination last changed.
+    rerouted_ms: u64,
 }
 
 /// The state of the `rw-port`.
@@ -47,6 +51,7 @@ impl SharedRouting {
                 routing,
                 is_primary: false,
                 leaving: 0,
+                rerouted_ms: 0,
             }),
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
@@ -59,7 +64,7 @@ impl SharedRouting {
     pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Routing) -> T) -> T {
         let mut state = self.state.lock();
         let result = change(&mut state.routing);
-        self.publish(&state);
+        self.publish(&mut state);
         result
     }
 
@@ -68,7 +73,7 @@ impl SharedRouting {
     pub(crate) fn set_primary(&self, is_primary: bool) {
         let mut state = self.state.lock();
         state.is_primary = is_primary;
-        self.publish(&state);
+        self.publish(&mut state);
     }
 
     /// Begins or ends the departure of a primary, during which new connections wait.
@@ -79,7 +84,7 @@ impl SharedRouting {
             .saturating_add_signed(if is_leaving { 1 } else { -1 });
         self.holds_commands
             .fetch_and(state.leaving > 0, Ordering::AcqRel);
-        self.publish(&state);
+        self.publish(&mut state);
     }
 
     /// Makes commands on data wait until the departure ends.
@@ -92,7 +97,7 @@ impl SharedRouting {
         self.holds_commands.load(Ordering::Acquire)
     }
 
-    fn publish(&self, state: &RoutingState) {
+    fn publish(&self, state: &mut RoutingState) {
         let phase = state.routing.phase();
         let serves = state.is_primary && matches!(phase, Phase::Open | Phase::Draining);
         self.serves.store(serves, Ordering::Release);
@@ -101,11 +106,23 @@ impl SharedRouting {
             None if serves && phase == Phase::Open && state.leaving == 0 => Destination::Here,
             None => Destination::Undecided,
         };
-        self.destination.send_if_modified(|current| {
+        let is_new = self.destination.send_if_modified(|current| {
             let is_new = *current != destination;
             *current = destination;
             is_new
         });
+        if is_new {
+            state.rerouted_ms = uptime_ms();
+        }
+    }
+
+    /// Returns for how long new connections have been meant for the same other instance.
+    pub(crate) fn forwarding_ms(&self) -> u64 {
+        let state = self.state.lock();
+        state
+            .routing
+            .holder()
+            .map_or(0, |_| uptime_ms() - state.rerouted_ms)
     }
 
     /// Whether commands of connected clients run.

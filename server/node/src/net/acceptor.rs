@@ -2,7 +2,7 @@
 //! descriptors, it retries periodically, because the end of the condition causes no event.
 
 use super::unix::UnixSocket;
-use crate::base::inbox::ListenerKind;
+use crate::base::inbox::{Entrance, ListenerKind};
 use crate::state::accept_health::AcceptHealth;
 use mio::net::TcpListener;
 use mio::{Events, Interest, Poll, Token, Waker};
@@ -59,8 +59,8 @@ impl Acceptor {
         let mut rw_port = None;
         for (at, listen) in binds.iter().enumerate() {
             let mut address = listen.address;
-            let ListenerKind { is_rw, side, .. } = listen.listener_kind;
-            let is_rw = is_rw && side == Side::Internal;
+            let ListenerKind { entrance, side, .. } = listen.listener_kind;
+            let is_rw = entrance == Entrance::Rw && side == Side::Internal;
             if let Some(port) = rw_port.filter(|_| is_rw) {
                 address.set_port(port);
             }
@@ -143,8 +143,7 @@ impl Acceptor {
             let over_unix = self.unix.iter().try_for_each(|listener| {
                 let listener_kind = ListenerKind {
                     is_encrypted: false,
-                    is_rw: false,
-                    is_unix: true,
+                    entrance: Entrance::Unix,
                     side: Side::Internal,
                 };
                 accept_waiting(|| listener.accept(), |socket| take(socket, listener_kind))

@@ -2,7 +2,7 @@
 
 use super::connection::Connection;
 use super::socket::ClientSocket;
-use crate::base::inbox::{Inbox, ListenerKind};
+use crate::base::inbox::{Entrance, Inbox, ListenerKind};
 use crate::base::listener::keep_alive;
 use crate::state::clients::Address;
 use crate::state::server::Server;
@@ -22,15 +22,14 @@ pub(super) fn admit(
     socket: std::net::TcpStream,
     ListenerKind {
         is_encrypted,
-        is_rw,
-        is_unix,
+        entrance,
         side,
     }: ListenerKind,
     (inbox, registry): (&Arc<Inbox>, &Registry),
     slot: usize,
 ) -> Option<Connection> {
     socket.set_nonblocking(true).ok()?;
-    let (peer, local) = if is_unix {
+    let (peer, local) = if entrance == Entrance::Unix {
         (UNIX_PEER, Some(UNIX_PEER))
     } else {
         socket.set_nodelay(true).ok()?;
@@ -60,7 +59,8 @@ pub(super) fn admit(
         }
         return None;
     };
-    (session.is_rw, session.side) = (is_rw, side);
+    (session.is_rw, session.is_stray) = (entrance == Entrance::Rw, entrance == Entrance::Stray);
+    session.side = side;
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
     let registered = registry.register(&mut socket, Token(slot), interest);

@@ -2,7 +2,7 @@
 //! Bytes are relayed as they are, so TLS and authentication end at the holder.
 
 use super::socket::has_left;
-use crate::base::inbox::{ListenerKind, Message};
+use crate::base::inbox::{Entrance, ListenerKind, Message};
 use crate::base::machine::uptime_ms;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
@@ -20,6 +20,9 @@ use tokio::time::timeout;
 const WAIT_MAX: Duration = Duration::from_secs(5);
 /// Time after which no more requests are forwarded. The client then reconnects, usually directly to the holder.
 const FORWARD_MAX: Duration = Duration::from_secs(2);
+/// Time after a switch in which Services may still lead to the former master of a shard. A client that comes later has
+/// that address from an old topology, and would come back to it until it is redirected.
+const ROUTES_SETTLE_MS: u64 = 5_000;
 /// Timeout for reaching the holder, and for its last replies.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 16 << 10;
@@ -31,8 +34,15 @@ pub(crate) fn accept(
     listener_kind: ListenerKind,
 ) {
     let routing = &server.instance.routing;
-    if !listener_kind.is_rw || routing.is_open() {
+    if listener_kind.entrance != Entrance::Rw || routing.is_open() {
         return server.send_next(Message::Connection(socket, listener_kind));
+    }
+    if routing.forwarding_ms() > ROUTES_SETTLE_MS && server.instance.is_listed(listener_kind.side) {
+        let stray = ListenerKind {
+            entrance: Entrance::Stray,
+            ..listener_kind
+        };
+        return server.send_next(Message::Connection(socket, stray));
     }
     let is_admitted = socket.peer_addr().is_ok_and(|at| !server.denies(at.ip()));
     if !is_admitted || routing.forwarded() >= server.clients_max() {

@@ -4,7 +4,7 @@ use super::descriptors::Descriptors;
 use super::executor::Executor;
 use super::service;
 use super::service::PidFile;
-use crate::base::inbox::{Inbox, ListenerKind, Message, poll_with_inbox};
+use crate::base::inbox::{Entrance, Inbox, ListenerKind, Message, poll_with_inbox};
 use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
@@ -232,25 +232,27 @@ fn io_threads(config: &Config) -> usize {
 
 /// Returns the addresses for clients with and without TLS.
 fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
-    let listener = |is_encrypted, is_rw, side| ListenerKind {
+    let listener = |is_encrypted, entrance, side| ListenerKind {
         is_encrypted,
-        is_rw,
-        is_unix: false,
+        entrance,
         side,
     };
     let mut ports = Vec::new();
     if config.port != 0 && config.tls_port != 0 {
-        ports.push((config.tls_port, listener(true, false, Side::Internal)));
+        ports.push((
+            config.tls_port,
+            listener(true, Entrance::Ordinary, Side::Internal),
+        ));
     }
-    let main = Some((config.client_port(), false));
-    let rw = config.rw_port.map(|port| (port, true));
-    for (port, is_rw) in main
+    let main = Some((config.client_port(), Entrance::Ordinary));
+    let rw = config.rw_port.map(|port| (port, Entrance::Rw));
+    for (port, entrance) in main
         .into_iter()
         .chain(rw)
         .filter(|_| config.client_port() != 0)
     {
         for side in [Side::Internal, Side::External] {
-            let kind = listener(config.port == 0, is_rw, side);
+            let kind = listener(config.port == 0, entrance, side);
             ports.extend(config.port_on(side, port).map(|port| (port, kind)));
         }
     }

@@ -1,14 +1,14 @@
 //! The map of a sharded cluster as Redis Cluster describes one.
 //!
-//! The nodes are the instances in the directory. A shard that it does not list for the side of the client has its two
-//! addresses in the map as nodes, which never fail.
+//! The nodes are the instances in the directory. If it lacks a shard, internal clients see the shard's two addresses in
+//! the map instead, and external clients do not see the shard.
 
 use crate::state::server::Server;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
-use tandem_proto::shards::{Health, Roster, slots_of};
+use tandem_proto::shards::{Health, Roster, SLOTS, slots_of};
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{Address, Side};
 use tandem_script::{Digest, digest};
@@ -68,7 +68,7 @@ impl Topology {
         };
         let owners: Vec<u32> = map.numbered().map(owner).collect();
         let own_id = instance.meta().instance_id;
-        let shards = map.shards.iter().map(|(number, shard)| {
+        let shards = map.shards.iter().filter_map(|(number, shard)| {
             let id = |part: &str| digest(format!("{}/{number}/{part}", map.id).as_bytes());
             let is_own = *number == layout.assignment.shard;
             let address = |address: &Address, is_master: bool| Node {
@@ -85,12 +85,13 @@ impl Topology {
                     .collect()
             };
             let roster = instance.roster(&layout, *number).unwrap_or_default();
-            Shard {
+            Some(Shard {
                 id: id("shard"),
-                nodes: instances(&roster, side, &own_id, id).unwrap_or_else(addresses),
+                nodes: instances(&roster, side, &own_id, id)
+                    .or_else(|| (side == Side::Internal).then(addresses))?,
                 ranges: ranges_of(&owners, *number),
                 is_down: roster.is_down || (is_own && is_cut_off(server)),
-            }
+            })
         });
         let is_encrypted = instance.config.read().port == 0;
         Self {
@@ -124,20 +125,22 @@ impl Topology {
             .iter()
             .filter(|it| !it.ranges.is_empty())
             .count();
-        let count = |is_down: bool| -> usize {
-            let shards = self.shards.iter().filter(|it| it.is_down == is_down);
-            shards
-                .flat_map(|it| &it.ranges)
-                .map(ExactSizeIterator::len)
-                .sum()
+        let up = self.shards.iter().filter(|it| !it.is_down);
+        let served: usize = up
+            .flat_map(|it| &it.ranges)
+            .map(ExactSizeIterator::len)
+            .sum();
+        let slots = if self.shards.is_empty() {
+            0
+        } else {
+            SLOTS as usize
         };
-        let (served, failed) = (count(false), count(true));
-        let state = if served > 0 && failed == 0 {
+        let failed = slots - served;
+        let state = if served == SLOTS as usize {
             "ok"
         } else {
             "fail"
         };
-        let slots = served + failed;
         let (nodes, epoch) = (self.nodes().count(), self.epoch);
         format!(
             "cluster_state:{state}\r\ncluster_slots_assigned:{slots}\r\ncluster_slots_ok:{served}\r\n\

@@ -172,6 +172,8 @@ pub struct Session {
     pub has_written: bool,
     /// Whether the client has arrived at the `rw-port`.
     pub is_rw: bool,
+    /// Whether it has arrived at that port of a shard's former master.
+    pub is_stray: bool,
     /// The network that the client has come from.
     pub side: Side,
     /// Whether the client has closed its end of the connection.
@@ -248,6 +250,7 @@ impl Session {
             subscriptions: None,
             has_written: false,
             is_rw: false,
+            is_stray: false,
             side: Side::Internal,
             has_left: false,
             doubt: None,

@@ -2,7 +2,7 @@
 
 use super::commands::{replica_of, two_shards};
 use super::{Cluster, key_of, words};
-use crate::rw::{open, route};
+use crate::rw::{open, route, rw_port};
 use crate::support::{Client, Site, until};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{Directory, Health, Node, Roster, slot_of};
@@ -159,6 +159,33 @@ fn a_master_knows_of_a_switch_before_the_directory() {
 }
 
 #[test]
+#[ignore = "long"]
+fn a_former_master_forwards_at_first_and_then_redirects() {
+    let [own, other] =
+        ["1", "2"].map(|id| Site::start(&[&words(id)[..], &["--rw-port", "auto"]].concat()));
+    Cluster::new(&[&own]);
+    let nodes = vec![
+        node("b", Some(&other), Health::Online),
+        node("a", Some(&own), Health::Online),
+    ];
+    list(&mut own.client(), 1, [nodes, Vec::new()]);
+    open(&other, 1);
+    own.client().expect(&[(&route("SET", 1, &other), "OK")]);
+    let (command, redirection) = moved(0, "b.internal:2");
+    let mut stray = Client::connect(rw_port(&own));
+    until("a client is redirected", || {
+        stray = Client::connect(rw_port(&own));
+        stray.ask(&command.split(' ').collect::<Vec<_>>());
+        stray
+            .next_reply()
+            .is_some_and(|it| it.as_error() == Some(&redirection))
+    });
+    open(&own, 2);
+    stray.expect(&[(&command, &moved(0, "a.internal:2").1)]);
+    assert_eq!(stray.next_reply(), None, "it has to connect again");
+}
+
+#[test]
 fn external_clients_get_external_addresses_also_through_another_instance() {
     let (_cluster, [mut one, _two]) = two_shards();
     let mut other = Site::prepare(&words("3"));
@@ -196,4 +223,18 @@ fn external_clients_get_external_addresses_also_through_another_instance() {
         client.expect(&[(&command, &reply)]);
         assert_eq!(nodes(&mut client)[0], format!("a.{side}:2@0 master"));
     }
+
+    list(
+        &mut inside,
+        2,
+        [vec![node("a", None, Health::Online)], Vec::new()],
+    );
+    let mut outside = login(one.port + 1);
+    assert!(outside.line(&moved(1, "").0).starts_with("CLUSTERDOWN"));
+    assert_eq!(nodes(&mut outside).len(), 1);
+    assert!(
+        outside
+            .text(&["CLUSTER", "INFO"])
+            .contains("cluster_state:fail")
+    );
 }
