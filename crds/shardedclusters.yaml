@@ -728,6 +728,14 @@ spec:
                             x-kubernetes-validations:
                             - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                               rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                          loadBalancerClass:
+                            nullable: true
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              type: string
+                            maxItems: 64
+                            type: array
                           type:
                             enum:
                             - ClusterIP
@@ -2480,6 +2488,14 @@ spec:
                             x-kubernetes-validations:
                             - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                               rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                          loadBalancerClass:
+                            nullable: true
+                            type: string
+                          loadBalancerSourceRanges:
+                            items:
+                              type: string
+                            maxItems: 64
+                            type: array
                           type:
                             enum:
                             - ClusterIP

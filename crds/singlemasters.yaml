@@ -797,7 +797,7 @@ spec:
                   annotations:
                     additionalProperties:
                       type: string
-                    description: Additional annotations, for example for a load balancer.
+                    description: Additional annotations, for example for a load balancer. `{instance}` in a value stands for the name.
                     maxProperties: 32
                     type: object
                   labels:
@@ -809,6 +809,16 @@ spec:
                     x-kubernetes-validations:
                     - message: labels under tandem.dev/, and name, instance and managed-by under app.kubernetes.io/, are set by the operator; remove them
                       rule: self.all(k, !k.startsWith('tandem.dev/') && !(k in ['app.kubernetes.io/name', 'app.kubernetes.io/instance', 'app.kubernetes.io/managed-by']))
+                  loadBalancerClass:
+                    description: Class of the load balancers. To change it, delete the Services afterwards.
+                    nullable: true
+                    type: string
+                  loadBalancerSourceRanges:
+                    description: The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+                    items:
+                      type: string
+                    maxItems: 64
+                    type: array
                   type:
                     description: |-
                       Type of the Services. Clients are given the address of the load balancer, or that of the instance's node. With

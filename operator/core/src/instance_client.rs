@@ -187,7 +187,7 @@ impl InstanceClient {
     }
 
     /// Sends [`ShardsCommand::Directory`].
-    pub async fn list_nodes(&mut self, directory: Directory) -> Result<(), Error> {
+    pub async fn store_directory(&mut self, directory: Directory) -> Result<(), Error> {
         self.run(AdminCommand::Shards(ShardsCommand::Directory(directory)))
             .await
     }

@@ -24,6 +24,8 @@ const BUSY_PERIOD: Duration = Duration::from_millis(200);
 const IDLE_PERIOD: Duration = Duration::from_secs(2);
 /// Time for which an emptied shard stays, and redirects the clients that still have it in their maps.
 const LINGER: Duration = Duration::from_secs(10);
+/// Time that a changed certificate can take to reach the instances.
+const RENEWAL: Duration = Duration::from_mins(3);
 
 /// The runtime's view of a shard.
 #[derive(Debug, Clone)]
@@ -90,6 +92,8 @@ pub struct ShardController<R> {
     version_seen: u64,
     /// The shards that had lost their data in the last round.
     emptied: BTreeSet<u32>,
+    /// When the certificate last lacked the name of an instance.
+    unnamed: BTreeMap<String, Instant>,
 }
 
 impl<R: ShardRuntime> ShardController<R> {
@@ -108,6 +112,7 @@ impl<R: ShardRuntime> ShardController<R> {
             directory: Arc::default(),
             version_seen: 0,
             emptied: BTreeSet::new(),
+            unnamed: BTreeMap::new(),
         }
     }
 
@@ -184,9 +189,20 @@ impl<R: ShardRuntime> ShardController<R> {
 
     /// Lists the current instances of the shards.
     fn update_directory(&mut self, map: &Map, views: &BTreeMap<u32, ShardView>) {
+        self.unnamed.retain(|_, at| at.elapsed() < RENEWAL);
         let are_names_checked = are_names_checked(views);
+        for view in views.values().filter(|_| are_names_checked) {
+            let addresses = view
+                .instances
+                .members
+                .iter()
+                .filter_map(|it| it.internal_address.as_ref());
+            let lacking = addresses.filter(|it| !is_in_certificate(view, &it.host));
+            self.unnamed
+                .extend(lacking.map(|it| (it.host.clone(), Instant::now())));
+        }
+        let is_accepted = |host: &str| !self.unnamed.contains_key(host);
         let roster = |(number, view): (&u32, &ShardView)| {
-            let is_accepted = |host: &str| !are_names_checked || is_in_certificate(view, host);
             let mut roster = view
                 .instances
                 .roster(self.directory.shards.get(number), is_accepted);
@@ -222,6 +238,7 @@ impl<R: ShardRuntime> ShardController<R> {
             }
         }
         let are_names_checked = are_names_checked(views);
+        let is_any_exposed = views.values().any(|it| it.instances.is_exposed());
         for (&shard, view) in views {
             let (is_newcomer, is_unnamed) = (
                 newcomers.contains(&shard),
@@ -240,6 +257,7 @@ impl<R: ShardRuntime> ShardController<R> {
                     is_ready: view.is_ready,
                     conditions: view.conditions.clone(),
                     is_unnamed,
+                    is_unexposed: is_any_exposed && !view.instances.is_exposed(),
                     ..SeenShard::default()
                 };
                 let asked = ask(
@@ -303,7 +321,7 @@ async fn ask(
     }
     let held = seen.status.as_ref().and_then(|it| it.directory_version);
     if held.is_some_and(|it| it < directory.version) {
-        client.list_nodes(directory.clone()).await?;
+        client.store_directory(directory.clone()).await?;
     }
     *line = Some((writer.clone(), client));
     Ok(())

@@ -45,6 +45,8 @@ pub struct SeenShard {
     pub error: Option<String>,
     /// Whether the certificate lacks its address, but names that of another shard.
     pub is_unnamed: bool,
+    /// Whether it lacks an external address, although another shard has them.
+    pub is_unexposed: bool,
 }
 
 /// Whether a shard with these conditions can serve and move partitions. The loss of the writer in another cluster

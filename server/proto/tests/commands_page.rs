@@ -55,8 +55,8 @@ const REDIS: &[(&str, &str)] = &[
     (
         "Keys",
         "copy del dump exists expire expireat expiretime keys migrate move object persist pexpire \
-         pexpireat pexpiretime pttl randomkey rename renamenx restore scan sort sort_ro touch ttl \
-         type unlink wait waitaof",
+         pexpireat pexpiretime pttl randomkey rename renamenx restore restore-asking scan sort \
+         sort_ro touch ttl type unlink wait waitaof",
     ),
     ("Transactions", "discard exec multi unwatch watch"),
     (

@@ -26,7 +26,14 @@ pub struct ExternalAccess {
     /// ClusterIP, route to the Services yourself, and set `addresses`.
     #[serde(rename = "type")]
     pub kind: ServiceType,
-    /// Additional annotations, for example for a load balancer.
+    /// The networks from which a load balancer accepts clients, such as `192.0.2.0/24`. By default, it accepts all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub load_balancer_source_ranges: Vec<String>,
+    /// Class of the load balancers. To change it, delete the Services afterwards.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub load_balancer_class: Option<String>,
+    /// Additional annotations, for example for a load balancer. `{instance}` in a value stands for the name.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 32))]
     pub annotations: BTreeMap<String, String>,

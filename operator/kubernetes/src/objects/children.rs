@@ -145,13 +145,16 @@ pub fn children(desired: &Desired) -> Vec<Child> {
     all.into_iter().flatten().collect()
 }
 
-/// Whether an object must not exist before a restore is complete: the Sentinel Service would lead clients to the
-/// instances, and a backup would fail.
+/// Whether an object must not exist before a restore is complete: the Services for Sentinel and external clients would
+/// lead to the instances, and a backup would fail.
 pub(crate) fn awaits_restore(child: &Child, fleet: &Fleet) -> bool {
     let sentinel = fleet.sentinel.as_ref();
     let sentinel = sentinel.map(|_| fleet.name.service(SUFFIX_SENTINEL));
-    child.kind == CronJob::KIND
-        || (child.kind == Service::KIND && sentinel.is_some_and(|it| it.as_str() == child.name()))
+    let is_entrance = sentinel.is_some_and(|it| it.as_str() == child.name())
+        || fleet
+            .client_instances()
+            .any(|it| it.as_str() == child.name());
+    child.kind == CronJob::KIND || (child.kind == Service::KIND && is_entrance)
 }
 
 /// Returns the objects that a pod needs to start.
@@ -169,7 +172,7 @@ pub fn for_remotes(desired: &Desired) -> Vec<Child> {
 }
 
 /// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`,
-/// and the Services for other clusters, for Sentinel clients, for external clients and for the archiver.
+/// and the Services for other clusters, for Sentinel clients and for the archiver.
 pub fn optional_names(fleet: &Fleet) -> Vec<String> {
     let resource = &fleet.name;
     let mut all = vec![

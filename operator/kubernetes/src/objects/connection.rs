@@ -3,18 +3,20 @@
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use tandem_operator_core::instance_client::AUTHORITIES_KEY;
-use tandem_plan::suffix::SUFFIX_RW;
+use tandem_operator_core::instance_client::{AUTHORITIES_KEY, Identity};
+use tandem_plan::suffix::{SUFFIX_RW, SUFFIX_SENTINEL};
 
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{self, PORT_REDIS, PORT_SENTINEL};
 
-/// Builds the Secret. `authorities` are the certificates that clients trust, if the resource uses TLS.
+/// Builds the Secret. `authorities` are the certificates that clients trust, if the resource uses TLS, and
+/// `identity` is its certificate.
 pub(crate) fn connection(
     desired: &Desired,
     password: Option<&str>,
     authorities: Option<&ByteString>,
+    identity: Option<&Identity>,
 ) -> Secret {
     let name = &desired.valid.name;
     let host = format!("{}.{}.svc", name.service(SUFFIX_RW), desired.key.namespace);
@@ -40,10 +42,7 @@ pub(crate) fn connection(
         ("password", password.unwrap_or_default().into()),
     ];
     let sentinel = desired.valid.sentinel.iter().flat_map(|master| {
-        let hosts = desired
-            .valid
-            .client_instances()
-            .map(|it| names::instance_host(&it, &desired.key.namespace));
+        let hosts = sentinel_hosts(desired, identity).into_iter();
         let nodes: Vec<String> = hosts
             .map(|host| format!("{host}:{PORT_SENTINEL}"))
             .collect();
@@ -59,5 +58,22 @@ pub(crate) fn connection(
         metadata: meta(desired, &names::connection(name)),
         data: Some(texts.chain(authorities).collect()),
         ..Secret::default()
+    }
+}
+
+/// Returns the names of the instances, or that of their Service if the certificate has only that.
+fn sentinel_hosts(desired: &Desired, identity: Option<&Identity>) -> Vec<String> {
+    let (fleet, namespace) = (&desired.valid, &desired.key.namespace);
+    let hosts: Vec<String> = fleet
+        .client_instances()
+        .map(|it| names::instance_host(&it, namespace))
+        .collect();
+    let service = format!("{}.{namespace}.svc", fleet.name.service(SUFFIX_SENTINEL));
+    let has_only_service =
+        identity.is_some_and(|it| it.names(&service) && !hosts.iter().all(|host| it.names(host)));
+    if has_only_service {
+        vec![service]
+    } else {
+        hosts
     }
 }

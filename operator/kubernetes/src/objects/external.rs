@@ -40,21 +40,30 @@ pub(super) fn services(desired: &Desired) -> Vec<Service> {
     let Some(access) = &fleet.external_access else {
         return Vec::new();
     };
-    let own = Metadata {
+    let own = |name: &str| Metadata {
         labels: access.labels.clone(),
-        annotations: access.annotations.clone(),
+        annotations: (access.annotations.iter())
+            .map(|(key, value)| (key.clone(), value.replace("{instance}", name)))
+            .collect(),
     };
+    let balancer = Some(access).filter(|it| it.kind == ServiceType::LoadBalancer);
     let port = |(name, number): (&str, u16)| ServicePort {
         target_port: Some(IntOrString::Int((number + EXTERNAL_OFFSET).into())),
         ..port(name, number)
     };
     let service = |instance: InstanceName| Service {
-        metadata: meta_with(desired, instance.as_str(), &own),
+        metadata: meta_with(desired, instance.as_str(), &own(instance.as_str())),
         spec: Some(ServiceSpec {
             selector: Some(pod_selector(&fleet.name, Some(&instance))),
             ports: Some(ports(fleet).map(port).collect()),
             publish_not_ready_addresses: Some(true),
             type_: Some(access.kind.as_str().into()),
+            load_balancer_class: balancer.and_then(|it| it.load_balancer_class.clone()),
+            load_balancer_source_ranges: Some(
+                balancer
+                    .map(|it| it.load_balancer_source_ranges.clone())
+                    .unwrap_or_default(),
+            ),
             ..ServiceSpec::default()
         }),
         ..Service::default()

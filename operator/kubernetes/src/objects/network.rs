@@ -13,8 +13,8 @@ use super::external;
 use super::meta::meta;
 use crate::desired::Desired;
 use crate::names::{
-    PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, PORT_SENTINEL, backup_policy,
-    backup_selector, cluster_selector, selector,
+    EXTERNAL_OFFSET, PORT_DUPLICATION, PORT_LINK, PORT_REDIS, PORT_RW, PORT_SENTINEL,
+    backup_policy, backup_selector, cluster_selector, selector,
 };
 
 /// Ports of DNS servers. Policies see the port of the pod, which is 5353 on `OpenShift`.
@@ -108,7 +108,15 @@ pub(super) fn for_backups(desired: &Desired) -> Option<NetworkPolicy> {
 pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
     let own = instances(desired);
     let allowed = desired.valid.network_policy.egress.as_ref();
-    let internal = [PORT_REDIS, PORT_RW, PORT_LINK];
+    let mut internal = vec![PORT_REDIS, PORT_RW, PORT_LINK];
+    // An instance forwards external clients to the master's port for them.
+    internal.extend(
+        desired
+            .valid
+            .external_access
+            .as_ref()
+            .map(|_| PORT_RW + EXTERNAL_OFFSET),
+    );
     let mut types = vec!["Ingress".to_string()];
     types.extend(allowed.map(|_| "Egress".into()));
     let sidecars = desired.valid.extras.sidecars.iter();

@@ -30,10 +30,9 @@ use super::resources::resources;
 use super::security::{container_security, pod_security};
 use crate::desired::Desired;
 use crate::names::{
-    self, CONTAINER, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW, PORT_SENTINEL, REVISION,
-    REVISION_PARTS, ROLE_REPLICA, selector, slot_labels,
+    self, CONTAINER, EXTERNAL_OFFSET, POD, PORT_LINK, PORT_METRICS, PORT_REDIS, PORT_RW,
+    PORT_SENTINEL, REVISION, REVISION_PARTS, ROLE_REPLICA, ZONE, selector, slot_labels,
 };
-use crate::names::{EXTERNAL_OFFSET, ZONE};
 
 /// Without it, the Cluster Autoscaler keeps the node of a pod whose controller it does not know.
 const SAFE_TO_EVICT: &str = "cluster-autoscaler.kubernetes.io/safe-to-evict";

@@ -274,8 +274,11 @@ impl Passwords {
     async fn publish(&mut self, runtime: &KubernetesRuntime) -> Result<(), Error> {
         let (desired, writes) = (&*runtime.desired(), runtime.writes());
         let password = self.known.first().map(String::as_str);
-        let expected =
-            objects::connection(desired, password, self.certificate.authorities.as_ref());
+        let (authorities, identity) = (
+            self.certificate.authorities.as_ref(),
+            runtime.access().identity,
+        );
+        let expected = objects::connection(desired, password, authorities, identity.as_ref());
         let (name, object) = (names::connection(&desired.valid.name), json!(expected));
         let version = runtime
             .world()

@@ -188,6 +188,12 @@ impl Repairer {
                 }
             }
         }
+        // A master beyond the number of replicas has external clients until it has switched over.
+        let is_in_use = |kind: &str, name: &str| {
+            kind == "Service"
+                && desired.valid.external_access.is_some()
+                && world.pods.get(&desired.key, name).is_some()
+        };
         for kind in KINDS {
             let Some(cache) = world.children.get(kind) else {
                 continue;
@@ -196,6 +202,7 @@ impl Repairer {
                 !all.iter()
                     .any(|child| child.kind == kind && child.name() == name)
                     && undecided.as_ref().is_none_or(|kept| kept.as_str() != name)
+                    && !is_in_use(kind, name)
                     && self.is_deletable(kind, &live.metadata, desired)
                     && live.metadata.deletion_timestamp.is_none()
             });

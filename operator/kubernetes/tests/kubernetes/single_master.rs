@@ -140,7 +140,7 @@ async fn sentinel_clients_reach_every_ready_instance() {
 
 #[test]
 fn external_access_needs_a_password_and_gives_each_instance_a_service() {
-    let access = json!({"type": "LoadBalancer", "annotations": {"a": "b"}});
+    let access = json!({"type": "LoadBalancer", "annotations": {"a": "{instance}.example"}});
     let open = object(json!({"externalAccess": access, "auth": {"enabled": false}}));
     let refusals = [
         validate_cel(&open).unwrap_err().to_string(),
@@ -151,12 +151,26 @@ fn external_access_needs_a_password_and_gives_each_instance_a_service() {
         "{refusals:?}"
     );
 
-    let all = children::children(&desired(json!({"externalAccess": access, "auth": {}})));
+    let twice = json!({"type": "ClusterIP", "addresses": {"dm-a-0": {"host": "h"}, "dm-a-1": {"host": "h"}}});
+    let refusal =
+        Desired::read(&object(json!({"externalAccess": twice, "auth": {}})), "").unwrap_err();
+    assert!(
+        tandem_operator_core::error::chain(&refusal)
+            .contains("gives dm-a-1 the address of another")
+    );
+
+    let spec = json!({"externalAccess": access, "auth": {}, "networkPolicy": {"egress": {}}});
+    let all = children::children(&desired(spec));
     let service = &all.iter().find(|it| it.name() == "dm-a-2").unwrap().value;
-    assert_eq!(service["metadata"]["annotations"]["a"], "b");
+    assert_eq!(service["metadata"]["annotations"]["a"], "dm-a-2.example");
     assert_eq!(service["spec"]["type"], "LoadBalancer");
     assert_eq!(service["spec"]["selector"]["tandem.dev/pod"], "dm-a-2");
     let policy = all.iter().find(|it| it.kind == "NetworkPolicy").unwrap();
+    assert!(
+        policy.value["spec"]["egress"][0]
+            .to_string()
+            .contains("5380")
+    );
     for port in service["spec"]["ports"].as_array().unwrap() {
         let open = policy.value["spec"]["ingress"][0]["ports"]
             .as_array()

@@ -273,7 +273,7 @@ fn damaged_data(input: &StatusInput<'_>) -> Option<Condition> {
     let names = input.groups.iter().flat_map(|state| &state.instances);
     let damaged: Vec<&str> = names
         .filter(|it| is_damaged(it))
-        .map(|it| it.as_str())
+        .map(InstanceName::as_str)
         .collect();
     if damaged.is_empty() {
         return None;

@@ -55,6 +55,11 @@ pub enum InvalidSpec {
     /// Clients outside of Kubernetes would need no password.
     #[error("spec.externalAccess needs a password; set spec.auth.enabled to true")]
     ExternalWithoutPassword,
+    /// Two instances have the same external address.
+    #[error(
+        "spec.externalAccess.addresses gives {0} the address of another instance; give it its own host or ports"
+    )]
+    SharedAddress(String),
     /// The name of a member is taken.
     #[error("spec.members contains `{name}`, which is already in use; choose another name")]
     MemberNameTaken {

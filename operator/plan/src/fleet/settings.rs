@@ -1,8 +1,8 @@
 //! Validates the settings that all kinds of resource share, and builds a [`Fleet`] from them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tandem_api::instances::{Service, SharedFields, link_secret_name, secret_name};
+use tandem_api::instances::{Service, ServiceType, SharedFields, link_secret_name, secret_name};
 use tandem_api::{Object, ResourceName};
 
 use super::bounds::{check_config, check_intervals, check_master_name, check_secret, check_size};
@@ -127,10 +127,22 @@ impl Topology {
 }
 
 fn check_external_access(fleet: &Fleet) -> Result<(), InvalidSpec> {
-    if fleet.external_access.is_some() && fleet.secret_name.is_none() {
+    let Some(access) = &fleet.external_access else {
+        return Ok(());
+    };
+    if fleet.secret_name.is_none() {
         return Err(InvalidSpec::ExternalWithoutPassword);
     }
-    Ok(())
+    // Node ports differ by themselves.
+    let mut seen = BTreeSet::new();
+    let mut given = access
+        .addresses
+        .iter()
+        .filter(|_| access.kind != ServiceType::NodePort);
+    match given.find(|(_, it)| !seen.insert((&it.host, it.port))) {
+        Some((name, _)) => Err(InvalidSpec::SharedAddress(name.clone())),
+        None => Ok(()),
+    }
 }
 
 /// Checks that no member has the name of the Service `-archive`.

@@ -9,8 +9,7 @@ use super::maintenance::plan_stops;
 use super::members::plan_members;
 use super::relocation;
 use super::reservations::lost_reservations;
-use super::specification::EXTERNAL_ADDRESS_KEY;
-use super::specification::{DUPLICATION_KEY, Fleet, GroupKind};
+use super::specification::{DUPLICATION_KEY, EXTERNAL_ADDRESS_KEY, Fleet, GroupKind};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
 use crate::lifecycle;
@@ -350,11 +349,10 @@ fn plan_settings(fleet: &Fleet, group: &GroupState<'_>, observed: &Observed) -> 
                     .entry(DUPLICATION_KEY.into())
                     .or_insert_with(|| "yes".into());
             }
-            let placement = &observed.instances.get(name)?.placement;
-            if let Some(wanted) = &placement.external
-                && have.get(EXTERNAL_ADDRESS_KEY) != Some(&wanted.to_string())
-            {
-                settings.insert(EXTERNAL_ADDRESS_KEY.into(), wanted.to_string());
+            let external = observed.instances.get(name)?.placement.external.as_ref();
+            let wanted = external.map(ToString::to_string).unwrap_or_default();
+            if have.get(EXTERNAL_ADDRESS_KEY).map_or("", String::as_str) != wanted {
+                settings.insert(EXTERNAL_ADDRESS_KEY.into(), wanted);
             }
             let instance = name.clone();
             (!settings.is_empty()).then_some(Step::Configure { instance, settings })

@@ -224,7 +224,10 @@ fn start_move(wanted: &Sharding, map: &mut Map, seen: &SeenShards) -> bool {
     let idle: Vec<(i64, u32)> = idle
         .map(|shard| (surplus(wanted, map, shard), shard))
         .collect();
-    let is_reachable = |(_, shard): &&(i64, u32)| seen.get(shard).is_some_and(|it| !it.is_unnamed);
+    let is_reachable = |(_, shard): &&(i64, u32)| {
+        seen.get(shard)
+            .is_some_and(|it| !it.is_unnamed && !it.is_unexposed)
+    };
     let (Some(&(1.., from)), Some(&(..0, to))) =
         (idle.iter().max(), idle.iter().filter(is_reachable).min())
     else {

@@ -2,7 +2,7 @@
 
 use tandem_api::instances::{InstanceAddress, MemberStatus, ServiceStatus};
 use tandem_proto::shards::{Health, Node, Roster};
-use tandem_proto::status::Role;
+use tandem_proto::status::{LinkState, Role};
 use tandem_proto::{Contact, Contacts};
 
 use crate::contact::to_contact;
@@ -54,12 +54,11 @@ impl ShardInstances {
                     .internal_address
                     .as_ref()
                     .filter(|it| is_accepted(&it.host));
-                // An instance that has restarted gets its external address a moment later.
-                let external = member.external_address.as_ref().map(contact);
+
                 node.instance_id = id;
                 node.contacts = Contacts {
                     internal: internal.map(contact),
-                    external: external.or(node.contacts.external),
+                    external: member.external_address.as_ref().map(contact),
                 };
             }
             node
@@ -75,11 +74,25 @@ impl ShardInstances {
         }
     }
 
-    /// A replica is online while `-ro` routes to it.
+    /// Whether external clients reach all instances.
+    pub fn is_exposed(&self) -> bool {
+        !self.members.is_empty() && self.members.iter().all(|it| it.external_address.is_some())
+    }
+
+    /// An instance is online while `-rw` or `-ro` routes to it. Clients take the other master of a pair for a replica.
     fn health(&self, member: &MemberStatus) -> Health {
+        let is_routed = |suffix| self.targets(suffix).contains(&member.name);
+        let is_in_sync = member
+            .links
+            .iter()
+            .all(|it| it.state == LinkState::Streaming.as_str());
         match role(member) {
             None => Health::Failed,
-            Some(role) if is_writer(role) || self.targets(SUFFIX_RO).contains(&member.name) => {
+            Some(role)
+                if is_routed(SUFFIX_RW)
+                    || is_routed(SUFFIX_RO)
+                    || (is_writer(role) && is_in_sync) =>
+            {
                 Health::Online
             }
             Some(_) => Health::Loading,

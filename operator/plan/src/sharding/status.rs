@@ -266,6 +266,15 @@ fn balanced(
             ),
         );
     }
+    let unexposed = seen
+        .range(..wanted.shards)
+        .find(|(_, it)| it.is_ready && it.is_unexposed);
+    if let Some((number, _)) = unexposed.filter(|_| moves.is_empty() && moves_left > 0) {
+        let name = wanted.shard_name(*number);
+        let message =
+            format!("external clients cannot reach {name} yet; see its condition Exposed");
+        return (false, "NotExposed", message);
+    }
     match (moves.first(), all.find_map(|it| trouble(wanted, seen, *it))) {
         _ if moves_left > 0 && wanted.template.is_paused() => (
             false,

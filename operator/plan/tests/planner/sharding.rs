@@ -265,3 +265,16 @@ fn no_partition_moves_to_a_shard_that_the_certificate_lacks() {
     world.shard(2).is_unnamed = false;
     world.settle();
 }
+
+#[test]
+fn no_partition_moves_to_a_shard_that_external_clients_cannot_reach() {
+    let mut world = settled(2, 6);
+    (world.wanted.shards, world.shard(2).is_unexposed) = (3, true);
+    let status = (0..20).map(|_| world.round()).last().unwrap();
+    assert_eq!(
+        (world.moves(), &*status.conditions[1].reason),
+        (0, "NotExposed")
+    );
+    world.shard(2).is_unexposed = false;
+    world.settle();
+}

@@ -20,10 +20,12 @@ pub(super) fn sharding(spec: serde_json::Value) -> Result<Sharding, String> {
 
 /// A shard, or the volumes that it has left.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
 pub(super) struct Shard {
     pub(super) exists: bool,
     pub(super) is_down: bool,
     pub(super) is_unnamed: bool,
+    pub(super) is_unexposed: bool,
     pub(super) assignment: Option<Assignment>,
     /// The partitions on its disks, each with the number and the target of the last move in its log.
     copies: BTreeMap<u32, (u32, u32)>,
@@ -120,6 +122,7 @@ impl World {
             (seen.addresses.primary.host, seen.addresses.primary.port) =
                 (format!("sc-{number}"), 6379);
             (seen.is_ready, seen.is_unnamed) = (!shard.is_down, shard.is_unnamed);
+            (seen.is_ready, seen.is_unexposed) = (!shard.is_down, shard.is_unexposed);
             if shard.is_down || self.rng.f32() < self.mishap {
                 continue;
             }
