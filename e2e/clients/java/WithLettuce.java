@@ -24,12 +24,12 @@ import java.util.concurrent.TimeUnit;
 final class WithLettuce {
     private WithLettuce() {}
 
-    /** Closes a connection that stays silent for two seconds after a request. */
+    /** Closes a connection that stays silent for a second after a request. */
     static final class CloseWhenSilent extends ChannelDuplexHandler {
         private Future<?> alarm;
 
         @Override public void write(ChannelHandlerContext context, Object request, ChannelPromise promise) {
-            if (alarm == null) alarm = context.executor().schedule(() -> context.close(), 2, TimeUnit.SECONDS);
+            if (alarm == null) alarm = context.executor().schedule(() -> context.close(), 1, TimeUnit.SECONDS);
             context.write(request, promise);
         }
 
@@ -47,14 +47,14 @@ final class WithLettuce {
     }).build();
 
     static RedisURI uri(String mode, List<String> addresses) {
-        String rest = String.join(",", addresses) + "?timeout=2s";
+        String rest = String.join(",", addresses) + "?timeout=1s";
         return RedisURI.create(mode.equals("sentinel") ? "redis-sentinel://" + rest + "#mymaster" : "redis://" + rest);
     }
 
     static RedisClusterCommands<String, String> connect(String mode, List<String> addresses) {
         if (!mode.equals("cluster")) return RedisClient.create(RESOURCES, uri(mode, addresses)).connect().sync();
         var client = RedisClusterClient.create(RESOURCES, uri(mode, addresses));
-        var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(2)).build();
+        var refresh = ClusterTopologyRefreshOptions.builder().enablePeriodicRefresh(Duration.ofSeconds(1)).build();
         client.setOptions(ClusterClientOptions.builder().topologyRefreshOptions(refresh)
             .nodeFilter(node -> !node.is(NodeFlag.FAIL)).build());
         var connection = client.connect();

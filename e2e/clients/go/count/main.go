@@ -17,7 +17,7 @@ import (
 var ctx = context.Background()
 
 func connectGoRedis(mode string, addresses []string) redis.UniversalClient {
-	const timeout = 2 * time.Second
+	const timeout = time.Second
 	options := redis.UniversalOptions{Addrs: addresses, DialTimeout: timeout, ReadTimeout: timeout, MaxRetries: -1}
 	switch mode {
 	case "sentinel":
