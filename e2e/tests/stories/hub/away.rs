@@ -149,6 +149,8 @@ fn deleted_counters_take_memory_only_while_a_member_is_away() -> Result<()> {
     star.heal(2);
     let begun = Instant::now();
     wait_for("the memory of the counters", 2 * TIMEOUT, || {
+        // A counter that a checkpoint has stored keeps its entry until the next one, which can be minutes away.
+        star.member(0).ask::<()>(&["SAVE"])?;
         Ok((used()?.saturating_sub(before) < room).then_some(()))
     })?;
     story.says(format_args!(
