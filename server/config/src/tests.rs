@@ -306,7 +306,7 @@ fn unusual() -> Config {
 
 #[test]
 fn a_rewritten_file_gives_the_same_configuration() {
-    let replica = by_file("replicaof ::3 6380\n").unwrap();
+    let replica = by_file("replicaof ::3 6380\nrw-port auto\n").unwrap();
     for config in [unusual(), replica, Config::default()] {
         let text = rewritten(&config, "");
         let again = by_file(&text).unwrap();
