@@ -15,8 +15,7 @@ mod group;
 pub(crate) mod leave;
 
 use crate::base::tasks::Tasks;
-use crate::instance::shards::Stored;
-use crate::instance::shards::{Layout, OnChange, Shards};
+use crate::instance::shards::{Layout, OnChange, Shards, Stored};
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};

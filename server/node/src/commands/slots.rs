@@ -140,10 +140,10 @@ fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
 
 /// Redirects to the master of a shard, or to its address in the map, which only internal clients reach.
 fn moved(slot: u16, master: Option<&Address>, shard: &Shard, side: Side) -> Detour {
-    let to = master.or((side == Side::Internal).then_some(&shard.primary));
-    to.map_or(UNEXPOSED.into(), |to| {
-        Detour::Refuse(format!("MOVED {slot} {to}"))
-    })
+    match master.or((side == Side::Internal).then_some(&shard.primary)) {
+        Some(to) => Detour::Refuse(format!("MOVED {slot} {to}")),
+        None => UNEXPOSED.into(),
+    }
 }
 
 /// Sends a client to the primary of this shard, unless it may read from a replica.

@@ -19,7 +19,7 @@ use tokio::sync::Notify;
 /// A host name that never resolves (RFC 6761).
 const NOWHERE: &str = "copy.invalid";
 
-/// What the operator stores in every shard.
+/// A versioned value that the operator stores in every shard: the map or the directory.
 pub(crate) trait Stored: Serialize + DeserializeOwned {
     const KEY: &[u8];
 

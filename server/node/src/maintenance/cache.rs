@@ -13,7 +13,7 @@ use crate::base::machine::uptime_ms;
 use crate::base::memory;
 use crate::base::publication::{Topic, USES_CHANNEL};
 use crate::notify::keyspace_events::{Event, KeyEvent};
-use crate::state::eviction::totals;
+use crate::state::eviction::{totals, writable};
 use crate::state::server::Server;
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -155,7 +155,7 @@ impl<'s> Cache<'s> {
             }
             false
         });
-        let own = totals(self.writable());
+        let own = totals(writable(&self.server.instance));
         let (fill, can_evict) = (limits.fill(own), limits.candidates(own) > 0);
         let is_full = fill > 1.0 && !can_evict;
         state
@@ -212,12 +212,6 @@ impl<'s> Cache<'s> {
         (limits.bytes.is_some() || fits()).then_some(limits)
     }
 
-    /// Iterates over the databases that no other cluster has taken over.
-    fn writable(&self) -> impl Iterator<Item = &'s Arc<Database>> + use<'s> {
-        let databases = self.server.instance.store.selectable();
-        databases.filter(|one| one.check_open().is_ok())
-    }
-
     /// Tells replicas and other masters which keys were used here, so that they keep them.
     fn share_uses(&mut self) {
         if self.shared.elapsed() < PERIOD_SHARE {
@@ -241,7 +235,7 @@ impl<'s> Cache<'s> {
                 database.measure_large(instance.clock.now())?;
             }
         }
-        let allowed = self.allowed_fill(limits.fill(totals(self.writable())));
+        let allowed = self.allowed_fill(limits.fill(totals(writable(&self.server.instance))));
         while self.may_evict() && self.evict_batch(limits, allowed)? {
             if Instant::now() >= end {
                 return Ok(true);
@@ -302,8 +296,7 @@ impl<'s> Cache<'s> {
         let meta = instance.meta();
         let mut masters = meta.groups();
         masters.extend(
-            self.writable()
-                .flat_map(|one| instance.members_of(one.number)),
+            writable(&self.server.instance).flat_map(|one| instance.members_of(one.number)),
         );
         match masters
             .range(..meta.server_id)
@@ -318,7 +311,7 @@ impl<'s> Cache<'s> {
 
     /// Evicts the least valuable keys of a sample. Returns false if there is nothing to do.
     fn evict_batch(&self, limits: &Limits, allowed: f64) -> Result<bool, StoreError> {
-        let (server, mut left) = (self.server, totals(self.writable()));
+        let (server, mut left) = (self.server, totals(writable(&self.server.instance)));
         let candidates = limits.candidates(left);
         if limits.fill(left) <= allowed || candidates == 0 {
             return Ok(false);
@@ -326,7 +319,7 @@ impl<'s> Cache<'s> {
         // Redis also compares with the best keys of earlier samples. Twice as many keys make up for that.
         let size = 2 * BATCH_KEYS as u64 * u64::from(limits.eviction.samples.clamp(1, 64));
         let (now, mut sample) = (server.instance.clock.now(), Vec::new());
-        for database in self.writable() {
+        for database in writable(&self.server.instance) {
             let usage = &database.cells.usage;
             let share = (size * limits.candidates(usage.totals())).div_ceil(candidates);
             let keys = usage.sample(share as usize, limits.is_volatile());

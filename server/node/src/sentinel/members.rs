@@ -1,8 +1,8 @@
 //! The instances that have answered. One that falls silent stays for a while, so that counts do not drop with a failure.
 
-use super::view::{Answer, Member, Replica, Sentinel};
+use super::view::{Answer, Member, Replica, Sentinel, is_primary};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::status::{LinkKind, LinkState, Role};
+use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{Address, Contacts, Side};
 
 /// Time for which a silent instance is listed, unless it is removed or replaced before.
@@ -67,7 +67,7 @@ impl Members {
             let mut links = status.links.iter();
             let is_streaming =
                 links.any(|it| it.kind == LinkKind::Replica && it.state == LinkState::Streaming);
-            let is_primary = matches!(status.role, Role::Primary | Role::DoubleMaster);
+            let is_primary = is_primary(status);
             let known = Known {
                 address: (*address).clone(),
                 contacts: Contacts::clone(&status.contacts),

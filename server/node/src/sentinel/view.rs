@@ -42,7 +42,7 @@ pub(super) struct Sentinel {
     pub(super) silent_since_ms: Option<u64>,
 }
 
-/// What the clients of one side are told.
+/// The master, replicas and Sentinels, with their addresses for one side.
 #[derive(Debug, Clone, Default)]
 pub(super) struct View {
     pub(super) master: Option<Member>,
@@ -75,6 +75,10 @@ impl View {
     }
 }
 
+pub(super) fn is_primary(status: &InstanceStatus) -> bool {
+    matches!(status.role, Role::Primary | Role::DoubleMaster)
+}
+
 fn route_of(status: &InstanceStatus) -> Option<&Route> {
     status.rw.as_ref()?.route.as_ref()
 }
@@ -90,9 +94,8 @@ pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>], side: Side) -
     let is_current = |status: &InstanceStatus| {
         let is_later =
             |other: &Answer<'_>| known_epoch(other.status, status.server_id) > status.epoch;
-        let is_primary = matches!(status.role, Role::Primary | Role::DoubleMaster);
         let is_cut_off = status.leader().is_some_and(|it| it.has_lost_majority);
-        is_primary && !is_cut_off && !answers.iter().any(is_later)
+        is_primary(status) && !is_cut_off && !answers.iter().any(is_later)
     };
     let mut primaries = answers.iter().filter(|answer| is_current(answer.status));
     if own.rw.is_none() {

@@ -43,17 +43,18 @@ impl EvictionState {
     /// Measures the data again, because a client that has just deleted keys expects room.
     #[cold]
     fn is_still_full(&self, instance: &Instance) -> bool {
-        let used = totals(
-            instance
-                .store
-                .selectable()
-                .filter(|it| it.check_open().is_ok()),
-        );
+        let used = totals(writable(instance));
         let exceeds = |count: u64, bound: &AtomicU64| count > bound.load(Ordering::Relaxed);
         let is_full = exceeds(used.bytes, &self.bytes_max) || exceeds(used.keys, &self.keys_max);
         self.is_full.fetch_and(is_full, Ordering::Relaxed);
         is_full
     }
+}
+
+/// Iterates over the databases that no other cluster has taken over.
+pub(crate) fn writable(instance: &Instance) -> impl Iterator<Item = &Arc<Database>> {
+    let databases = instance.store.selectable();
+    databases.filter(|one| one.check_open().is_ok())
 }
 
 /// Returns the sums over the keys of some databases.
