@@ -14,6 +14,7 @@
 //! Tail ─▶ Origins, Records ... ─▶ any storage ─▶ Replay ─▶ Held, the backup, Records ... ─▶ Restore
 //! ```
 
+mod digest;
 mod error;
 mod export;
 mod frames;
@@ -22,9 +23,10 @@ mod replay;
 mod restore;
 mod tail;
 
+pub use digest::{Compared, Digest, Digesting, Mark};
 pub use error::BackupError;
 pub use export::Export;
-pub use frames::{Logged, for_each_record};
+pub use frames::{Logged, Scanned, for_each_record};
 pub use position::{Head, Position, Progress};
 pub use replay::Replay;
 pub use restore::{Restore, Restored};

@@ -37,6 +37,7 @@ pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
 pub use forget::{Dropped, Ended, Found};
 pub use key::{Access, KeyView, LockedKey};
+pub(crate) use keyspace::digest_object;
 pub use locked::Locked;
 pub use open::OpenReport;
 pub use purge::Retention;

@@ -14,6 +14,7 @@
 //! parts need not be one snapshot. A crash at any point leaves the manifest's tree, old or new, with the log that
 //! belongs to it.
 
+mod digests;
 mod discard;
 mod full_resync;
 mod image;
@@ -28,6 +29,7 @@ mod switch;
 #[cfg(test)]
 pub(crate) mod tests;
 
+pub use digests::digest_keys;
 pub use full_resync::FullResync;
 pub use packed::{KeyState, PackedObjects, pack_object};
 pub use room::SPARE_BYTES;

@@ -1,6 +1,7 @@
 //! Reads a database as frames while clients keep writing. The frames have no numbering, so that a restore under any
 //! number leaves the other databases in place.
 
+use super::digest::Mark;
 use super::error::BackupError;
 use super::frames::without_numbering;
 use crate::message::{FullMode, Message, RecordsFrame};
@@ -21,8 +22,8 @@ pub struct Export {
     source: Source,
     reader: LogReader,
     announced: usize,
-    /// LSN at the end of the scan; `None` during the scan.
-    end: Option<u64>,
+    /// The end of the scan; `None` during the scan.
+    end: Option<Mark>,
     _sending: Sending,
 }
 
@@ -53,10 +54,15 @@ impl Export {
 
     /// Appends the next frames. Returns false once the backup is complete.
     pub fn step(&mut self, out: &mut Vec<u8>) -> Result<bool, BackupError> {
-        match self.end {
+        match &self.end {
             None => self.scan(out).map(|()| true),
-            Some(end) => self.copy_log(end, out),
+            Some(end) => self.copy_log(end.lsn, out),
         }
+    }
+
+    /// Returns the moment that a complete backup shows.
+    pub fn into_mark(self) -> Option<Mark> {
+        self.end
     }
 
     fn scan(&mut self, out: &mut Vec<u8>) -> Result<(), BackupError> {
@@ -82,7 +88,7 @@ impl Export {
             vv: (&commit.history.vv).into(),
         }
         .encode(out);
-        self.end = Some(commit.head());
+        self.end = Some(Mark::new(commit.head(), &commit.history));
         drop(commit);
         Ok(self.database.flush_all()?)
     }

@@ -36,6 +36,23 @@ impl Frames {
     }
 }
 
+/// Follows the frames of a backup, to tell how far its scan has come.
+#[derive(Debug, Default)]
+pub struct Scanned(Frames, u64);
+
+impl Scanned {
+    /// Consumes the next bytes, and returns the share of the keys so far, from 0 to 1.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<f64, BackupError> {
+        self.0.push(bytes, |message| {
+            if let Message::FullSlice { last, .. } = message {
+                self.1 = self.1.max(last);
+            }
+            Ok(())
+        })?;
+        Ok(self.1 as f64 / u64::MAX as f64)
+    }
+}
+
 /// Returns a record without the numbering of the databases that it may carry.
 pub(super) fn without_numbering<'r>(
     mut header: RecordHeader,

@@ -24,6 +24,8 @@ pub struct Replay {
     frames: Frames,
     /// Writers whose next record is early enough, but depends on a record that is not chosen; with its time.
     held_back: BTreeMap<Origin, Stamp>,
+    /// The only records that may be chosen.
+    limit: Option<Frontier>,
 }
 
 impl Replay {
@@ -51,6 +53,11 @@ impl Replay {
         let vv = SparseVector::from(&VersionVector::new());
         Message::FullEnd { database, vv }.encode(&mut out);
         out
+    }
+
+    /// Chooses no records beyond a frontier.
+    pub fn limit_to(&mut self, limit: Frontier) {
+        self.limit = Some(limit);
     }
 
     /// Consumes the next bytes of the backup.
@@ -121,7 +128,8 @@ impl Replay {
         record: &Logged<'_>,
         until: Stamp,
     ) -> Result<Option<RecordHeader>, BackupError> {
-        if record.time() >= until {
+        let is_beyond = |limit: &Frontier| record.header.sequence > limit.high(&record.writer);
+        if record.time() >= until || self.limit.as_ref().is_some_and(is_beyond) {
             return Ok(None);
         }
         let (history, mut header) = (&mut self.history, record.header.clone());

@@ -124,7 +124,8 @@ impl Database {
     }
 }
 
-fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128> {
+/// Returns the digest of a visible key. Backups store sums of these, so the function must not change.
+pub(crate) fn digest_object(object: &Object, now: Stamp, origins: &Origins) -> Option<u128> {
     let kind = object.kind(now, origins)?;
     let mut all = SipHasher13::new();
     all.write(object.key());

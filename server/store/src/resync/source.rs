@@ -35,6 +35,13 @@ impl Chunk {
     }
 }
 
+/// Returns the end of as many slices as have about `bytes_max` in the tree. `Image::take` limits the resident objects.
+pub(super) fn scan_end(database: &Database, first: u64, bytes_max: usize) -> u64 {
+    let slice_bytes = database.cells.tree().disk_bytes() / (SHARDS * SLICES) as u64;
+    let slices = (bytes_max as u64 / slice_bytes.max(1)).clamp(1, SLICES as u64);
+    range_end(first, slices as usize)
+}
+
 /// A scan of one database.
 pub struct Source {
     database: Arc<Database>,
@@ -112,10 +119,7 @@ impl Source {
         let Some(first) = self.next else {
             return self.next_part(bytes_max, out);
         };
-        // Takes about as many slices as fill a chunk from the tree. `Image::take` limits the resident objects.
-        let slice_bytes = self.database.cells.tree().disk_bytes() / (SHARDS * SLICES) as u64;
-        let slices = (bytes_max as u64 / slice_bytes.max(1)).clamp(1, SLICES as u64);
-        let end = range_end(first, slices as usize);
+        let end = scan_end(&self.database, first, bytes_max);
         let buffers = std::mem::take(&mut self.buffers);
         let image = Image::take(&self.database, (first, end), bytes_max, buffers)?;
         let (vv, mut last) = (self.vector(&image.vv)?, image.last);
