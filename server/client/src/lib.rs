@@ -10,6 +10,7 @@
 mod connection;
 mod pipeline;
 pub mod tls;
+pub mod url;
 
 pub use connection::{Connection, Error, Stream, connect};
 pub use pipeline::Pipeline;
