@@ -371,6 +371,7 @@ fn databases(topology: &Topology) -> Vec<DatabaseStatus> {
     let records: u64 = rows.iter().map(|row| row.high).sum();
     vec![DatabaseStatus {
         database: 0,
+        selected_as: None,
         version_vector: rows,
         segment: 1,
         offset: records * RECORD_BYTES,

@@ -239,8 +239,11 @@ impl Role {
 /// One database's state.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DatabaseStatus {
-    /// Its number, as in `SELECT`.
+    /// Its stored number, which `SELECT` takes too until a `SWAPDB`.
     pub database: u32,
+    /// The number that `SELECT` takes, if that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub selected_as: Option<u32>,
     /// Rows of the version vector. Old origins are [summarised](VvRow::summary), except by
     /// `TANDEM STATUS FULL`.
     pub version_vector: Vec<VvRow>,

@@ -65,6 +65,10 @@ fn answer(
         BulkCommand::Backup { database: db } => {
             reply.bulk(&transfer.lock().read(instance, db, version)?);
         }
+        BulkCommand::BackupDigest { database: db } => {
+            let piece = transfer.lock().digest(instance, db, version)?;
+            reply.bulk(&serde_json::to_vec(&piece)?);
+        }
         BulkCommand::Restore {
             database: db,
             saved_database,

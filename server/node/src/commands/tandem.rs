@@ -8,7 +8,7 @@ use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
 use crate::import::error::ImportError;
 use crate::instance::identity::{StoredRole, Target};
-use crate::instance::import_state::Source;
+use crate::instance::import_state::{Source, Verification};
 use crate::quorum::step_down::step_down;
 use crate::replication::{Links, removal};
 use crate::report::status::{full_status, status};
@@ -17,6 +17,7 @@ use crate::state::session::Session;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_client::url::Url;
 use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
@@ -134,8 +135,16 @@ fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportErro
                 target: source,
                 credentials: Some(credentials),
                 is_encrypted,
+                verification: Verification::Configured,
             };
             control.start(source, replaces)
+        }
+        ImportCommand::StartAt { url, replaces } => {
+            let url: Url = url.expose().parse()?;
+            if url.database.is_some_and(|number| number > 0) {
+                return Err(ImportError::OneDatabase);
+            }
+            control.start(Source::at(url), replaces)
         }
         ImportCommand::Stop { is_forced } => control.cut_over(is_forced),
     }

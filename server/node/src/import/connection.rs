@@ -2,15 +2,17 @@
 //! cannot use [`tandem_client::Connection`], because the source sends empty lines, a raw snapshot and a stream of
 //! commands instead of one reply for each request.
 
-use crate::instance::import_state::Source;
+use crate::instance::Instance;
+use crate::instance::import_state::{Source, Verification};
 use crate::instance::socket::Socket;
-use crate::instance::{Instance, socket};
 use bytes::{Buf, BytesMut};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
+use tandem_client::tls::{Trust, handshake};
 use tandem_proto::value::encode_command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
 /// Timeout for the source, which sends a `PING` every ten seconds (`repl-timeout` in Redis).
@@ -43,6 +45,33 @@ impl Blocking {
     }
 }
 
+async fn dial(instance: &Instance, source: &Source) -> io::Result<Socket> {
+    let host = source.target.host.as_str();
+    let connect = tandem_client::connect((host, source.target.port));
+    if !source.is_encrypted {
+        return Ok(Either::Left(connect.await?));
+    }
+    let config = instance.config.read().clone();
+    let own = config
+        .tls_cert_file
+        .as_deref()
+        .zip(config.tls_key_file.as_deref());
+    let mut trust =
+        Trust::read(own, config.tls_ca_cert_file.as_deref()).map_err(io::Error::other)?;
+    if source.verification == Verification::Public {
+        trust.add_system();
+    }
+    let tls = trust.config(source.verification != Verification::AnyName);
+    let session = handshake(tls.map_err(io::Error::other)?, host, connect.await?).await;
+    let failed = |error| {
+        io::Error::other(format!(
+            "TLS handshake failed: {error}; use the name in the source's certificate, or with its CA in \
+             `tls-ca-cert-file`, TANDEM IMPORT rediss://HOST:PORT?ssl_check_hostname=false"
+        ))
+    };
+    Ok(Either::Right(session.map_err(failed)?.into()))
+}
+
 pub(super) struct SourceConnection<'c> {
     instance: &'c Instance,
     blocking: &'c Blocking,
@@ -60,12 +89,10 @@ impl<'c> SourceConnection<'c> {
         blocking: &'c Blocking,
         source: &Source,
     ) -> io::Result<Self> {
-        let address = (source.target.host.as_str(), source.target.port);
-        let dial = socket::dial(instance, address, source.is_encrypted);
         Ok(Self {
             instance,
             blocking,
-            socket: blocking.wait(TIMEOUT, dial)?,
+            socket: blocking.wait(TIMEOUT, dial(instance, source))?,
             input: BytesMut::new(),
             applied: None,
             last_sent: Instant::now(),

@@ -6,18 +6,22 @@ use super::follow::Follower;
 use super::writer::Writer;
 use crate::base::log_limiter::LogLimiter;
 use crate::instance::identity::{StoredRole, Target};
-use crate::instance::import_state::{Marker, Phase, Position, Progress, Source, Task};
+use crate::instance::import_state::{
+    Marker, Phase, Position, Progress, Source, Task, Verification,
+};
 use crate::instance::{Instance, socket};
 use crate::state::server::Server;
 use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_client::tls::names;
 use tandem_client::{Connection, Error as ClientError};
 use tandem_config::BootRole;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
 use tandem_store::checked_json;
+use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
 
 /// File with the source of the running import. Unlike the marker, it is not replicated: it contains a password.
@@ -110,6 +114,7 @@ impl<'s> Control<'s> {
                 target,
                 credentials: None,
                 is_encrypted,
+                verification: Verification::Configured,
             },
             true,
         )
@@ -267,10 +272,17 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
 /// Whether a server does not know the command `TANDEM`.
 ///
 /// Valkey reveals that only after `AUTH`. The password is sent only to such a server: Tandem and Redis reject an
-/// unknown command without it.
+/// unknown command without it. One whose certificate lacks its name gets no password, and the import reports that.
 pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<bool, ClientError> {
     let is_encrypted = instance.config.read().tls_replication;
     let socket = socket::dial(instance, (&target.host, target.port), is_encrypted).await?;
+    let is_named = match &socket {
+        Either::Left(_) => true,
+        Either::Right(session) => names(
+            session.get_ref().1.peer_certificates().unwrap_or_default(),
+            &target.host,
+        ),
+    };
     // Only the error replies matter, so a long status need not be read.
     let mut connection = Connection::new(socket).with_reply_bytes_max(4 << 10);
     let mut error_of = async |args: &[&str]| match connection.call(args, PROBE_TIMEOUT).await {
@@ -280,6 +292,9 @@ pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<boo
     if error_of(&["TANDEM-PROBE"]).await?.starts_with("NOAUTH")
         && let Some(password) = instance.password_of(target)
     {
+        if !is_named {
+            return Ok(true);
+        }
         let user = instance.config.read().masteruser.clone();
         match &user {
             Some(user) => error_of(&["AUTH", user, password.expose()]).await?,

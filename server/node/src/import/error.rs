@@ -28,6 +28,10 @@ pub(crate) enum ImportError {
     Store(#[from] StoreError),
     #[error("failed to start or end the import")]
     System(#[source] io::Error),
+    #[error(transparent)]
+    Url(#[from] tandem_client::url::InvalidUrl),
+    #[error("an import copies all databases; leave the number out of the URL")]
+    OneDatabase,
     #[error("this instance is not a master that accepts writes; run the import on one")]
     NotMaster,
     #[error(

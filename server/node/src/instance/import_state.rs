@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
+use tandem_client::url::Url;
 use tandem_config::Secret;
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
@@ -23,6 +24,38 @@ pub(crate) struct Source {
     /// Arguments of `AUTH`; `None` to use `masterauth`.
     pub(crate) credentials: Option<Vec<Secret>>,
     pub(crate) is_encrypted: bool,
+    #[serde(default)]
+    pub(crate) verification: Verification,
+}
+
+/// The check of the source's certificate.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Verification {
+    /// Its name, and `tls-ca-cert-file`, or else the CAs of the system.
+    #[default]
+    Configured,
+    /// Its name, and any of those CAs.
+    Public,
+    /// Only `tls-ca-cert-file`.
+    AnyName,
+}
+
+impl Source {
+    pub(crate) fn at(url: Url) -> Self {
+        Self {
+            credentials: Some(url.credentials()),
+            is_encrypted: url.is_encrypted,
+            verification: if url.accepts_any_name {
+                Verification::AnyName
+            } else {
+                Verification::Public
+            },
+            target: Target {
+                host: url.host,
+                port: url.port,
+            },
+        }
+    }
 }
 
 /// Exists from the start of an import to the cut-over.

@@ -316,7 +316,8 @@ impl Instance {
         Ok(())
     }
 
-    /// Stops `maxmemory` from bounding the data, because another instance has had it without a bound.
+    /// Stops `maxmemory` from bounding the data, because it comes from a backup, or another instance has had it
+    /// without a bound.
     pub(crate) fn keep_data(&self) {
         let eviction = self.config.read().eviction;
         if eviction.policy.order().is_some()

@@ -6,7 +6,7 @@ use crate::instance::Instance;
 use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use std::sync::Arc;
-use tandem_link::backup::{Export, Restore, Restored};
+use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
 use tandem_link::shards::Place;
 use tandem_store::Database;
 
@@ -74,6 +74,9 @@ pub(crate) enum Transfer {
     Idle,
     /// The database, its backup, and frames that the client has not read yet.
     Backup(Stay, Box<Export>, Bytes),
+    /// The moment of the backup that has just ended.
+    Saved(Stay, Mark),
+    Digest(Stay, Box<Digesting>),
     Restore(Stay, Box<Restore>),
     Archive(Box<Reading>),
     /// A partition that moves to the client, which is another shard.
@@ -99,20 +102,7 @@ impl Transfer {
     /// Returns the next piece of a backup, and an empty one at its end. Blocks. `version` is that of the numberings
     /// when the client connected: a later swap could make it save one database twice and another not at all.
     pub(crate) fn read(&mut self, instance: &Instance, number: u32, version: u64) -> Result<Bytes> {
-        let numberings = instance.store.numberings();
-        let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == 0;
-        let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
-        ensure!(
-            !instance.meta().unfinished_resync && !is_filling && numberings.is_complete(),
-            "this instance has not received all data yet; back up its primary"
-        );
-        ensure!(
-            !instance
-                .import
-                .marker()
-                .is_some_and(|marker| marker.is_incomplete),
-            "the import from Redis is incomplete; repeat the backup when it has all data"
-        );
+        ensure_complete(instance)?;
         let mut frames = Vec::new();
         let (stay, mut export, mut unread) = match std::mem::take(self) {
             Self::Backup(stay, export, unread) if stay.number == number => {
@@ -128,14 +118,41 @@ impl Transfer {
             while frames.len() < PIECE_BYTES / 2 && export.step(&mut frames)? {}
             unread = frames.into();
         }
-        ensure!(
-            numberings.version() == version,
-            "databases were swapped since this connection was opened; repeat the backup"
-        );
+        ensure_unswapped(instance, version)?;
         stay.confirm(instance)?;
         let piece = unread.split_to(unread.len().min(PIECE_BYTES));
         if !piece.is_empty() {
             *self = Self::Backup(stay, export, unread);
+        } else if let Some(mark) = export.into_mark() {
+            *self = Self::Saved(stay, mark);
+        }
+        Ok(piece)
+    }
+
+    /// Returns the next piece of a digest; `None` at its end. Blocks.
+    pub(crate) fn digest(
+        &mut self,
+        instance: &Instance,
+        number: u32,
+        version: u64,
+    ) -> Result<Option<Digest>> {
+        ensure_complete(instance)?;
+        let (stay, mut digesting) = match std::mem::take(self) {
+            Self::Digest(stay, digesting) if stay.number == number => (stay, digesting),
+            Self::Saved(stay, mark) if stay.number == number => (
+                stay,
+                Digesting::begin(database(instance, number)?, mark)?.into(),
+            ),
+            _ => {
+                let (stay, database) = (Stay::of(instance, number)?, database(instance, number)?);
+                (stay, Digesting::begin(database, Mark::of(database))?.into())
+            }
+        };
+        let piece = digesting.step(instance.clock.now())?;
+        ensure_unswapped(instance, version)?;
+        stay.confirm(instance)?;
+        if piece.is_some() {
+            *self = Self::Digest(stay, digesting);
         }
         Ok(piece)
     }
@@ -170,6 +187,9 @@ impl Transfer {
         );
         stay.confirm_lasting(instance)?;
         let restored = restore.push(piece)?;
+        if restored != Restored::Already {
+            instance.keep_data();
+        }
         stay.confirm_lasting(instance)?;
         match restored {
             Restored::Partly => *self = Self::Restore(stay, restore),
@@ -178,6 +198,33 @@ impl Transfer {
         }
         Ok(restored)
     }
+}
+
+/// Fails if the instance lacks data that a backup would be expected to have.
+fn ensure_complete(instance: &Instance) -> Result<()> {
+    let numberings = instance.store.numberings();
+    let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == 0;
+    let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
+    ensure!(
+        !instance.meta().unfinished_resync && !is_filling && numberings.is_complete(),
+        "this instance has not received all data yet; back up its primary"
+    );
+    ensure!(
+        !instance
+            .import
+            .marker()
+            .is_some_and(|marker| marker.is_incomplete),
+        "the import from Redis is incomplete; repeat the backup when it has all data"
+    );
+    Ok(())
+}
+
+fn ensure_unswapped(instance: &Instance, version: u64) -> Result<()> {
+    ensure!(
+        instance.store.numberings().version() == version,
+        "databases were swapped since this connection was opened; repeat the backup"
+    );
+    Ok(())
 }
 
 /// Opens the database that clients select under this number.

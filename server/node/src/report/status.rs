@@ -10,6 +10,7 @@ use tandem_merge::{History, OriginIndex};
 use tandem_proto::status::VolumeStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_store::Database;
+use tandem_store::Numbering;
 use tandem_store::disk::Space;
 use tandem_store::log::LogError;
 
@@ -46,6 +47,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         .ok()
         .filter(|it| *it != Space::UNBOUNDED);
     let (pulled, receivers) = links.status();
+    let numbering = instance.store.numberings().current();
     let (priority, is_hub) = {
         let config = instance.config.read();
         (config.replica_priority, config.hub)
@@ -74,7 +76,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         databases: instance
             .store
             .opened()
-            .map(|database| describe(database, fold))
+            .map(|database| describe(database, &numbering, fold))
             .collect(),
         links: pulled,
         receivers,
@@ -109,7 +111,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
     }
 }
 
-fn describe(database: &Database, fold: Fold) -> DatabaseStatus {
+fn describe(database: &Database, numbering: &Numbering, fold: Fold) -> DatabaseStatus {
     let keys = database.cells.reported_counts().keys.max(0) as u64;
     let commit = database.commit();
     let position = commit.position();
@@ -134,6 +136,8 @@ fn describe(database: &Database, fold: Fold) -> DatabaseStatus {
     let listed = listed.filter(|index| !hidden.contains(index));
     DatabaseStatus {
         database: database.number,
+        selected_as: Some(numbering.number_of(database.number))
+            .filter(|number| *number != database.number),
         version_vector: summaries.chain(listed.filter_map(row_of)).collect(),
         segment: position.segment,
         offset: position.offset,

@@ -60,7 +60,7 @@ const REDACTED: &[u8] = b"(redacted)";
 
 /// Returns the arguments to be recorded. They are shortened as in Redis, and passwords are
 /// redacted: all arguments of `AUTH` and `ACL`, arguments after the word AUTH in other commands,
-/// and the values of secret keys.
+/// the values of secret keys, and the URL of an import.
 fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
     let is = |at: usize, word: &str| {
         args.get(at)
@@ -79,7 +79,8 @@ fn shown(args: &[&[u8]]) -> Vec<Vec<u8>> {
     };
     let mut kept = Vec::with_capacity(count + 1);
     for (at, arg) in args.iter().enumerate().take(count) {
-        let is_secret_value = sets_keys && at >= 3 && at % 2 == 1 && is_secret(args[at - 1]);
+        let is_secret_value = (sets_keys && at >= 3 && at % 2 == 1 && is_secret(args[at - 1]))
+            || (is(0, "tandem") && is(1, "import") && arg.contains(&b'/'));
         kept.push(if (at > 0 && is_behind_option) || is_secret_value {
             REDACTED.to_vec()
         } else if let Some((head, rest)) = arg.split_at_checked(ARG_BYTES_MAX)
@@ -245,6 +246,7 @@ mod tests {
                 "config set maxmemory 1 RequirePass (redacted) link-secret (redacted) masterauth \
                  (redacted)",
             ),
+            ("TANDEM IMPORT redis://u:pw@h", "TANDEM IMPORT (redacted)"),
             ("DUP REMOTE KEY", "DUP (redacted) (redacted)"),
             ("SET auth value", "SET auth value"),
         ];

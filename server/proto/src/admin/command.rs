@@ -149,6 +149,13 @@ pub enum ImportCommand {
         /// Arguments of `AUTH`: none, a password, or a user name and a password.
         credentials: Vec<Secret>,
     },
+    /// `url [REPLACE]`: starts an import from a `redis://` or `rediss://` URL.
+    StartAt {
+        /// The URL, which can contain a password.
+        url: Secret,
+        /// Whether existing keys may be deleted.
+        replaces: bool,
+    },
     /// `STOP [FORCE]`: ends the import and accepts writes.
     Stop {
         /// Whether to stop even if the data is incomplete.
@@ -162,6 +169,9 @@ pub enum ImportCommand {
 pub enum BulkCommand {
     /// `BACKUP db`: returns the next piece of a backup.
     Backup { database: u32 },
+    /// `BACKUPDIGEST db`: returns the next piece of the digest of a database, as of the end of the backup that the
+    /// connection has just read, or else as of now.
+    BackupDigest { database: u32 },
     /// `RESTORE db saved-db bytes`: loads the next piece of the backup of `saved_database` into `database`.
     Restore {
         database: u32,

@@ -31,6 +31,7 @@ impl AdminCommand {
             Self::Quorum(_) => "QUORUM",
             Self::Import(_) => "IMPORT",
             Self::Bulk(BulkCommand::Backup { .. }) => "BACKUP",
+            Self::Bulk(BulkCommand::BackupDigest { .. }) => "BACKUPDIGEST",
             Self::Bulk(BulkCommand::Restore { .. }) => "RESTORE",
             Self::Bulk(BulkCommand::Digest { .. }) => "DIGEST",
             Self::Bulk(BulkCommand::SliceDigests { .. }) => "SLICEDIGESTS",
@@ -90,12 +91,17 @@ impl AdminCommand {
                 .flag("TLS", *is_encrypted)
                 .flag("AUTH", !credentials.is_empty())
                 .args(credentials.iter().map(Secret::expose)),
+            Self::Import(ImportCommand::StartAt { url, replaces }) => {
+                out.arg(url.expose()).flag("REPLACE", *replaces)
+            }
             Self::Import(ImportCommand::Stop { is_forced }) => {
                 out.arg("STOP").flag("FORCE", *is_forced)
             }
-            Self::Bulk(BulkCommand::Backup { database } | BulkCommand::Digest { database }) => {
-                out.arg(database)
-            }
+            Self::Bulk(
+                BulkCommand::Backup { database }
+                | BulkCommand::BackupDigest { database }
+                | BulkCommand::Digest { database },
+            ) => out.arg(database),
             Self::Bulk(BulkCommand::Restore {
                 database,
                 saved_database,

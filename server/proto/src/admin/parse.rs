@@ -29,8 +29,8 @@ pub struct Context {
 pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-         RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT, \
-         ARCHIVE, SHARDS"
+         RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+         BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS"
     )]
     Unknown,
     #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
@@ -49,12 +49,13 @@ pub enum ParseError {
     )]
     QuorumUsage,
     #[error(
-        "ERR use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], or TANDEM IMPORT STOP [FORCE]"
+        "ERR use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], TANDEM IMPORT url [REPLACE], \
+         or TANDEM IMPORT STOP [FORCE]"
     )]
     ImportUsage,
     #[error(
-        "ERR use TANDEM BACKUP db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db slice... or KEYDIGESTS db \
-         slice"
+        "ERR use TANDEM BACKUP db, BACKUPDIGEST db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db \
+         slice... or KEYDIGESTS db slice"
     )]
     BulkUsage,
     #[error("ERR use TANDEM ARCHIVE HEAD, READ [position], STORED progress or END")]
@@ -129,9 +130,11 @@ impl AdminCommand {
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
             (b"shards", _) => Self::Shards(shards(args).ok_or(ParseError::ShardsUsage)?),
             (b"archive", _) => Self::Bulk(BulkCommand::Archive(archive(args)?)),
-            (b"backup" | b"restore" | b"digest" | b"slicedigests" | b"keydigests", _) => {
-                Self::Bulk(bulk(&name, args, context)?)
-            }
+            (
+                b"backup" | b"backupdigest" | b"restore" | b"digest" | b"slicedigests"
+                | b"keydigests",
+                _,
+            ) => Self::Bulk(bulk(&name, args, context)?),
             _ => return Err(ParseError::Unknown),
         })
     }
@@ -275,6 +278,13 @@ fn import(args: &[&[u8]]) -> Option<ImportCommand> {
         "stop force" => return Some(ImportCommand::Stop { is_forced: true }),
         _ => {}
     }
+    if let [url, options @ ..] = &args[..]
+        && url.contains("://")
+    {
+        let replaces = matches!(options, [option] if option.eq_ignore_ascii_case("replace"));
+        let url = Secret::new(url).filter(|_| replaces || options.is_empty())?;
+        return Some(ImportCommand::StartAt { url, replaces });
+    }
     let ([host, port], options) = args.split_first_chunk()?;
     let source = Address {
         host: is_host(host).then(|| (*host).to_owned())?,
@@ -314,6 +324,9 @@ fn bulk(name: &[u8], args: &[&[u8]], context: Context) -> Result<BulkCommand, Pa
     };
     Ok(match (name, args) {
         (b"backup", [database]) => BulkCommand::Backup {
+            database: number(database)?,
+        },
+        (b"backupdigest", [database]) => BulkCommand::BackupDigest {
             database: number(database)?,
         },
         (b"restore", [database, saved_database, piece]) => BulkCommand::Restore {

@@ -42,6 +42,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
     };
     let peer = |host, server_id, password| Peer { target: at(host, 1), server_id, password: Secret::new(password) };
     let route = || Route { term: 4, holder: "00ff".into(), address: Some(at("a", 6380)) };
+    let url = Secret::new("redis://r").unwrap();
     let import = |replaces, is_encrypted, credentials: &[&str]| {
         let credentials = credentials.iter().copied().filter_map(Secret::new).collect();
         Import(ImportCommand::Start { source: at("r", 1), replaces, is_encrypted, credentials })
@@ -81,6 +82,8 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("IMPORT r 1", import(false, false, &[])),
         ("IMPORT r 1 TLS AUTH p", import(false, true, &["p"])),
         ("IMPORT r 1 REPLACE AUTH u p", import(true, false, &["u", "p"])),
+        ("IMPORT redis://r REPLACE", Import(ImportCommand::StartAt { url, replaces: true })),
+        ("BACKUPDIGEST 1", Bulk(BulkCommand::BackupDigest { database: 1 })),
         ("IMPORT STOP", Import(ImportCommand::Stop { is_forced: false })),
         ("IMPORT STOP FORCE", Import(ImportCommand::Stop { is_forced: true })),
         ("BACKUP 256", Bulk(BulkCommand::Backup { database: 256 })),
@@ -143,8 +146,8 @@ fn invalid_arguments_have_their_golden_replies() {
                 "DISCONNECT x",
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-             RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, RESTORE, IMPORT, \
-             ARCHIVE, SHARDS",
+             RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+             BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS",
         ),
         (
             &["STATUS x", "STATUS PROBE 99", "STATUS PROBE 86400001"],
@@ -178,11 +181,13 @@ fn invalid_arguments_have_their_golden_replies() {
             &[
                 "IMPORT",
                 "IMPORT r 0",
+                "IMPORT redis://r TLS",
                 "IMPORT r 1 AUTH",
                 "IMPORT r 1 AUTH ",
                 "IMPORT r 1 AUTH u p TLS",
             ],
-            "use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], or TANDEM IMPORT STOP [FORCE]",
+            "use TANDEM IMPORT host port [REPLACE] [TLS] [AUTH [username] password], TANDEM IMPORT url [REPLACE], \
+             or TANDEM IMPORT STOP [FORCE]",
         ),
         (
             &[
@@ -192,8 +197,8 @@ fn invalid_arguments_have_their_golden_replies() {
                 "SLICEDIGESTS x 1",
                 "KEYDIGESTS 16 x",
             ],
-            "use TANDEM BACKUP db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db slice... or KEYDIGESTS db \
-             slice",
+            "use TANDEM BACKUP db, BACKUPDIGEST db, RESTORE db saved-db bytes, DIGEST [db], SLICEDIGESTS db \
+             slice... or KEYDIGESTS db slice",
         ),
         (
             &["SLICEDIGESTS 1 4096", "KEYDIGESTS x 4096"],

@@ -131,6 +131,7 @@ fn describe(database: &Database) -> DatabaseStatus {
     let rows = summaries.chain(listed.filter_map(row_of));
     DatabaseStatus {
         database: database.number,
+        selected_as: None,
         version_vector: rows.collect(),
         segment: position.segment,
         offset: position.offset,

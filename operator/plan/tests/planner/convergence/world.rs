@@ -469,6 +469,7 @@ impl World {
             pid: 0,
             databases: vec![DatabaseStatus {
                 database: 0,
+                selected_as: None,
                 version_vector: rows,
                 segment: 0,
                 offset: 0,

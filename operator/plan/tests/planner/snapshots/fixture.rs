@@ -462,6 +462,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         pid: 1,
         databases: vec![DatabaseStatus {
             database: 0,
+            selected_as: None,
             version_vector,
             segment: 0,
             offset: 0,
