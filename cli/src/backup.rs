@@ -1,9 +1,9 @@
 //! `tandem backup`, `archive`, `restore` and `log`: clients that move databases between a server and a store.
 //!
 //! ```text
-//! server ─ TANDEM BACKUP ─▶ create ─▶ archive (directory or S3) ─▶ restore ─ TANDEM RESTORE ─▶ server
+//! server ─ TANDEM BACKUP ─▶ create ─▶ archive, in a store ─▶ restore ─ TANDEM RESTORE ─▶ server
 //! server ─ TANDEM ARCHIVE ─▶ archiver ─▶ chunks, beside the backups ─▶ until ─┘
-//!                                           └─▶ log
+//!                               └─▶ upkeep   └─▶ log                     └─▶ verify
 //! ```
 //!
 //! Servers never see the credentials of the store.
@@ -11,13 +11,19 @@
 mod archive;
 pub(crate) mod archiver;
 mod chunks;
-pub(crate) mod create;
+pub(crate) mod command;
+mod create;
 mod late;
 mod location;
 pub(crate) mod log;
 pub(crate) mod restore;
 mod retry;
 mod sharded;
+mod store;
 mod time;
 mod transfer;
 mod until;
+mod upkeep;
+mod verify;
+
+pub(crate) use create::SaveOptions;

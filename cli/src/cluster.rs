@@ -12,9 +12,10 @@ use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, 
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
+use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::exchange::info_field;
+use crate::exchange::field;
 
 /// Time for which a tool waits for a failover, a move or the first map.
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -72,9 +73,12 @@ pub(crate) async fn shard_status(server: &mut Connection) -> Result<Option<Shard
         Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(None),
         // Users of an unsharded server need no permission for the command.
         Err(Failure::Refused(text)) if text.starts_with("NOPERM") => {
-            let info = server.call(&["INFO", "cluster"], BULK_TIMEOUT).await.ok();
-            let info = info.as_ref().and_then(|it| it.as_str()).unwrap_or_default();
-            ensure!(info_field(info, "cluster_enabled") != Some("1"), text);
+            // Every user may run this one.
+            let hello = server.call(&["HELLO", "2"], BULK_TIMEOUT).await?;
+            ensure!(
+                field(&hello, "mode").and_then(Value::as_str) == Some("standalone"),
+                text
+            );
             Ok(None)
         }
         reply => Ok(Some(serde_json::from_slice(
@@ -195,7 +199,7 @@ impl Cluster {
     fn endpoint(&self, shard: u32) -> Option<Endpoint> {
         let mut endpoint = self.given.clone();
         if !(self.keeps_address && shard == self.given_shard) {
-            endpoint.server = self.map.shards.get(&shard)?.primary.to_string();
+            endpoint.server.address = self.map.shards.get(&shard)?.primary.to_string();
         }
         Some(endpoint)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
 use tandem_operator_core::view;
 use tandem_proto::admin::AdminCommand;
@@ -14,24 +14,12 @@ use tokio::time::{Instant, sleep};
 
 use crate::cluster::shard_status;
 use crate::keyspace::difference::{Difference, Walk, differences};
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};
+use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote};
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CompareOptions {
-    /// Address of the other server, which need not be Tandem. Its password is read from `TANDEM_OTHER_PASSWORD`
-    #[arg(value_name = "HOST:PORT")]
-    other: String,
     #[command(flatten)]
-    endpoint: Endpoint,
-    /// As --tls-dir, for the other server
-    #[arg(long, value_name = "DIR")]
-    other_tls_dir: Option<std::path::PathBuf>,
-    /// Number of the database
-    #[arg(long, default_value_t = 0)]
-    database: u32,
-    /// Its number on the other server [default: the same]
-    #[arg(long, value_name = "DATABASE")]
-    other_database: Option<u32>,
+    pair: Pair,
     /// Seconds to wait for a server that is behind
     #[arg(long, default_value_t = 15)]
     timeout: u32,
@@ -39,27 +27,20 @@ pub(crate) struct CompareOptions {
 
 /// Runs `tandem compare`. Returns whether no key differs.
 pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
-    let other = Endpoint {
-        server: options.other,
-        tls_dir: options.other_tls_dir,
-    };
-    let databases = [
-        options.database,
-        options.other_database.unwrap_or(options.database),
-    ];
+    let [(own, database), (other, other_database)] = options.pair.resolve()?;
     let timeout = Duration::from_secs(options.timeout.into());
-    let mut here = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    let mut here = own.connect(PASSWORD_VARIABLE).await?;
     let mut there = other.connect(OTHER_PASSWORD_VARIABLE).await?;
     if is_whole_tandem(&mut here).await? && is_whole_tandem(&mut there).await? {
         let comparison = Comparison {
-            here: Side(&mut here, databases[0]),
-            there: Side(&mut there, databases[1]),
+            here: Side(&mut here, database),
+            there: Side(&mut there, other_database),
             timeout,
         };
         return comparison.run().await;
     }
-    let mut here = Remote::open(here, (&options.endpoint, PASSWORD_VARIABLE), databases[0]).await?;
-    let mut there = Remote::open(there, (&other, OTHER_PASSWORD_VARIABLE), databases[1]).await?;
+    let mut here = Remote::open(here, (&own, PASSWORD_VARIABLE), database).await?;
+    let mut there = Remote::open(there, (&other, OTHER_PASSWORD_VARIABLE), other_database).await?;
     here.ensure_distinct(&mut there).await?;
     compare_by_reading(&mut here, &mut there, timeout).await
 }

@@ -12,6 +12,7 @@
 //! ```
 
 mod changes;
+mod progress;
 pub(crate) mod run;
 mod state;
 mod transfer;

@@ -1,8 +1,8 @@
 //! `tandem export`: saves a snapshot of a server as an RDB file.
 
 use std::fs::{File, OpenOptions};
-use std::io::{BufReader, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io::{self, BufReader, IsTerminal as _, Read, Write as _};
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -21,7 +21,7 @@ const READ_BYTES: usize = 256 << 10;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ExportOptions {
-    /// RDB file. An existing one is replaced when the new one is complete
+    /// RDB file, or `-` for the standard output. An existing file is replaced when the new one is complete
     file: PathBuf,
     #[command(flatten)]
     endpoint: Endpoint,
@@ -31,40 +31,77 @@ pub(crate) struct ExportOptions {
 }
 
 pub(crate) async fn run(options: ExportOptions) -> Result<()> {
-    let mut temporary = options.file.clone().into_os_string();
-    temporary.push(format!(".{}.partial", std::process::id()));
-    let temporary = PathBuf::from(temporary);
-    let exported = export(&options, &temporary).await;
-    if exported.is_err() {
-        drop(std::fs::remove_file(&temporary));
-    }
-    exported.with_context(|| format!("failed to export to `{}`", options.file.display()))
-}
-
-async fn export(options: &ExportOptions, temporary: &Path) -> Result<()> {
-    let mut open = OpenOptions::new();
-    let mut file = open
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(temporary)?;
-    download(options, &mut file).await?;
-    file.sync_all()?;
-    let (keys, has_expiring_fields) = verify(temporary).context("the snapshot is damaged")?;
-    std::fs::rename(temporary, &options.file)?;
-    let directory = std::path::absolute(&options.file)?.with_file_name("");
-    File::open(directory)?.sync_all()?;
-    view::put(&format!("exported {keys} keys\n"));
+    let (path, is_output) = (
+        &options.file,
+        options.file == Path::new("-") || options.file == Path::new("/dev/stdout"),
+    );
+    let exported = async {
+        if is_output {
+            export(
+                &options,
+                &mut io::stdout().as_fd().try_clone_to_owned()?.into(),
+            )
+            .await
+        } else if path.metadata().is_ok_and(|found| !found.is_file()) {
+            export(&options, &mut OpenOptions::new().write(true).open(path)?).await
+        } else {
+            replace(&options).await
+        }
+    };
+    let (keys, has_expiring_fields) = exported
+        .await
+        .with_context(|| format!("failed to export to `{}`", path.display()))?;
+    let say = if is_output { view::complain } else { view::put };
+    say(&format!("exported {keys} keys\n"));
     if has_expiring_fields && !options.valkey {
-        view::put(
+        say(
             "Some hash fields expire, so the file needs Redis 7.4 or later. For Valkey 9, use --valkey.\n",
         );
     }
     Ok(())
 }
 
+/// Exports to a file that appears once it is verified and durable.
+async fn replace(options: &ExportOptions) -> Result<(u64, bool)> {
+    let path = std::path::absolute(&options.file)?;
+    let (name, directory) = (
+        path.file_name().unwrap_or_default(),
+        path.with_file_name(""),
+    );
+    let mut builder = tempfile::Builder::new();
+    let mut temporary = builder
+        .prefix(name)
+        .suffix(".partial")
+        .tempfile_in(&directory)?;
+    let summary = export(options, temporary.as_file_mut()).await?;
+    temporary.as_file().sync_all()?;
+    temporary.persist(&path)?;
+    File::open(directory)?.sync_all()?;
+    Ok(summary)
+}
+
+/// Writes a snapshot, and verifies it meanwhile.
+async fn export(options: &ExportOptions, out: &mut File) -> Result<(u64, bool)> {
+    ensure!(
+        !out.is_terminal(),
+        "it is a terminal; name a file, or use a pipe"
+    );
+    let (reader, mut writer) = io::pipe()?;
+    let verified = tokio::task::spawn_blocking(|| verify(reader));
+    let write = move |bytes: &[u8]| {
+        // It fails only after the verification has.
+        drop(writer.write_all(bytes));
+        out.write_all(bytes)
+    };
+    download(options, write).await?;
+    verified.await?.context("the snapshot is damaged")
+}
+
 /// Receives a snapshot, which lies between two copies of a random mark.
-async fn download(options: &ExportOptions, file: &mut File) -> Result<()> {
+async fn download(
+    options: &ExportOptions,
+    mut write: impl FnMut(&[u8]) -> io::Result<()>,
+) -> Result<()> {
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
     ensure!(
         shard_status(&mut server).await?.is_none(),
@@ -86,7 +123,7 @@ async fn download(options: &ExportOptions, file: &mut File) -> Result<()> {
     let mut held = Vec::with_capacity(READ_BYTES);
     while !held.ends_with(mark.as_bytes()) {
         let passed = held.len().saturating_sub(mark.len());
-        file.write_all(&held[..passed])?;
+        write(&held[..passed])?;
         held.drain(..passed);
         let read = timeout(BULK_TIMEOUT, stream.read_buf(&mut held)).await?;
         ensure!(
@@ -94,12 +131,12 @@ async fn download(options: &ExportOptions, file: &mut File) -> Result<()> {
             "the server has ended the snapshot early; its log has the reason"
         );
     }
-    Ok(file.write_all(&held[..held.len() - mark.len()])?)
+    Ok(write(&held[..held.len() - mark.len()])?)
 }
 
-/// Reads the whole file and verifies its checksum. Returns the number of keys, and whether any hash field expires.
-fn verify(path: &Path) -> Result<(u64, bool)> {
-    let mut file = RdbFile::open(BufReader::new(File::open(path)?))?;
+/// Reads a whole snapshot and verifies its checksum. Returns the number of keys, and whether any hash field expires.
+fn verify(input: impl Read) -> Result<(u64, bool)> {
+    let mut file = RdbFile::open(BufReader::new(input))?;
     let (mut keys, mut has_expiring_fields) = (0, false);
     while let Some(item) = file.next_item()? {
         if let RdbItem::Key(key) = item {

@@ -11,6 +11,7 @@ mod cluster;
 mod compare;
 mod copy;
 mod crds;
+mod eviction;
 mod exchange;
 mod export;
 mod import;
@@ -73,14 +74,14 @@ enum Command {
     /// Save the data of a running server as an RDB file for Redis or Valkey
     Export(export::ExportOptions),
     /// Back up a running server, or all shards of its cluster, to a directory or an object store
-    Backup(backup::create::BackupOptions),
+    Backup(backup::command::BackupOptions),
     /// Write the log of a running server to the store of its backups, until stopped
-    Archive(backup::create::SaveOptions),
+    Archive(backup::SaveOptions),
     /// List archived writes
     Log(backup::log::LogOptions),
     /// Restore a backup into a running server that has no data
     Restore(backup::restore::RestoreOptions),
-    /// Copy a database from a server without PSYNC, such as Kvrocks or a hosted Redis
+    /// Fill an empty database from another server without PSYNC, such as Kvrocks or a hosted Redis
     Copy(copy::run::CopyOptions),
     /// Compare a database of two servers, also while clients write
     Compare(compare::CompareOptions),
@@ -171,7 +172,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Import(options) => import::run(options, &runtime()?)?,
         Command::Export(options) => runtime()?.block_on(export::run(options))?,
-        Command::Backup(options) => runtime()?.block_on(backup::create::run(options))?,
+        Command::Backup(options) => runtime()?.block_on(backup::command::run(options))?,
         Command::Archive(options) => runtime()?.block_on(backup::archiver::run(options))?,
         Command::Log(options) => runtime()?.block_on(backup::log::run(options))?,
         Command::Restore(options) => runtime()?.block_on(backup::restore::run(options))?,

@@ -1,10 +1,12 @@
 //! A certificate authority for a story.
 
+use std::path::Path;
+
 use anyhow::Result;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 
-/// The name in each certificate.
+/// The name in the certificate of a Secret.
 pub const HOST: &str = "tandem.test";
 
 /// An authority that signs certificates of servers.
@@ -31,8 +33,22 @@ impl Authority {
 
     /// Returns a Secret with a new certificate, as cert-manager lays it out.
     pub fn secret(&self, name: &str) -> Result<Value> {
+        self.secret_for(name, HOST)
+    }
+
+    /// Writes the files of a Secret, with a certificate for a host, into a new directory.
+    pub fn write(&self, directory: &Path, host: &str) -> Result<()> {
+        let secret = self.secret_for("", host)?;
+        std::fs::create_dir_all(directory)?;
+        for (name, text) in secret["stringData"].as_object().into_iter().flatten() {
+            std::fs::write(directory.join(name), text.as_str().unwrap_or_default())?;
+        }
+        Ok(())
+    }
+
+    fn secret_for(&self, name: &str, host: &str) -> Result<Value> {
         let key = KeyPair::generate()?;
-        let parameters = CertificateParams::new(vec![HOST.to_owned()])?;
+        let parameters = CertificateParams::new(vec![host.to_owned()])?;
         let signed = parameters.signed_by(&key, &self.issuer)?;
         Ok(json!({
             "apiVersion": "v1",

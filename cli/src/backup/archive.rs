@@ -3,17 +3,17 @@
 //!
 //! ```text
 //! 20261225T030000Z-1f2e3d4c/manifest.json
-//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part
+//! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part: frames, a digest, or functions
 //! ```
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
 use object_store::path::Path;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -21,7 +21,8 @@ use tandem_link::backup::Position;
 use tandem_operator_core::view;
 use tandem_proto::status::VvRow;
 
-use super::retry::{Outage, Retry};
+use super::retry::Outage;
+use super::store::{REQUESTS_MAX, Store, pack};
 
 const FORMAT: u32 = 1;
 /// The same for a sharded cluster. Releases without shards must not restore its partitions as databases.
@@ -47,7 +48,11 @@ pub(super) struct Manifest {
     pub(super) keys: u64,
     /// Size of all parts.
     pub(super) bytes: u64,
+    /// The parts of each database. A [`Listing`] leaves them out.
     pub(super) databases: BTreeMap<u32, Vec<String>>,
+    /// The part with the source's digest of each database, if the source gave one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) digests: BTreeMap<u32, String>,
     /// Version vector of each database when the backup began.
     pub(super) vectors: BTreeMap<u32, Vec<VvRow>>,
     /// Part with the reply to `FUNCTION DUMP`, if there are functions.
@@ -105,6 +110,12 @@ impl Manifest {
         Ok(serde_json::from_value(fields)?)
     }
 
+    /// Iterates over the checksums of all parts.
+    pub(super) fn parts(&self) -> impl Iterator<Item = &String> {
+        let frames = self.databases.values().flatten();
+        frames.chain(self.digests.values()).chain(&self.functions)
+    }
+
     fn part(&self, checksum: &str) -> Path {
         Path::from(format!("{}/{checksum}.lz4", self.id))
     }
@@ -123,81 +134,39 @@ pub(super) struct Listing {
 
 /// The backups in one store.
 pub(super) struct Archive {
-    store: Box<dyn ObjectStore>,
-    /// `None` for a directory.
-    retry: Option<Retry>,
+    pub(super) store: Store,
 }
 
 impl Archive {
-    pub(super) fn new(store: impl ObjectStore, retry: Option<Retry>) -> Self {
-        let store = Box::new(store);
-        Self { store, retry }
-    }
-
-    async fn request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
-        match &self.retry {
-            Some(retry) => retry.run(request).await,
-            None => Ok(request().await?),
-        }
-    }
-
-    pub(super) async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<()> {
-        let payload = PutPayload::from(bytes);
-        self.request(async || self.store.put(path, payload.clone()).await.map(drop))
-            .await
-    }
-
-    /// Returns `None` if the object does not exist.
-    pub(super) async fn read(&self, path: &Path) -> Result<Option<Vec<u8>>> {
-        self.request(async || match self.store.get(path).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(None),
-            found => Ok(Some(found?.bytes().await?.into())),
-        })
-        .await
-    }
-
-    /// Succeeds if the object is missing, because an earlier attempt may have deleted it.
-    pub(super) async fn delete(&self, path: &Path) -> Result<()> {
-        self.request(async || match self.store.delete(path).await {
-            Err(object_store::Error::NotFound { .. }) => Ok(()),
-            deleted => deleted,
-        })
-        .await
-    }
-
-    /// Lists the objects in a folder and below it.
-    pub(super) async fn objects(&self, folder: &Path) -> Result<Vec<ObjectMeta>> {
-        self.request(async || self.store.list(Some(folder)).try_collect().await)
-            .await
+    pub(super) fn new(store: Store) -> Self {
+        Self { store }
     }
 
     /// Stores a part and returns its checksum.
     pub(super) async fn put(&self, backup: &mut Manifest, bytes: &[u8]) -> Result<String> {
         let (checksum, packed) = pack(bytes);
         backup.bytes += packed.len() as u64;
-        self.write(&backup.part(&checksum), packed).await?;
+        self.store.write(&backup.part(&checksum), packed).await?;
         Ok(checksum)
     }
 
     pub(super) async fn get(&self, backup: &Manifest, checksum: &str) -> Result<Vec<u8>> {
-        let path = backup.part(checksum);
-        let packed = self.read(&path).await?;
-        let packed = packed.with_context(|| format!("`{path}` is missing; use another backup"))?;
-        unpack(&packed, checksum)
-            .with_context(|| format!("`{path}` is damaged; use another backup"))
+        self.store
+            .unpack(backup.part(checksum), checksum, "use another backup")
+            .await
     }
 
     pub(super) async fn complete(&self, backup: &Manifest) -> Result<()> {
         let mut fields = serde_json::to_value(backup)?;
         fields[CHECKSUM] = checksum_of(&mut fields).into();
         let text = serde_json::to_vec_pretty(&fields)?;
-        self.write(&manifest_path(&backup.id), text).await
+        self.store.write(&manifest_path(&backup.id), text).await
     }
 
     /// Returns `None` for a backup that is unfinished or does not exist.
-    pub(super) async fn manifest(&self, id: &str) -> Result<Option<Manifest>> {
+    async fn manifest(&self, id: &str) -> Result<Option<Manifest>> {
         let path = manifest_path(id);
-        let Some(bytes) = self.read(&path).await? else {
+        let Some(bytes) = self.store.read(&path).await? else {
             return Ok(None);
         };
         let read =
@@ -212,24 +181,58 @@ impl Archive {
         }))
     }
 
-    /// Lists the backups, and warns of those that cannot be read.
-    pub(super) async fn list(&self) -> Result<Listing> {
-        let mut all = Listing::default();
-        let listing = self.request(async || self.store.list_with_delimiter(None).await);
-        let folders = listing.await?.common_prefixes;
-        for id in folders
-            .iter()
-            .filter_map(Path::filename)
-            .filter(|name| is_id(name))
-        {
-            match self.manifest(id).await {
-                Ok(Some(manifest)) => all.complete.push(manifest),
-                Ok(None) => all.unfinished.push(id.to_owned()),
+    /// Returns a backup with its parts.
+    pub(super) async fn load(&self, id: &str) -> Result<Manifest> {
+        let found = self.manifest(id).await?;
+        found.with_context(|| format!("there is no complete backup {id}; see `backup --list`"))
+    }
+
+    /// Whether the store has all objects of a backup. It does not read the parts.
+    pub(super) async fn is_whole(&self, id: &str) -> Result<bool> {
+        let names: BTreeSet<String> = self
+            .store
+            .files(id)
+            .await?
+            .into_iter()
+            .map(|(name, _)| name)
+            .collect();
+        match self.manifest(id).await {
+            Err(error) if error.is::<Outage>() || error.is::<object_store::Error>() => Err(error),
+            found => Ok(found.ok().flatten().is_some_and(|it| {
+                it.parts()
+                    .all(|part| names.contains(&format!("{part}.lz4")))
+            })),
+        }
+    }
+
+    /// Lists the backups, and warns of those that cannot be read. The `known` ones are not read again.
+    pub(super) async fn list(&self, known: &[Manifest]) -> Result<Listing> {
+        let known: BTreeMap<&String, &Manifest> = known.iter().map(|one| (&one.id, one)).collect();
+        let mut ids = self.store.folders("").await?;
+        ids.retain(|name| is_id(name));
+        let read = async |id: String| {
+            let found = match known.get(&id) {
+                Some(manifest) => Ok(Some((*manifest).clone())),
+                None => self.manifest(&id).await,
+            };
+            (id, found)
+        };
+        let (mut all, mut found) = (
+            Listing::default(),
+            pin!(stream::iter(ids).map(read).buffered(REQUESTS_MAX)),
+        );
+        while let Some((id, found)) = found.next().await {
+            match found {
+                Ok(Some(manifest)) => all.complete.push(Manifest {
+                    databases: BTreeMap::new(),
+                    ..manifest
+                }),
+                Ok(None) => all.unfinished.push(id),
                 Err(error) if error.is::<Outage>() => return Err(error),
                 Err(error) => {
                     all.is_partial |= error.is::<object_store::Error>();
                     view::complain(&format!("warning: {error:#}\n"));
-                    all.unreadable.push(id.to_owned());
+                    all.unreadable.push(id);
                 }
             }
         }
@@ -239,35 +242,44 @@ impl Archive {
 
     /// Keeps `count` backups of the data set of `newest`, and deletes abandoned ones. Backups of other data sets are
     /// kept, so that a new, empty deployment never deletes the backup that it is about to restore. So is the backup
-    /// that the archived log `needs`.
+    /// that the archived log needs, which `needed` chooses from all.
     pub(super) async fn retain(
         &self,
         newest: &Manifest,
         count: usize,
-        needs: Option<&str>,
+        needed: impl AsyncFnOnce(&[Manifest]) -> Result<Option<String>>,
     ) -> Result<()> {
         let Listing {
-            complete,
+            mut complete,
             unfinished,
             ..
-        } = self.list().await?;
-        let older = complete
-            .iter()
-            .rev()
-            .filter(|one| one.data_set == newest.data_set && one.begun_ms < newest.begun_ms);
-        for old in older.skip(count - 1) {
-            let reason = if needs == Some(old.id.as_str()) {
-                Some("the archived log continues no later one")
+        } = self.list(&[]).await?;
+        complete.retain(|one| one.data_set == newest.data_set);
+        let older = complete.partition_point(|one| one.begun_ms < newest.begun_ms);
+        let surplus = &complete[..older.saturating_sub(count - 1)];
+        let needed = if surplus.is_empty() {
+            None
+        } else {
+            needed(&complete).await?
+        };
+        let delete = async |old: &Manifest| {
+            let reason = if needed.as_ref() == Some(&old.id) {
+                "the archived log continues no later one"
+            } else if !newest.supersedes(old) {
+                "it has writes that this server lacks"
+            } else if !self.store.delete(&manifest_path(&old.id)).await? {
+                "the store has locked it"
             } else {
-                (!newest.supersedes(old)).then_some("it has writes that this server lacks")
+                return self.delete_parts(&old.id, i64::MAX).await;
             };
-            if let Some(reason) = reason {
-                view::put(&format!("backup {} is kept, because {reason}\n", old.id));
-                continue;
-            }
-            self.delete(&manifest_path(&old.id)).await?;
-            self.delete_parts(&old.id, i64::MAX).await?;
-        }
+            view::put(&format!("backup {} is kept, because {reason}\n", old.id));
+            Ok(())
+        };
+        stream::iter(surplus)
+            .map(delete)
+            .buffered(REQUESTS_MAX / 4)
+            .try_collect::<()>()
+            .await?;
         for id in unfinished {
             self.delete_parts(&id, newest.begun_ms / 1000 - ABANDONED_SECONDS)
                 .await?;
@@ -277,29 +289,18 @@ impl Archive {
 
     /// Deletes the parts of a backup if all of them were written before `before`, in Unix seconds.
     async fn delete_parts(&self, id: &str, before: i64) -> Result<()> {
-        let all = self.objects(&Path::from(id)).await?;
-        if all.iter().all(|one| one.last_modified.timestamp() < before) {
-            for part in all
-                .iter()
-                .filter(|one| one.location.extension() == Some("lz4"))
-            {
-                self.delete(&part.location).await?;
-            }
+        let all = self.store.files(id).await?;
+        if all.iter().any(|(_, written)| *written >= before) {
+            return Ok(());
         }
-        Ok(())
+        let paths = all.iter().map(|(name, _)| Path::from_iter([id, name]));
+        let parts = stream::iter(paths.filter(|path| path.extension() == Some("lz4")));
+        let deleted = parts.map(async |path| self.store.delete(&path).await.map(drop));
+        deleted
+            .buffer_unordered(REQUESTS_MAX / 2)
+            .try_collect()
+            .await
     }
-}
-
-/// Compresses the content of an object. Returns the checksum of the result, and the result.
-pub(super) fn pack(bytes: &[u8]) -> (String, Vec<u8>) {
-    let packed = lz4_flex::compress_prepend_size(bytes);
-    (format!("{:x}", Sha256::digest(&packed)), packed)
-}
-
-/// Returns the content of an object, or `None` if it is damaged.
-pub(super) fn unpack(packed: &[u8], checksum: &str) -> Option<Vec<u8>> {
-    let is_intact = format!("{:x}", Sha256::digest(packed)) == checksum;
-    is_intact.then(|| lz4_flex::decompress_size_prepended(packed).ok())?
 }
 
 fn checksum_of(fields: &mut Value) -> String {
@@ -321,20 +322,24 @@ fn is_id(name: &str) -> bool {
 mod tests {
     use super::*;
     use jiff::SignedDuration;
-    use object_store::memory::InMemory;
 
     #[tokio::test]
     async fn no_flipped_bit_changes_the_meaning_of_a_manifest() {
-        let archive = Archive::new(InMemory::new(), None);
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::new(Store::directory(directory.path()).unwrap());
         let mut backup = Manifest::new("a", Timestamp::now()).unwrap();
         backup.databases.insert(3, vec!["part".into()]);
         archive.complete(&backup).await.unwrap();
-        let stored = archive.store.get(&manifest_path(&backup.id)).await.unwrap();
-        let bytes = stored.bytes().await.unwrap();
+        let bytes = archive
+            .store
+            .read(&manifest_path(&backup.id))
+            .await
+            .unwrap()
+            .unwrap();
         let meaning = |bytes: &[u8]| Manifest::decode(bytes).map(|one| format!("{one:?}"));
         let original = meaning(&bytes).unwrap();
         for at in 0..bytes.len() {
-            let mut damaged = bytes.to_vec();
+            let mut damaged = bytes.clone();
             damaged[at] ^= 1;
             assert!(
                 meaning(&damaged).ok().is_none_or(|read| read == original),
@@ -345,7 +350,8 @@ mod tests {
 
     #[tokio::test]
     async fn retention_spares_other_data_sets_and_running_backups() {
-        let archive = Archive::new(InMemory::new(), None);
+        let directory = tempfile::tempdir().unwrap();
+        let archive = Archive::new(Store::directory(directory.path()).unwrap());
         let begin = async |data_set, hours| {
             let now = Timestamp::now() + SignedDuration::from_hours(hours);
             let mut backup = Manifest::new(data_set, now).unwrap();
@@ -357,14 +363,17 @@ mod tests {
         for (data_set, hours) in [("b", 1), ("a", 2), ("a", 3), ("a", 4)] {
             let backup = begin(data_set, hours).await;
             archive.complete(&backup).await.unwrap();
-            archive.retain(&backup, 2, None).await.unwrap();
+            archive
+                .retain(&backup, 2, async |_| Ok(None))
+                .await
+                .unwrap();
             ids.push(backup.id);
         }
         ids.remove(1);
         let damaged = begin("a", 5).await;
         archive
             .store
-            .put(&manifest_path(&damaged.id), "{".into())
+            .write(&manifest_path(&damaged.id), "{".into())
             .await
             .unwrap();
         let Listing {
@@ -372,7 +381,7 @@ mod tests {
             unfinished,
             unreadable,
             ..
-        } = archive.list().await.unwrap();
+        } = archive.list(&[]).await.unwrap();
         assert_eq!(unreadable, [damaged.id]);
         assert_eq!(
             complete.into_iter().map(|one| one.id).collect::<Vec<_>>(),
@@ -380,9 +389,9 @@ mod tests {
         );
         assert_eq!(unfinished, [running.id]);
         archive
-            .retain(&begin("c", 25).await, 1, None)
+            .retain(&begin("c", 25).await, 1, async |_| Ok(None))
             .await
             .unwrap();
-        assert!(archive.list().await.unwrap().unfinished.is_empty());
+        assert!(archive.list(&[]).await.unwrap().unfinished.is_empty());
     }
 }

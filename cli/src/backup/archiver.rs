@@ -1,51 +1,50 @@
-//! `tandem archive`. One task writes the log to the store, and another takes a backup if the log continues none, and
-//! deletes what is too old. All state is in the store, so the process may be killed or run twice.
+//! `tandem archive`. It writes the log to the store, while [`Upkeep`] looks after what is there. All state is in the
+//! store, so the process may be killed or run twice.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::{Batch, Position, Progress};
-use tandem_operator_core::instance_client::{Connection, full_status};
+use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
 use tandem_operator_core::system::signals::shutdown_signal;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::ArchiveStatus;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::archive::{Archive, Base, Manifest};
-use super::chunks::{self, Header};
-use super::create::{SaveOptions, head, retain, take};
-use super::retry::Outage;
+use super::archive::{Archive, Manifest};
+use super::chunks::{Header, Log};
+use super::create::{SaveOptions, head};
 use super::transfer::keep_alive;
+use super::upkeep::{Upkeep, bases};
 use crate::cluster::shard_status;
 use crate::telemetry;
 
 /// Pause after a read that has reached the end of the log.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
-/// Longest time between two chunks.
+/// Longest time between two chunks while there are writes. Without any, it doubles with each chunk.
 const CHUNK_INTERVAL: Duration = Duration::from_secs(2);
+/// The end of that doubling. Servers and the operator count an archive as behind after a minute.
+const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Size at which a chunk ends early.
 const CHUNK_BYTES: usize = 8 << 20;
 /// Time after which a silent server is given up, because its address may lead to a new primary by then.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
-/// Interval at which the backups are listed.
-const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
-/// Pause after a failed review, such as a failed backup.
-const REVIEW_BACKOFF: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     telemetry::to_stderr();
     let stopped = shutdown_signal();
     options.store.create()?;
+    let archive = options.store.open()?;
     let archiver = Archiver {
-        archive: options.store.open()?,
-        options,
+        endpoint: &options.endpoint,
+        archive: &archive,
+        upkeep: Upkeep::new(&archive, &options),
         last: RefCell::default(),
-        earliest_ms: Cell::default(),
     };
     tokio::select! {
         reason = stopped => tracing::info!(reason, "archiving ends"),
@@ -58,19 +57,18 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
 #[error("the log of a sharded cluster cannot be archived; run `tandem backup` regularly instead")]
 struct Sharded;
 
-struct Archiver {
-    options: SaveOptions,
-    archive: Archive,
+struct Archiver<'a> {
+    endpoint: &'a Endpoint,
+    archive: &'a Archive,
+    upkeep: Upkeep<'a>,
     /// The data set and the header of the last chunk that this process has written.
     last: RefCell<Option<(String, Header)>>,
-    /// End of the oldest backup that the log continues; 0 if there is none.
-    earliest_ms: Cell<u64>,
 }
 
 /// A batch of the server, with its functions and its frames.
 struct Read(Batch, Vec<u8>, Vec<u8>);
 
-impl Archiver {
+impl Archiver<'_> {
     /// Archives until the server turns out to be a shard.
     async fn repeat(&self) -> anyhow::Error {
         let mut known = String::new();
@@ -91,12 +89,16 @@ impl Archiver {
 
     /// Archives over one connection.
     async fn session(&self) -> Result<Infallible> {
-        let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
+        let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
         ensure!(in_time(shard_status(&mut server)).await?.is_none(), Sharded);
         let status = in_time(full_status(&mut server)).await?;
+        ensure!(
+            status.incarnation.is_some(),
+            "this instance is not a master; use its primary"
+        );
         let data_set = status.cluster_id;
         let last = keep_alive(&mut server, self.last_chunk(&data_set)).await?;
-        let backups = keep_alive(&mut server, self.backups(&data_set)).await?;
+        let backups = keep_alive(&mut server, self.upkeep.backups(&data_set)).await?;
         // After the store was read, so that only a loss explains a record that the server lacks.
         let head = in_time(head(&mut server)).await?;
         let head =
@@ -118,7 +120,7 @@ impl Archiver {
                 .map(|first| (first, last.since, last.complete_ms));
         }
         if found.is_none() {
-            self.earliest_ms.set(0);
+            self.upkeep.earliest_ms.set(0);
             let newest = backups.into_iter().rev().find_map(|one| one.base);
             let newest = newest.map(|base| (base.position, base.begun_ms.min(status.now_ms)));
             for (position, complete_ms) in
@@ -138,12 +140,12 @@ impl Archiver {
                 "the server has lost archived writes, so the archive needs a new backup"
             );
             diverged_ms = first.0.read_ms.max(lost_ms + 1);
-            self.earliest_ms.set(0);
+            self.upkeep.earliest_ms.set(0);
         }
         let incarnation = status
             .incarnation
             .and_then(|hex| u64::from_str_radix(&hex, 16).ok());
-        tracing::info!(server = self.options.endpoint.server, data_set, "archiving");
+        tracing::info!(server = %self.endpoint.server, data_set, "archiving");
         let header = Header {
             since,
             from: first.0.from.clone(),
@@ -153,11 +155,17 @@ impl Archiver {
             functions: None,
             writer: incarnation.map(|incarnation| (status.server_id, status.epoch, incarnation)),
             diverged_ms,
+            broken_ms: self.upkeep.broken_ms.get(),
         };
+        let id = keep_alive(
+            &mut server,
+            Log::new(&self.archive.store, &data_set).id(None),
+        )
+        .await?;
         tokio::select! {
             biased;
-            failed = self.write(&mut server, &data_set, header.clone(), first) => failed,
-            never = self.tend(&data_set, &header) => match never {},
+            failed = self.write(&mut server, (&data_set, &id), header.clone(), first) => failed,
+            never = self.upkeep.run((&data_set, &id), &header) => match never {},
         }
     }
 
@@ -166,29 +174,34 @@ impl Archiver {
         if let Some((_, header)) = known.filter(|(known, _)| known == data_set) {
             return Ok(Some(header));
         }
-        self.earliest_ms.set(0);
-        let Some(name) = chunks::list(&self.archive, Some(data_set)).await?.pop() else {
+        self.upkeep.earliest_ms.set(0);
+        self.upkeep.broken_ms.set(0);
+        let log = Log::new(&self.archive.store, data_set);
+        let Some(name) = log.last(u64::MAX).await? else {
             return Ok(None);
         };
-        match chunks::get(&self.archive, &name).await {
-            Err(error) if !error.is::<object_store::Error>() && !error.is::<Outage>() => {
-                tracing::warn!(%error, "the end of the archive cannot be read");
-                Ok(None)
-            }
-            chunk => Ok(Some(chunk?.0)),
+        let last = log.intact(name.clone()).await?.map(|chunk| chunk.header);
+        if last.is_none() {
+            tracing::warn!(path = %log.path(&name), "the end of the archive cannot be read");
         }
+        self.upkeep
+            .broken_ms
+            .set(last.as_ref().map_or(name.read_ms, |last| last.broken_ms));
+        Ok(last)
     }
 
     /// Writes chunks until the server or the store fails.
     async fn write(
         &self,
         server: &mut Connection,
-        data_set: &str,
+        (data_set, id): (&str, &str),
         mut header: Header,
         mut next: Read,
     ) -> Result<Infallible> {
-        let id = keep_alive(server, chunks::id(&self.archive, data_set)).await?;
-        let (mut frames, mut functions, mut due) = (Vec::new(), Vec::new(), Instant::now());
+        let log = Log::new(&self.archive.store, data_set);
+        let (mut frames, mut functions) = (Vec::new(), Vec::new());
+        // The time of the last chunk, unless the next is due at once, and the start of the period in its report.
+        let (mut stored_at, mut reported_ms, mut idle) = (None::<Instant>, 0, CHUNK_INTERVAL);
         loop {
             let Read(batch, dump, more) = next;
             frames.extend(more);
@@ -197,23 +210,35 @@ impl Archiver {
             if dump != functions {
                 header.functions = None;
                 if !dump.is_empty() {
-                    let stored = chunks::put_functions(&self.archive, data_set, &dump);
-                    header.functions = Some(keep_alive(server, stored).await?);
+                    header.functions = Some(keep_alive(server, log.put_functions(&dump)).await?);
                 }
-                (functions, due) = (dump, Instant::now());
+                (functions, stored_at, idle) = (dump, None, CHUNK_INTERVAL / 2);
             }
             if batch.is_reordered {
                 header.diverged_ms = batch.read_ms.max(header.read_ms + 1);
-                self.earliest_ms.set(0);
+                self.upkeep.earliest_ms.set(0);
                 self.put(data_set, &mut header, batch.read_ms, frames)
                     .await?;
                 bail!(
                     "a failover has changed the order of archived writes, so the archive needs a new backup"
                 );
             }
-            let is_due = Instant::now() >= due || frames.len() >= CHUNK_BYTES;
+            let has_news = self.upkeep.earliest_ms.get() != reported_ms
+                || self.upkeep.broken_ms.get() != header.broken_ms;
+            let interval = if frames.is_empty() && !has_news {
+                idle
+            } else {
+                CHUNK_INTERVAL
+            };
+            let is_due =
+                stored_at.is_none_or(|at| at.elapsed() >= interval) || frames.len() >= CHUNK_BYTES;
             if is_due {
-                due = Instant::now() + CHUNK_INTERVAL;
+                stored_at = Some(Instant::now());
+                idle = if frames.is_empty() {
+                    IDLE_INTERVAL.min(idle * 2)
+                } else {
+                    CHUNK_INTERVAL
+                };
                 let stored = self.put(
                     data_set,
                     &mut header,
@@ -221,7 +246,7 @@ impl Archiver {
                     std::mem::take(&mut frames),
                 );
                 keep_alive(server, stored).await?;
-                self.report(server, &id, &header).await?;
+                reported_ms = self.report(server, id, &header).await?;
             }
             if !batch.has_more {
                 sleep(POLL_INTERVAL).await;
@@ -251,17 +276,23 @@ impl Archiver {
         read_ms: u64,
         frames: Vec<u8>,
     ) -> Result<()> {
-        header.read_ms = read_ms.max(header.read_ms + 1);
-        chunks::put(&self.archive, data_set, header, &frames).await?;
+        let previous_ms = header.read_ms;
+        header.read_ms = read_ms.max(previous_ms + 1);
+        header.broken_ms = self.upkeep.broken_ms.get();
+        Log::new(&self.archive.store, data_set)
+            .put(previous_ms, header, &frames)
+            .await?;
         self.last
             .replace(Some((data_set.to_owned(), header.clone())));
         header.from = header.to.clone();
         Ok(())
     }
 
-    async fn report(&self, server: &mut Connection, id: &str, header: &Header) -> Result<()> {
+    /// Tells the server what is stored, and returns the start of the period that can be restored.
+    async fn report(&self, server: &mut Connection, id: &str, header: &Header) -> Result<u64> {
         // A backup counts once the log has reached its end.
-        let earliest_ms = Some(self.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
+        let earliest_ms =
+            Some(self.upkeep.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
         let progress = Progress {
             archive: id.to_owned(),
             position: header.to.clone(),
@@ -274,86 +305,9 @@ impl Archiver {
             server,
             ArchiveCommand::Stored(serde_json::to_vec(&progress)?),
         )
-        .await
-        .map(drop)
+        .await?;
+        Ok(progress.period.earliest_ms)
     }
-
-    /// Returns the backups of a data set, oldest first.
-    async fn backups(&self, data_set: &str) -> Result<Vec<Manifest>> {
-        let mut all = self.archive.list().await?.complete;
-        all.retain(|one| one.data_set == data_set);
-        Ok(all)
-    }
-
-    async fn tend(&self, data_set: &str, first: &Header) -> Infallible {
-        let mut pruned_ms = None;
-        loop {
-            let reviewed = self.review(data_set, first, &mut pruned_ms).await;
-            if let Err(error) = &reviewed {
-                let error = format!("{error:#}");
-                tracing::warn!(
-                    error,
-                    "failed to take a backup or to delete old ones, retrying"
-                );
-            }
-            sleep(reviewed.map_or(REVIEW_BACKOFF, |()| REVIEW_INTERVAL)).await;
-        }
-    }
-
-    /// Takes a backup if the log from the chunk `first` on continues none, and applies the retention. `pruned_ms` is the start of
-    /// the oldest backup at the last deletion of log.
-    async fn review(
-        &self,
-        data_set: &str,
-        first: &Header,
-        pruned_ms: &mut Option<u64>,
-    ) -> Result<()> {
-        let earliest = |all: &[Manifest]| {
-            let continued = bases(all).filter(|base| first.continues(base));
-            continued.map(|base| base.ended_ms).min().unwrap_or(0)
-        };
-        let mut all = self.backups(data_set).await?;
-        self.earliest_ms.set(earliest(&all));
-        if self.earliest_ms.get() == 0 {
-            let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
-            let backup = take(&mut server, &self.archive).await?;
-            tracing::info!(backup = backup.id, keys = backup.keys, "backup taken");
-            all = self.backups(data_set).await?;
-        }
-        if let Some((count, newest)) = self.options.keep.zip(all.last())
-            && all.len() > count.get()
-        {
-            retain(&self.archive, newest, count).await?;
-            all = self.backups(data_set).await?;
-        }
-        self.earliest_ms.set(earliest(&all));
-        let oldest_ms = bases(&all).map(|base| base.begun_ms).min();
-        if oldest_ms != *pruned_ms {
-            self.prune(data_set, &all).await?;
-            *pruned_ms = oldest_ms;
-        }
-        Ok(())
-    }
-
-    /// Deletes the chunks that none of these backups needs.
-    async fn prune(&self, data_set: &str, backups: &[Manifest]) -> Result<()> {
-        let names = chunks::list(&self.archive, Some(data_set)).await?;
-        let mut needed = None;
-        for base in bases(backups) {
-            let during = names.partition_point(|name| name.read_ms < base.begun_ms);
-            let start = chunks::start_of(&self.archive, &names, base).await?;
-            let start = start.unwrap_or(during.saturating_sub(1));
-            needed = Some(start.min(needed.unwrap_or(start)));
-        }
-        for name in names.iter().take(needed.unwrap_or(0)) {
-            self.archive.delete(&name.path()).await?;
-        }
-        Ok(())
-    }
-}
-
-fn bases(backups: &[Manifest]) -> impl Iterator<Item = &Base> {
-    backups.iter().filter_map(|one| one.base.as_ref())
 }
 
 /// Returns the time of the latest chunk or backup with records that a server at `head` lacks. A restore from before

@@ -1,28 +1,43 @@
 //! The layout of the archived log, beside the backups in a store.
 //!
 //! ```text
-//! log/<data set>/<read>-<oldest>-<SHA-256>.lz4    a chunk: its header as one line of JSON, then frames
-//! log/<data set>/<SHA-256>.functions              a reply to FUNCTION DUMP
-//! log/<data set>/id                               random text that tells this archive from one in another store
+//! log/<data set>.<day>/<read>-<oldest>-<previous>-<SHA-256>.lz4   a chunk: a header as one line of JSON, then frames
+//! log/<data set>/<read>-<oldest>-<SHA-256>.lz4                    a chunk of an earlier release
+//! log/<data set>/<SHA-256>.functions                              a reply to FUNCTION DUMP
+//! log/<data set>/id                                               random text that tells this archive from others
 //! ```
 //!
-//! `read` is the time at which the chunk ended, and `oldest` that of its oldest record, in Unix milliseconds. Objects
-//! are never changed, and there is no index. A chunk names the positions before and after its records, which is all
-//! that connects it with a backup or another chunk. So the chunks of two archivers may overlap, and a missing one shows
-//! as a gap.
+//! `read` is the time at which the chunk ended, `oldest` that of its oldest record, and `previous` that of the chunk
+//! before it, in Unix milliseconds. `day` is the first five digits of `read`, which change every 28 hours; a file
+//! system could not hold the chunks of a year in one folder.
+//!
+//! Chunks are never changed, and there is no index: names sort by time, so a listing can begin at any time. A header
+//! has the positions before and after its records, which is all that connects a chunk with a backup or another chunk.
+//! So the chunks of two archivers may overlap, and a missing one shows as a gap.
 
-use anyhow::{Context as _, Result};
-use futures::{Stream, StreamExt as _, stream};
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use anyhow::Result;
+use futures::{Stream, TryStreamExt as _, stream};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use tandem_link::backup::{Position, for_each_record};
 use tandem_merge::stamp::ms_of;
+use tandem_operator_core::system::clock::unix_ms;
 
-use super::archive::{Archive, Base, pack, unpack};
+use super::archive::{Base, Manifest};
+use super::store::{Damaged, Store, pack};
 
-const FOLDER: &str = "log";
 /// Number of chunks that are fetched at once.
 const FETCHED_MAX: usize = 8;
+const DAY_MS: u64 = 100_000_000;
+/// The greatest time that a name can hold.
+const END_MS: u64 = 9_999_999_999_999;
+/// A period whose chunks usually fit into one page of a listing.
+const NEAR_MS: u64 = 300_000;
+const REMEDY: &str = "use a time before it, or after the next backup";
 
 /// Description of a chunk.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -43,12 +58,17 @@ pub(super) struct Header {
     /// Time at which the server was last found to lack stored writes, or to have them in another order; 0 if never.
     #[serde(default)]
     pub(super) diverged_ms: u64,
+    /// Time of the last chunk that was found to be lost or damaged; 0 if none was.
+    #[serde(default)]
+    pub(super) broken_ms: u64,
 }
 
 impl Header {
     /// Whether the log from a backup up to this chunk has the server's writes, and no others.
     pub(super) fn continues(&self, base: &Base) -> bool {
-        base.position.reaches(&self.since) && base.begun_ms >= self.diverged_ms
+        base.position.reaches(&self.since)
+            && base.begun_ms >= self.diverged_ms
+            && base.begun_ms > self.broken_ms
     }
 }
 
@@ -57,167 +77,418 @@ impl Header {
 pub(super) struct Name {
     pub(super) read_ms: u64,
     pub(super) oldest_ms: u64,
-    pub(super) data_set: String,
+    /// `None` for a chunk of an earlier release.
+    previous_ms: Option<u64>,
     checksum: String,
 }
 
 impl Name {
-    fn parse(path: &Path) -> Option<Self> {
-        let data_set = path.parts().nth(1)?.as_ref().to_owned();
-        let mut fields = path.filename()?.strip_suffix(".lz4")?.splitn(3, '-');
+    fn parse(key: &str) -> Option<Self> {
+        let file = key.rsplit('/').next()?.strip_suffix(".lz4")?;
+        let (times, checksum) = file.rsplit_once('-')?;
+        let mut times = times.split('-').map(|time| time.parse().ok());
         Some(Self {
-            read_ms: fields.next()?.parse().ok()?,
-            oldest_ms: fields.next()?.parse().ok()?,
-            checksum: fields.next()?.to_owned(),
-            data_set,
+            read_ms: times.next()??,
+            oldest_ms: times.next()??,
+            previous_ms: times.next().flatten(),
+            checksum: checksum.to_owned(),
         })
     }
-
-    pub(super) fn path(&self) -> Path {
-        let file = format!(
-            "{:013}-{:013}-{}.lz4",
-            self.read_ms, self.oldest_ms, self.checksum
-        );
-        Path::from_iter([FOLDER, &self.data_set, &file])
-    }
 }
 
-/// Lists the chunks of one data set or of all, oldest first.
-pub(super) async fn list(archive: &Archive, data_set: Option<&str>) -> Result<Vec<Name>> {
-    let folder: Path = [FOLDER].into_iter().chain(data_set).collect();
-    let objects = archive.objects(&folder).await?;
-    let mut names: Vec<Name> = objects
-        .iter()
-        .filter_map(|one| Name::parse(&one.location))
-        .collect();
-    names.sort();
-    Ok(names)
+/// A chunk without its records.
+#[derive(Debug, Clone)]
+pub(super) struct Chunk {
+    pub(super) name: Name,
+    pub(super) header: Header,
 }
 
-pub(super) async fn put(
-    archive: &Archive,
-    data_set: &str,
-    header: &Header,
-    frames: &[u8],
-) -> Result<()> {
-    let mut oldest_ms = header.read_ms;
-    for_each_record(frames, |record| {
-        oldest_ms = oldest_ms.min(ms_of(record.time()));
-        Ok(())
-    })?;
-    let (checksum, packed) = pack(&[&serde_json::to_vec(header)?, &b"\n"[..], frames].concat());
-    let name = Name {
-        read_ms: header.read_ms,
-        oldest_ms,
-        data_set: data_set.to_owned(),
-        checksum,
-    };
-    archive.write(&name.path(), packed).await
+/// All chunks of a period. Unless that lasts to the end of time, another chunk follows at `end_ms`.
+#[derive(Default)]
+struct Page {
+    from_ms: u64,
+    end_ms: u64,
+    names: Vec<Name>,
 }
 
-/// Returns the header and the frames of a chunk.
-pub(super) async fn get(archive: &Archive, name: &Name) -> Result<(Header, Vec<u8>)> {
-    let path = name.path();
-    let mut bytes = read(archive, &path, &name.checksum).await?;
-    let length = bytes
-        .iter()
-        .position(|byte| *byte == b'\n')
-        .map_or(0, |at| at + 1);
-    let header = serde_json::from_slice(bytes.drain(..length).as_slice());
-    let header = header.with_context(|| format!("`{path}` needs a later release of Tandem"))?;
-    Ok((header, bytes))
+/// The archived log of one data set. It remembers its last listing, so a new one is needed to see new chunks.
+pub(super) struct Log<'s> {
+    store: &'s Store,
+    data_set: String,
+    page: RefCell<Rc<Page>>,
+    /// Time from which there are no chunks of earlier releases.
+    flat_end_ms: Cell<u64>,
 }
 
-/// Fetches chunks in order, a few in advance.
-pub(super) fn fetch(
-    archive: &Archive,
-    names: impl IntoIterator<Item = Name>,
-) -> impl Stream<Item = Result<(Name, Header, Vec<u8>)>> {
-    let one = move |name| async move {
-        let (header, frames) = get(archive, &name).await?;
-        Ok((name, header, frames))
-    };
-    stream::iter(names).map(one).buffered(FETCHED_MAX)
-}
-
-/// Returns the index of the first chunk that a backup needs, or `None` if the log begins after the backup. The index
-/// is that of the chunk in which the backup began, unless its server was lagging.
-pub(super) async fn start_of(
-    archive: &Archive,
-    names: &[Name],
-    base: &Base,
-) -> Result<Option<usize>> {
-    let during = names.partition_point(|name| name.read_ms < base.begun_ms);
-    for (at, name) in names.iter().enumerate().take(during + 1).rev() {
-        let (header, _) = get(archive, name).await?;
-        if base.position.reaches(&header.from) {
-            return Ok(Some(at));
-        }
-        if !base.position.reaches(&header.since) && name.read_ms < base.begun_ms {
-            break;
+impl<'s> Log<'s> {
+    pub(super) fn new(store: &'s Store, data_set: &str) -> Self {
+        Self {
+            store,
+            data_set: data_set.to_owned(),
+            page: RefCell::default(),
+            flat_end_ms: Cell::new(u64::MAX),
         }
     }
-    Ok(None)
-}
 
-/// Returns the id of the newest backup that the log continues. Without it, the end of the log could not be restored.
-pub(super) async fn last_continued(archive: &Archive, data_set: &str) -> Result<Option<String>> {
-    let names = list(archive, Some(data_set)).await?;
-    let Some(last) = names.last() else {
-        return Ok(None);
-    };
-    let complete_ms = get(archive, last).await?.0.complete_ms;
-    for backup in archive.list().await?.complete.into_iter().rev() {
-        if let Some(base) = &backup.base
-            && backup.data_set == data_set
-            && base.ended_ms <= complete_ms
-            && start_of(archive, &names, base).await?.is_some()
-        {
-            return Ok(Some(backup.id));
+    /// Returns the logs of all data sets.
+    pub(super) async fn all(store: &'s Store) -> Result<Vec<Self>> {
+        let folders = store.folders("log/").await?;
+        let sets: BTreeSet<&str> = folders
+            .iter()
+            .filter_map(|name| name.split('.').next())
+            .collect();
+        Ok(sets.into_iter().map(|set| Self::new(store, set)).collect())
+    }
+
+    fn key(&self, name: &Name) -> String {
+        let Name {
+            read_ms,
+            oldest_ms,
+            checksum,
+            ..
+        } = name;
+        let start = self.start_of_key(*read_ms, name.previous_ms.is_none());
+        let previous = name.previous_ms.map(|ms| format!("{ms:013}-"));
+        format!(
+            "{start}-{oldest_ms:013}-{}{checksum}.lz4",
+            previous.unwrap_or_default()
+        )
+    }
+
+    fn start_of_key(&self, read_ms: u64, is_flat: bool) -> String {
+        if is_flat {
+            format!("log/{}/{read_ms:013}", self.data_set)
+        } else {
+            format!(
+                "log/{}.{:05}/{read_ms:013}",
+                self.data_set,
+                read_ms / DAY_MS
+            )
         }
     }
-    Ok(None)
-}
 
-/// Returns the id of the archive of a data set, and creates it at first.
-pub(super) async fn id(archive: &Archive, data_set: &str) -> Result<String> {
-    let path = Path::from_iter([FOLDER, data_set, "id"]);
-    if let Some(stored) = archive.read(&path).await? {
-        return Ok(String::from_utf8_lossy(&stored).into_owned());
+    pub(super) fn path(&self, name: &Name) -> Path {
+        self.key(name).into()
     }
-    let id = format!("{:016x}", getrandom::u64().map_err(anyhow::Error::msg)?);
-    archive.write(&path, id.clone().into()).await?;
-    Ok(id)
+
+    /// Returns a page that covers this time.
+    async fn page(&self, from_ms: u64) -> Result<Rc<Page>> {
+        let (known, from_ms) = (Rc::clone(&self.page.borrow()), from_ms.min(END_MS));
+        if (known.from_ms..known.end_ms).contains(&from_ms) {
+            return Ok(known);
+        }
+        let mut page = Page {
+            from_ms,
+            end_ms: u64::MAX,
+            names: Vec::new(),
+        };
+        for is_flat in [true, false] {
+            let prefix = format!("log/{}{}", self.data_set, if is_flat { '/' } else { '.' });
+            let (mut after, mut last_ms) = (self.start_of_key(from_ms, is_flat), None);
+            let mut has_more = !is_flat || from_ms < self.flat_end_ms.get();
+            while has_more && last_ms <= Some(from_ms) {
+                let mut keys;
+                (keys, has_more) = self.store.page(&prefix, &after).await?;
+                for name in keys
+                    .iter()
+                    .filter_map(|key| Name::parse(key).filter(|name| self.key(name) == *key))
+                {
+                    last_ms = Some(name.read_ms);
+                    page.names.push(name);
+                }
+                after = keys.pop().unwrap_or(after);
+            }
+            if has_more {
+                page.end_ms = page.end_ms.min(last_ms.unwrap_or(u64::MAX));
+            } else if is_flat {
+                self.flat_end_ms
+                    .update(|known| known.min(last_ms.map_or(from_ms, |ms| ms + 1)));
+            }
+        }
+        page.names.retain(|name| name.read_ms < page.end_ms);
+        page.names.sort();
+        let page = Rc::new(page);
+        self.page.replace(Rc::clone(&page));
+        Ok(page)
+    }
+
+    /// Lists the chunks from a time on, a page at a time.
+    pub(super) fn names(&self, from_ms: u64) -> impl Stream<Item = Result<Name>> {
+        let pages = stream::try_unfold(from_ms, move |from_ms| async move {
+            if from_ms > END_MS {
+                return anyhow::Ok(None);
+            }
+            let page = self.page(from_ms).await?;
+            let (first, end_ms) = (
+                page.names.partition_point(|name| name.read_ms < from_ms),
+                page.end_ms,
+            );
+            let names = (first..page.names.len()).map(move |at| Ok(page.names[at].clone()));
+            Ok(Some((stream::iter(names), end_ms)))
+        });
+        pages.try_flatten()
+    }
+
+    /// Returns the first chunk from a time on.
+    pub(super) async fn first(&self, from_ms: u64) -> Result<Option<Name>> {
+        Box::pin(self.names(from_ms)).try_next().await
+    }
+
+    /// Returns the last chunk before a time. It looks near that time, then at the start, and then by bisection.
+    pub(super) async fn last(&self, before_ms: u64) -> Result<Option<Name>> {
+        let (mut low, mut high) = (0, before_ms.min(END_MS));
+        let mut probe = high.min(unix_ms()).saturating_sub(NEAR_MS) / NEAR_MS * NEAR_MS;
+        while low < high {
+            let page = self.page(probe).await?;
+            if page.end_ms < high {
+                low = page.end_ms;
+            } else if let Some(name) = page.names.iter().rfind(|name| name.read_ms < high) {
+                return Ok(Some(name.clone()));
+            } else {
+                high = page.from_ms;
+            }
+            probe = if low == 0 { 0 } else { low.midpoint(high) };
+        }
+        Ok(None)
+    }
+
+    /// Returns the last chunk before a time that is not damaged.
+    pub(super) async fn last_intact(&self, mut before_ms: u64) -> Result<Option<Chunk>> {
+        while let Some(name) = self.last(before_ms).await? {
+            before_ms = name.read_ms;
+            if let Some(chunk) = self.intact(name).await? {
+                return Ok(Some(chunk));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the first chunk from a time on for which a condition holds. It must hold for `last`, and for all chunks
+    /// after the first. This is a bisection, so its cost hardly grows with the length of the log.
+    pub(super) async fn search(
+        &self,
+        from_ms: u64,
+        last: &Chunk,
+        holds: impl Fn(&Header) -> bool,
+    ) -> Result<Chunk> {
+        let (mut low, mut high, mut best) = (from_ms, last.name.read_ms, last.clone());
+        while low < high {
+            let (middle, mut found) = (low.midpoint(high), None);
+            // The last steps then share one listing.
+            self.page(middle / NEAR_MS * NEAR_MS).await?;
+            let mut names = Box::pin(self.names(middle));
+            while found.is_none()
+                && let Some(name) = names.try_next().await?.filter(|name| name.read_ms < high)
+            {
+                found = self.intact(name).await?;
+            }
+            match found {
+                Some(chunk) if !holds(&chunk.header) => low = chunk.name.read_ms + 1,
+                found => (high, best) = (middle, found.unwrap_or(best)),
+            }
+        }
+        Ok(best)
+    }
+
+    /// Returns the time of the last chunk from `needed_ms` on that one of these names, which are in order, says should
+    /// exist and that does not.
+    pub(super) async fn last_lost(&self, names: &[Name], needed_ms: u64) -> Result<Option<u64>> {
+        let expected: BTreeSet<u64> = names.iter().filter_map(|name| name.previous_ms).collect();
+        for &ms in expected.range(needed_ms..).rev() {
+            // A chunk of another archiver may have arrived after its page was listed.
+            if names
+                .binary_search_by_key(&ms, |name| name.read_ms)
+                .is_err()
+                && Self::new(self.store, &self.data_set)
+                    .first(ms)
+                    .await?
+                    .is_none_or(|name| name.read_ms != ms)
+            {
+                return Ok(Some(ms));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores a chunk that follows the one at `previous_ms`.
+    pub(super) async fn put(&self, previous_ms: u64, header: &Header, frames: &[u8]) -> Result<()> {
+        let mut oldest_ms = header.read_ms;
+        for_each_record(frames, |record| {
+            oldest_ms = oldest_ms.min(ms_of(record.time()));
+            Ok(())
+        })?;
+        let (checksum, packed) = pack(&[&serde_json::to_vec(header)?, &b"\n"[..], frames].concat());
+        let name = Name {
+            read_ms: header.read_ms,
+            oldest_ms,
+            previous_ms: Some(previous_ms),
+            checksum,
+        };
+        self.store.write(&self.path(&name), packed).await
+    }
+
+    /// Returns a chunk and its frames.
+    pub(super) async fn get(&self, name: Name) -> Result<(Chunk, Vec<u8>)> {
+        let path = self.path(&name);
+        let mut bytes = self
+            .store
+            .unpack(path.clone(), &name.checksum, REMEDY)
+            .await?;
+        let length = bytes
+            .iter()
+            .position(|byte| *byte == b'\n')
+            .map_or(0, |at| at + 1);
+        let header = serde_json::from_slice(bytes.drain(..length).as_slice()).ok();
+        let (state, remedy) = ("of a later release", "upgrade Tandem");
+        Ok((
+            Chunk {
+                name,
+                header: header.ok_or(Damaged {
+                    path,
+                    state,
+                    remedy,
+                })?,
+            },
+            bytes,
+        ))
+    }
+
+    /// Returns a chunk, unless it is missing or damaged.
+    pub(super) async fn intact(&self, name: Name) -> Result<Option<Chunk>> {
+        match self.get(name).await {
+            Err(error) if error.is::<Damaged>() => Ok(None),
+            found => Ok(Some(found?.0)),
+        }
+    }
+
+    /// Fetches chunks in order, a few in advance.
+    pub(super) fn fetch(
+        &self,
+        names: impl Stream<Item = Result<Name>>,
+    ) -> impl Stream<Item = Result<(Chunk, Vec<u8>)>> {
+        names
+            .map_ok(|name| self.get(name))
+            .try_buffered(FETCHED_MAX)
+    }
+
+    /// Returns the first chunk that a backup needs, or `None` if the log begins after the backup. It is the chunk in
+    /// which the backup began, unless its server was lagging.
+    pub(super) async fn start_of(&self, base: &Base) -> Result<Option<Chunk>> {
+        let during = self.first(base.begun_ms).await?;
+        let mut before_ms = during.map_or(base.begun_ms, |name| name.read_ms + 1);
+        while let Some(chunk) = self.last_intact(before_ms).await? {
+            before_ms = chunk.name.read_ms;
+            if base.position.reaches(&chunk.header.from) {
+                return Ok(Some(chunk));
+            }
+            if !base.position.reaches(&chunk.header.since) && before_ms < base.begun_ms {
+                break;
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the id of the newest of these backups that the log continues. Without it, the end of the log could not
+    /// be restored.
+    pub(super) async fn last_continued(&self, backups: &[Manifest]) -> Result<Option<String>> {
+        let Some(last) = self.last_intact(u64::MAX).await? else {
+            return Ok(None);
+        };
+        for backup in backups.iter().rev() {
+            if let Some(base) = &backup.base
+                && base.ended_ms <= last.header.complete_ms
+                && self.start_of(base).await?.is_some()
+            {
+                return Ok(Some(backup.id.clone()));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the id of the archive. If the store has none, it gets `known` or a new one.
+    pub(super) async fn id(&self, known: Option<&str>) -> Result<String> {
+        let path = Path::from_iter(["log", &self.data_set, "id"]);
+        if let Some(stored) = self.store.read(&path).await? {
+            return Ok(String::from_utf8_lossy(&stored).into_owned());
+        }
+        let random = getrandom::u64().map_err(anyhow::Error::msg)?;
+        let id = known.map_or_else(|| format!("{random:016x}"), str::to_owned);
+        self.store.write(&path, id.clone().into()).await?;
+        Ok(id)
+    }
+
+    fn functions_path(&self, checksum: &str) -> Path {
+        Path::from_iter(["log", &self.data_set, &format!("{checksum}.functions")])
+    }
+
+    /// Stores functions and returns their checksum.
+    pub(super) async fn put_functions(&self, dump: &[u8]) -> Result<String> {
+        let (checksum, packed) = pack(dump);
+        self.store
+            .write(&self.functions_path(&checksum), packed)
+            .await?;
+        Ok(checksum)
+    }
+
+    pub(super) async fn get_functions(&self, checksum: &str) -> Result<Vec<u8>> {
+        self.store
+            .unpack(self.functions_path(checksum), checksum, REMEDY)
+            .await
+    }
 }
 
-fn functions_path(data_set: &str, checksum: &str) -> Path {
-    Path::from_iter([FOLDER, data_set, &format!("{checksum}.functions")])
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-/// Stores functions and returns their checksum.
-pub(super) async fn put_functions(
-    archive: &Archive,
-    data_set: &str,
-    dump: &[u8],
-) -> Result<String> {
-    let (checksum, packed) = pack(dump);
-    archive
-        .write(&functions_path(data_set, &checksum), packed)
-        .await?;
-    Ok(checksum)
-}
-
-pub(super) async fn get_functions(
-    archive: &Archive,
-    data_set: &str,
-    checksum: &str,
-) -> Result<Vec<u8>> {
-    read(archive, &functions_path(data_set, checksum), checksum).await
-}
-
-async fn read(archive: &Archive, path: &Path, checksum: &str) -> Result<Vec<u8>> {
-    const REMEDY: &str = "use a time before it, or after the next backup";
-    let packed = archive.read(path).await?;
-    let packed = packed.with_context(|| format!("`{path}` is missing; {REMEDY}"))?;
-    unpack(&packed, checksum).with_context(|| format!("`{path}` is damaged; {REMEDY}"))
+    #[tokio::test]
+    async fn both_layouts_are_found_by_time_across_pages_and_folders() {
+        let directory = tempfile::tempdir().unwrap();
+        let store = Store::directory(directory.path()).unwrap();
+        let log = || Log::new(&store, "set");
+        let time = |at: u64| 1_700_000_000_000 + at / 2 * 30_000;
+        // Two archivers write in the same milliseconds. One is upgraded later than the other.
+        let name = |at: u64| Name {
+            read_ms: time(at),
+            oldest_ms: time(at),
+            previous_ms: (at > 11_000 + at % 2 * 2_000).then(|| time(at - 2)),
+            checksum: format!("{}", at % 2),
+        };
+        let mut names: Vec<Name> = (0..24_000).map(name).collect();
+        names.retain(|name| name.read_ms != time(20_000));
+        names.sort();
+        for name in &names {
+            let path = directory.path().join(log().key(name));
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "").unwrap();
+        }
+        log().id(None).await.unwrap();
+        assert_eq!(log().names(0).try_collect::<Vec<_>>().await.unwrap(), names);
+        for ms in [
+            0,
+            time(0),
+            time(10_001),
+            time(12_000) + 1,
+            time(20_000),
+            u64::MAX,
+        ] {
+            let at = names.partition_point(|name| name.read_ms < ms);
+            assert_eq!(
+                log().first(ms).await.unwrap().as_ref(),
+                names.get(at),
+                "{ms}"
+            );
+            assert_eq!(
+                log().last(ms).await.unwrap().as_ref(),
+                names[..at].last(),
+                "{ms}"
+            );
+        }
+        for (needed_ms, lost) in [(0, Some(time(20_000))), (time(20_000) + 1, None)] {
+            assert_eq!(
+                log().last_lost(&names[15_000..], needed_ms).await.unwrap(),
+                lost
+            );
+        }
+    }
 }

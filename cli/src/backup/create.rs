@@ -1,23 +1,21 @@
-//! `tandem backup`.
+//! Takes a backup of a server, and deletes old ones.
 
 use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
-use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::Head;
 use tandem_operator_core::instance_client::{
     BULK_TIMEOUT, Connection, Endpoint, Failure, call_for_bytes, full_status,
 };
-use tandem_operator_core::view;
+use tandem_operator_core::view::Progress;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
+use super::chunks::Log;
 use super::location::Location;
 use super::transfer::{has_functions, save};
-use super::{chunks, sharded};
-use crate::cluster::Cluster;
 
 /// A server, and the store to which it is saved.
 #[derive(Debug, clap::Args)]
@@ -31,50 +29,18 @@ pub(crate) struct SaveOptions {
     pub(super) keep: Option<NonZeroUsize>,
 }
 
-#[derive(Debug, clap::Args)]
-pub(crate) struct BackupOptions {
-    #[command(flatten)]
-    options: SaveOptions,
-    /// List the backups instead of taking one
-    #[arg(long, conflicts_with = "keep")]
-    list: bool,
-}
-
-pub(crate) async fn run(BackupOptions { options, list }: BackupOptions) -> Result<()> {
-    if list {
-        let listing = options.store.open()?.list().await?;
-        show(&listing.complete);
-        ensure!(
-            !listing.is_partial,
-            "the list is incomplete; see the warnings above"
-        );
-        return Ok(());
-    }
-    let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
-    let cluster = Cluster::of(&mut server, &options.endpoint, PASSWORD_VARIABLE).await?;
-    options.store.create()?;
-    let archive = options.store.open()?;
-    let backup = match cluster {
-        Some(mut cluster) => sharded::take(&mut cluster, &archive).await?,
-        None => take(&mut server, &archive).await?,
-    };
-    show(std::slice::from_ref(&backup));
-    match options.keep {
-        Some(count) => retain(&archive, &backup, count)
-            .await
-            .context("the backup is complete, but older ones were not deleted"),
-        None => Ok(()),
-    }
-}
-
 /// Deletes the backups before the last `count`, except one that the archived log needs.
 pub(super) async fn retain(
     archive: &Archive,
     newest: &Manifest,
     count: NonZeroUsize,
 ) -> Result<()> {
-    let needed = chunks::last_continued(archive, &newest.data_set).await?;
-    archive.retain(newest, count.get(), needed.as_deref()).await
+    let log = Log::new(&archive.store, &newest.data_set);
+    archive
+        .retain(newest, count.get(), async |all| {
+            log.last_continued(all).await
+        })
+        .await
 }
 
 /// Takes a complete backup.
@@ -82,14 +48,21 @@ pub(super) async fn take(server: &mut Connection, archive: &Archive) -> Result<M
     let begun = head(server).await?;
     let status = full_status(server).await?;
     let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
-    for database in status
-        .databases
-        .iter()
-        .filter(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty())
-    {
-        save(server, archive, &mut backup, database)
-            .await
-            .with_context(|| format!("failed to back up database {}", database.database))?;
+    let mut databases = status.databases;
+    databases.retain(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty());
+    let progress = Progress::new("backing up", databases.iter().map(|one| one.keys).sum());
+    for database in &databases {
+        let before = backup.keys as f64;
+        let report = |share: f64| progress.set(before + share * database.keys as f64);
+        save(
+            server,
+            archive,
+            &mut backup,
+            database,
+            progress.is_shown().then_some(&report),
+        )
+        .await
+        .with_context(|| format!("failed to back up database {}", database.database))?;
     }
     ensure!(
         !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
@@ -118,22 +91,5 @@ pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
         reply => Ok(Some(serde_json::from_slice(
             reply?.as_bytes().unwrap_or_default(),
         )?)),
-    }
-}
-
-fn show(backups: &[Manifest]) {
-    view::put(&format!(
-        "{:<25} {:>12} {:>14}  DATA SET\n",
-        "BACKUP", "KEYS", "BYTES"
-    ));
-    for Manifest {
-        id,
-        keys,
-        bytes,
-        data_set,
-        ..
-    } in backups
-    {
-        view::put(&format!("{id:<25} {keys:>12} {bytes:>14}  {data_set}\n"));
     }
 }

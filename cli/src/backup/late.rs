@@ -1,18 +1,25 @@
-//! Proves that the log after a moment lacks no write from before it.
+//! Finds the writes from before a moment in the log after it, and proves that none is lacking.
 //!
 //! Records of another master or of a failed primary can arrive at any later time. Those of one writer arrive in order,
 //! and their times ascend. So a restore has all of them if the archive has the writer's next record, or knows of none.
-//! A binary search finds that record, so the cost does not grow with the length of the log.
+//! A bisection finds that record, so the log between is not even listed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::pin;
 
 use anyhow::{Result, ensure};
+use futures::TryStreamExt as _;
 use tandem_link::backup::{Logged, Position};
-use tandem_merge::Origin;
+use tandem_merge::stamp::stamp_of_ms;
+use tandem_merge::{Origin, Stamp};
 
-use super::archive::Archive;
-use super::chunks::{self, Header, Name};
+use super::chunks::{Chunk, Header, Log, Name};
 use super::time::time_at;
+
+/// Period whose names are read around the arrival of a writer's next record.
+const WINDOW_MS: u64 = 1_200_000;
+/// The part of it before that arrival, for an archiver that was ahead of another.
+const OVERLAP_MS: u64 = 60_000;
 
 /// For each database and writer, the sequence up to which a restore has found all records.
 pub(super) struct Found(BTreeMap<(u32, Origin), u64>);
@@ -27,43 +34,118 @@ impl Found {
         let high = self.0.entry((record.database, record.writer)).or_default();
         *high += u64::from(record.header.sequence == *high + 1);
     }
+}
 
-    /// Fails if a gap in `names` can hold writes from before the moment. `moment` is the chunk that completes it.
+/// The log after a moment. Records after a swap of databases are not restored.
+pub(super) struct Later<'l> {
+    log: &'l Log<'l>,
+    /// The chunk that completes the moment.
+    moment: Chunk,
+    /// The last chunk before any swap.
+    end: Chunk,
+    /// The time of the swap, and the end of the log.
+    swap: Option<(u64, Position)>,
+}
+
+impl<'l> Later<'l> {
+    pub(super) async fn new(log: &'l Log<'l>, moment: Chunk) -> Result<Self> {
+        let is_swapped = |header: &Header| header.to.numbering != moment.header.to.numbering;
+        let (mut end, mut swap) = (log.last_intact(u64::MAX).await?, None);
+        if let Some(last) = end.take_if(|last| is_swapped(&last.header)) {
+            let swap_ms = log
+                .search(moment.name.read_ms, &last, is_swapped)
+                .await?
+                .name
+                .read_ms;
+            (end, swap) = (
+                log.last_intact(swap_ms).await?,
+                Some((swap_ms, last.header.to)),
+            );
+        }
+        Ok(Self {
+            log,
+            end: end.unwrap_or_else(|| moment.clone()),
+            moment,
+            swap,
+        })
+    }
+
+    /// Returns the later chunks with records from before `until`.
+    pub(super) async fn chunks(&self, until: Stamp) -> Result<Vec<Name>> {
+        let (mut late, mut done) = (Vec::new(), BTreeSet::new());
+        let (mut from_ms, mut reached) = (self.moment.name.read_ms, self.moment.header.to.clone());
+        loop {
+            let (end_ms, count) = (from_ms + WINDOW_MS, late.len());
+            let mut names = pin!(self.log.names(from_ms));
+            while let Some(name) = names.try_next().await?.filter(|name| name.read_ms < end_ms) {
+                if name > self.moment.name
+                    && name <= self.end.name
+                    && stamp_of_ms(name.oldest_ms) < until
+                {
+                    late.push(name);
+                }
+            }
+            if self.end.name.read_ms < end_ms {
+                return Ok(late);
+            }
+            if let Some(name) = late[count..].last() {
+                reached.join(&self.log.get(name.clone()).await?.0.header.to);
+            }
+            // A writer that has gone on after the last late chunk has passed the moment.
+            if let Some(last) = self.log.last_intact(end_ms).await? {
+                done.extend(ahead(&last.header.to, &reached));
+                reached.join(&last.header.to);
+            }
+            let is_awaited = |key: (u32, Origin)| {
+                !done.contains(&key) && can_be_late(key.1, &self.moment.header)
+            };
+            let has_next = |header: &Header| ahead(&header.to, &reached).any(is_awaited);
+            if !has_next(&self.end.header) {
+                return Ok(late);
+            }
+            let next = self.log.search(end_ms, &self.end, has_next).await?;
+            from_ms = end_ms.max(next.name.read_ms.saturating_sub(OVERLAP_MS));
+        }
+    }
+
+    /// Fails if a gap from `start_ms` on can hold writes from before the moment.
     pub(super) async fn check(
         &self,
-        archive: &Archive,
-        names: &[Name],
-        moment: &Header,
+        start_ms: u64,
+        found: &Found,
         is_selected: impl Fn(u32) -> bool,
     ) -> Result<()> {
-        let is_swapped = |header: &Header| header.to.numbering != moment.to.numbering;
-        let (names, swapped) = names.split_at(first(archive, names, is_swapped).await?);
-        let Some(last) = names.last() else {
-            return Ok(());
-        };
-        let end = chunks::get(archive, last).await?.0;
-        for ((database, writer), high) in rows(&end.to) {
-            let found = self.0.get(&(database, writer)).copied().unwrap_or(0);
+        let (moment, end) = (&self.moment.header, &self.end.header.to);
+        for ((database, writer), high) in rows(end) {
+            let found = found.0.get(&(database, writer)).copied().unwrap_or(0);
             if found < high && is_selected(database) && can_be_late(writer, moment) {
                 let has_next = |at: &Position| at.frontier(database).high(&writer) > found;
-                let at = first(archive, names, |header| has_next(&header.to)).await?;
-                let next = chunks::get(archive, names.get(at).unwrap_or(last)).await?.0;
-                ensure!(!has_next(&next.from), gap(next.read_ms, writer));
+                let next = self
+                    .log
+                    .search(start_ms, &self.end, |header| has_next(&header.to))
+                    .await?;
+                ensure!(!has_next(&next.header.from), gap(next.name.read_ms, writer));
             }
         }
-        // Records after a swap are not restored.
-        if let Some(last) = swapped.last() {
-            let after = chunks::get(archive, last).await?.0.to;
-            for ((_, writer), _) in rows(&after) {
-                let has_more = count(&after, writer) > count(&end.to, writer);
+        if let Some((swap_ms, after)) = &self.swap {
+            for ((_, writer), _) in rows(after) {
+                let has_more = count(after, writer) > count(end, writer);
                 ensure!(
                     !has_more || !can_be_late(writer, moment),
-                    gap(swapped[0].read_ms, writer)
+                    gap(*swap_ms, writer)
                 );
             }
         }
         Ok(())
     }
+}
+
+/// Iterates over the databases and writers of which `position` has more records than `other`.
+fn ahead(position: &Position, other: &Position) -> impl Iterator<Item = (u32, Origin)> {
+    let is_ahead = |((database, writer), high): &((u32, Origin), u64)| {
+        *high > other.frontier(*database).high(writer)
+    };
+    rows(position).filter(is_ahead).map(|(key, _)| key)
 }
 
 /// Whether a writer is neither the server that was archived at the moment, nor one of its successors.
@@ -93,22 +175,4 @@ fn rows(position: &Position) -> impl Iterator<Item = ((u32, Origin), u64)> {
 fn count(position: &Position, writer: Origin) -> u64 {
     let frontiers = position.databases.values();
     frontiers.map(|frontier| frontier.high(&writer)).sum()
-}
-
-/// Returns the index of the chunk from which a condition holds.
-async fn first(
-    archive: &Archive,
-    names: &[Name],
-    holds: impl Fn(&Header) -> bool,
-) -> Result<usize> {
-    let (mut low, mut high) = (0, names.len());
-    while low < high {
-        let middle = low.midpoint(high);
-        if holds(&chunks::get(archive, &names[middle]).await?.0) {
-            high = middle;
-        } else {
-            low = middle + 1;
-        }
-    }
-    Ok(low)
 }

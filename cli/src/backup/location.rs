@@ -1,24 +1,27 @@
 //! Opens the store that a path or URL names.
 
+use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
-use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
-use object_store::local::LocalFileSystem;
-use object_store::prefix::PrefixStore;
+use anyhow::{Context as _, Result, bail, ensure};
+use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum};
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::{Certificate, ClientOptions, RetryConfig};
 use rustix::fs::Mode;
 use rustix::process::umask;
 
 use super::archive::Archive;
 use super::retry::Retry;
+use super::store::Store;
 
 /// A store as the command line names it.
 #[derive(Debug, clap::Args)]
 pub(super) struct Location {
     #[arg(
         env = "TANDEM_STORE",
-        help = "Directory, or s3://BUCKET/PATH with the usual AWS_ variables"
+        help = "Directory, s3://BUCKET/PATH, gs://BUCKET/PATH or az://CONTAINER/PATH. The usual AWS_, GOOGLE_ or \
+                AZURE_ variables apply"
     )]
     store: String,
     /// Time for which a request to an object store is retried
@@ -44,18 +47,75 @@ impl Location {
 
     pub(super) fn open(&self) -> Result<Archive> {
         let Some((scheme, rest)) = self.store.split_once("://") else {
-            let store = LocalFileSystem::new_with_prefix(&self.store)?;
-            let store = store.with_fsync(true).with_automatic_cleanup(true);
-            return Ok(Archive::new(store, None));
+            return Ok(Archive::new(Store::directory(self.store.as_ref())?));
         };
-        ensure!(
-            scheme == "s3",
-            "`{scheme}` is not supported; give a directory or s3://BUCKET/PATH"
-        );
         let (bucket, path) = rest.split_once('/').unwrap_or((rest, ""));
-        let store = PrefixStore::new(s3()?.with_bucket_name(bucket).build()?, path);
         let retry = Retry::new(Duration::from_secs(self.retry_seconds));
-        Ok(Archive::new(store, Some(retry)))
+        // `Retry` applies the timeouts and the long backoff.
+        let mut options = ClientOptions::new().with_timeout_disabled();
+        let quick = RetryConfig {
+            max_retries: 2,
+            ..RetryConfig::default()
+        };
+        // The image has no certificates of its own.
+        for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
+            options = options.with_root_certificate(Certificate::from_der(root)?);
+        }
+        Ok(Archive::new(match scheme {
+            "s3" => {
+                // Google's S3 has no `DeleteObjects`.
+                let builder = AmazonS3Builder::new()
+                    .with_client_options(options)
+                    .with_disable_bulk_delete(true);
+                let builder = configure(builder, "AWS_", AmazonS3Builder::with_config)?;
+                let builder = builder.with_retry(quick).with_bucket_name(bucket);
+                // Object Lock demands a checksum, and some other stores refuse one.
+                let clients = if builder
+                    .get_config_value(&AmazonS3ConfigKey::Checksum)
+                    .is_some()
+                {
+                    (builder.build()?, None)
+                } else {
+                    (
+                        builder
+                            .clone()
+                            .with_checksum_algorithm(Checksum::SHA256)
+                            .build()?,
+                        Some(builder.build()?),
+                    )
+                };
+                Store::bucket(clients, path, retry)
+            }
+            "gs" => {
+                let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+                let builder =
+                    configure(builder, "GOOGLE_", GoogleCloudStorageBuilder::with_config)?;
+                Store::bucket(
+                    (
+                        builder.with_retry(quick).with_bucket_name(bucket).build()?,
+                        None,
+                    ),
+                    path,
+                    retry,
+                )
+            }
+            "az" => {
+                let builder = MicrosoftAzureBuilder::new().with_client_options(options);
+                let builder = configure(builder, "AZURE_", MicrosoftAzureBuilder::with_config)?;
+                Store::bucket(
+                    (
+                        builder
+                            .with_retry(quick)
+                            .with_container_name(bucket)
+                            .build()?,
+                        None,
+                    ),
+                    path,
+                    retry,
+                )
+            }
+            _ => bail!("`{scheme}` is not supported; give a directory, or a URL with s3, gs or az"),
+        }))
     }
 }
 
@@ -65,41 +125,27 @@ fn variable(name: &str) -> Option<String> {
     Some(value.trim().to_owned()).filter(|value| !value.is_empty())
 }
 
-fn s3() -> Result<AmazonS3Builder> {
-    let allows_http = variable("AWS_ALLOW_HTTP").is_some_and(|value| value == "true");
-    // Google Cloud Storage has no `DeleteObjects`.
-    let mut builder = AmazonS3Builder::new().with_disable_bulk_delete(true);
+/// Applies the variables with a prefix to a builder.
+fn configure<B, K: FromStr>(mut builder: B, prefix: &str, set: fn(B, K, String) -> B) -> Result<B> {
+    let allows_http = variable(&format!("{prefix}ALLOW_HTTP")).is_some_and(|value| value == "true");
     let names = std::env::vars_os().filter_map(|(name, _)| name.into_string().ok());
-    for name in names.filter(|name| name.starts_with("AWS_")) {
+    for name in names.filter(|name| name.starts_with(prefix)) {
         let (Ok(key), Some(value)) = (name.to_lowercase().parse(), variable(&name)) else {
             continue;
         };
-        if matches!(
-            key,
-            AmazonS3ConfigKey::Endpoint | AmazonS3ConfigKey::S3Endpoint
-        ) {
+        if let "ENDPOINT" | "ENDPOINT_URL" | "ENDPOINT_URL_S3" | "STORAGE_ENDPOINT" | "BASE_URL" =
+            &name[prefix.len()..]
+        {
             let url = reqwest::Url::parse(&value).ok();
             let url = url.filter(|url| matches!(url.scheme(), "http" | "https"));
             let url =
                 url.with_context(|| format!("{name} is not a URL; use https://HOST[:PORT]"))?;
             ensure!(
                 allows_http || url.scheme() == "https",
-                "{name} has no TLS; use https, or set AWS_ALLOW_HTTP=true"
+                "{name} has no TLS; use https, or set {prefix}ALLOW_HTTP=true"
             );
         }
-        builder = builder.with_config(key, value);
+        builder = set(builder, key, value);
     }
-    // `Retry` applies the timeouts and the long backoff.
-    let mut options = ClientOptions::new()
-        .with_timeout_disabled()
-        .with_allow_http(allows_http);
-    let retry = RetryConfig {
-        max_retries: 2,
-        ..RetryConfig::default()
-    };
-    // The image has no certificates of its own.
-    for root in webpki_root_certs::TLS_SERVER_ROOT_CERTS {
-        options = options.with_root_certificate(Certificate::from_der(root)?);
-    }
-    Ok(builder.with_client_options(options).with_retry(retry))
+    Ok(builder)
 }

@@ -4,14 +4,15 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::TryStreamExt as _;
+use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use jiff::Timestamp;
 use tandem_link::backup::{BackupError, Logged, for_each_record};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score};
 use tandem_operator_core::view;
 
-use super::chunks;
+use super::chunks::Log;
+use super::late::Later;
 use super::location::Location;
 use super::time::{stamp_at, time_at, time_of};
 
@@ -42,25 +43,45 @@ pub(crate) struct LogOptions {
 
 pub(crate) async fn run(options: LogOptions) -> Result<()> {
     let archive = options.store.open()?;
-    let mut names = chunks::list(&archive, None).await?;
+    let mut logs = Vec::new();
+    for log in Log::all(&archive.store).await? {
+        logs.extend(log.first(0).await?.map(|first| (first, log)));
+    }
     ensure!(
-        !names.is_empty(),
+        !logs.is_empty(),
         "the store has no archived log; `tandem archive` writes it"
     );
-    let period = options.from.map_or(0, stamp_at)..options.until.map_or(NEVER, stamp_at);
-    names.retain(|name| {
-        stamp_of_ms(name.read_ms + LEAD_MS) >= period.start
-            && stamp_of_ms(name.oldest_ms) < period.end
-    });
+    logs.sort_by_key(|(first, _)| first.read_ms);
     view::put(&format!(
         "{:<30} {:<14} {:>3}  EFFECTS\n",
         "TIME", "WRITER", "DB"
     ));
+    for (_, log) in &logs {
+        list(log, &options).await?;
+    }
+    Ok(())
+}
+
+async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
+    let period = options.from.map_or(0, stamp_at)..options.until.map_or(NEVER, stamp_at);
+    let (mut last, mut late) = (None, Vec::new());
+    if options.until.is_some()
+        && let Some(name) = log.first(ms_of(period.end)).await?
+    {
+        late = Later::new(log, log.get(name.clone()).await?.0)
+            .await?
+            .chunks(period.end)
+            .await?;
+        last = Some(name);
+    }
+    let names = log.names(ms_of(period.start).saturating_sub(LEAD_MS));
+    let names =
+        names.try_take_while(|name| future::ok(last.as_ref().is_none_or(|last| name <= last)));
     // The last listed sequence of each writer, because chunks may overlap.
-    let mut listed = BTreeMap::new();
-    let mut functions = BTreeMap::new();
-    let mut all = pin!(chunks::fetch(&archive, names));
-    while let Some((name, header, frames)) = all.try_next().await? {
+    let (mut listed, mut functions) = (BTreeMap::new(), None);
+    let mut all = pin!(log.fetch(names.chain(stream::iter(late).map(Ok))));
+    while let Some((chunk, frames)) = all.try_next().await? {
+        let header = chunk.header;
         let mut lines = Vec::new();
         let read = for_each_record(&frames, |record| {
             let last = listed.entry((header.from.numbering, record.database, record.writer));
@@ -68,14 +89,14 @@ pub(crate) async fn run(options: LogOptions) -> Result<()> {
             if record.header.sequence > *last {
                 *last = record.header.sequence;
                 if period.contains(&record.time()) {
-                    lines.extend(line(&record, &options)?);
+                    lines.extend(line(&record, options)?);
                 }
             }
             Ok(())
         });
-        read.with_context(|| format!("failed to read `{}`", name.path()))?;
+        read.with_context(|| format!("failed to read `{}`", log.path(&chunk.name)))?;
         let (before, noticed) = (
-            functions.insert(name.data_set, header.functions.clone()),
+            functions.replace(header.functions.clone()),
             stamp_of_ms(header.read_ms),
         );
         if before.is_some_and(|before| before != header.functions)

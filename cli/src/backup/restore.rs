@@ -6,7 +6,7 @@ use tandem_operator_core::instance_client::{Endpoint, full_status};
 use tandem_operator_core::tools::restore::{
     IF_MISSING_VARIABLE, OWN_PARTITIONS_VARIABLE, Selection,
 };
-use tandem_operator_core::view;
+use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Listing, Manifest};
 use super::location::Location;
@@ -14,6 +14,7 @@ use super::sharded;
 use super::transfer::{Outcome, has_functions, keep_alive, load_functions, send};
 use super::until::{self, Plan};
 use crate::cluster::{Cluster, await_map};
+use crate::eviction::Evictions;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct RestoreOptions {
@@ -69,9 +70,18 @@ pub(crate) async fn run(
         return sharded::restore(&mut cluster, &archive, (plan, own_partitions), &mut outcome)
             .await;
     }
+    let evictions = Evictions::before_restore(&mut server).await?;
+    let progress = Progress::new("restoring", plan.size());
     for (saved, rest) in plan.databases {
         let number = selection.into.unwrap_or(saved);
-        let sent = send(&mut server, &archive, (&plan.backup, rest), (saved, number)).await;
+        let sent = send(
+            &mut server,
+            &archive,
+            (&plan.backup, rest),
+            (saved, number),
+            &progress,
+        )
+        .await;
         let is_restored = sent.with_context(|| format!("database {saved} was not restored"))?;
         outcome.note(&format!("database {number}"), is_restored);
     }
@@ -82,33 +92,23 @@ pub(crate) async fn run(
         load_functions(&mut server, &dump).await?;
         view::put("functions: restored\n");
     }
-    Ok(())
+    evictions.ensure_none(&mut server).await
 }
 
 /// Chooses what to restore into a server of the data set `own`.
 async fn plan(archive: &Archive, selection: &Selection, own: &str) -> Result<Plan> {
-    let mut named = None;
-    if let Some(id) = &selection.backup {
-        let found = archive.manifest(id).await?;
-        named =
-            Some(found.with_context(|| {
-                format!("there is no complete backup {id}; see `backup --list`")
-            })?);
-    }
-    let plan = match (selection.until, named) {
-        (Some(time), Some(backup)) => until::plan(archive, vec![backup], time, selection).await?,
+    let plan = match (selection.until, &selection.backup) {
+        (Some(time), Some(id)) => {
+            until::plan(archive, vec![archive.load(id).await?], time, selection).await?
+        }
         (Some(time), None) => {
-            let all = of_others(archive.list().await?.complete, own)?;
+            let all = of_others(archive.list(&[]).await?.complete, own)?;
             until::plan(archive, all, time, selection).await?
         }
-        (None, Some(backup)) => Plan::of(archive, backup, selection.database).await?,
+        (None, Some(id)) => Plan::of(archive, id, selection.database).await?,
         (None, None) => {
-            Plan::of(
-                archive,
-                newest(archive.list().await?, own)?,
-                selection.database,
-            )
-            .await?
+            let backup = newest(archive.list(&[]).await?, own)?;
+            Plan::of(archive, &backup.id, selection.database).await?
         }
     };
     if let Some(number) = selection.database {

@@ -28,8 +28,13 @@ const TRANSIENT_CODES: [&str; 3] = [
     "<Code>OperationAborted<",
 ];
 /// Transport errors that mean a wrong setup: an untrusted certificate, or no credentials, in which case the
-/// library asks the metadata service of EC2.
-const SETUP_ERRORS: [&str; 2] = ["invalid peer certificate", "/latest/api/token"];
+/// library asks the metadata service of the cloud.
+const SETUP_ERRORS: [&str; 4] = [
+    "invalid peer certificate",
+    "/latest/api/token",
+    "/metadata/identity/",
+    "/computeMetadata/",
+];
 
 /// The store has failed for the whole time allowed.
 #[derive(Debug, thiserror::Error)]

@@ -9,7 +9,7 @@ use tandem_execute::dump_libraries;
 use tandem_operator_core::instance_client::{
     BULK_TIMEOUT, Connection, call_for_bytes, full_status,
 };
-use tandem_operator_core::view;
+use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
@@ -18,6 +18,7 @@ use super::archive::{Archive, Manifest};
 use super::transfer::{Outcome, load_functions, save, send};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
+use crate::eviction::Evictions;
 use crate::exchange::field;
 
 /// The code of function libraries, by name.
@@ -33,11 +34,12 @@ pub(super) fn data_set(map: &Map) -> String {
 pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Manifest> {
     let mut backup = Manifest::new(&data_set(&cluster.map), Timestamp::now())?;
     let mut functions = BTreeMap::new();
+    let progress = Progress::new("backing up", cluster.partition_count().into());
     for number in 0..cluster.partition_count() {
         let work = async |Visit { shard, mut server }| {
             // A failed attempt leaves no trace in the manifest.
             let mut extended = backup.clone();
-            save_partition(&mut server, archive, &mut extended, number).await?;
+            save_partition(&mut server, archive, &mut extended, number, &progress).await?;
             if let Entry::Vacant(entry) = functions.entry(shard) {
                 entry.insert(libraries(&mut server).await?);
             }
@@ -78,6 +80,7 @@ async fn save_partition(
     archive: &Archive,
     backup: &mut Manifest,
     number: u32,
+    progress: &Progress,
 ) -> Result<()> {
     let status = full_status(server).await?;
     ensure!(
@@ -88,7 +91,15 @@ async fn save_partition(
     if let Some(database) =
         written.find(|it| it.database == number && !it.version_vector.is_empty())
     {
-        return save(server, archive, backup, database).await;
+        let report = |share| progress.set(f64::from(number) + share);
+        return save(
+            server,
+            archive,
+            backup,
+            database,
+            progress.is_shown().then_some(&report),
+        )
+        .await;
     }
     // It was never written, unless the server refuses this because it has left.
     let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
@@ -172,21 +183,55 @@ pub(super) async fn restore(
     let mut numbers: Vec<u32> = plan.databases.into_keys().collect();
     let owner = |number: u32| cluster.map.partitions[number as usize].shard;
     numbers.retain(|number| shards.contains(&owner(*number)));
+    let parts = numbers
+        .iter()
+        .filter_map(|number| plan.backup.databases.get(number));
+    let (progress, mut evictions) = (
+        Progress::new("restoring", parts.flatten().count() as u64),
+        BTreeMap::new(),
+    );
     for number in numbers {
         let work = async |mut visit: Visit| {
+            if let Entry::Vacant(entry) = evictions.entry(visit.shard) {
+                entry.insert(Evictions::before_restore(&mut visit.server).await?);
+            }
             let saved = (&plan.backup, None);
-            send(&mut visit.server, archive, saved, (number, number)).await
+            send(
+                &mut visit.server,
+                archive,
+                saved,
+                (number, number),
+                &progress,
+            )
+            .await
         };
         let sent = cluster.attempt(Goal::Partition(number), work).await;
         let is_restored = sent.with_context(|| format!("partition {number} was not restored"))?;
         outcome.note(&format!("partition {number}"), is_restored);
     }
-    let Some(dump) = plan.functions else {
-        return outcome.ensure_useful();
-    };
     if !is_own_only {
         shards = cluster.map.shards.keys().copied().collect();
     }
+    match plan.functions {
+        Some(dump) => restore_functions(cluster, shards, &dump, outcome).await?,
+        None => outcome.ensure_useful()?,
+    }
+    for (shard, evictions) in evictions {
+        let work = async |mut visit: Visit| evictions.ensure_none(&mut visit.server).await;
+        cluster
+            .attempt(Goal::Shard(shard), work)
+            .await
+            .with_context(|| format!("shard {shard}"))?;
+    }
+    Ok(())
+}
+
+async fn restore_functions(
+    cluster: &mut Cluster,
+    shards: BTreeSet<u32>,
+    dump: &[u8],
+    outcome: &mut Outcome,
+) -> Result<()> {
     for shard in &shards {
         let work = async |mut visit: Visit| libraries(&mut visit.server).await;
         let present = cluster.attempt(Goal::Shard(*shard), work).await?;
@@ -194,7 +239,7 @@ pub(super) async fn restore(
     }
     outcome.ensure_useful()?;
     for shard in shards {
-        let work = async |mut visit: Visit| load_functions(&mut visit.server, &dump).await;
+        let work = async |mut visit: Visit| load_functions(&mut visit.server, dump).await;
         cluster.attempt(Goal::Shard(shard), work).await?;
     }
     view::put("functions: restored\n");

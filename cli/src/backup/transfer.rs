@@ -4,17 +4,21 @@ use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::{StreamExt as _, TryStreamExt as _, stream};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use tandem_link::backup::{Digest, Scanned};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
-use tandem_operator_core::view;
+use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::DatabaseStatus;
 
 use super::archive::{Archive, Manifest};
+use super::chunks::Log;
 use super::until::Continuation;
 
 /// Size of a part before compression.
 const PART_BYTES: usize = 16 << 20;
+/// Rough share of the time of a backup that its digest takes.
+const DIGEST_SHARE: f64 = 0.3;
 /// Interval of pings; shorter than the smallest idle `timeout` of a server.
 const PING_INTERVAL: Duration = Duration::from_millis(400);
 /// Bytes per command, below the smallest `client-query-buffer-limit`.
@@ -43,35 +47,78 @@ pub(super) async fn keep_alive<T>(
     }
 }
 
-/// Adds a database to a backup.
+/// Adds a database to a backup. `report` gets the share of that work that is done.
 pub(super) async fn save(
     server: &mut Connection,
     archive: &Archive,
     backup: &mut Manifest,
     database: &DatabaseStatus,
+    report: Option<&dyn Fn(f64)>,
 ) -> Result<()> {
     let number = database.database;
     backup.keys += database.keys;
     backup
         .vectors
         .insert(number, database.version_vector.clone());
-    let mut part = Vec::new();
+    let (mut part, mut scanned) = (Vec::new(), Scanned::default());
     let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
     loop {
         let piece = call_for_bytes(server, &args).await?;
-        if piece.is_empty() || part.len() + piece.len() > PART_BYTES {
+        if piece.is_empty() {
+            break;
+        }
+        if part.len() + piece.len() > PART_BYTES {
             let checksum = keep_alive(server, archive.put(backup, &part)).await?;
             backup.databases.entry(number).or_default().push(checksum);
             part.clear();
         }
-        if piece.is_empty() {
-            return Ok(());
-        }
         part.extend_from_slice(&piece);
+        if let Some(report) = report {
+            report(scanned.push(&piece)? * (1.0 - DIGEST_SHARE));
+        }
     }
+    // At once, because the server does not keep the log since the end of the backup for this.
+    let report = |share| {
+        if let Some(report) = report {
+            report(1.0 - DIGEST_SHARE * (1.0 - share));
+        }
+    };
+    match digest(server, number, report).await {
+        Ok(digest) => {
+            let text = serde_json::to_vec(&digest)?;
+            let checksum = keep_alive(server, archive.put(backup, &text)).await?;
+            backup.digests.insert(number, checksum);
+        }
+        Err(error) if matches!(error.downcast_ref(), Some(Failure::Refused(_))) => {
+            view::complain(&format!(
+                "warning: database {number} is saved without a digest for --verify: {error}\n"
+            ));
+        }
+        Err(error) => return Err(error),
+    }
+    let checksum = keep_alive(server, archive.put(backup, &part)).await?;
+    backup.databases.entry(number).or_default().push(checksum);
+    Ok(())
 }
 
-/// The progress of a restore.
+/// Returns the digest of a database as of the backup that has just ended, or else as of now.
+pub(super) async fn digest(
+    server: &mut Connection,
+    database: u32,
+    report: impl Fn(f64),
+) -> Result<Digest> {
+    let (args, mut all) = (
+        AdminCommand::Bulk(BulkCommand::BackupDigest { database }).to_args(),
+        Digest::default(),
+    );
+    while let Some(piece) = serde_json::from_slice(&call_for_bytes(server, &args).await?)? {
+        all.extend(piece);
+        report(all.share());
+    }
+    Ok(all)
+}
+
+/// What a restore has achieved so far.
 pub(super) struct Outcome {
     pub(super) if_missing: bool,
     /// Whether the target lacked anything.
@@ -108,22 +155,31 @@ pub(super) async fn load_functions(server: &mut Connection, dump: &[u8]) -> Resu
     loaded.context("the data was restored, but not the functions; repeat the command")
 }
 
-/// Sends one database of a backup, and the archived records after it. Returns false if the server already has its
-/// writes.
+/// Returns the frames of one database of a backup, and of the archived records after it.
+pub(super) fn frames<'a>(
+    (archive, log): (&'a Archive, &'a Log<'a>),
+    (backup, rest): (&'a Manifest, Option<Continuation>),
+    saved: u32,
+) -> impl Stream<Item = Result<Vec<u8>>> {
+    let parts = backup.databases.get(&saved).map_or(&[][..], Vec::as_slice);
+    let (opening, records) = rest.map(|rest| rest.into_frames(log)).unzip();
+    stream::iter(opening.map(Ok))
+        .chain(stream::iter(parts).then(|part| archive.get(backup, part)))
+        .chain(stream::iter(records).flatten())
+}
+
+/// Sends the [`frames`] of a database. Returns false if the server already has its writes.
 pub(super) async fn send(
     server: &mut Connection,
     archive: &Archive,
     (backup, rest): (&Manifest, Option<Continuation>),
     (saved, number): (u32, u32),
+    progress: &Progress,
 ) -> Result<bool> {
-    let parts = backup.databases.get(&saved).map_or(&[][..], Vec::as_slice);
-    let (opening, records) = rest.map(|rest| rest.into_frames(archive)).unzip();
-    let mut all = pin!(
-        stream::iter(opening.map(Ok))
-            .chain(stream::iter(parts).then(|part| archive.get(backup, part)))
-            .chain(stream::iter(records).flatten())
-    );
+    let log = Log::new(&archive.store, &backup.data_set);
+    let mut all = pin!(frames((archive, &log), (backup, rest), saved));
     while let Some(bytes) = keep_alive(server, all.try_next()).await? {
+        progress.step();
         for piece in bytes.chunks(PIECE_BYTES) {
             let command = AdminCommand::Bulk(BulkCommand::Restore {
                 database: number,

@@ -1,21 +1,22 @@
 //! Plans a restore. For a restore to a moment, it reads and checks everything first, so that a gap or a damaged object
 //! is found before the server is changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
-use tandem_link::backup::{BackupError, Replay, for_each_record};
-use tandem_merge::Stamp;
+use tandem_link::backup::{BackupError, Position, Replay, for_each_record};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
+use tandem_merge::{NEVER, Stamp};
 use tandem_operator_core::tools::restore::Selection;
-use tandem_operator_core::view;
+use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Base, Manifest};
-use super::chunks::{self, Header, Name};
-use super::late::Found;
+use super::chunks::{Chunk, Header, Log, Name};
+use super::late::{Found, Later};
+use super::store::Damaged;
 use super::time::{stamp_at, time_at, time_of};
 
 /// The contents of a restore.
@@ -29,7 +30,8 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Plans the restore of a backup as it is, or of `only` one of its databases.
-    pub(super) async fn of(archive: &Archive, backup: Manifest, only: Option<u32>) -> Result<Self> {
+    pub(super) async fn of(archive: &Archive, id: &str, only: Option<u32>) -> Result<Self> {
+        let backup = archive.load(id).await?;
         let numbers = backup
             .databases
             .keys()
@@ -43,6 +45,16 @@ impl Plan {
             functions,
             backup,
         })
+    }
+
+    /// Returns the number of parts and chunks that have to be sent.
+    pub(super) fn size(&self) -> u64 {
+        let parts = |number| self.backup.databases.get(number).map_or(0, Vec::len);
+        let sizes = self.databases.iter();
+        let sizes = sizes.map(|(number, rest)| {
+            parts(number) + rest.as_ref().map_or(0, |rest| 1 + rest.chunks.len())
+        });
+        sizes.sum::<usize>() as u64
     }
 }
 
@@ -64,29 +76,18 @@ pub(super) struct Continuation {
 }
 
 impl Continuation {
-    fn new(database: u32, until: Stamp, start: Option<Replay>) -> Self {
-        let empty_backup = start.is_none().then(|| Replay::empty_backup(database));
-        let start = start.unwrap_or_default();
-        Self {
-            database,
-            until,
-            empty_backup: empty_backup.unwrap_or_default(),
-            end: start.clone(),
-            start,
-            chunks: Vec::new(),
-        }
-    }
-
     /// Returns the frames to send before the backup, and those to send after it.
     pub(super) fn into_frames(
         self,
-        archive: &Archive,
+        log: &Log<'_>,
     ) -> (Vec<u8>, impl Stream<Item = Result<Vec<u8>>>) {
         let opening = [self.end.goal(self.database), self.empty_backup].concat();
         let (mut replay, database, until) = (self.start, self.database, self.until);
-        let records = chunks::fetch(archive, self.chunks)
-            .map(move |chunk| Ok(replay.frames(&chunk?.2, database, until)?));
-        (opening, records)
+        let chunks = log.fetch(stream::iter(self.chunks).map(Ok));
+        (
+            opening,
+            chunks.map(move |chunk| Ok(replay.frames(&chunk?.1, database, until)?)),
+        )
     }
 }
 
@@ -98,75 +99,43 @@ pub(super) async fn plan(
     selection: &Selection,
 ) -> Result<Plan> {
     let (until, only) = (stamp_at(time), selection.database);
-    let (backup, base, names) = choose(archive, backups, until).await?;
-    let mut databases = BTreeMap::new();
-    for (number, parts) in &backup.databases {
-        if is_selected(only, *number) {
-            let mut replay = Replay::default();
-            for part in parts {
-                replay.push_backup(&archive.get(&backup, part).await?)?;
-            }
-            databases.insert(*number, Continuation::new(*number, until, Some(replay)));
-        }
-    }
-    let mut walk = Walk {
-        found: Found::new(&base.position),
-        base,
-        until,
-        only,
-        databases,
-    };
-    let (count, functions) = walk.until_complete(archive, &names, selection).await?;
-    let moment = chunks::get(archive, &names[count - 1]).await?.0;
-    if let Some(header) = &functions
-        && header.functions != moment.functions
+    let (log, backups) = choose(archive, backups, until).await?;
+    let (mut walk, start) = Walk::begin(archive, &log, &backups, (until, None), only).await?;
+    let moment = walk.advance(&start, selection).await?;
+    if let Some(header) = &walk.last_before
+        && header.functions != moment.header.functions
     {
         view::complain(&format!(
             "warning: the functions are those of {}, and changed around the moment\n",
             time_at(header.read_ms)
         ));
     }
-    // Records of a failed primary or of another master may have arrived at any later time.
-    let late = names.iter().skip(count).cloned();
-    let mut late = pin!(chunks::fetch(
-        archive,
-        late.filter(|name| stamp_of_ms(name.oldest_ms) < until)
-    ));
-    while let Some((name, header, frames)) = late.try_next().await? {
-        if header.from.numbering == walk.base.position.numbering {
-            walk.offer(&name, &frames)?;
+    let later = Later::new(&log, moment).await?;
+    let mut late = pin!(log.fetch(stream::iter(later.chunks(until).await?).map(Ok)));
+    while let Some((chunk, frames)) = late.try_next().await? {
+        if chunk.header.from.numbering == walk.base.position.numbering {
+            walk.offer(&chunk.name, &frames)?;
         }
     }
-    let checked = walk
-        .found
-        .check(archive, &names, &moment, |number| is_selected(only, number));
+    let checked = later.check(start.name.read_ms, &walk.found, |number| {
+        is_selected(only, number)
+    });
     if let Err(doubt) = checked.await {
         tolerate(selection, &format!("{doubt:#}"), "put missing objects back")?;
     }
-    let mut plan = Plan::of(archive, backup, only).await?;
-    match functions
-        .filter(|_| only.is_none())
-        .map(|header| header.functions)
-    {
-        Some(Some(checksum)) => {
-            plan.functions =
-                Some(chunks::get_functions(archive, &plan.backup.data_set, &checksum).await?);
-        }
-        Some(None) => plan.functions = None,
-        None => {}
-    }
-    for (number, rest) in walk.databases {
-        for (writer, stamp) in rest.end.held_back() {
-            view::complain(&format!(
-                "warning: database {number} will lack the writes of server id {} from {} on, because they depend on \
-                 writes with a later time\n",
-                writer.server_id,
-                time_of(stamp)
-            ));
-        }
-        plan.databases.insert(number, Some(rest));
-    }
-    Ok(plan)
+    walk.finish(&start).await
+}
+
+/// Plans the restore of exactly the records of a position, from one of these backups, which must have no others.
+pub(super) async fn plan_exactly(
+    archive: &Archive,
+    log: &Log<'_>,
+    backups: &[Manifest],
+    goal: &Position,
+) -> Result<Plan> {
+    let (mut walk, start) = Walk::begin(archive, log, backups, (NEVER, Some(goal)), None).await?;
+    walk.advance(&start, &Selection::default()).await?;
+    walk.finish(&start).await
 }
 
 /// Fails with a reason why the result may be inexact, or warns if the user has accepted that.
@@ -179,92 +148,170 @@ fn tolerate(selection: &Selection, doubt: &str, remedy: &str) -> Result<()> {
     Ok(())
 }
 
-/// Returns the newest backup that ended before `until` and that the log continues, with the chunks from its start on.
+/// Returns the log that is meant, and those of its backups that ended before `until`.
 async fn choose(
     archive: &Archive,
-    backups: Vec<Manifest>,
+    mut backups: Vec<Manifest>,
     until: Stamp,
-) -> Result<(Manifest, Base, Vec<Name>)> {
-    let mut names = chunks::list(archive, None).await?;
-    let mut bases: Vec<(Base, Manifest)> = backups
-        .into_iter()
-        .filter(|one| names.iter().any(|name| name.data_set == one.data_set))
-        .filter_map(|one| Some((one.base.clone()?, one)))
-        .collect();
-    let earliest = bases.iter().map(|(base, _)| base.ended_ms).min();
+) -> Result<(Log<'_>, Vec<Manifest>)> {
+    // The time of the last chunk of each data set.
+    let mut ends = BTreeMap::new();
+    for one in &backups {
+        if !ends.contains_key(&one.data_set) {
+            let last = Log::new(&archive.store, &one.data_set)
+                .last(u64::MAX)
+                .await?;
+            ends.insert(one.data_set.clone(), last.map(|name| name.read_ms));
+        }
+    }
+    let ended_ms = |one: &Manifest| {
+        ends[&one.data_set]
+            .and(one.base.as_ref())
+            .map(|base| base.ended_ms)
+    };
+    let earliest = backups.iter().filter_map(ended_ms).min();
     let earliest = earliest.context("no backup has an archived log; restore without --until")?;
-    bases.retain(|(base, _)| stamp_of_ms(base.ended_ms) <= until);
+    backups.retain(|one| ended_ms(one).is_some_and(|ms| stamp_of_ms(ms) <= until));
     // A data set whose log ends earlier is a predecessor of the one that is meant.
-    let later = names.iter().filter(|name| name.read_ms >= ms_of(until));
-    let reaching: BTreeSet<&String> = later.map(|name| &name.data_set).collect();
-    if bases
-        .iter()
-        .any(|(_, one)| reaching.contains(&one.data_set))
-    {
-        bases.retain(|(_, one)| reaching.contains(&one.data_set));
+    let reaches = |one: &Manifest| ends[&one.data_set] >= Some(ms_of(until));
+    if backups.iter().any(reaches) {
+        backups.retain(reaches);
         ensure!(
-            bases
+            backups
                 .iter()
-                .all(|(_, one)| one.data_set == bases[0].1.data_set),
+                .all(|one| one.data_set == backups[0].data_set),
             "the store has the logs of several data sets; choose a backup from `backup --list` with --backup"
         );
     }
-    let Some((_, newest)) = bases.last() else {
+    let Some(data_set) = backups.last().map(|newest| newest.data_set.clone()) else {
         bail!(
             "the archive begins at {}; choose a later time",
             time_at(earliest)
         );
     };
-    let data_set = newest.data_set.clone();
-    names.retain(|name| name.data_set == data_set);
-    for (base, backup) in bases.into_iter().rev() {
-        if backup.data_set == data_set
-            && let Some(start) = chunks::start_of(archive, &names, &base).await?
-        {
-            return Ok((backup, base, names.split_off(start)));
-        }
-    }
-    bail!(
-        "the archived log has a gap after the backups before that time; choose a time after the next backup"
-    )
+    backups.retain(|one| one.data_set == data_set);
+    Ok((Log::new(&archive.store, &data_set), backups))
 }
 
-/// A pass over the chunks after a backup.
-struct Walk {
+/// A pass over a backup and the chunks after it.
+struct Walk<'w> {
+    log: &'w Log<'w>,
+    plan: Plan,
     base: Base,
     until: Stamp,
+    /// The records to restore, instead of those before a time.
+    goal: Option<&'w Position>,
     only: Option<u32>,
     databases: BTreeMap<u32, Continuation>,
     found: Found,
+    /// The last chunk that ended between the backup and the moment.
+    last_before: Option<Header>,
 }
 
-impl Walk {
-    /// Reads chunks until they have all records that the server had at the moment. Returns their number, and the
-    /// header of the last chunk that ended between the backup and the moment.
-    async fn until_complete(
-        &mut self,
+impl<'w> Walk<'w> {
+    /// Reads the newest backup that the log continues and that is intact. Also returns the first chunk after it.
+    async fn begin(
         archive: &Archive,
-        names: &[Name],
-        selection: &Selection,
-    ) -> Result<(usize, Option<Header>)> {
-        let mut begun_ms = self.base.begun_ms;
-        let (mut reached, mut complete_ms) = (self.base.position.clone(), 0);
-        let (mut count, mut last, mut has_gap) = (0, None, false);
-        let mut all = pin!(chunks::fetch(archive, names.iter().cloned()));
-        while complete_ms < ms_of(self.until) {
-            let Some((name, header, frames)) = all.try_next().await? else {
-                let end = time_at(complete_ms);
-                ensure!(
-                    complete_ms >= self.base.ended_ms,
-                    "the archived log does not reach the end of the newest backup before that time; choose another time"
-                );
-                ensure!(
-                    !has_gap,
-                    "the archived log has a gap after {end}; choose that time, or one after the next backup"
-                );
-                bail!("the archived log ends at {end}; choose that time or an earlier one");
+        log: &'w Log<'w>,
+        backups: &[Manifest],
+        (until, goal): (Stamp, Option<&'w Position>),
+        only: Option<u32>,
+    ) -> Result<(Self, Chunk)> {
+        let mut damage = None;
+        for backup in backups.iter().rev() {
+            let Some(base) = backup.base.clone() else {
+                continue;
             };
-            count += 1;
+            let Some(start) = log.start_of(&base).await? else {
+                continue;
+            };
+            if let Some(Damaged { path, state, .. }) = &damage {
+                view::complain(&format!(
+                    "warning: `{path}` is {state}, so an earlier backup is used\n"
+                ));
+            }
+            let read = async {
+                let plan = Plan::of(archive, &backup.id, only).await?;
+                let (progress, mut replays) = (
+                    Progress::new("checking the backup", plan.size()),
+                    Vec::new(),
+                );
+                for (number, parts) in plan
+                    .backup
+                    .databases
+                    .iter()
+                    .filter(|(number, _)| is_selected(only, **number))
+                {
+                    let mut replay = Replay::default();
+                    for part in parts {
+                        replay.push_backup(&archive.get(&plan.backup, part).await?)?;
+                        progress.step();
+                    }
+                    replays.push((*number, replay));
+                }
+                anyhow::Ok((plan, replays))
+            };
+            match read.await {
+                Err(error) => damage = Some(error.downcast::<Damaged>()?),
+                Ok((plan, replays)) => {
+                    let (found, databases) = (Found::new(&base.position), BTreeMap::new());
+                    let mut walk = Self {
+                        log,
+                        plan,
+                        base,
+                        until,
+                        goal,
+                        only,
+                        databases,
+                        found,
+                        last_before: None,
+                    };
+                    for (number, replay) in replays {
+                        walk.add_database(number, Some(replay));
+                    }
+                    return Ok((walk, start));
+                }
+            }
+        }
+        match damage {
+            Some(damage) => bail!(damage),
+            None => bail!(
+                "the archived log has a gap after the backups before that time; choose a time after the next backup"
+            ),
+        }
+    }
+
+    /// Adds a database with the history of its backup, unless it is known already.
+    fn add_database(&mut self, database: u32, start: Option<Replay>) -> &mut Continuation {
+        self.databases.entry(database).or_insert_with(|| {
+            let empty_backup = start.is_none().then(|| Replay::empty_backup(database));
+            let mut start = start.unwrap_or_default();
+            if let Some(goal) = self.goal {
+                start.limit_to(goal.frontier(database).clone());
+            }
+            Continuation {
+                database,
+                until: self.until,
+                empty_backup: empty_backup.unwrap_or_default(),
+                end: start.clone(),
+                start,
+                chunks: Vec::new(),
+            }
+        })
+    }
+
+    /// Reads chunks until they have all records that the server had at the moment. Returns the last one.
+    async fn advance(&mut self, start: &Chunk, selection: &Selection) -> Result<Chunk> {
+        let (start_ms, mut begun_ms) = (start.name.read_ms, self.base.begun_ms);
+        let (mut reached, mut complete_ms, mut has_gap) = (self.base.position.clone(), 0, false);
+        let period_ms = self
+            .goal
+            .map_or(ms_of(self.until).saturating_sub(start_ms), |_| 0);
+        let progress = Progress::new("checking the log", period_ms / 1000);
+        let mut all = pin!(self.log.fetch(self.log.names(start_ms)));
+        while let Some((chunk, frames)) = all.try_next().await? {
+            let header = &chunk.header;
+            progress.set(((chunk.name.read_ms - start_ms) / 1000) as f64);
             // Another archiver may have the records before a chunk that does not fit.
             has_gap = !reached.reaches(&header.from);
             if has_gap {
@@ -282,26 +329,38 @@ impl Walk {
                 )?;
                 begun_ms = header.diverged_ms;
             }
-            self.offer(&name, &frames)?;
+            self.offer(&chunk.name, &frames)?;
             reached.join(&header.to);
             complete_ms = complete_ms.max(header.complete_ms);
             if (self.base.ended_ms..ms_of(self.until)).contains(&header.read_ms) {
-                last = Some(header);
+                self.last_before = Some(header.clone());
+            }
+            if self.goal.map_or(complete_ms >= ms_of(self.until), |goal| {
+                reached.reaches(goal)
+            }) {
+                return Ok(chunk);
             }
         }
-        Ok((count, last))
+        let end = time_at(complete_ms);
+        ensure!(
+            complete_ms >= self.base.ended_ms,
+            "the archived log does not reach the end of the newest backup before that time; choose another time"
+        );
+        ensure!(
+            !has_gap,
+            "the archived log has a gap after {end}; choose that time, or one after the next backup"
+        );
+        bail!("the archived log ends at {end}; choose that time or an earlier one")
     }
 
     fn offer(&mut self, name: &Name, frames: &[u8]) -> Result<()> {
         let until = self.until;
         let offered = for_each_record(frames, |record| {
-            let number = record.database;
-            if !is_selected(self.only, number) || record.time() >= until {
+            if !is_selected(self.only, record.database) || record.time() >= until {
                 return Ok(());
             }
             self.found.add(&record);
-            let rest = self.databases.entry(number);
-            let rest = rest.or_insert_with(|| Continuation::new(number, until, None));
+            let rest = self.add_database(record.database, None);
             if rest.chunks.last() != Some(name) {
                 rest.chunks.push(name.clone());
             }
@@ -309,7 +368,37 @@ impl Walk {
         });
         match offered {
             Err(error @ BackupError::Reference(stamp)) => bail!("at {}, {error}", time_of(stamp)),
-            offered => offered.with_context(|| format!("failed to read `{}`", name.path())),
+            offered => offered.with_context(|| format!("failed to read `{}`", self.log.path(name))),
         }
+    }
+
+    async fn finish(self, start: &Chunk) -> Result<Plan> {
+        let mut plan = self.plan;
+        match self
+            .last_before
+            .filter(|_| self.only.is_none())
+            .map(|header| header.functions)
+        {
+            Some(Some(checksum)) => match self.log.get_functions(&checksum).await {
+                // Functions that are older than the backup may have expired in the store, and the backup has them.
+                Err(error) if error.is::<Damaged>() && start.header.functions == Some(checksum) => {
+                }
+                dump => plan.functions = Some(dump?),
+            },
+            Some(None) => plan.functions = None,
+            None => {}
+        }
+        for (number, rest) in self.databases {
+            for (writer, stamp) in rest.end.held_back() {
+                view::complain(&format!(
+                    "warning: database {number} will lack the writes of server id {} from {} on, because they depend \
+                     on writes with a later time\n",
+                    writer.server_id,
+                    time_of(stamp)
+                ));
+            }
+            plan.databases.insert(number, Some(rest));
+        }
+        Ok(plan)
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Changes {
 
 pub(super) enum Feed {
     Log(Log),
-    Notifications(Notifications),
+    Notifications(Box<Notifications>),
 }
 
 impl Feed {
@@ -44,12 +44,12 @@ impl Feed {
         assume_notifications: bool,
     ) -> Result<Option<Self>> {
         if assume_notifications || has_notifications(source).await? {
-            return Ok(Some(Self::Notifications(Notifications {
+            return Ok(Some(Self::Notifications(Box::new(Notifications {
                 subscription: subscribe(&endpoint, source.database).await?,
                 endpoint,
                 flushes: flushes(source).await?,
                 is_ping_open: false,
-            })));
+            }))));
         }
         if !source.dialect.is_kvrocks {
             return Ok(None);
@@ -130,7 +130,7 @@ impl Log {
 }
 
 async fn latest_sequence(source: &mut Remote) -> Result<u64> {
-    let info = source.info("replication").await?;
+    let info = source.info("replication").await?.unwrap_or_default();
     let sequence =
         info_field(&info, "master_repl_offset").or(info_field(&info, "slave_repl_offset"));
     sequence.and_then(|text| text.parse().ok()).context(
@@ -238,7 +238,8 @@ async fn subscribe(endpoint: &Endpoint, database: u32) -> Result<Pipeline> {
 }
 
 async fn flushes(source: &mut Remote) -> Result<Vec<String>> {
-    let info = source.info("commandstats").await?;
+    // If it is refused, only the verification finds a flush.
+    let info = source.info("commandstats").await?.unwrap_or_default();
     let names = ["cmdstat_flushall", "cmdstat_flushdb", "cmdstat_swapdb"];
     Ok(names
         .map(|name| info_field(&info, name).unwrap_or_default().to_owned())

@@ -17,21 +17,20 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::tools::compare::{EXIT_DIFFERENT, SHOWN_MAX};
 use tandem_operator_core::view;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
+use super::progress::Progress;
 use super::state::{State, StateFile};
 use super::transfer::copy_keys;
 use crate::exchange::{Bytes, Request, info_field};
 use crate::keyspace::difference::{Difference, Walk};
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote, Scan};
+use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote, Scan};
 
 /// Time between two polls of the source, and between two saves of the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The first pass may repair changes that the source did not report.
 const VERIFY_PASSES: usize = 2;
 /// Time without a write after which the writers count as stopped.
@@ -41,20 +40,8 @@ const SAMPLE_KEYS: usize = 500;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct CopyOptions {
-    /// Address of the source. Its password is read from `TANDEM_OTHER_PASSWORD`
-    #[arg(value_name = "HOST:PORT")]
-    source: String,
     #[command(flatten)]
-    endpoint: Endpoint,
-    /// As --tls-dir, for the source
-    #[arg(long, value_name = "DIR")]
-    other_tls_dir: Option<PathBuf>,
-    /// Number of the database, which must be empty
-    #[arg(long, default_value_t = 0)]
-    database: u32,
-    /// Its number on the source [default: the same]
-    #[arg(long, value_name = "DATABASE")]
-    other_database: Option<u32>,
+    pair: Pair,
     /// File from which an interrupted copy resumes [default: tandem-copy-DATABASE.json]
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -112,16 +99,12 @@ pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
 
 impl Copier {
     async fn open(options: CopyOptions) -> Result<Self> {
-        let (here, database) = (options.endpoint, options.database);
-        let there = Endpoint {
-            server: options.source,
-            tls_dir: options.other_tls_dir,
-        };
+        let [(here, database), (there, other_database)] = options.pair.resolve()?;
         let connection = there.connect(OTHER_PASSWORD_VARIABLE).await?;
         let mut source = Remote::open(
             connection,
             (&there, OTHER_PASSWORD_VARIABLE),
-            options.other_database.unwrap_or(database),
+            other_database,
         )
         .await?;
         let mut target = Remote::open(
@@ -187,12 +170,7 @@ impl Copier {
             feed,
             file,
             state,
-            progress: Progress {
-                phase: "copying",
-                key_count: 0,
-                bytes: 0,
-                shown_at: Instant::now(),
-            },
+            progress: Progress::new(),
             polled_at: Instant::now(),
             is_written: false,
             changing: BTreeSet::new(),
@@ -203,10 +181,15 @@ impl Copier {
 
     /// Returns whether the target equals the source.
     async fn run(&mut self) -> Result<bool> {
+        self.progress.begin_pass(
+            "copying",
+            self.state.key_count,
+            self.source.key_count().await?,
+        );
         while let Some(keys) = self.state.scan.next(&mut self.source).await? {
             self.copy(&keys).await?;
             self.state.key_count += keys.len();
-            self.progress.key_count = self.state.key_count;
+            self.progress.set_keys(self.state.key_count);
             self.poll_if_due().await?;
         }
         self.file.save(&self.state)?;
@@ -240,7 +223,7 @@ impl Copier {
 
     async fn catch_up(&mut self) -> Result<()> {
         loop {
-            self.progress.phase = "catching up";
+            self.progress.enter("catching up");
             let is_behind = self.poll().await?;
             if self.state.is_stale {
                 let pass = self.repair("comparing").await?;
@@ -249,7 +232,7 @@ impl Copier {
                     pass.key_count, pass.repaired
                 ));
             } else if !is_behind {
-                self.progress.phase = "caught up";
+                self.progress.enter("caught up");
                 self.progress.add(0);
                 return Ok(());
             }
@@ -267,11 +250,7 @@ impl Copier {
                 tokio::time::sleep(QUIET_PERIOD).await;
             }
             while self.poll().await? && !self.is_written {}
-            let replication = self.source.info("replication").await?;
-            ensure!(
-                info_field(&replication, "master_link_status") != Some("down"),
-                "the source is a replica without a link to its master, and may lack writes; reconnect it"
-            );
+            ensure_current(&mut self.source).await?;
             if pass.repaired > 0 {
                 view::put(&format!(
                     "{} keys differed, and were copied again\n",
@@ -303,11 +282,19 @@ impl Copier {
     async fn repair(&mut self, phase: &'static str) -> Result<Pass> {
         let (mut walk, mut pass) = (Walk::default(), Pass::default());
         let gap_count = self.gap_count;
+        self.progress.begin_pass(
+            phase,
+            0,
+            self.source
+                .key_count()
+                .await?
+                .max(self.target.key_count().await?),
+        );
         // An interrupted pass may leave a key incomplete that neither the scan nor the log will name again.
         self.state.is_stale = true;
         self.file.save(&self.state)?;
         while let Some(found) = walk.next(&mut self.target, &mut self.source).await? {
-            (self.progress.phase, self.progress.key_count) = (phase, walk.key_count);
+            self.progress.set_keys(walk.key_count);
             let keys: Vec<_> = found
                 .into_iter()
                 .filter(|(_, how)| !matches!(how, Difference::PendingIds))
@@ -388,30 +375,6 @@ impl Copier {
     }
 }
 
-struct Progress {
-    phase: &'static str,
-    /// Number of keys in the current or last pass.
-    key_count: usize,
-    /// Number of bytes that this process has copied.
-    bytes: usize,
-    shown_at: Instant,
-}
-
-impl Progress {
-    /// Counts bytes, and prints the progress if that is due.
-    fn add(&mut self, bytes: usize) {
-        self.bytes += bytes;
-        if self.shown_at.elapsed() >= PROGRESS_INTERVAL {
-            self.shown_at = Instant::now();
-            let mebibytes = self.bytes as f64 / f64::from(1 << 20);
-            view::put(&format!(
-                "{}: {} keys, {mebibytes:.1} MiB copied\n",
-                self.phase, self.key_count
-            ));
-        }
-    }
-}
-
 fn how_changes_arrive(feed: Option<&Feed>, no_follow: bool) -> &'static str {
     match feed {
         Some(Feed::Log(_)) => "following changes with POLLUPDATES\n",
@@ -422,6 +385,21 @@ fn how_changes_arrive(feed: Option<&Feed>, no_follow: bool) -> &'static str {
              writes to the source must stop now.\n"
         }
     }
+}
+
+/// Fails unless the source is known to be a master, or a replica that has its link.
+async fn ensure_current(source: &mut Remote) -> Result<()> {
+    match source.info("replication").await? {
+        Some(info) => ensure!(
+            info_field(&info, "master_link_status") != Some("down"),
+            "the source is a replica without a link to its master, and may lack writes; reconnect it"
+        ),
+        None => ensure!(
+            source.hello("role").await?.as_deref() == Some("master"),
+            "the source refuses INFO, and may be a replica that lacks writes; allow INFO, or copy from the master"
+        ),
+    }
+    Ok(())
 }
 
 /// Refuses a target with keys, because the copy deletes those that the source does not have.
@@ -462,7 +440,13 @@ async fn ensure_related(source: &mut Remote, target: &mut Remote) -> Result<()> 
 
 /// Names the data of the source that this copy does not include.
 async fn report_the_rest(source: &mut Remote) -> Result<()> {
-    for line in source.info("keyspace").await?.lines() {
+    let keyspace = source.info("keyspace").await?;
+    if keyspace.is_none() {
+        view::put(
+            "note: the source refuses INFO, so it is unknown whether other databases have keys too\n",
+        );
+    }
+    for line in keyspace.unwrap_or_default().lines() {
         if let Some((number, counts)) = line
             .strip_prefix("db")
             .and_then(|rest| rest.split_once(":keys="))
@@ -477,6 +461,13 @@ async fn report_the_rest(source: &mut Remote) -> Result<()> {
     let functions = source.call(&["FUNCTION", "LIST"]).await?;
     if functions.as_elements().is_some_and(|all| !all.is_empty()) {
         view::put("note: the source has functions; load them with FUNCTION LOAD\n");
+    } else if functions
+        .as_error()
+        .is_some_and(|text| text.starts_with("NOPERM"))
+    {
+        view::put(
+            "note: the source refuses FUNCTION LIST, so it is unknown whether it has functions\n",
+        );
     }
     Ok(())
 }

@@ -1,18 +1,59 @@
 //! One database of a server: pipelined commands, the features that the server has, and the scan of its keys.
 
+use std::path::PathBuf;
+
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
-use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
+use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Server};
 use tandem_proto::value::Value;
 
 use super::shards::{Router, SliceScan};
 use crate::cluster::Cluster;
-use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, info_field, page};
+use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, field, info_field, page};
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
 /// A key that is read only to learn whether the server has a command.
 const PROBE_KEY: &str = "tandem-copy:probe";
+
+/// The options that name a database on each of two servers.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Pair {
+    /// HOST:PORT or URL of the other server, which need not be Tandem. Its password is read from
+    /// `TANDEM_OTHER_PASSWORD`
+    other: Server,
+    #[command(flatten)]
+    endpoint: Endpoint,
+    /// As --user, for the other server
+    #[arg(long, value_name = "USER")]
+    other_user: Option<String>,
+    /// As --tls-dir, for the other server
+    #[arg(long, value_name = "DIR")]
+    other_tls_dir: Option<PathBuf>,
+    /// Number of the database at --server [default: 0]
+    #[arg(long)]
+    database: Option<u32>,
+    /// Its number on the other server [default: the same]
+    #[arg(long, value_name = "DATABASE")]
+    other_database: Option<u32>,
+}
+
+impl Pair {
+    /// Returns `--server` and then the other server, each with its database.
+    pub(crate) fn resolve(self) -> Result<[(Endpoint, u32); 2]> {
+        let mut here = self.endpoint;
+        let mut there = Endpoint {
+            server: self.other,
+            user: self.other_user,
+            tls_dir: self.other_tls_dir,
+        };
+        let database = here.take_database(self.database)?.unwrap_or(0);
+        let other = there
+            .take_database(self.other_database)?
+            .unwrap_or(database);
+        Ok([(here, database), (there, other)])
+    }
+}
 
 /// Optional commands and peculiarities of a server.
 #[derive(Clone, Copy, Default)]
@@ -43,7 +84,7 @@ impl Remote {
         (endpoint, password_variable): (&Endpoint, &'static str),
         database: u32,
     ) -> Result<Self> {
-        let address = endpoint.server.as_str();
+        let address = endpoint.server.address.as_str();
         let mut remote = Self {
             pipeline: Pipeline::new(connection, REPLY_TIMEOUT)?,
             router: None,
@@ -54,7 +95,7 @@ impl Remote {
             first_part_bytes: None,
         };
         remote.ask(&["PING"]).await?;
-        let server = remote.info("server").await?;
+        let server = remote.info("server").await?.unwrap_or_default();
         remote.run_id = info_field(&server, "run_id").map(str::to_owned);
         if info_field(&server, "tandem_version").is_some()
             && let mut connection = endpoint.connect(password_variable).await?
@@ -68,8 +109,7 @@ impl Remote {
             remote.router = Some(Router::new(cluster));
         }
         ensure!(
-            remote.is_sharded()
-                || info_field(&remote.info("cluster").await?, "cluster_enabled") != Some("1"),
+            remote.is_sharded() || !remote.is_cluster().await?,
             "{address} is a node of a cluster and has only some of the keys; use a server without cluster mode"
         );
         let expiry = remote.call(&["PEXPIRETIME", PROBE_KEY]).await?;
@@ -92,6 +132,52 @@ impl Remote {
             remote.ask(&["SELECT", &database.to_string()]).await?;
         }
         Ok(remote)
+    }
+
+    /// Whether the server is a node of a cluster. Hosted services refuse many commands, so there are three ways to ask.
+    async fn is_cluster(&mut self) -> Result<bool> {
+        let info = self.info("cluster").await?.unwrap_or_default();
+        if let Some(enabled) = info_field(&info, "cluster_enabled") {
+            return Ok(enabled != "0");
+        }
+        if let Some(mode) = self.hello("mode").await? {
+            return Ok(mode == "cluster");
+        }
+        match self
+            .call(&["EXISTS", PROBE_KEY, &format!("{{b}}{PROBE_KEY}")])
+            .await?
+        {
+            Value::Error(text)
+                if ["CROSSSLOT", "MOVED", "CLUSTERDOWN"]
+                    .iter()
+                    .any(|code| text.starts_with(code)) =>
+            {
+                Ok(true)
+            }
+            Value::Error(text) => {
+                bail!(
+                    "it is unknown whether {} is a node of a cluster; allow INFO: {text}",
+                    self.address
+                )
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Returns a field of the reply to `HELLO`, which access rules cannot forbid.
+    pub(crate) async fn hello(&mut self, name: &str) -> Result<Option<String>> {
+        let reply = self.call(&["HELLO", "2"]).await?;
+        Ok(field(&reply, name)
+            .and_then(Value::as_str)
+            .map(str::to_owned))
+    }
+
+    /// Returns the number of keys; 0 if it is unknown.
+    pub(crate) async fn key_count(&mut self) -> Result<u64> {
+        let count = self.call(&["DBSIZE"]).await?.as_integer();
+        Ok(count
+            .filter(|_| !self.is_sharded())
+            .map_or(0, i64::unsigned_abs))
     }
 
     pub(crate) fn is_sharded(&self) -> bool {
@@ -161,10 +247,11 @@ impl Remote {
         }
     }
 
-    /// Returns a section of `INFO`, which is empty if the server refuses it.
-    pub(crate) async fn info(&mut self, section: &str) -> Result<String> {
+    /// Returns a section of `INFO`; `None` if the server refuses it.
+    pub(crate) async fn info(&mut self, section: &str) -> Result<Option<String>> {
         let reply = self.call(&["INFO", section]).await?;
-        Ok(String::from_utf8_lossy(reply.as_bytes().unwrap_or_default()).into_owned())
+        let text = reply.as_bytes().filter(|_| reply.as_error().is_none());
+        Ok(text.map(|text| String::from_utf8_lossy(text).into_owned()))
     }
 
     /// Returns the first error among replies about one key. Fails on an error that concerns the whole server, such as

@@ -3,9 +3,13 @@
 //! The story of the first copy uses the object store in `TANDEM_TEST_STORE` if that is set, and a directory otherwise.
 
 pub(crate) mod archive;
+mod azurite;
 mod object_store;
 mod seaweed;
 mod sharded;
+mod upkeep;
+mod verify;
+mod year;
 
 use std::os::unix::fs::MetadataExt as _;
 
@@ -194,6 +198,52 @@ fn a_database_that_does_not_exist_is_not_reported_as_equal() -> Result<()> {
         &format!("compare {} --database 99 --other-database 0", at.address()),
         "does not exist",
     )
+}
+
+#[test]
+fn unrelated_servers_are_compared_as_their_clients_see_them() -> Result<()> {
+    let _story = Story::begin();
+    let servers = [Server::start(&[])?, Server::start(&[])?];
+    let [here, there] = servers.each_ref().map(Server::instance);
+    for command in ["MSET old 1 new 1", "MOVE new 1", "SWAPDB 0 1"] {
+        ask::<()>(here, command)?;
+    }
+    for command in ["MSET old 1 new 1", "MOVE old 1"] {
+        ask::<()>(there, command)?;
+    }
+    let compare = format!("compare {} --timeout 0", there.address());
+    succeeds(here, &compare)?;
+    let (code, text) = tool(here, &format!("{compare} --other-database 1"))?;
+    ensure!(
+        code == 3 && text.contains("only here: new") && text.contains("only there: old"),
+        text
+    );
+    Ok(())
+}
+
+#[test]
+fn a_cache_keeps_what_it_is_sent_or_the_tool_fails() -> Result<()> {
+    let _story = Story::begin();
+    let old = Server::start(&[("server-id", "7")])?;
+    let (store, file) = (store_of(&old), old.directory().join("dump.rdb"));
+    Load::new("k", 0..3000)
+        .with_value_bytes(1000)
+        .write(old.instance(), 1)?;
+    succeeds(old.instance(), &format!("backup {store}"))?;
+    succeeds(old.instance(), &format!("export {}", file.display()))?;
+    let cache = |bound| Server::start(&[("maxmemory-policy", "allkeys-lru"), (bound, "2mb")]);
+    let (restore, small) = (format!("restore {store}"), cache("maxmemory")?);
+    ensure!(succeeds(small.instance(), &restore)?.contains("until you set `maxdata`"));
+
+    fails(cache("maxdata")?.instance(), &restore, "is evicting")?;
+    let other = cache("maxmemory")?;
+    let import = format!("import {} --port {}", file.display(), other.port());
+    fails(other.instance(), &import, "is evicting")?;
+    wait_for("the policy to be suspended", TIMEOUT, || {
+        Ok(small.output().contains("is not applied").then_some(()))
+    })?;
+    assert_eq!(small.instance().keys()?, 3000);
+    Ok(())
 }
 
 #[test]

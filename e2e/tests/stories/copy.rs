@@ -1,6 +1,7 @@
 //! `tandem copy` and `tandem compare` against a real Redis and a real Kvrocks.
 
 mod files;
+mod hosted;
 
 use std::fs;
 use std::path::PathBuf;

@@ -1,5 +1,6 @@
 //! Terminal output: event lines, and on a terminal a table that is redrawn in place below them.
 
+mod progress;
 mod shards;
 mod table;
 
@@ -16,6 +17,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::system::clock::unix_ms;
 use crate::system::output::Output;
 
+pub use progress::Progress;
 pub use shards::render_cluster;
 pub use table::{align, render, render_remotes};
 
@@ -188,6 +190,7 @@ fn width() -> usize {
 
 /// Writes to standard error, ignoring failures.
 pub fn complain(text: &str) {
+    progress::erase();
     drop(std::io::stderr().write_all(text.as_bytes()));
 }
 
@@ -196,6 +199,7 @@ static IS_OUTPUT_LOST: AtomicBool = AtomicBool::new(false);
 
 /// Writes to standard output, and waits for a slow reader. A closed pipe is ignored.
 pub fn put(text: &str) {
+    progress::erase();
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_all(text.as_bytes()).and_then(|()| out.flush())
         && error.kind() != ErrorKind::BrokenPipe

@@ -46,6 +46,9 @@ impl Archiver {
         // After a gap in the log, the period begins again with the next backup.
         let until = wait_for("the archive to reach the present", HEAL_LIMIT, || {
             let now = Timestamp::now();
+            // An idle archiver is up to half a minute behind.
+            self.source
+                .ask::<()>(&["SET", "archived", "1", "PX", "3000"])?;
             std::thread::sleep(Duration::from_secs(5));
             Ok(has_reached(now)?.then_some(now))
         });

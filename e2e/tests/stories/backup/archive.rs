@@ -14,21 +14,22 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Server, Story, binary, wait_until_equal};
 use tempfile::TempDir;
 
+use super::azurite::Azurite;
 use super::seaweed::Seaweed;
 use crate::duplication::site::ask;
 use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of};
 
-const LIBRARY: &str = "#!lua name=l\nredis.register_function('fill', function(k) \
+pub(super) const LIBRARY: &str = "#!lua name=l\nredis.register_function('fill', function(k) \
                        for i = 1, 9000 do redis.call('HSET', k[1], i, i) end end)";
 
 /// A store, and the tools that use it.
-struct Store {
+pub(super) struct Store {
     directory: TempDir,
-    variables: Vec<(&'static str, String)>,
+    pub(super) variables: Vec<(&'static str, String)>,
 }
 
 impl Store {
-    fn new() -> Result<Self> {
+    pub(super) fn new() -> Result<Self> {
         let directory = TempDir::new()?;
         let variables = vec![(
             "TANDEM_STORE",
@@ -40,7 +41,7 @@ impl Store {
         })
     }
 
-    fn command(&self, at: Instance, words: &str) -> Result<Command> {
+    pub(super) fn command(&self, at: Instance, words: &str) -> Result<Command> {
         let mut command = Command::new(binary::path()?);
         command
             .args(words.split(' '))
@@ -51,25 +52,25 @@ impl Store {
     }
 
     /// Starts an archiver, which is killed when it is dropped.
-    fn archive(&self, at: Instance) -> Result<ServerProcess> {
+    pub(super) fn archive(&self, at: Instance) -> Result<ServerProcess> {
         let log = self.directory.path().join("output");
         ServerProcess::spawn(&mut self.command(at, "archive --keep 2")?, &log)
     }
 
-    fn run(&self, at: Instance, words: &str) -> Result<String> {
+    pub(super) fn run(&self, at: Instance, words: &str) -> Result<String> {
         let ended = self.command(at, words)?.output()?;
         let errors = String::from_utf8(ended.stderr)?;
         ensure!(ended.status.success(), "`{words}` gives {errors}");
         Ok(String::from_utf8(ended.stdout)?)
     }
 
-    fn restored(&self, until: impl std::fmt::Display) -> Result<Server> {
+    pub(super) fn restored(&self, until: impl std::fmt::Display) -> Result<Server> {
         let server = Server::start(&[("server-id", "9")])?;
         self.run(server.instance(), &format!("restore --until {until}"))?;
         Ok(server)
     }
 
-    fn refuses(&self, at: Instance, until: Timestamp, reason: &str) -> Result<()> {
+    pub(super) fn refuses(&self, at: Instance, until: Timestamp, reason: &str) -> Result<()> {
         let error = self.run(at, &format!("restore --until {until}")).err();
         let error = error.context("the restore has succeeded")?.to_string();
         ensure!(error.contains(reason), "{error}");
@@ -77,11 +78,29 @@ impl Store {
         Ok(())
     }
 
+    /// Returns the files of a directory store.
+    pub(super) fn files(&self) -> Result<Vec<PathBuf>> {
+        let (mut folders, mut all) = (vec![self.directory.path().join("store")], Vec::new());
+        while let Some(folder) = folders.pop() {
+            for path in std::fs::read_dir(folder)?
+                .flatten()
+                .map(|entry| entry.path())
+            {
+                if path.is_dir() {
+                    &mut folders
+                } else {
+                    &mut all
+                }
+                .push(path);
+            }
+        }
+        Ok(all)
+    }
+
     /// Returns the chunks of a directory store, oldest first.
-    fn chunks(&self) -> Result<Vec<PathBuf>> {
-        let mut sets = std::fs::read_dir(self.directory.path().join("store/log"))?;
-        let files = std::fs::read_dir(sets.next().context("no log")??.path())?;
-        let mut all: Vec<PathBuf> = files.flatten().map(|file| file.path()).collect();
+    pub(super) fn chunks(&self) -> Result<Vec<PathBuf>> {
+        let (mut all, log) = (self.files()?, self.directory.path().join("store/log"));
+        all.retain(|path| path.starts_with(&log));
         all.retain(|path| path.extension().is_some_and(|end| end == "lz4"));
         all.sort();
         Ok(all)
@@ -89,7 +108,7 @@ impl Store {
 }
 
 /// Whether a chunk has the word `needle`.
-fn has_needle(path: &PathBuf) -> bool {
+pub(super) fn has_needle(path: &PathBuf) -> bool {
     std::fs::read(path).is_ok_and(|all| all.windows(6).any(|some| some == b"needle"))
 }
 
@@ -109,7 +128,14 @@ pub(crate) fn wait_for_archive(at: Instance, after: Timestamp) -> Result<()> {
         after.as_millisecond() as u64,
         moment().as_millisecond() as u64,
     );
+    // Without a write, the next chunk can be half a minute away.
+    let (mut write, mut is_written) = (redis::pipe(), false);
+    write.cmd("SELECT").arg(9).set("tick", 1).del("tick");
     wait_for("the archive to reach the present", TIMEOUT, || {
+        if !is_written {
+            write.exec(&mut at.connect()?)?;
+            is_written = true;
+        }
         let period = at.status()?.archive.unwrap_or_default();
         Ok((period.earliest_ms > after_ms && period.latest_ms > now_ms).then_some(()))
     })
@@ -213,6 +239,29 @@ fn a_flushall_after_a_failover_is_undone_from_an_s3_server() -> Result<()> {
 }
 
 #[test]
+#[ignore = "needs Azurite"]
+fn a_flushall_after_a_failover_is_undone_from_an_azure_container() -> Result<()> {
+    let _story = Story::begin();
+    let server = Azurite::start()?;
+    let store = Store {
+        variables: server.variables(),
+        ..Store::new()?
+    };
+    undo_a_flushall_after_a_failover(&store)?;
+    let (other, count) = (Server::start(&[])?, |list: String| list.lines().count());
+    let before = count(store.run(other.instance(), "backup --list")?);
+    for command in ["backup", "backup --keep 1", "backup --verify"] {
+        ask::<()>(other.instance(), "INCR n")?;
+        store.run(other.instance(), command)?;
+    }
+    assert_eq!(
+        count(store.run(other.instance(), "backup --list")?),
+        before + 1
+    );
+    Ok(())
+}
+
+#[test]
 fn late_writes_of_another_master_count_by_their_time() -> Result<()> {
     let _story = Story::begin();
     let (pair, store) = (Pair::start(&[])?, Store::new()?);
@@ -257,6 +306,27 @@ fn a_deleted_chunk_with_late_writes_is_an_error() -> Result<()> {
     wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
     drop(archiver);
     assert_eq!(store.restored(until)?.instance().keys()?, 1);
+    // The write is also found if it has arrived an hour later.
+    for path in store
+        .chunks()?
+        .into_iter()
+        .skip_while(|path| !has_needle(path))
+    {
+        let (folder, name) = (
+            path.parent().context("no folder")?,
+            path.file_name().context("no name")?.to_string_lossy(),
+        );
+        let later_ms = name[..13].parse::<u64>()? + 3_600_000;
+        let folder = folder.with_extension((later_ms / 100_000_000).to_string());
+        std::fs::create_dir_all(&folder)?;
+        std::fs::rename(&path, folder.join(format!("{later_ms}{}", &name[13..])))?;
+    }
+    assert_eq!(store.restored(until)?.instance().keys()?, 1);
+    ensure!(
+        store
+            .run(a, &format!("log --until {until}"))?
+            .contains("needle")
+    );
     let late = store.chunks()?.into_iter().find(has_needle);
     std::fs::remove_file(late.context("no chunk has the write")?)?;
     let empty = Server::start(&[("server-id", "9")])?;

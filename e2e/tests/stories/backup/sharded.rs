@@ -211,6 +211,7 @@ fn a_backup_follows_moves_and_restores_into_other_shards() -> Result<()> {
     new.owner(0).ask::<()>(&["SET", &key_of(0), "later"])?;
 
     // The map names the old shard of partition 2, which still has an outdated copy.
+    succeeds(given, &format!("{backup} --verify"))?;
     succeeds(given, &format!("{backup} --keep 1"))?;
     ensure!(std::fs::read_dir(&store)?.count() == 1);
     old.complete(2)?;

@@ -1,11 +1,14 @@
-//! `tandem export` and `tandem import`: TLS, and the temporary files of an import.
+//! `tandem export` and `tandem import`: TLS, pipes and compression, and the temporary files of an import.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use anyhow::{Context as _, Result, ensure};
-use tandem_e2e::authority::Authority;
+use anyhow::{Result, ensure};
+use flate2::Compression;
+use flate2::read::GzEncoder;
+use tandem_e2e::authority::{Authority, HOST};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::value::encode_command;
@@ -17,16 +20,14 @@ use crate::stage::{TIMEOUT, tool};
 fn an_export_and_an_import_work_over_tls() -> Result<()> {
     let (_story, directory) = (Story::begin(), tempfile::tempdir()?);
     let (path, port) = (directory.path().display(), ports::free()?);
-    let secret = Authority::new()?.secret("tls")?;
+    Authority::new()?.write(directory.path(), HOST)?;
     let mut server = Server::prepare(ports::free()?, &[("tls-port", &port.to_string())])?;
     for (key, name) in [
         ("tls-cert-file", "tls.crt"),
         ("tls-key-file", "tls.key"),
         ("tls-ca-cert-file", "ca.crt"),
     ] {
-        let file = format!("{path}/{name}");
-        fs::write(&file, secret["stringData"][name].as_str().context(name)?)?;
-        server.set_option(key, &file);
+        server.set_option(key, &format!("{path}/{name}"));
     }
     server.start_again()?;
     // The value exceeds the buffers of the connection, even if it is compressed.
@@ -46,6 +47,59 @@ fn an_export_and_an_import_work_over_tls() -> Result<()> {
         let (code, text) = tool(Instance::at(port), &format!("{command} --tls-dir {path}"))?;
         ensure!(code == 0 && text == result, text);
         ensure!(ask::<String>(server.instance(), "GETDEL long")? == value);
+    }
+    Ok(())
+}
+
+#[test]
+fn files_go_through_pipes_and_may_be_compressed() -> Result<()> {
+    let (_story, server) = (Story::begin(), Server::start(&[])?);
+    let (at, path) = (server.instance(), server.directory().join("file"));
+    ask::<()>(at, "SET k v")?;
+    let mut export = Command::new(binary::path()?);
+    export.args([
+        "export",
+        "-",
+        "--server",
+        &format!("redis://{}", at.address()),
+    ]);
+    let dump = export.output()?.stdout;
+    let gzip = |bytes: &[u8]| {
+        let mut packed = Vec::new();
+        GzEncoder::new(bytes, Compression::fast())
+            .read_to_end(&mut packed)
+            .map(|_| packed)
+    };
+    let (marked, (start, end)) = ([&dump[..], &[b'a'; 40]].concat(), dump.split_at(9));
+    for (content, result) in [
+        (marked.clone(), "imported 1 keys"),
+        ([gzip(start)?, gzip(end)?].concat(), "imported 1 keys"),
+        (zstd::encode_all(&marked[..], 1)?, "imported 1 keys"),
+        (gzip(&encode_command(["SET", "k", "v"]))?, "imported 1 keys"),
+        (gzip(&dump)?[..30].to_vec(), "cut off"),
+        (marked[..marked.len() - 1].to_vec(), "damaged"),
+        (gzip(&[&[b'x'; 257][..], b"ustar"].concat())?, "tar -xOf"),
+        (b"BZh9".to_vec(), "bzip2 -dc"),
+        (Vec::new(), "is empty"),
+    ] {
+        fs::write(&path, &content)?;
+        for file in [&path, Path::new("-")] {
+            ask::<()>(at, "DEL k")?;
+            let (reader, mut writer) = std::io::pipe()?;
+            writer.write_all(&content)?;
+            drop(writer);
+            let mut import = Command::new(binary::path()?);
+            let ended = import
+                .args(["import", "--server", &at.address().to_string()])
+                .arg(file)
+                .stdin(reader)
+                .output()?;
+            let text = String::from_utf8([ended.stdout, ended.stderr].concat())?;
+            ensure!(
+                text.contains(result) && at.keys()? == u64::from(ended.status.success()),
+                "{result}: {text}"
+            );
+        }
     }
     Ok(())
 }

@@ -5,13 +5,10 @@ use std::io;
 use std::sync::Arc;
 
 use k8s_openapi::ByteString;
-use rustls::client::verify_server_name;
-use rustls::pki_types::ServerName;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::ParsedCertificate;
 use rustls::{ClientConfig, RootCertStore};
-use tandem_client::tls::{InvalidIdentity, client_config, handshake};
+use tandem_client::tls::{InvalidIdentity, client_config, handshake, names};
 use tandem_client::{Connection, Stream};
 
 /// Key of the certificate in a Secret, as cert-manager writes it.
@@ -96,12 +93,7 @@ impl Identity {
 
     /// Whether the certificate is valid for a host.
     pub fn names(&self, host: &str) -> bool {
-        let parsed = self
-            .1
-            .first()
-            .and_then(|it| ParsedCertificate::try_from(it).ok());
-        let both = parsed.zip(ServerName::try_from(host).ok());
-        both.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
+        names(&self.1, host)
     }
 }
 

@@ -1,54 +1,111 @@
 //! The command-line options with which a tool connects to a server, and the calls that the tools share.
 
-use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
+use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
-use k8s_openapi::ByteString;
-use tandem_client::Connection;
+use anyhow::{Context as _, Result, bail, ensure};
+use tandem_client::tls::{Trust, handshake, names};
+use tandem_client::url::{InvalidUrl, Url};
+use tandem_client::{Connection, Error};
 use tandem_config::deployment::password_in;
+use tandem_proto::Secret;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
 
-use super::access::{AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, PRIVATE_KEY_KEY};
+use super::access::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
 
 /// Timeout for a command that reads or writes a lot of data.
 pub const BULK_TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+const NAME_REMEDY: &str =
+    "use a name that the certificate has, or rediss://HOST:PORT?ssl_check_hostname=false";
+
+/// A server as the user has named it. It is displayed without credentials.
+#[derive(Debug, Clone)]
+pub struct Server {
+    /// Host and port.
+    pub address: String,
+    url: Option<Url>,
+}
+
+impl FromStr for Server {
+    type Err = InvalidUrl;
+
+    fn from_str(text: &str) -> Result<Self, InvalidUrl> {
+        let url: Option<Url> = text.contains("://").then(|| text.parse()).transpose()?;
+        let address = match &url {
+            Some(Url { host, port, .. }) if host.contains(':') => format!("[{host}]:{port}"),
+            Some(Url { host, port, .. }) => format!("{host}:{port}"),
+            None => text.to_owned(),
+        };
+        Ok(Self { address, url })
+    }
+}
+
+impl fmt::Display for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.address.fmt(f)
+    }
+}
 
 /// Address and credentials of a server.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Endpoint {
-    /// Address of the server. Its password is read from the variable `TANDEM_PASSWORD`
+    /// HOST:PORT or URL of the server. Its password is read from the variable `TANDEM_PASSWORD`
     #[arg(
         long,
         env = "TANDEM_SERVER",
-        value_name = "HOST:PORT",
+        hide_env_values = true,
         default_value = "127.0.0.1:6379"
     )]
-    pub server: String,
-    /// Use TLS, with the files tls.crt, tls.key and ca.crt in this directory
+    pub server: Server,
+    /// Name of the user
+    #[arg(long)]
+    pub user: Option<String>,
+    /// Use TLS, with ca.crt, or tls.crt and tls.key, or all three from this directory
     #[arg(long, env = "TANDEM_TLS_DIR", value_name = "DIR")]
     pub tls_dir: Option<PathBuf>,
 }
 
 impl Endpoint {
-    /// Connects, with the password in this environment variable if it is set.
+    /// Returns the database that an option or the URL names, and removes it from the URL.
+    pub fn take_database(&mut self, option: Option<u32>) -> Result<Option<u32>> {
+        let named = self.server.url.as_mut().and_then(|url| url.database.take());
+        ensure!(
+            option
+                .zip(named)
+                .is_none_or(|(option, named)| option == named),
+            "the URL of {} and an option name different databases; give only one",
+            self.server
+        );
+        Ok(option.or(named))
+    }
+
+    /// Connects, with the password in the URL or else in this environment variable.
     pub async fn connect(&self, password_variable: &str) -> Result<Connection> {
         let connecting = async {
-            let access = Access {
-                identity: self.identity()?,
-                ..Access::default()
-            };
-            let stream = tandem_client::connect(&self.server).await?;
-            let mut connection = access.connect(stream).await?;
-            if let Ok(password) = std::env::var(password_variable) {
-                connection
-                    .authenticate(password_in(&password), CONNECT_TIMEOUT)
-                    .await?;
+            ensure!(
+                self.server
+                    .url
+                    .as_ref()
+                    .and_then(|url| url.database)
+                    .unwrap_or(0)
+                    == 0,
+                "this command does not select a database; leave its number out of the URL"
+            );
+            let credentials = self.credentials(password_variable)?;
+            let mut connection = self.open().await?;
+            if !credentials.is_empty() {
+                let words = credentials.iter().map(String::as_str);
+                let login: Vec<&str> = ["AUTH"].into_iter().chain(words).collect();
+                match connection.call(&login, CONNECT_TIMEOUT).await {
+                    Err(Error::Refused(text)) => bail!(Error::WrongPassword(text)),
+                    reply => reply?,
+                };
             }
-            anyhow::Ok(connection)
+            Ok(connection)
         };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         connected
@@ -56,18 +113,77 @@ impl Endpoint {
             .with_context(|| format!("failed to connect to {}", self.server))
     }
 
-    fn identity(&self) -> Result<Option<Identity>> {
-        let Some(directory) = &self.tls_dir else {
-            return Ok(None);
-        };
-        let mut files = BTreeMap::new();
-        for name in [CERTIFICATE_KEY, PRIVATE_KEY_KEY, AUTHORITIES_KEY] {
-            let path = directory.join(name);
-            let bytes = std::fs::read(&path)
-                .with_context(|| format!("failed to read `{}`", path.display()))?;
-            files.insert(name.to_owned(), ByteString(bytes));
+    /// Returns the arguments of `AUTH`.
+    fn credentials(&self, variable: &str) -> Result<Vec<String>> {
+        let url = self.server.url.as_ref();
+        let text = |secret: &Option<Secret>| Some(secret.as_ref()?.expose().to_owned());
+        let stored = || Some(password_in(&std::env::var(variable).ok()?).to_owned());
+        let password = url.and_then(|url| text(&url.password)).or_else(stored);
+        let password = password.filter(|password| !password.is_empty());
+        let user = self.user.clone().filter(|user| user != "default");
+        Ok(
+            match (url.and_then(|url| text(&url.user)), user, password) {
+                (Some(named), Some(user), _) if named != user => {
+                    bail!("the URL and an option name different users")
+                }
+                (Some(user), _, Some(password)) | (_, Some(user), Some(password)) => {
+                    vec![user, password]
+                }
+                (_, Some(_), None) => bail!("a user needs a password; set {variable}"),
+                // As for `redis-cli`, a single word before the `@` is the password.
+                (named, None, password) => Vec::from_iter(password.or(named)),
+            },
+        )
+    }
+
+    /// Opens a connection to which a password may be sent.
+    ///
+    /// The certificate must name the host. Those of our own instances need not, because their addresses change. An
+    /// instance is ours if one CA has signed both certificates, and it knows the command `TANDEM`.
+    async fn open(&self) -> Result<Connection> {
+        let Server { address, url } = &self.server;
+        let url = url.as_ref().filter(|url| url.is_encrypted);
+        if url.is_none() && self.tls_dir.is_none() {
+            return Ok(Connection::new(tandem_client::connect(address).await?));
         }
-        Ok(Some(Identity::read(&files)?))
+        let trust = self.trust()?;
+        let may_be_own = url.is_none() && trust.is_mutual();
+        let config = trust.config(!may_be_own && url.is_none_or(|url| !url.accepts_any_name))?;
+        let host = address
+            .rsplit_once(':')
+            .map_or(&**address, |(host, _)| host);
+        let host = host.trim_matches(['[', ']']);
+        let session = match handshake(config, host, tandem_client::connect(address).await?).await {
+            Err(error) if error.to_string().contains("not valid for name") => {
+                bail!("{error}; {NAME_REMEDY}")
+            }
+            session => session?,
+        };
+        let is_named = names(
+            session.get_ref().1.peer_certificates().unwrap_or_default(),
+            host,
+        );
+        let mut connection = Connection::new(session);
+        if may_be_own && !is_named {
+            match connection.call(&["TANDEM"], CONNECT_TIMEOUT).await {
+                Err(Error::Refused(text)) if text.starts_with("ERR wrong number of arguments") => {}
+                Err(error @ (Error::Io(_) | Error::Timeout(_))) => bail!(error),
+                _ => bail!("the certificate is not valid for `{host}`; {NAME_REMEDY}"),
+            }
+        }
+        Ok(connection)
+    }
+
+    fn trust(&self) -> Result<Trust> {
+        let Some(directory) = &self.tls_dir else {
+            return Ok(Trust::read(None, None)?);
+        };
+        let [certificate, key, authorities] =
+            [CERTIFICATE_KEY, PRIVATE_KEY_KEY, AUTHORITIES_KEY].map(|name| directory.join(name));
+        let own = (certificate.exists() || key.exists()).then_some((&*certificate, &*key));
+        // A directory without any of the files is a mistake, and reading this one reports it.
+        let authorities = (authorities.exists() || own.is_none()).then_some(&*authorities);
+        Ok(Trust::read(own, authorities)?)
     }
 }
 

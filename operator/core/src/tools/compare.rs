@@ -1,16 +1,16 @@
 //! Compares a database of two servers while clients write to both.
 //!
 //! ```text
-//! digests of slices ─ differ twice ─▶ digests of their keys ─ differ in every round, unchanged ─▶ reported
+//! digests of slices ─ keep differing ─▶ digests of their keys ─ differ in every round, unchanged ─▶ reported
 //! ```
 //!
 //! Between two rounds, each server catches up with the other. A key that neither side has changed in the meantime can
-//! then differ only because of damage.
+//! then differ only because of damage. Servers that do not catch up are compared as they are.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::status::duplication::Direction;
 use tandem_proto::status::{DIGEST_SLICES, InstanceStatus, VvRow};
@@ -23,7 +23,7 @@ use crate::view;
 /// Exit code of a comparison that has found differences.
 pub const EXIT_DIFFERENT: u8 = 3;
 
-const SLICE_ROUNDS: usize = 2;
+const SLICE_ROUNDS: usize = 3;
 /// A key that alternates between two values, such as a lock, may look unchanged in one round.
 const KEY_ROUNDS: usize = 10;
 const SLICES_PER_COMMAND: usize = 64;
@@ -34,7 +34,7 @@ pub const KEYS_MAX: usize = 100_000;
 /// Number of keys that are printed.
 pub const SHOWN_MAX: usize = 100;
 
-/// A server and the number of its database.
+/// A server and the number under which clients select its database.
 pub struct Side<'c>(pub &'c mut Connection, pub u32);
 
 pub struct Comparison<'c> {
@@ -52,11 +52,14 @@ impl Comparison<'_> {
     pub async fn run(mut self) -> Result<bool> {
         let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
         ensure!(
-            (here.instance_id, self.here.1) != (there.instance_id, self.there.1),
+            (&here.instance_id, self.here.1) != (&there.instance_id, self.there.1),
             "both addresses lead to the same database of the same instance; check them"
         );
+        let numbers = (self.here.1, self.there.1);
+        (self.here.1, self.there.1) = (stored(&here, numbers.0), stored(&there, numbers.1));
+        let mut is_connected = true;
         let (mut suspects, mut count) = (Vec::new(), 0);
-        for slice in self.unequal_slices().await? {
+        for slice in self.unequal_slices(&mut is_connected).await? {
             let keys = self.unequal_keys(slice).await?;
             count += keys.len();
             ensure!(
@@ -68,10 +71,10 @@ impl Comparison<'_> {
         let mut changing = Vec::new();
         for _ in 1..KEY_ROUNDS {
             suspects.retain(|(_, keys)| !keys.is_empty());
-            if suspects.is_empty() {
+            if suspects.is_empty() || !is_connected {
                 break;
             }
-            self.catch_up().await?;
+            is_connected = self.catch_up().await?;
             for (slice, keys) in &mut suspects {
                 let now = self.unequal_keys(*slice).await?;
                 keys.retain(|key, before| {
@@ -84,6 +87,11 @@ impl Comparison<'_> {
                 });
             }
         }
+        let (here, there) = tokio::try_join!(full_status(self.here.0), full_status(self.there.0))?;
+        ensure!(
+            (self.here.1, self.there.1) == (stored(&here, numbers.0), stored(&there, numbers.1)),
+            "databases were swapped meanwhile; repeat the command"
+        );
         let keys: Differences = suspects.into_iter().flat_map(|(_, keys)| keys).collect();
         for (key, digests) in keys.iter().take(SHOWN_MAX) {
             let how = match digests {
@@ -95,20 +103,22 @@ impl Comparison<'_> {
         }
         view::put(&format!(
             "database {}: {} keys differ, {} changed too often to be compared\n",
-            self.here.1,
+            numbers.0,
             keys.len(),
             changing.len()
         ));
         for key in changing.iter().take(SHOWN_MAX) {
             view::put(&format!("not compared: {}\n", key.escape_ascii()));
         }
-        Ok(keys.is_empty())
+        Ok(keys.is_empty() && (is_connected || changing.is_empty()))
     }
 
-    async fn unequal_slices(&mut self) -> Result<Vec<usize>> {
+    async fn unequal_slices(&mut self, is_connected: &mut bool) -> Result<Vec<usize>> {
         let mut unequal: Vec<usize> = (0..DIGEST_SLICES).collect();
-        for _ in 0..SLICE_ROUNDS {
-            self.catch_up().await?;
+        for round in 0..SLICE_ROUNDS {
+            if round > 0 && !unequal.is_empty() && *is_connected {
+                *is_connected = self.catch_up().await?;
+            }
             for slices in std::mem::take(&mut unequal).chunks(SLICES_PER_COMMAND) {
                 let (here, there) = tokio::try_join!(
                     self.here.slice_digests(slices),
@@ -137,22 +147,31 @@ impl Comparison<'_> {
         Ok(all)
     }
 
-    /// Waits until each side has the records that the other has now.
-    async fn catch_up(&mut self) -> Result<()> {
+    /// Waits until each side has the records that the other has now. Returns false if that does not happen.
+    async fn catch_up(&mut self) -> Result<bool> {
         let (from_here, from_there) =
             tokio::try_join!(self.here.outgoing(), self.there.outgoing())?;
         let begun = Instant::now();
         while begun.elapsed() <= self.timeout {
             sleep(ROUND_PAUSE).await;
             if self.here.holds(&from_there).await? && self.there.holds(&from_here).await? {
-                return Ok(());
+                return Ok(true);
             }
         }
-        bail!(
-            "the servers have not exchanged their writes within {} s; check that they are connected, or raise --timeout",
+        view::complain(&format!(
+            "warning: the servers have not exchanged their writes within {} s, and are compared as they are; if one \
+             is only behind, raise --timeout\n",
             self.timeout.as_secs()
-        )
+        ));
+        Ok(false)
     }
+}
+
+/// Returns the stored number of the database that clients select as `number`.
+fn stored(status: &InstanceStatus, number: u32) -> u32 {
+    let mut all = status.databases.iter();
+    let swapped = all.find(|one| one.selected_as == Some(number));
+    swapped.map_or(number, |one| one.database)
 }
 
 impl Side<'_> {

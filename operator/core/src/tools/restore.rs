@@ -8,7 +8,7 @@ pub const IF_MISSING_VARIABLE: &str = "TANDEM_IF_MISSING";
 pub const OWN_PARTITIONS_VARIABLE: &str = "TANDEM_OWN_PARTITIONS";
 
 /// The data to restore.
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 pub struct Selection {
     /// Id of the backup [default: the newest one]
     #[arg(long, value_name = "ID")]

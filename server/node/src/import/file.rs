@@ -3,7 +3,7 @@
 use super::aof::is_rdb;
 use anyhow::{Context as _, bail};
 use std::fs::File;
-use std::io::{self, BufRead, BufReader, BufWriter, Seek, Write};
+use std::io::{self, BufReader, BufWriter, Read as _, Seek, Write};
 use std::time::Duration;
 use tandem_client::{Connection, Pipeline};
 use tandem_execute::{Piece, RdbError, RdbFile, RdbItem, RdbKey, StreamId, StreamPiece};
@@ -12,6 +12,8 @@ use tokio::runtime::Runtime;
 
 /// Size of the elements of one command, and of the commands that are sent together.
 const BATCH_BYTES: usize = 64 << 10;
+/// Size of the mark that ends a snapshot on the wire. `redis-cli --rdb -` cannot cut it off.
+const MARK_BYTES: usize = 40;
 const TIMEOUT: Duration = Duration::from_mins(5);
 
 type OwnedCommand = Vec<Vec<u8>>;
@@ -39,8 +41,16 @@ impl Snapshot {
             }
             _ => error,
         })?;
-        let is_at_end = input.fill_buf()?.is_empty();
-        Ok(is_at_end.then_some(Self(file)))
+        let mut rest = Vec::new();
+        input.take(2 * MARK_BYTES as u64).read_to_end(&mut rest)?;
+        let is_mark =
+            |rest: &[u8]| rest.len() == MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
+        Ok((rest.is_empty() || is_mark(rest.trim_ascii_end())).then_some(Self(file)))
+    }
+
+    /// Returns the file, whose position shows how far it has been sent.
+    pub fn file(&self) -> &File {
+        &self.0
     }
 
     /// Sends the keys and functions to a server, and returns the number of keys.

@@ -24,31 +24,37 @@ pub(crate) struct Part {
     pub(crate) file: File,
 }
 
+/// Opens a file so that it can be read several times.
+type Open<'o> = &'o dyn Fn(&Path) -> anyhow::Result<File>;
+
 impl Part {
-    fn open(path: PathBuf) -> anyhow::Result<Self> {
-        let file = File::open(&path);
-        let file = file.with_context(|| format!("failed to open `{}`", path.display()))?;
+    fn open(path: PathBuf, open: Open<'_>) -> anyhow::Result<Self> {
+        let file = open(&path).with_context(|| format!("failed to open `{}`", path.display()))?;
         Ok(Self { path, file })
     }
 }
 
 /// Opens the files that a file, a manifest or a directory stands for, in the order in which they apply.
-pub(crate) fn open_parts(path: &Path) -> anyhow::Result<Vec<Part>> {
+pub(crate) fn open_parts(path: &Path, open: Open<'_>) -> anyhow::Result<Vec<Part>> {
     let name = path.as_os_str().as_bytes();
     if path.is_dir() {
-        return open_listed(&find_manifest(path)?);
+        return open_listed(&find_manifest(path)?, open);
     }
     if name.ends_with(MANIFEST) {
-        return open_listed(path);
+        return open_listed(path, open);
     }
-    let part = Part::open(path.to_owned())?;
+    let part = Part::open(path.to_owned(), open)?;
+    let name = name
+        .strip_suffix(b".gz")
+        .or(name.strip_suffix(b".zst"))
+        .unwrap_or(name);
     ensure!(
         !name.ends_with(INCREMENT) && !name.ends_with(b".base.aof"),
         "the file is only a part of the data; import its directory, or rename it to import it alone"
     );
     ensure!(
         part.file.metadata()?.len() > 0,
-        "the file is empty or a pipe; copy the data to a file"
+        "the file is empty; copy it again"
     );
     Ok(vec![part])
 }
@@ -75,7 +81,7 @@ fn find_manifest(directory: &Path) -> anyhow::Result<PathBuf> {
     }
 }
 
-fn open_listed(path: &Path) -> anyhow::Result<Vec<Part>> {
+fn open_listed(path: &Path, open: Open<'_>) -> anyhow::Result<Vec<Part>> {
     let remedy = || format!("`{}` is unusable; copy its directory again", path.display());
     let text =
         std::fs::read(path).with_context(|| format!("failed to read `{}`", path.display()))?;
@@ -97,7 +103,7 @@ fn open_listed(path: &Path) -> anyhow::Result<Vec<Part>> {
         }
     }
     let names = manifest.base.iter().chain(&manifest.increments);
-    let parts = names.map(|name| Part::open(directory.join(OsStr::from_bytes(name))));
+    let parts = names.map(|name| Part::open(directory.join(OsStr::from_bytes(name)), open));
     parts.collect::<Result<_, _>>().with_context(remedy)
 }
 

@@ -1,4 +1,4 @@
-//! Prepares the data of `tandem import`. Append-only files are replayed on a temporary server without ports.
+//! Temporary data of the tools. For `tandem import`, append-only files are replayed on a server without ports.
 
 use super::start::Running;
 use crate::import::aof;
@@ -8,12 +8,12 @@ use anyhow::Context as _;
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufWriter};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use tandem_config::Config;
 use tempfile::TempDir;
 
-/// Start of the name of an import's directory in `TMPDIR`.
-const PREFIX: &str = "tandem-import-";
+/// Start of the name of a directory in `TMPDIR`.
+const PREFIX: &str = "tandem-";
 /// The data directory in it. It is created after the lock is taken, and tells it from a user's directory.
 const STORE: &str = "temporary-store";
 
@@ -25,11 +25,15 @@ const SETTINGS: [&str; 4] = [
     "--expire-logs-nums=1",
 ];
 
-/// Reads and checks all of an RDB file, an append-only file, or an append-only directory or its manifest.
-pub fn open_snapshot(path: &Path) -> anyhow::Result<Snapshot> {
+/// Reads and checks all of an RDB file, an append-only file, or an append-only directory or its manifest. `open` returns
+/// the content of a file in a form that can be read several times.
+pub fn open_snapshot(
+    path: &Path,
+    open: &dyn Fn(&Path) -> anyhow::Result<File>,
+) -> anyhow::Result<Snapshot> {
     remove_leftovers();
-    let open = || {
-        let parts = open_parts(path)?;
+    let read = || {
+        let parts = open_parts(path, open)?;
         if let [only] = &parts[..]
             && let Some(snapshot) = Snapshot::check(only.file.try_clone()?)?
         {
@@ -37,23 +41,45 @@ pub fn open_snapshot(path: &Path) -> anyhow::Result<Snapshot> {
         }
         Snapshot::check(replay(&parts)?)?.context("the temporary RDB file is invalid")
     };
-    open().with_context(|| format!("nothing was imported from `{}`", path.display()))
+    read().with_context(|| format!("nothing was imported from `{}`", path.display()))
 }
 
-/// Creates a private directory, and returns it with the lock that marks it as in use.
-fn create_directory() -> io::Result<(TempDir, File)> {
-    let directory = tempfile::Builder::new()
-        .prefix(PREFIX)
-        .permissions(Permissions::from_mode(0o700))
-        .tempdir()?;
-    let lock = File::open(directory.path())?;
-    // If the file system cannot lock a directory, other imports cannot lock it either, and leave it alone.
-    drop(lock.lock());
-    fs::create_dir(directory.path().join(STORE))?;
-    Ok((directory, lock))
+/// A private directory in `TMPDIR`. It is removed when it is dropped, or after a kill, by the next tool that needs one.
+#[derive(Debug)]
+pub struct Scratch {
+    directory: TempDir,
+    /// Marks it as in use.
+    _lock: File,
 }
 
-/// Removes the directories of imports that were killed. Skips those that it cannot remove, such as other users'.
+impl Scratch {
+    /// Creates the directory of a tool.
+    pub fn create(tool: &str) -> anyhow::Result<Self> {
+        remove_leftovers();
+        let create = || {
+            let directory = tempfile::Builder::new()
+                .prefix(&format!("{PREFIX}{tool}-"))
+                .permissions(Permissions::from_mode(0o700))
+                .tempdir()?;
+            let lock = File::open(directory.path())?;
+            // If the file system cannot lock a directory, other tools cannot lock it either, and leave it alone.
+            drop(lock.lock());
+            fs::create_dir(directory.path().join(STORE))?;
+            io::Result::Ok(Self {
+                directory,
+                _lock: lock,
+            })
+        };
+        create().context("failed to create a temporary directory; set TMPDIR")
+    }
+
+    /// Returns the place for the data.
+    pub fn path(&self) -> PathBuf {
+        self.directory.path().join(STORE)
+    }
+}
+
+/// Removes the directories of tools that were killed. Skips those that it cannot remove, such as other users'.
 fn remove_leftovers() {
     let entries = fs::read_dir(std::env::temp_dir()).into_iter().flatten();
     for entry in entries.flatten() {
@@ -70,11 +96,10 @@ fn remove_leftovers() {
 
 /// Returns the result of the files as an RDB file without a name.
 fn replay(parts: &[Part]) -> anyhow::Result<File> {
-    let (directory, _lock) =
-        create_directory().context("failed to create a temporary directory; set TMPDIR")?;
+    let scratch = Scratch::create("import")?;
     let file = tempfile::tempfile()?;
     let mut config = Config::load(&SETTINGS.map(str::to_owned))?;
-    (config.dir, config.port) = (directory.path().join(STORE), 0);
+    (config.dir, config.port) = (scratch.path(), 0);
     let running = Running::start(config)?;
     let server = running.server();
     let converted = std::thread::scope(|scope| {

@@ -217,7 +217,8 @@ fn import_file(path: &Path, site: &Site) -> Result<u64, String> {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     let stream = runtime.block_on(tandem_client::connect(("127.0.0.1", site.port)));
     let connection = Connection::new(stream.expect("a connection"));
-    let keys = open_snapshot(path).and_then(|snapshot| snapshot.send(connection, &runtime));
+    let keys = open_snapshot(path, &|path| Ok(std::fs::File::open(path)?))
+        .and_then(|snapshot| snapshot.send(connection, &runtime));
     keys.map_err(|error| format!("{error:#}"))
 }
 

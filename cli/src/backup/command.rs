@@ -1,0 +1,86 @@
+//! `tandem backup`, which takes, lists or verifies backups.
+
+use std::num::NonZeroUsize;
+
+use anyhow::{Context as _, Result, ensure};
+use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::view;
+
+use super::archive::Manifest;
+use super::create::{SaveOptions, retain, take};
+use super::{sharded, verify};
+use crate::cluster::Cluster;
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct BackupOptions {
+    #[command(flatten)]
+    options: SaveOptions,
+    /// List the backups instead of taking one
+    #[arg(long, conflicts_with = "keep")]
+    list: bool,
+    /// Restore the backups and the log into TMPDIR instead, and compare the result with digests of the source
+    #[arg(long, conflicts_with_all = ["keep", "list"])]
+    verify: bool,
+    /// Read only this many of the newest backups, and their log [default: all]
+    #[arg(long, value_name = "COUNT", requires = "verify")]
+    last: Option<NonZeroUsize>,
+    /// Do not use the server. The archived log is then replayed, but not compared
+    #[arg(long, requires = "verify")]
+    offline: bool,
+}
+
+pub(crate) async fn run(
+    BackupOptions {
+        options,
+        list,
+        verify,
+        last,
+        offline,
+    }: BackupOptions,
+) -> Result<()> {
+    if verify {
+        let source = Some(&options.endpoint).filter(|_| !offline);
+        return verify::run(&options.store.open()?, source, last).await;
+    }
+    if list {
+        let listing = options.store.open()?.list(&[]).await?;
+        show(&listing.complete);
+        ensure!(
+            !listing.is_partial,
+            "the list is incomplete; see the warnings above"
+        );
+        return Ok(());
+    }
+    let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    let cluster = Cluster::of(&mut server, &options.endpoint, PASSWORD_VARIABLE).await?;
+    options.store.create()?;
+    let archive = options.store.open()?;
+    let backup = match cluster {
+        Some(mut cluster) => sharded::take(&mut cluster, &archive).await?,
+        None => take(&mut server, &archive).await?,
+    };
+    show(std::slice::from_ref(&backup));
+    match options.keep {
+        Some(count) => retain(&archive, &backup, count)
+            .await
+            .context("the backup is complete, but older ones were not deleted"),
+        None => Ok(()),
+    }
+}
+
+fn show(backups: &[Manifest]) {
+    view::put(&format!(
+        "{:<25} {:>12} {:>14}  DATA SET\n",
+        "BACKUP", "KEYS", "BYTES"
+    ));
+    for Manifest {
+        id,
+        keys,
+        bytes,
+        data_set,
+        ..
+    } in backups
+    {
+        view::put(&format!("{id:<25} {keys:>12} {bytes:>14}  {data_set}\n"));
+    }
+}

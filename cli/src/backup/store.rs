@@ -1,0 +1,367 @@
+//! The objects in a directory or a bucket. A request to a bucket is retried by itself, also each page of a listing.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::{fs, io};
+
+use anyhow::{Context as _, Result};
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::prefix::PrefixStore;
+use object_store::{ListResult, ObjectStore, ObjectStoreExt as _, PutPayload};
+use sha2::{Digest as _, Sha256};
+
+use super::retry::Retry;
+
+/// Number of small requests that run at once.
+pub(super) const REQUESTS_MAX: usize = 16;
+/// Number of names in a page of a directory. Each page reads a whole folder.
+const DIRECTORY_PAGE: usize = 10_000;
+/// Parts of the errors with which S3 and its likes, Azure and Google refuse to change a locked object, in lower case.
+const LOCKS: [&str; 7] = [
+    "objectlock",
+    "object lock",
+    "worm protected",
+    "immutab",
+    "retention",
+    "legal hold",
+    "objectunderactivehold",
+];
+
+/// An object is missing, or does not match its checksum.
+#[derive(Debug, thiserror::Error)]
+#[error("`{path}` is {state}; {remedy}")]
+pub(super) struct Damaged {
+    pub(super) path: Path,
+    pub(super) state: &'static str,
+    pub(super) remedy: &'static str,
+}
+
+pub(super) struct Store {
+    objects: Box<dyn ObjectStore>,
+    place: Place,
+}
+
+enum Place {
+    Directory(PathBuf),
+    Bucket(Bucket),
+}
+
+struct Bucket {
+    pages: Box<dyn PaginatedListStore>,
+    /// The start of all keys; empty, or with a slash at its end.
+    root: String,
+    retry: Retry,
+    /// A client that sends no checksum with an upload, and whether the store has turned out to need it.
+    plain: Option<(Box<dyn ObjectStore>, Cell<bool>)>,
+}
+
+impl Store {
+    pub(super) fn directory(path: &std::path::Path) -> Result<Self> {
+        let files = LocalFileSystem::new_with_prefix(path)?;
+        Ok(Self {
+            objects: Box::new(files.with_fsync(true).with_automatic_cleanup(true)),
+            place: Place::Directory(path.to_owned()),
+        })
+    }
+
+    /// Uses a path in a bucket. `plain` takes over the uploads if the store refuses those of `client`.
+    pub(super) fn bucket<C: ObjectStore + PaginatedListStore + Clone>(
+        (client, plain): (C, Option<C>),
+        path: &str,
+        retry: Retry,
+    ) -> Self {
+        let root = Path::from(path);
+        let within = |client: C| -> Box<dyn ObjectStore> {
+            Box::new(PrefixStore::new(client, root.clone()))
+        };
+        Self {
+            objects: within(client.clone()),
+            place: Place::Bucket(Bucket {
+                pages: Box::new(client),
+                plain: plain.map(|client| (within(client), Cell::new(false))),
+                root: root
+                    .parts()
+                    .flat_map(|part| [part.as_ref().to_owned(), "/".to_owned()])
+                    .collect(),
+                retry,
+            }),
+        }
+    }
+
+    async fn request<T>(&self, request: impl AsyncFn() -> object_store::Result<T>) -> Result<T> {
+        match &self.place {
+            Place::Bucket(bucket) => bucket.retry.run(request).await,
+            Place::Directory(_) => Ok(request().await?),
+        }
+    }
+
+    pub(super) async fn write(&self, path: &Path, bytes: Vec<u8>) -> Result<()> {
+        let payload = PutPayload::from(bytes);
+        let put = async |client: &dyn ObjectStore| {
+            self.request(async || client.put(path, payload.clone()).await.map(drop))
+                .await
+        };
+        let plain = match &self.place {
+            Place::Bucket(bucket) => bucket.plain.as_ref(),
+            Place::Directory(_) => None,
+        };
+        let usual = plain.filter(|(_, is_needed)| is_needed.get());
+        let Err(error) = put(usual.map_or(&*self.objects, |(client, _)| &**client)).await else {
+            return Ok(());
+        };
+        // An earlier attempt may have stored it.
+        if is_locked(&error)
+            && self
+                .read(path)
+                .await?
+                .is_some_and(|stored| payload.iter().flatten().eq(&stored))
+        {
+            return Ok(());
+        }
+        match plain.filter(|_| usual.is_none() && error.is::<object_store::Error>()) {
+            Some((client, is_needed)) if put(&**client).await.is_ok() => is_needed.set(true),
+            _ => return Err(error),
+        }
+        Ok(())
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(super) async fn read(&self, path: &Path) -> Result<Option<Vec<u8>>> {
+        self.request(async || match self.objects.get(path).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(None),
+            found => Ok(Some(found?.bytes().await?.into())),
+        })
+        .await
+    }
+
+    /// Returns the content of an object that [`pack`] has made. Fails with [`Damaged`], which shows the remedy.
+    pub(super) async fn unpack(
+        &self,
+        path: Path,
+        checksum: &str,
+        remedy: &'static str,
+    ) -> Result<Vec<u8>> {
+        let packed = self.read(&path).await?;
+        let state = if packed.is_some() {
+            "damaged"
+        } else {
+            "missing"
+        };
+        let intact = packed.filter(|packed| format!("{:x}", Sha256::digest(packed)) == checksum);
+        let bytes = intact.and_then(|packed| lz4_flex::decompress_size_prepended(&packed).ok());
+        Ok(bytes.ok_or(Damaged {
+            path,
+            state,
+            remedy,
+        })?)
+    }
+
+    /// Returns false if the store has locked the object. One that is missing counts as deleted, because an earlier
+    /// attempt may have done that.
+    pub(super) async fn delete(&self, path: &Path) -> Result<bool> {
+        let deleted = self.request(async || match self.objects.delete(path).await {
+            Err(object_store::Error::NotFound { .. }) => Ok(()),
+            deleted => deleted,
+        });
+        match deleted.await {
+            Err(error) if is_locked(&error) => Ok(false),
+            deleted => deleted.map(|()| true),
+        }
+    }
+
+    /// Returns the names of the folders in a folder, which is empty or ends with a slash.
+    pub(super) async fn folders(&self, parent: &str) -> Result<BTreeSet<String>> {
+        let mut all = BTreeSet::new();
+        match &self.place {
+            Place::Directory(root) => {
+                for entry in entries(&root.join(parent))? {
+                    let entry = entry?;
+                    all.extend(
+                        entry
+                            .file_name()
+                            .into_string()
+                            .ok()
+                            .filter(|_| entry.path().is_dir()),
+                    );
+                }
+            }
+            Place::Bucket(bucket) => {
+                let options = PaginatedListOptions {
+                    delimiter: Some("/".into()),
+                    ..PaginatedListOptions::default()
+                };
+                let each = |page: ListResult| {
+                    all.extend(
+                        page.common_prefixes
+                            .iter()
+                            .filter_map(Path::filename)
+                            .map(str::to_owned),
+                    );
+                    true
+                };
+                bucket.list(parent, options, each).await?;
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the name of each object in a folder, and when it was written, in Unix seconds.
+    pub(super) async fn files(&self, folder: &str) -> Result<Vec<(String, i64)>> {
+        let mut all = Vec::new();
+        let mut each = |page: ListResult| {
+            let row = |one: &object_store::ObjectMeta| {
+                Some((
+                    one.location.filename()?.to_owned(),
+                    one.last_modified.timestamp(),
+                ))
+            };
+            all.extend(page.objects.iter().filter_map(row));
+            true
+        };
+        match &self.place {
+            Place::Directory(_) => each(
+                self.objects
+                    .list_with_delimiter(Some(&folder.into()))
+                    .await?,
+            ),
+            Place::Bucket(bucket) => {
+                bucket
+                    .list(&format!("{folder}/"), PaginatedListOptions::default(), each)
+                    .await?
+            }
+        };
+        Ok(all)
+    }
+
+    /// Returns the first keys after `after` that begin with `prefix`, in order, and whether there may be more.
+    pub(super) async fn page(&self, prefix: &str, after: &str) -> Result<(Vec<String>, bool)> {
+        let bucket = match &self.place {
+            Place::Bucket(bucket) => bucket,
+            Place::Directory(root) => {
+                let (root, prefix, after) = (root.clone(), prefix.to_owned(), after.to_owned());
+                let keys = tokio::task::spawn_blocking(move || {
+                    let mut keys = BTreeSet::new();
+                    collect(&root, &prefix, &after, &mut keys).map(|()| keys)
+                });
+                let keys = Vec::from_iter(keys.await??);
+                let has_more = keys.len() == DIRECTORY_PAGE;
+                return Ok((keys, has_more));
+            }
+        };
+        let offset = Some(format!("{}{after}", bucket.root));
+        let mut keys = Vec::new();
+        let each = |page: ListResult| {
+            let all = page
+                .objects
+                .iter()
+                .filter_map(|one| one.location.as_ref().strip_prefix(&bucket.root));
+            // Some stores ignore the offset.
+            keys.extend(
+                all.filter(|key| key.starts_with(prefix) && *key > after)
+                    .map(str::to_owned),
+            );
+            keys.is_empty()
+        };
+        let has_more = bucket
+            .list(
+                prefix,
+                PaginatedListOptions {
+                    offset,
+                    ..PaginatedListOptions::default()
+                },
+                each,
+            )
+            .await?;
+        Ok((keys, has_more))
+    }
+}
+
+impl Bucket {
+    /// Passes pages to `each` while it returns true. Returns whether there are more.
+    async fn list(
+        &self,
+        prefix: &str,
+        mut options: PaginatedListOptions,
+        mut each: impl FnMut(ListResult) -> bool,
+    ) -> Result<bool> {
+        let prefix = Some(format!("{}{prefix}", self.root)).filter(|prefix| !prefix.is_empty());
+        loop {
+            let page = self
+                .retry
+                .run(async || {
+                    self.pages
+                        .list_paginated(prefix.as_deref(), options.clone())
+                        .await
+                })
+                .await?;
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            if !each(page.result) || options.page_token.is_none() {
+                return Ok(options.page_token.is_some());
+            }
+        }
+    }
+}
+
+/// Iterates over a folder. One that does not exist is empty.
+fn entries(
+    folder: &std::path::Path,
+) -> Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
+    let found = match fs::read_dir(folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        found => Some(found.with_context(|| format!("failed to list `{}`", folder.display()))?),
+    };
+    Ok(found.into_iter().flatten())
+}
+
+/// Adds the files of a page of a directory to `keys`.
+fn collect(
+    root: &std::path::Path,
+    prefix: &str,
+    after: &str,
+    keys: &mut BTreeSet<String>,
+) -> Result<()> {
+    let (parent, mut folders) = (
+        &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)],
+        BTreeSet::new(),
+    );
+    for entry in entries(&root.join(parent))? {
+        let entry = entry?;
+        let key = format!("{parent}{}", entry.file_name().display());
+        if !key.starts_with(prefix) {
+            continue;
+        }
+        if !entry.file_type()?.is_file() && entry.path().is_dir() {
+            folders.insert(key + "/");
+        } else if *key > *after && (keys.len() < DIRECTORY_PAGE || keys.last() > Some(&key)) {
+            keys.insert(key);
+            if keys.len() > DIRECTORY_PAGE {
+                keys.pop_last();
+            }
+        }
+    }
+    for folder in folders {
+        let is_wanted = keys.len() < DIRECTORY_PAGE || keys.last() > Some(&folder);
+        if is_wanted && (*folder > *after || after.starts_with(&folder)) {
+            collect(root, &folder, after, keys)?;
+        }
+    }
+    Ok(())
+}
+
+fn is_locked(error: &anyhow::Error) -> bool {
+    // The text before the status has the URL, with the names that the user has chosen.
+    let text = format!("{error:#}").to_lowercase();
+    let reply = text
+        .split_once("status code: 4")
+        .or(text.split_once("(code: 4"));
+    reply.is_some_and(|(_, reply)| LOCKS.iter().any(|lock| reply.contains(lock)))
+}
+
+/// Compresses the content of an object. Returns the checksum of the result, and the result.
+pub(super) fn pack(bytes: &[u8]) -> (String, Vec<u8>) {
+    let packed = lz4_flex::compress_prepend_size(bytes);
+    (format!("{:x}", Sha256::digest(&packed)), packed)
+}
