@@ -659,11 +659,34 @@ spec:
                     pattern: ^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$
                     type: string
                   url:
-                    description: "Location in an object store: `s3://BUCKET/PATH`."
+                    description: "Location in an object store: `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`."
                     maxLength: 1024
                     nullable: true
-                    pattern: ^s3://[^/\s]+(/\S*)?$
+                    pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                     type: string
+                  verify:
+                    description: Restores the backups on trial, and compares the result with the source.
+                    nullable: true
+                    properties:
+                      last:
+                        description: Number of the newest backups that are read, with their log. By default, all are.
+                        maximum: 10000.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      schedule:
+                        description: Schedule in cron format and UTC. Without one, backups are verified on request only.
+                        maxLength: 256
+                        nullable: true
+                        pattern: ^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$
+                        type: string
+                      scratchClaimName:
+                        description: Existing volume claim with room for the largest database. By default, the node's disk is used.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
                 type: object
                 x-kubernetes-validations:
                 - message: set either url, for an object store, or claimName, for a volume
@@ -2347,10 +2370,10 @@ spec:
                     pattern: ^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$
                     type: string
                   url:
-                    description: "Location in an object store: `s3://BUCKET/PATH`."
+                    description: "Location in an object store: `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`."
                     maxLength: 1024
                     nullable: true
-                    pattern: ^s3://[^/\s]+(/\S*)?$
+                    pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                     type: string
                 type: object
                 x-kubernetes-validations:
@@ -3186,11 +3209,11 @@ spec:
                     description: Cause of that failure.
                     type: string
                   lastFailureAt:
-                    description: Time of the last backup that failed or could not start, RFC 3339.
+                    description: Time of the last run that failed or could not start, RFC 3339.
                     nullable: true
                     type: string
                   lastSuccessAt:
-                    description: End of the last successful backup, RFC 3339.
+                    description: End of the last successful run, RFC 3339.
                     nullable: true
                     type: string
                 type: object
@@ -3754,6 +3777,22 @@ spec:
                 items:
                   type: string
                 type: array
+              verification:
+                description: Outcome of the latest verifications of backups, if `spec.backup.verify` is set.
+                nullable: true
+                properties:
+                  lastFailure:
+                    description: Cause of that failure.
+                    type: string
+                  lastFailureAt:
+                    description: Time of the last run that failed or could not start, RFC 3339.
+                    nullable: true
+                    type: string
+                  lastSuccessAt:
+                    description: End of the last successful run, RFC 3339.
+                    nullable: true
+                    type: string
+                type: object
               waitsFor:
                 default: []
                 description: Events that the operator is waiting for, each with its reason.

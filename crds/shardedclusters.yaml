@@ -640,8 +640,27 @@ spec:
                           url:
                             maxLength: 1024
                             nullable: true
-                            pattern: ^s3://[^/\s]+(/\S*)?$
+                            pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                             type: string
+                          verify:
+                            nullable: true
+                            properties:
+                              last:
+                                maximum: 10000.0
+                                minimum: 1.0
+                                nullable: true
+                                type: integer
+                              schedule:
+                                maxLength: 256
+                                nullable: true
+                                pattern: ^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$
+                                type: string
+                              scratchClaimName:
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            type: object
                         type: object
                         x-kubernetes-validations:
                         - message: set either url, for an object store, or claimName, for a volume
@@ -1012,7 +1031,7 @@ spec:
                           url:
                             maxLength: 1024
                             nullable: true
-                            pattern: ^s3://[^/\s]+(/\S*)?$
+                            pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                             type: string
                         type: object
                         x-kubernetes-validations:
@@ -2400,8 +2419,27 @@ spec:
                           url:
                             maxLength: 1024
                             nullable: true
-                            pattern: ^s3://[^/\s]+(/\S*)?$
+                            pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                             type: string
+                          verify:
+                            nullable: true
+                            properties:
+                              last:
+                                maximum: 10000.0
+                                minimum: 1.0
+                                nullable: true
+                                type: integer
+                              schedule:
+                                maxLength: 256
+                                nullable: true
+                                pattern: ^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$
+                                type: string
+                              scratchClaimName:
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            type: object
                         type: object
                         x-kubernetes-validations:
                         - message: set either url, for an object store, or claimName, for a volume
@@ -2772,7 +2810,7 @@ spec:
                           url:
                             maxLength: 1024
                             nullable: true
-                            pattern: ^s3://[^/\s]+(/\S*)?$
+                            pattern: ^(s3|gs|az)://[^/\s]+(/\S*)?$
                             type: string
                         type: object
                         x-kubernetes-validations:
@@ -3538,7 +3576,8 @@ spec:
                 default: []
                 description: |-
                   Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
-                  partition has to move. BackedUp: the last backup has succeeded. Restored: all shards have completed restoreFrom.
+                  partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
+                  Restored: all shards have completed restoreFrom.
                   Reconciled: present only while the operator fails to read or write an object.
                 items:
                   description: One condition of a resource.

@@ -210,6 +210,17 @@ groups:
           summary: 'the last backup of {{ $labels.namespace }}/{{ $labels.resource }} failed'
           description: 'It failed or could not start, and none has succeeded since. The condition BackedUp shows why.'
           runbook_url: 'RUNBOOKS#tandembackupfailed'
+      - alert: TandemBackupUnverified
+        expr: >-
+          max by (namespace, resource) (tandem_operator_verification_last_success_timestamp_seconds)
+          and max by (namespace, resource) (tandem_operator_verification_failing) == 1
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the backups of {{ $labels.namespace }}/{{ $labels.resource }} have failed their verification'
+          description: '{{ if $value }}It last succeeded at {{ $value | humanizeTimestamp }}{{ else }}It has never succeeded{{ end }}. The condition BackupVerified shows the cause.'
+          runbook_url: 'RUNBOOKS#tandembackupunverified'
       - alert: TandemArchiveBehind
         expr: >-
           max by (namespace, resource) (tandem_operator_archive_failing) == 1

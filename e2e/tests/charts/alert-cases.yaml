@@ -172,6 +172,15 @@
   silent: 14m
   fires: 15m
   labels: '{namespace="shop", resource="bad"}'
+- alert: TandemBackupUnverified
+  series:
+    'tandem_operator_verification_failing{namespace="shop", resource="bad"}': 1x30
+    'tandem_operator_verification_last_success_timestamp_seconds{namespace="shop", resource="bad"}': 0x30
+    'tandem_operator_verification_failing{namespace="shop", resource="retried"}': 1x5 0x25
+    'tandem_operator_verification_last_success_timestamp_seconds{namespace="shop", resource="retried"}': 0x5 300x25
+  silent: 14m
+  fires: 15m
+  labels: '{namespace="shop", resource="bad"}'
 - alert: TandemArchiveBehind
   series:
     'tandem_operator_archive_failing{namespace="shop", resource="bad"}': 1x30

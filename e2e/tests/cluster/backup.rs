@@ -4,7 +4,7 @@
 use anyhow::ensure;
 use k8s_openapi::api::batch::v1::{CronJob, Job};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use serde_json::json;
+use serde_json::{Value, json};
 use tandem_api::DoubleMaster;
 use tandem_api::condition::rfc3339;
 use tandem_e2e::authority::Authority;
@@ -133,4 +133,53 @@ fn a_new_resource_starts_from_the_moment_before_an_accident() {
         stage.list::<Job>("tandem.dev/restore-of=dm").unwrap().len(),
         1
     );
+}
+
+#[test]
+#[ignore = "needs a cluster"]
+fn a_scheduled_verification_fails_after_an_object_is_damaged() {
+    let stage = Stage::begin("verify").unwrap();
+    let _operator = Operator::install(&stage).unwrap();
+    create_claim(&stage);
+    let mut spec = usual_spec();
+    spec["backup"] = json!({"claimName": "backups", "archive": true});
+    let pair = Pair::start(&stage, &spec).unwrap();
+    let clients = Clients::start(&pair, "verify").unwrap();
+    pair.wait_until("a base backup", 2 * HEAL_LIMIT, |it| it.holds("Archived"))
+        .unwrap();
+    let scheduled = json!({"backup": {"verify": {"schedule": "* * * * *"}}});
+    pair.change(&json!({"spec": scheduled})).unwrap();
+    pair.wait_until("a verification", 3 * HEAL_LIMIT, |it| {
+        it.holds("BackupVerified")
+    })
+    .unwrap();
+    let text = stage
+        .kubectl_tandem_says(&["backup", "dm", "--verify"])
+        .unwrap();
+    assert_eq!(text.matches("keys are equal").count(), 2, "{text}");
+    stage.says(text);
+    clients.finish().unwrap();
+
+    // The image has no shell, so an export overwrites the object.
+    let list = stage
+        .kubectl_tandem_says(&["backup", "dm", "--list"])
+        .unwrap();
+    let id = list.lines().nth(1).unwrap().split(' ').next().unwrap();
+    let schedule: Value = json!(stage.get::<CronJob>("dm-backup").unwrap());
+    let mut pod = schedule["spec"]["jobTemplate"]["spec"]["template"].clone();
+    (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
+    pod["metadata"]["name"] = "damage".into();
+    pod["spec"]["containers"][0]["args"] =
+        json!(["export", format!("/backups/{id}/manifest.json")]);
+    stage.apply(&pod.to_string()).unwrap();
+    stage.wait_until_succeeded("damage").unwrap();
+    let status = pair.wait_until("a failed verification", 3 * HEAL_LIMIT, |it| {
+        it.verification
+            .as_ref()
+            .is_some_and(|it| it.is_failing() && it.last_failure.contains(id))
+    });
+    let status = status.unwrap();
+    stage.says(&status.condition("BackupVerified").unwrap().message);
+    assert!(!status.holds("BackupVerified") && status.holds("Ready"));
+    assert!(status.verification.unwrap().last_success_at.is_some());
 }

@@ -21,7 +21,7 @@ mod storage;
 mod tls;
 
 pub use auth::{Auth, is_secured, link_secret_name, secret_name};
-pub use backup::{ArchivePeriod, Backup, BackupStatus, RestoreFrom};
+pub use backup::{ArchivePeriod, Backup, BackupStatus, RestoreFrom, Verify};
 pub use config::{LIVE_KEYS, LiveKey, OPERATOR_KEYS, START_KEYS, live_key, user_keys};
 pub use external::{ExternalAccess, InstanceAddress};
 pub use extras::{Extras, PodExtras};

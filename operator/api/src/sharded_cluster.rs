@@ -122,7 +122,8 @@ fn no_archive(field: &str) -> Rule {
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardedClusterStatus {
     /// Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
-    /// partition has to move. BackedUp: the last backup has succeeded. Restored: all shards have completed restoreFrom.
+    /// partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
+    /// Restored: all shards have completed restoreFrom.
     /// Reconciled: present only while the operator fails to read or write an object.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,

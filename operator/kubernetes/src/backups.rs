@@ -1,4 +1,4 @@
-//! Reports the backups of a resource in its status.
+//! Reports the backups of a resource, and their verification, in its status.
 //!
 //! Jobs, their pods and their events are polled in the background: few resources have them, and a failover must not
 //! wait for them. The status keeps the outcomes, so they outlast both the Jobs and the operator.
@@ -9,7 +9,7 @@ pub(crate) mod reading;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tandem_api::condition::rfc3339;
-use tandem_api::instances::BackupStatus;
+use tandem_api::instances::{BackupStatus, Verify};
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_operator_core::system::clock::unix_ms;
 use tokio::sync::watch;
@@ -17,14 +17,53 @@ use tokio::task::JoinSet;
 
 use self::outcome::Outcomes;
 use crate::desired::Desired;
+use crate::names::{self, BACKUP_OF, VERIFICATION_OF};
 use crate::watch::world::World;
 
 /// Result of the latest poll; `None` before the first.
 type LatestPoll = Option<Result<Outcomes, String>>;
 
-/// The polling task of one resource. It runs while the resource has `spec.backup`.
+/// What the Jobs of a `CronJob` do, and how the status words it.
+struct Task {
+    cron_job: fn(&str) -> String,
+    label: &'static str,
+    condition: &'static str,
+    /// Also the name of its field in the status.
+    noun: &'static str,
+    /// The noun as a part of reasons.
+    reason: &'static str,
+    /// The command that starts a Job.
+    command: &'static str,
+}
+
+const BACKUP: Task = Task {
+    cron_job: names::backup,
+    label: BACKUP_OF,
+    condition: BackupStatus::CONDITION,
+    noun: "backup",
+    reason: "Backup",
+    command: "kubectl tandem backup",
+};
+
+const VERIFICATION: Task = Task {
+    cron_job: names::verification,
+    label: VERIFICATION_OF,
+    condition: Verify::CONDITION,
+    noun: "verification",
+    reason: "Verification",
+    command: "kubectl tandem backup --verify",
+};
+
+/// The polling of one resource.
 #[derive(Debug, Default)]
-pub(crate) struct Backups(Mutex<Option<(JoinSet<()>, watch::Receiver<LatestPoll>)>>);
+pub(crate) struct Backups {
+    taken: Polling,
+    verified: Polling,
+}
+
+/// A task that runs while the resource has the `CronJob`.
+#[derive(Debug, Default)]
+struct Polling(Mutex<Option<(JoinSet<()>, watch::Receiver<LatestPoll>)>>);
 
 impl Backups {
     /// Adds the backups to `status`, without waiting. `previous` is the status that was published last.
@@ -35,41 +74,71 @@ impl Backups {
         previous: &FleetStatus,
         status: &mut FleetStatus,
     ) {
-        let mut polling = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if desired.valid.backup.is_none() {
-            *polling = None;
-            return;
-        }
-        let (_, latest) = polling.get_or_insert_with(|| {
-            let (sender, latest) = watch::channel(None);
-            let mut task = JoinSet::new();
-            task.spawn(reading::poll(
-                Arc::clone(world),
-                desired.key.clone(),
-                sender,
-            ));
-            (task, latest)
-        });
-        let latest = latest.borrow();
-        let mut backup = previous.backup.clone().unwrap_or_default();
-        if let Some(Ok(outcomes)) = &*latest {
-            outcomes.add_to(&mut backup);
-        }
-        let error = latest.as_ref().and_then(|latest| latest.as_ref().err());
-        let (holds, reason, message) = summary(&backup, error.map(String::as_str));
+        let backup = desired.valid.backup.as_ref();
+        let mut report =
+            |task: &Task, polling: &Polling, is_wanted: bool, known: &Option<BackupStatus>| {
+                let mut polling = polling.0.lock().unwrap_or_else(PoisonError::into_inner);
+                if !is_wanted {
+                    *polling = None;
+                    return None;
+                }
+                let (_, latest) = polling.get_or_insert_with(|| {
+                    let ((sender, latest), mut running) = (watch::channel(None), JoinSet::new());
+                    let jobs = ((task.cron_job)(&desired.key.name), task.label);
+                    running.spawn(reading::poll(
+                        Arc::clone(world),
+                        desired.key.clone(),
+                        jobs,
+                        sender,
+                    ));
+                    (running, latest)
+                });
+                let (latest, mut outcome) = (latest.borrow(), known.clone().unwrap_or_default());
+                if let Some(Ok(outcomes)) = &*latest {
+                    outcomes.add_to(&mut outcome);
+                }
+                let error = latest.as_ref().and_then(|latest| latest.as_ref().err());
+                task.add_condition(&outcome, error.map(String::as_str), previous, status);
+                Some(outcome)
+            };
+        let is_verified = backup.is_some_and(|backup| backup.verify.is_some());
+        (status.backup, status.verification) = (
+            report(&BACKUP, &self.taken, backup.is_some(), &previous.backup),
+            report(
+                &VERIFICATION,
+                &self.verified,
+                is_verified,
+                &previous.verification,
+            ),
+        );
+    }
+}
+
+impl Task {
+    fn add_condition(
+        &self,
+        outcome: &BackupStatus,
+        error: Option<&str>,
+        previous: &FleetStatus,
+        status: &mut FleetStatus,
+    ) {
+        let (noun, (holds, reason, message)) = (self.noun, self.summary(outcome, error));
         // Clients are served, so the resource stays ready. `kubectl get` shows this message.
         for ready in &mut status.conditions {
-            if backup.is_failing() && ready.kind == "Ready" && ready.status == ConditionStatus::True
+            if outcome.is_failing()
+                && ready.kind == "Ready"
+                && ready.status == ConditionStatus::True
             {
-                ready
-                    .message
-                    .push_str(" The last backup failed: see status.backup.");
+                ready.message = format!(
+                    "{} The last {noun} failed: see status.{noun}.",
+                    ready.message
+                );
             }
         }
         let condition = Condition {
-            kind: BackupStatus::CONDITION.into(),
+            kind: self.condition.into(),
             status: holds,
-            reason: reason.into(),
+            reason,
             message,
             observed_generation: status.observed_generation,
             last_transition_time: rfc3339(unix_ms()),
@@ -77,29 +146,37 @@ impl Backups {
         status
             .conditions
             .push(condition.keep_transition(&previous.conditions));
-        status.backup = Some(backup);
     }
-}
 
-/// Returns the status, reason and message of the condition.
-fn summary(backup: &BackupStatus, error: Option<&str>) -> (ConditionStatus, &'static str, String) {
-    let last = match &backup.last_success_at {
-        Some(at) => format!("The last successful backup ended at {at}."),
-        None => "No backup has succeeded yet.".into(),
-    };
-    if backup.is_failing() {
-        let message = format!(
-            "{} {last} Correct the cause, delete the Job if it has not ended, and run \
-             `kubectl tandem backup`.",
-            backup.last_failure
-        );
-        (ConditionStatus::False, "BackupFailed", message)
-    } else if let Some(error) = error {
-        let message = format!("The backup Jobs cannot be read: {error} {last}");
-        (ConditionStatus::Unknown, "JobsUnreadable", message)
-    } else if backup.last_success_at.is_some() {
-        (ConditionStatus::True, "BackupSucceeded", last)
-    } else {
-        (ConditionStatus::Unknown, "NoBackupYet", last)
+    /// Returns the status, reason and message of the condition.
+    fn summary(
+        &self,
+        outcome: &BackupStatus,
+        error: Option<&str>,
+    ) -> (ConditionStatus, String, String) {
+        let Self {
+            noun,
+            reason,
+            command,
+            ..
+        } = self;
+        let last = match &outcome.last_success_at {
+            Some(at) => format!("The last successful {noun} ended at {at}."),
+            None => format!("No {noun} has succeeded yet."),
+        };
+        if outcome.is_failing() {
+            let message = format!(
+                "{} {last} Correct the cause, delete the Job if it has not ended, and run `{command}`.",
+                outcome.last_failure
+            );
+            (ConditionStatus::False, format!("{reason}Failed"), message)
+        } else if let Some(error) = error {
+            let message = format!("The {noun} Jobs cannot be read: {error} {last}");
+            (ConditionStatus::Unknown, "JobsUnreadable".into(), message)
+        } else if outcome.last_success_at.is_some() {
+            (ConditionStatus::True, format!("{reason}Succeeded"), last)
+        } else {
+            (ConditionStatus::Unknown, format!("No{reason}Yet"), last)
+        }
     }
 }

@@ -84,6 +84,8 @@ pub const READER: &str = "tandem.dev/service-ro";
 
 /// Label of the Jobs that take a backup: the name of the resource.
 pub const BACKUP_OF: &str = "tandem.dev/backup-of";
+/// Label of the Jobs that verify backups: the name of the resource.
+pub const VERIFICATION_OF: &str = "tandem.dev/verification-of";
 /// Label of the Job for `spec.restoreFrom`: the name of the resource.
 pub const RESTORE_OF: &str = "tandem.dev/restore-of";
 /// Annotation of a volume: `pending` or `done`, `/`, and a hash of `spec.restoreFrom`.
@@ -101,6 +103,11 @@ pub fn backup_selector(resource: &ResourceName) -> BTreeMap<String, String> {
 /// Returns the name of the `CronJob` for the backups of a resource.
 pub fn backup(resource: &str) -> String {
     format!("{resource}-backup")
+}
+
+/// Returns the name of the `CronJob` that verifies the backups of a resource.
+pub fn verification(resource: &str) -> String {
+    format!("{resource}-verify")
 }
 
 /// Returns the name of the pod that archives the log of a resource.

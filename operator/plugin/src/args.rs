@@ -121,7 +121,7 @@ pub enum Verb {
     Dups(Dups),
     /// Compare the databases that a resource shares with another cluster, also while clients write
     Compare(Compare),
-    /// Take a backup now, or list the backups
+    /// Take a backup now, or list or verify the backups
     Backup(Backup),
     /// Restore a backup into a resource that has no data
     Restore(Restore),
@@ -223,6 +223,9 @@ pub struct Backup {
     /// List the backups instead of taking one
     #[arg(long)]
     pub list: bool,
+    /// Verify the backups instead of taking one, as spec.backup.verify says
+    #[arg(long, conflicts_with = "list")]
+    pub verify: bool,
     /// Location to list [default: that of spec.backup]
     #[arg(long, value_name = "URL", requires = "list")]
     pub from: Option<String>,

@@ -18,9 +18,9 @@ use super::scheduling::Scheduling;
 #[x_kube(validation = Rule::new("has(self.url) != has(self.claimName)")
     .message("set either url, for an object store, or claimName, for a volume"))]
 pub struct Backup {
-    /// Location in an object store: `s3://BUCKET/PATH`.
+    /// Location in an object store: `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 1024), regex(pattern = r"^s3://[^/\s]+(/\S*)?$"))]
+    #[schemars(length(max = 1024), regex(pattern = r"^(s3|gs|az)://[^/\s]+(/\S*)?$"))]
     pub url: Option<String>,
     /// Existing volume claim for the backups, as an alternative to `url`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -45,6 +45,9 @@ pub struct Backup {
     /// Archives the log continuously, so that the data can be restored as of any moment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub archive: bool,
+    /// Restores the backups on trial, and compares the result with the source.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verify: Option<Verify>,
     /// Resource requests and limits of the Jobs. By default, they request `100m` and `128Mi` and are limited to
     /// `256Mi`, and to at most `500m` if the servers have a CPU limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -71,11 +74,38 @@ impl Default for Backup {
             schedule: None,
             keep: default_keep(),
             archive: false,
+            verify: None,
             resources: None,
             scheduling: None,
             service_account_name: None,
         }
     }
+}
+
+/// Schedule and extent of the verification of backups.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "camelCase")]
+pub struct Verify {
+    /// Schedule in cron format and UTC. Without one, backups are verified on request only.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(max = 256),
+        regex(pattern = r"^(@(hourly|daily|weekly|monthly)|\S+( \S+){4})$")
+    )]
+    pub schedule: Option<String>,
+    /// Number of the newest backups that are read, with their log. By default, all are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 10_000))]
+    pub last: Option<u16>,
+    /// Existing volume claim with room for the largest database. By default, the node's disk is used.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub scratch_claim_name: Option<String>,
+}
+
+impl Verify {
+    /// Type of the condition that reports the latest verification.
+    pub const CONDITION: &'static str = "BackupVerified";
 }
 
 /// The backup or moment from which a new resource starts.
@@ -84,9 +114,9 @@ impl Default for Backup {
 #[x_kube(validation = Rule::new("has(self.url) != has(self.claimName)")
     .message("set either url, for an object store, or claimName, for a volume"))]
 pub struct RestoreFrom {
-    /// Location in an object store: `s3://BUCKET/PATH`.
+    /// Location in an object store: `s3://BUCKET/PATH`, `gs://BUCKET/PATH` or `az://CONTAINER/PATH`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 1024), regex(pattern = r"^s3://[^/\s]+(/\S*)?$"))]
+    #[schemars(length(max = 1024), regex(pattern = r"^(s3|gs|az)://[^/\s]+(/\S*)?$"))]
     pub url: Option<String>,
     /// Volume claim with the backups, as an alternative to `url`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -131,14 +161,14 @@ impl ArchivePeriod {
     pub const CONDITION: &'static str = "Archived";
 }
 
-/// Outcome of the latest backups.
+/// Outcome of the latest backups or verifications.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackupStatus {
-    /// End of the last successful backup, RFC 3339.
+    /// End of the last successful run, RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_success_at: Option<String>,
-    /// Time of the last backup that failed or could not start, RFC 3339.
+    /// Time of the last run that failed or could not start, RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub last_failure_at: Option<String>,
     /// Cause of that failure.
@@ -150,7 +180,7 @@ impl BackupStatus {
     /// Type of the condition that reports the latest backup.
     pub const CONDITION: &'static str = "BackedUp";
 
-    /// Whether no backup has succeeded since the last failure.
+    /// Whether no run has succeeded since the last failure.
     pub fn is_failing(&self) -> bool {
         // Times in one format compare as text.
         self.last_failure_at > self.last_success_at

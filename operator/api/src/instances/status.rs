@@ -86,6 +86,9 @@ pub struct FleetStatus {
     /// Outcome of the latest backups, if `spec.backup` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupStatus>,
+    /// Outcome of the latest verifications of backups, if `spec.backup.verify` is set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verification: Option<BackupStatus>,
     /// Period to which the data can be restored, if `spec.backup.archive` is set.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archive: Option<ArchivePeriod>,

@@ -1,4 +1,4 @@
-//! Polls the `CronJob` of a resource, its Jobs, and the pods and events that explain a failure.
+//! Polls a `CronJob` of a resource, its Jobs, and the pods and events that explain a failure.
 
 use std::fmt::Debug;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::outcome::{Found, Outcomes, newest_unsuccessful};
 use crate::cache::store::Key;
 use crate::error::{Error, sentence};
-use crate::names::{self, BACKUP_OF, JOB_NAME};
+use crate::names::JOB_NAME;
 use crate::watch::world::World;
 
 /// Interval between two polls. A change of the `CronJob` ends it early.
@@ -27,20 +27,20 @@ const PERIOD_ACTIVE: Duration = Duration::from_secs(5);
 const TICK: Duration = Duration::from_secs(1);
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Sends the outcomes until the future is dropped.
+/// Sends the outcomes of the `CronJob` `name`, whose Jobs have `label`, until the future is dropped.
 pub(super) async fn poll(
     world: Arc<World>,
     key: Key,
+    (name, label): (String, &'static str),
     latest: watch::Sender<Option<Result<Outcomes, String>>>,
 ) {
-    let name = names::backup(&key.name);
     let version = || {
         let cached = world.children.get("CronJob")?.get(&key, &name)?;
         cached.metadata.resource_version.clone()
     };
     loop {
         let polled = version();
-        let found = timeout(READ_TIMEOUT, Box::pin(read(&world, &key))).await;
+        let found = timeout(READ_TIMEOUT, Box::pin(read(&world, &key, (&name, label)))).await;
         let found = found.unwrap_or_else(|_| {
             let (kind, name) = ("CronJob", name.clone());
             Err(Error::Timeout { kind, name })
@@ -56,14 +56,13 @@ pub(super) async fn poll(
     }
 }
 
-async fn read(world: &World, key: &Key) -> Result<Box<Found>, Error> {
-    let name = names::backup(&key.name);
+async fn read(world: &World, key: &Key, (name, label): (&str, &str)) -> Result<Box<Found>, Error> {
     let mut found = Box::<Found>::default();
     // Read before the Jobs, so that their list includes the Job of the last schedule time.
     let schedules = world.api::<CronJob>(Some(&key.namespace));
-    let schedule = schedules.get_opt(&name).await;
-    found.schedule = schedule.map_err(Error::api("get", &name))?;
-    let of_resource = ListParams::default().labels(&format!("{BACKUP_OF}={}", key.name));
+    let schedule = schedules.get_opt(name).await;
+    found.schedule = schedule.map_err(Error::api("get", name))?;
+    let of_resource = ListParams::default().labels(&format!("{label}={}", key.name));
     found.jobs = list(world, key, &of_resource).await?;
     add_causes(world, key, &mut found).await?;
     Ok(found)

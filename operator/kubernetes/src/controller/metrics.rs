@@ -11,7 +11,7 @@ use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use tandem_api::FleetStatus;
-use tandem_api::instances::ArchivePeriod;
+use tandem_api::instances::{ArchivePeriod, BackupStatus};
 use tandem_plan::report::FailoverReport;
 
 use crate::cache::store::Key;
@@ -93,8 +93,8 @@ pub struct Metrics {
     ready: Family<Of, Gauge>,
     writable: Family<Of, Gauge>,
     instances: Family<Of, Gauge>,
-    backup_failing: Family<Of, Gauge>,
-    backup_success: Family<Of, Gauge>,
+    backups: Jobs,
+    verifications: Jobs,
     archive_failing: Family<Of, Gauge>,
     duplications: Family<OfDuplication, Gauge>,
     calls: Family<OfCall, Counter>,
@@ -107,6 +107,33 @@ pub struct Metrics {
 impl Default for Metrics {
     fn default() -> Self {
         Self::new()
+    }
+}
+
+/// The outcomes of the Jobs of one kind.
+#[derive(Debug, Default)]
+struct Jobs {
+    failing: Family<Of, Gauge>,
+    success: Family<Of, Gauge>,
+}
+
+impl Jobs {
+    fn set(&self, of: &Of, outcome: Option<&BackupStatus>) {
+        let Some(outcome) = outcome else {
+            self.success.remove(of);
+            self.failing.remove(of);
+            return;
+        };
+        let at = outcome
+            .last_success_at
+            .as_ref()
+            .and_then(|at| at.parse().ok());
+        self.success
+            .get_or_create(of)
+            .set(at.map_or(0, jiff::Timestamp::as_second));
+        self.failing
+            .get_or_create(of)
+            .set(i64::from(outcome.is_failing()));
     }
 }
 
@@ -126,8 +153,8 @@ impl Metrics {
             ready: Family::default(),
             writable: Family::default(),
             instances: Family::default(),
-            backup_failing: Family::default(),
-            backup_success: Family::default(),
+            backups: Jobs::default(),
+            verifications: Jobs::default(),
             archive_failing: Family::default(),
             duplications: Family::default(),
             calls: Family::default(),
@@ -215,17 +242,22 @@ impl Metrics {
     }
 
     fn register_backups(&mut self) {
-        self.registry.register(
-            "backup_failing",
-            "Whether no backup has succeeded since the last one that failed or could not start",
-            self.backup_failing.clone(),
-        );
-        self.registry.register_with_unit(
-            "backup_last_success_timestamp",
-            "End of the last successful backup, or 0",
-            Unit::Seconds,
-            self.backup_success.clone(),
-        );
+        for (noun, jobs) in [
+            ("backup", &self.backups),
+            ("verification", &self.verifications),
+        ] {
+            self.registry.register(
+                format!("{noun}_failing"),
+                format!("Whether no {noun} has succeeded since the last one that failed or could not start"),
+                jobs.failing.clone(),
+            );
+            self.registry.register_with_unit(
+                format!("{noun}_last_success_timestamp"),
+                format!("End of the last successful {noun}, or 0"),
+                Unit::Seconds,
+                jobs.success.clone(),
+            );
+        }
         self.registry.register(
             "archive_failing",
             "Whether the archive has no base backup or is over a minute behind",
@@ -297,19 +329,8 @@ impl Metrics {
         } else {
             self.archive_failing.remove(&of);
         }
-        if let Some(backup) = &status.backup {
-            let at = backup.last_success_at.as_ref();
-            let at = at.and_then(|at| at.parse().ok());
-            self.backup_success
-                .get_or_create(&of)
-                .set(at.map_or(0, jiff::Timestamp::as_second));
-            self.backup_failing
-                .get_or_create(&of)
-                .set(i64::from(backup.is_failing()));
-        } else {
-            self.backup_success.remove(&of);
-            self.backup_failing.remove(&of);
-        }
+        self.backups.set(&of, status.backup.as_ref());
+        self.verifications.set(&of, status.verification.as_ref());
     }
 
     pub(super) fn duplication(&self, namespace: &str, name: &str) -> DuplicationState {
@@ -355,8 +376,8 @@ impl Metrics {
         self.ready.remove(&of);
         self.writable.remove(&of);
         self.instances.remove(&of);
-        self.backup_success.remove(&of);
-        self.backup_failing.remove(&of);
+        self.backups.set(&of, None);
+        self.verifications.set(&of, None);
         self.archive_failing.remove(&of);
     }
 }

@@ -1,7 +1,7 @@
-//! The `CronJob` that runs `tandem backup`, the archiver, and the restore Job. They share one pod template, which
+//! The `CronJob`s that take and verify backups, the archiver, and the restore Job. They share one pod template, which
 //! `kubectl tandem` also uses, with other arguments.
 //!
-//! The template of the `CronJob` is compared exactly with the stored object, and therefore includes the API server's
+//! The template of a `CronJob` is compared exactly with the stored object, and therefore includes the API server's
 //! defaults.
 
 use k8s_openapi::api::batch::v1::{CronJob, Job};
@@ -17,12 +17,15 @@ use super::meta::{meta, meta_with};
 use super::pod::{self, CERTIFICATE};
 use super::security::{container_security, pod_security};
 use crate::desired::Desired;
-use crate::names::{self, BACKUP_OF, CONTAINER, PORT_REDIS, RESTORE_OF, REVISION};
+use crate::names::{self, BACKUP_OF, CONTAINER, PORT_REDIS, RESTORE_OF, REVISION, VERIFICATION_OF};
 
 /// Mount path of `spec.backup.claimName`.
 const VOLUME: &str = "/backups";
 /// Mount path of `spec.backup.secretName`, for variables that name a file.
 const CREDENTIALS: &str = "/etc/tandem-store";
+
+/// Mount path of the volume into which a verification restores.
+const SCRATCH: &str = "/scratch";
 
 /// A pod that never starts would otherwise block all later backups.
 const DEADLINE_SECONDS: u32 = 23 * 3600;
@@ -32,24 +35,77 @@ const CPU_REQUEST_MILLIS: u64 = 100;
 const CPU_LIMIT_MILLIS: u64 = 500;
 
 pub(super) fn schedule(desired: &Desired) -> Option<CronJob> {
-    let (valid, backup) = (&desired.valid, desired.valid.backup.as_ref()?);
-    let mut of_job = valid.common_metadata.clone();
-    of_job
-        .labels
-        .insert(BACKUP_OF.into(), valid.name.to_string());
+    let backup = desired.valid.backup.as_ref()?;
     let arguments = ["backup".into(), format!("--keep={}", backup.keep)];
     let pod = pod_template(desired, backup, SUFFIX_RW, &arguments)?;
+    let name = names::backup(desired.valid.name.as_str());
+    cron_job(
+        desired,
+        (&name, BACKUP_OF),
+        backup.schedule.as_deref(),
+        &pod,
+    )
+}
+
+pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
+    let backup = desired.valid.backup.as_ref()?;
+    let verify = backup.verify.as_ref()?;
+    let mut arguments = vec!["backup".to_owned(), "--verify".to_owned()];
+    arguments.extend(verify.last.map(|count| format!("--last={count}")));
+    // The archive is compared with the master whose log it has.
+    let suffix = if backup.archive {
+        SUFFIX_ARCHIVE
+    } else {
+        SUFFIX_RW
+    };
+    let mut pod = pod_template(desired, backup, suffix, &arguments)?;
+    let volume = match &verify.scratch_claim_name {
+        Some(name) => json!({"name": "scratch", "persistentVolumeClaim": {"claimName": name}}),
+        None => json!({"name": "scratch", "emptyDir": {}}),
+    };
+    for (list, entry) in [
+        ("/spec/volumes", volume),
+        (
+            "/spec/containers/0/volumeMounts",
+            json!({"name": "scratch", "mountPath": SCRATCH}),
+        ),
+        (
+            "/spec/containers/0/env",
+            json!({"name": "TMPDIR", "value": SCRATCH}),
+        ),
+    ] {
+        pod.pointer_mut(list)?.as_array_mut()?.push(entry);
+    }
+    let name = names::verification(desired.valid.name.as_str());
+    cron_job(
+        desired,
+        (&name, VERIFICATION_OF),
+        verify.schedule.as_deref(),
+        &pod,
+    )
+}
+
+/// Builds a `CronJob` whose Jobs have the name of the resource in `label`.
+fn cron_job(
+    desired: &Desired,
+    (name, label): (&str, &str),
+    schedule: Option<&str>,
+    pod: &Value,
+) -> Option<CronJob> {
+    let valid = &desired.valid;
+    let mut of_job = valid.common_metadata.clone();
+    of_job.labels.insert(label.into(), valid.name.to_string());
     let job =
         json!({"backoffLimit": 3, "activeDeadlineSeconds": DEADLINE_SECONDS, "template": pod});
     let spec = json!({
-        "schedule": backup.schedule.as_deref().unwrap_or("@yearly"),
-        "suspend": backup.schedule.is_none() || valid.maintenance.hibernate,
+        "schedule": schedule.unwrap_or("@yearly"),
+        "suspend": schedule.is_none() || valid.maintenance.hibernate,
         "timeZone": "Etc/UTC",
         "concurrencyPolicy": "Forbid",
         "jobTemplate": {"metadata": of_job, "spec": job},
     });
     Some(CronJob {
-        metadata: meta(desired, &names::backup(valid.name.as_str())),
+        metadata: meta(desired, name),
         spec: serde_json::from_value(spec).ok()?,
         status: None,
     })

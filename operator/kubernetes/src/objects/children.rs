@@ -135,6 +135,7 @@ pub fn children(desired: &Desired) -> Vec<Child> {
     }
     all.extend(external::services(desired).iter().map(child));
     all.extend(backup::schedule(desired).iter().map(child));
+    all.extend(backup::verification(desired).iter().map(child));
     if desired.valid.budgets.enabled {
         all.extend(budgets(desired).iter().map(child));
     }
@@ -171,7 +172,7 @@ pub fn for_remotes(desired: &Desired) -> Vec<Child> {
     service.into_iter().chain(policy).collect()
 }
 
-/// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`,
+/// Returns the names of the objects that only some specifications have: network policies, budgets, the `CronJob`s,
 /// and the Services for other clusters, for Sentinel clients and for the archiver.
 pub fn optional_names(fleet: &Fleet) -> Vec<String> {
     let resource = &fleet.name;
@@ -182,6 +183,7 @@ pub fn optional_names(fleet: &Fleet) -> Vec<String> {
         names::budget(resource, Some(ROLE_REPLICA)),
         names::budget(resource, None),
         names::backup(resource.as_str()),
+        names::verification(resource.as_str()),
         resource.service(SUFFIX_DUPLICATION).to_string(),
         resource.service(SUFFIX_SENTINEL).to_string(),
         resource.service(SUFFIX_ARCHIVE).to_string(),

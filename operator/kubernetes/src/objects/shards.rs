@@ -100,7 +100,7 @@ impl Cluster {
             .clone()
             .filter(|_| number == 0 || restore.is_some());
         if let Some(backup) = backup.as_mut().filter(|_| number > 0) {
-            backup.schedule = None;
+            (backup.schedule, backup.verify) = (None, None);
         }
         spec["auth"] = json!(auth);
         spec["backup"] = json!(backup);

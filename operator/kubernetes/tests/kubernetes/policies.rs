@@ -157,6 +157,28 @@ fn admission_may_rewrite_the_cron_job_but_a_later_edit_is_reverted() {
 }
 
 #[test]
+fn a_verification_has_a_scratch_volume_and_is_not_a_backup() {
+    let verify = json!({"last": 2, "scratchClaimName": "room"});
+    let desired = desired(&json!({"backup": {"url": "az://b", "archive": true, "verify": verify}}));
+    let spec = &child(&desired, "CronJob", "dm-verify").value["spec"];
+    assert_eq!(spec["suspend"], true);
+    assert_eq!(
+        spec["jobTemplate"]["metadata"]["labels"],
+        json!({"tandem.dev/verification-of": "dm"})
+    );
+    let pod = &spec["jobTemplate"]["spec"]["template"]["spec"];
+    assert_eq!(
+        pod["containers"][0]["args"],
+        json!(["backup", "--verify", "--last=2"])
+    );
+    assert_eq!(pod["containers"][0]["env"][0]["value"], "dm-archive:6379");
+    assert_eq!(
+        pod["volumes"][0]["persistentVolumeClaim"]["claimName"],
+        "room"
+    );
+}
+
+#[test]
 fn a_setting_that_leaves_the_specification_leaves_the_cron_job() {
     let backup = json!({"url": "s3://b", "scheduling": {"nodeSelector": {"pool": "batch"}}});
     let stored = child(&desired(&json!({"backup": backup})), "CronJob", "dm-backup").value;

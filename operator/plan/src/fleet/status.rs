@@ -87,6 +87,7 @@ pub(super) fn build(
         operator_lease: None,
         duplication: None,
         backup: None,
+        verification: None,
         archive: period(input.fleet, input.observed),
         conditions: add_obstacles(input, conditions(input, previous), previous),
         writers: writers.join(","),

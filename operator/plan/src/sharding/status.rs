@@ -1,8 +1,8 @@
 //! The status of a `ShardedCluster`.
 
 use tandem_api::condition::rfc3339;
-use tandem_api::instances::BackupStatus;
 use tandem_api::instances::RestoreFrom;
+use tandem_api::instances::{BackupStatus, Verify};
 use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::Map;
@@ -62,10 +62,9 @@ pub fn status(
     for kind in ["Writable", "Redundant"] {
         conditions.push(condition(kind, of_all(wanted, plan, seen, kind)));
     }
-    let backed_up = seen
-        .get(&0)
-        .and_then(|it| it.condition(BackupStatus::CONDITION));
-    conditions.extend(backed_up.map(|it| Condition {
+    let of_backups = [BackupStatus::CONDITION, Verify::CONDITION].into_iter();
+    let of_backups = of_backups.filter_map(|kind| seen.get(&0)?.condition(kind));
+    conditions.extend(of_backups.map(|it| Condition {
         observed_generation: wanted.generation,
         ..it.clone()
     }));

@@ -1,4 +1,4 @@
-//! `kubectl tandem backup` and `restore`: a Job from the template of the resource's `CronJob`, so that the data
+//! `kubectl tandem backup` and `restore`: a Job from the template of a `CronJob` of the resource, so that the data
 //! and the credentials of the store stay in the cluster.
 
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) async fn backup(cluster: &Cluster, options: Backup) -> Result<(), Err
         .chain(options.from);
     run(
         cluster,
-        &options.name,
+        (&options.name, options.verify),
         options.list.then(|| list.collect()),
         options.timeout,
     )
@@ -39,7 +39,7 @@ pub(crate) async fn restore(cluster: &Cluster, options: Restore) -> Result<(), E
         .chain(options.selection.arguments());
     run(
         cluster,
-        &options.name,
+        (&options.name, false),
         Some(words.collect()),
         options.timeout,
     )
@@ -49,13 +49,13 @@ pub(crate) async fn restore(cluster: &Cluster, options: Restore) -> Result<(), E
 /// Runs a Job, with other arguments if there are any, and prints its output.
 async fn run(
     cluster: &Cluster,
-    resource: &str,
+    (resource, verifies): (&str, bool),
     arguments: Option<Vec<String>>,
     timeout: Duration,
 ) -> Result<(), Error> {
     // The Job of the first shard follows the map to all others.
     let resource = cluster.resource_or_first_shard(resource).await?;
-    let name = create(cluster, &resource, arguments).await?;
+    let name = create(cluster, (&resource, verifies), arguments).await?;
     view::complain(&format!("waiting for job/{name}\n"));
     let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
     let has_succeeded = loop {
@@ -91,11 +91,15 @@ async fn run(
 
 async fn create(
     cluster: &Cluster,
-    resource: &Resource,
+    (resource, verifies): (&Resource, bool),
     arguments: Option<Vec<String>>,
 ) -> Result<String, Error> {
     let (uid, resource) = (resource.uid(), resource.name_any());
-    let name = names::backup(&resource);
+    let name = if verifies {
+        names::verification(&resource)
+    } else {
+        names::backup(&resource)
+    };
     let found = cluster
         .api::<CronJob>()
         .get_opt(&name)
@@ -107,6 +111,9 @@ async fn create(
             .any(|owner| Some(&owner.uid) == uid.as_ref())
     };
     let schedule = found.filter(is_own).ok_or_else(|| {
+        if verifies {
+            return Error::invalid(format!("`{resource}` has no verification of backups"), "set spec.backup.verify, at least to `{}`");
+        }
         Error::invalid(
             format!("`{resource}` has no store for backups"),
             "set spec.backup, or backup in the template of a ShardedCluster; docs/operations/backup.md has examples",
