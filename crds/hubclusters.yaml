@@ -108,7 +108,7 @@ spec:
                   resources:
                     description: |-
                       Resource requests and limits of the Jobs. By default, they request `100m` and `128Mi` and are limited to
-                      `256Mi`, and to at most `500m` if the servers have a CPU limit.
+                      `256Mi`, or `1Gi` to verify, and to at most `500m` if the servers have a CPU limit.
                     nullable: true
                     properties:
                       limits:

@@ -196,6 +196,16 @@ impl Cluster {
         Ok((Visit { shard, server }, status))
     }
 
+    /// Returns the addresses of the shards that own partitions.
+    pub(crate) fn owners(&self) -> Vec<Endpoint> {
+        let owners = self
+            .map
+            .shards
+            .keys()
+            .filter(|shard| self.map.owned_by(**shard).next().is_some());
+        owners.filter_map(|shard| self.endpoint(*shard)).collect()
+    }
+
     fn endpoint(&self, shard: u32) -> Option<Endpoint> {
         let mut endpoint = self.given.clone();
         if !(self.keeps_address && shard == self.given_shard) {

@@ -45,15 +45,17 @@ pub(crate) async fn run(options: CompareOptions) -> Result<bool> {
     compare_by_reading(&mut here, &mut there, timeout).await
 }
 
-/// Whether a server is Tandem, and not a shard.
+/// Whether a server is Tandem, gives digests, and is not a shard.
 async fn is_whole_tandem(server: &mut Connection) -> Result<bool> {
     match server
         .call(&AdminCommand::Status.to_args(), BULK_TIMEOUT)
         .await
     {
         Ok(_) => Ok(shard_status(server).await?.is_none()),
-        // Servers word "unknown command" differently. A missing password or permission has another code.
-        Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(false),
+        // Servers word "unknown command" differently. A user without the permission can still read.
+        Err(Failure::Refused(text)) if text.starts_with("ERR") || text.starts_with("NOPERM") => {
+            Ok(false)
+        }
         Err(error) => Err(error.into()),
     }
 }

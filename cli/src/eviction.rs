@@ -15,6 +15,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const SETTLED: Duration = Duration::from_millis(1500);
 const TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The server does not keep all keys. The number is its bound in bytes.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "all keys were sent, but the server is evicting some: they exceed its bound of {0} bytes, or one key per 128 \
+     bytes of its memory; to keep all, raise `maxdata` and `maxmemory`, or use `maxmemory-policy noeviction`"
+)]
+pub(crate) struct Evicted(u64);
+
 /// The fields of `INFO` about a server with an eviction policy.
 #[derive(Debug, Clone, Copy)]
 struct Cache {
@@ -76,6 +84,10 @@ impl Evictions {
         Ok(Self(cache))
     }
 
+    pub(crate) fn is_possible(&self) -> bool {
+        self.0.is_some()
+    }
+
     /// Waits until the server has measured its data, and fails if it has evicted keys.
     pub(crate) async fn ensure_none(&self, server: &mut Connection) -> Result<()> {
         let Some(before) = self.0 else {
@@ -86,18 +98,17 @@ impl Evictions {
             && begun.elapsed() < TIMEOUT
             && let Some(now) = Cache::of(server).await?
         {
+            // Of several masters, only one evicts.
+            let has_overflowed = now.used_data > now.bound().max(before.used_data);
             ensure!(
-                now.evicted_keys <= before.evicted_keys,
-                "all keys were sent, but the server is evicting some, because they exceed its bound of {} bytes; to \
-                 keep all, use a server with a larger `maxdata`, or with `maxmemory-policy noeviction`",
-                now.bound()
+                now.evicted_keys <= before.evicted_keys && !has_overflowed,
+                Evicted(now.bound())
             );
             if now.used_data > bytes {
                 (bytes, grown) = (now.used_data, Instant::now());
             }
             sleep(POLL_INTERVAL).await;
         }
-        // Of several masters, only one evicts.
         if grown.elapsed() < SETTLED || bytes > before.bound() / 10 * 9 {
             view::complain(
                 "warning: the server is a cache that is full or still growing, so keys may be evicted\n",

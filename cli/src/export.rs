@@ -1,9 +1,10 @@
 //! `tandem export`: saves a snapshot of a server as an RDB file.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, BufReader, IsTerminal as _, Read, Write as _};
 use std::os::fd::AsFd as _;
-use std::path::{Path, PathBuf};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
@@ -31,17 +32,15 @@ pub(crate) struct ExportOptions {
 }
 
 pub(crate) async fn run(options: ExportOptions) -> Result<()> {
-    let (path, is_output) = (
+    let (path, mut output) = (
         &options.file,
-        options.file == Path::new("-") || options.file == Path::new("/dev/stdout"),
+        File::from(io::stdout().as_fd().try_clone_to_owned()?),
     );
+    let id = |found: io::Result<Metadata>| found.ok().map(|it| (it.dev(), it.ino()));
+    let is_output = path == "-" || id(path.metadata()) == id(output.metadata());
     let exported = async {
         if is_output {
-            export(
-                &options,
-                &mut io::stdout().as_fd().try_clone_to_owned()?.into(),
-            )
-            .await
+            export(&options, &mut output).await
         } else if path.metadata().is_ok_and(|found| !found.is_file()) {
             export(&options, &mut OpenOptions::new().write(true).open(path)?).await
         } else {

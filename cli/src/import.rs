@@ -45,7 +45,11 @@ pub(crate) struct ImportOptions {
 
 /// Runs `tandem import`.
 pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
-    if options.file.to_string_lossy().ends_with(".base.rdb") {
+    if options
+        .file
+        .file_name()
+        .is_some_and(|name| name.to_string_lossy().contains(".base.rdb"))
+    {
         view::complain(
             "warning: this is the base of an append-only directory; import the directory for the later writes\n",
         );
@@ -61,7 +65,7 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
     // If clap read the variable, it would conflict with `--print`.
     let tls_variable = std::env::var_os("TANDEM_TLS_DIR").filter(|path| !path.is_empty());
     let endpoint = Endpoint {
-        server: options.server.map_or_else(|| address.parse(), Ok)?,
+        server: options.server.map_or_else(|| Server::parse(&address), Ok)?,
         user: Some(options.user),
         tls_dir: options.tls_dir.or(tls_variable.map(PathBuf::from)),
     };

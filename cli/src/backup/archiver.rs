@@ -207,7 +207,8 @@ impl Archiver<'_> {
             frames.extend(more);
             header.to = batch.to;
             header.complete_ms = header.complete_ms.max(batch.complete_ms);
-            if dump != functions {
+            // After a loss, the functions may be missing too.
+            if dump != functions || self.upkeep.broken_ms.get() != header.broken_ms {
                 header.functions = None;
                 if !dump.is_empty() {
                     header.functions = Some(keep_alive(server, log.put_functions(&dump)).await?);

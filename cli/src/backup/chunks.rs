@@ -376,8 +376,12 @@ impl<'s> Log<'s> {
     pub(super) async fn start_of(&self, base: &Base) -> Result<Option<Chunk>> {
         let during = self.first(base.begun_ms).await?;
         let mut before_ms = during.map_or(base.begun_ms, |name| name.read_ms + 1);
+        let mut broken_ms = 0;
         while let Some(chunk) = self.last_intact(before_ms).await? {
-            before_ms = chunk.name.read_ms;
+            (before_ms, broken_ms) = (chunk.name.read_ms, chunk.header.broken_ms.max(broken_ms));
+            if before_ms <= broken_ms {
+                break;
+            }
             if base.position.reaches(&chunk.header.from) {
                 return Ok(Some(chunk));
             }

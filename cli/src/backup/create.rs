@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_link::backup::Head;
 use tandem_operator_core::instance_client::{
-    BULK_TIMEOUT, Connection, Endpoint, Failure, call_for_bytes, full_status,
+    BULK_TIMEOUT, Connection, Endpoint, Failure, full_status,
 };
 use tandem_operator_core::view::Progress;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
@@ -15,7 +15,7 @@ use tandem_proto::status::{Role, SYSTEM_DATABASE};
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::Log;
 use super::location::Location;
-use super::transfer::{has_functions, save};
+use super::transfer::{libraries, save, save_functions};
 
 /// A server, and the store to which it is saved.
 #[derive(Debug, clap::Args)]
@@ -68,10 +68,7 @@ pub(super) async fn take(server: &mut Connection, archive: &Archive) -> Result<M
         !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
         "this instance has not received any data yet; back up its primary"
     );
-    if has_functions(server).await? {
-        let dump = call_for_bytes(server, &["FUNCTION", "DUMP"]).await?;
-        backup.functions = Some(archive.put(&mut backup, &dump).await?);
-    }
+    save_functions(archive, &mut backup, &libraries(server).await?).await?;
     if let Some((begun, ended)) = begun.zip(head(server).await?) {
         backup.base = Some(Base {
             position: begun.position,

@@ -9,7 +9,7 @@ use std::pin::pin;
 
 use anyhow::{Result, ensure};
 use futures::TryStreamExt as _;
-use tandem_link::backup::{Logged, Position};
+use tandem_link::backup::{Logged, Position, for_each_record};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Origin, Stamp};
 
@@ -18,8 +18,8 @@ use super::time::time_at;
 
 /// Period whose names are read around the arrival of a writer's next record.
 const WINDOW_MS: u64 = 1_200_000;
-/// The part of it before that arrival, for an archiver that was ahead of another.
-const OVERLAP_MS: u64 = 60_000;
+/// Longest time by which the chunks of two archivers are expected to differ. The window begins that much earlier.
+pub(super) const OVERLAP_MS: u64 = 300_000;
 
 /// For each database and writer, the sequence up to which a restore has found all records.
 pub(super) struct Found(BTreeMap<(u32, Origin), u64>);
@@ -41,6 +41,7 @@ pub(super) struct Later<'l> {
     log: &'l Log<'l>,
     /// The chunk that completes the moment.
     moment: Chunk,
+    until: Stamp,
     /// The last chunk before any swap.
     end: Chunk,
     /// The time of the swap, and the end of the log.
@@ -48,7 +49,7 @@ pub(super) struct Later<'l> {
 }
 
 impl<'l> Later<'l> {
-    pub(super) async fn new(log: &'l Log<'l>, moment: Chunk) -> Result<Self> {
+    pub(super) async fn new(log: &'l Log<'l>, moment: Chunk, until: Stamp) -> Result<Self> {
         let is_swapped = |header: &Header| header.to.numbering != moment.header.to.numbering;
         let (mut end, mut swap) = (log.last_intact(u64::MAX).await?, None);
         if let Some(last) = end.take_if(|last| is_swapped(&last.header)) {
@@ -66,12 +67,13 @@ impl<'l> Later<'l> {
             log,
             end: end.unwrap_or_else(|| moment.clone()),
             moment,
+            until,
             swap,
         })
     }
 
-    /// Returns the later chunks with records from before `until`.
-    pub(super) async fn chunks(&self, until: Stamp) -> Result<Vec<Name>> {
+    /// Returns the later chunks with records from before the moment.
+    pub(super) async fn chunks(&self) -> Result<Vec<Name>> {
         let (mut late, mut done) = (Vec::new(), BTreeSet::new());
         let (mut from_ms, mut reached) = (self.moment.name.read_ms, self.moment.header.to.clone());
         loop {
@@ -80,7 +82,7 @@ impl<'l> Later<'l> {
             while let Some(name) = names.try_next().await?.filter(|name| name.read_ms < end_ms) {
                 if name > self.moment.name
                     && name <= self.end.name
-                    && stamp_of_ms(name.oldest_ms) < until
+                    && stamp_of_ms(name.oldest_ms) < self.until
                 {
                     late.push(name);
                 }
@@ -124,7 +126,14 @@ impl<'l> Later<'l> {
                     .log
                     .search(start_ms, &self.end, |header| has_next(&header.to))
                     .await?;
-                ensure!(!has_next(&next.header.from), gap(next.name.read_ms, writer));
+                let mut is_later = false;
+                for_each_record(&self.log.get(next.name.clone()).await?.1, |record| {
+                    let is_next = (record.database, record.writer, record.header.sequence)
+                        == (database, writer, found + 1);
+                    is_later |= is_next && record.time() >= self.until;
+                    Ok(())
+                })?;
+                ensure!(is_later, gap(next.name.read_ms, writer));
             }
         }
         if let Some((swap_ms, after)) = &self.swap {

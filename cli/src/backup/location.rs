@@ -87,7 +87,7 @@ impl Location {
                 Store::bucket(clients, path, retry)
             }
             "gs" => {
-                let builder = GoogleCloudStorageBuilder::new().with_client_options(options);
+                let builder = GoogleCloudStorageBuilder::from_env().with_client_options(options);
                 let builder =
                     configure(builder, "GOOGLE_", GoogleCloudStorageBuilder::with_config)?;
                 Store::bucket(
@@ -100,7 +100,7 @@ impl Location {
                 )
             }
             "az" => {
-                let builder = MicrosoftAzureBuilder::new().with_client_options(options);
+                let builder = MicrosoftAzureBuilder::from_env().with_client_options(options);
                 let builder = configure(builder, "AZURE_", MicrosoftAzureBuilder::with_config)?;
                 Store::bucket(
                     (

@@ -6,7 +6,7 @@ use std::pin::pin;
 use anyhow::{Context as _, Result, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use jiff::Timestamp;
-use tandem_link::backup::{BackupError, Logged, for_each_record};
+use tandem_link::backup::{BackupError, Logged, Position, for_each_record};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score};
 use tandem_operator_core::view;
@@ -68,9 +68,9 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
     if options.until.is_some()
         && let Some(name) = log.first(ms_of(period.end)).await?
     {
-        late = Later::new(log, log.get(name.clone()).await?.0)
+        late = Later::new(log, log.get(name.clone()).await?.0, period.end)
             .await?
-            .chunks(period.end)
+            .chunks()
             .await?;
         last = Some(name);
     }
@@ -78,10 +78,22 @@ async fn list(log: &Log<'_>, options: &LogOptions) -> Result<()> {
     let names =
         names.try_take_while(|name| future::ok(last.as_ref().is_none_or(|last| name <= last)));
     // The last listed sequence of each writer, because chunks may overlap.
-    let (mut listed, mut functions) = (BTreeMap::new(), None);
+    let (mut listed, mut functions, mut reached) = (BTreeMap::new(), None, None::<Position>);
     let mut all = pin!(log.fetch(names.chain(stream::iter(late).map(Ok))));
     while let Some((chunk, frames)) = all.try_next().await? {
         let header = chunk.header;
+        let is_late = last.as_ref().is_some_and(|last| chunk.name > *last);
+        match &mut reached {
+            Some(reached) if is_late || reached.reaches(&header.from) => reached.join(&header.to),
+            reached => {
+                if reached.replace(header.to.clone()).is_some() {
+                    let end = time_at(header.read_ms);
+                    view::complain(&format!(
+                        "warning: the log has a gap before {end}, whose writes are not listed\n"
+                    ));
+                }
+            }
+        }
         let mut lines = Vec::new();
         let read = for_each_record(&frames, |record| {
             let last = listed.entry((header.from.numbering, record.database, record.writer));

@@ -11,7 +11,7 @@ use tandem_operator_core::view::{self, Progress};
 use super::archive::{Archive, Listing, Manifest};
 use super::location::Location;
 use super::sharded;
-use super::transfer::{Outcome, has_functions, keep_alive, load_functions, send};
+use super::transfer::{Outcome, keep_alive, libraries, load_functions, send};
 use super::until::{self, Plan};
 use crate::cluster::{Cluster, await_map};
 use crate::eviction::Evictions;
@@ -86,7 +86,7 @@ pub(crate) async fn run(
         outcome.note(&format!("database {number}"), is_restored);
     }
     // An earlier run may have ended between the last database and the functions.
-    outcome.is_new |= plan.functions.is_some() && !has_functions(&mut server).await?;
+    outcome.is_new |= plan.functions.is_some() && libraries(&mut server).await?.is_empty();
     outcome.ensure_useful()?;
     if let Some(dump) = plan.functions {
         load_functions(&mut server, &dump).await?;

@@ -19,8 +19,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// Minimum time between two warnings about one request.
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Text before the HTTP status in an error of `object_store`, whose type is private.
-const STATUS_PREFIX: &str = "non-2xx status code: ";
+/// Texts before the HTTP status in an error of `object_store`, whose type is private. The second is that of a batch.
+const STATUS_PREFIXES: [&str; 2] = ["non-2xx status code: ", "(code: "];
 /// Error codes that ask for a retry although their status is 400 or 409.
 const TRANSIENT_CODES: [&str; 3] = [
     "<Code>RequestTimeout<",
@@ -118,11 +118,18 @@ fn describe(error: &Error) -> String {
     text
 }
 
+/// Returns the HTTP status in the text of an error, and what follows it.
+pub(super) fn reply_in(text: &str) -> Option<(u16, &str)> {
+    let (_, rest) = STATUS_PREFIXES
+        .iter()
+        .find_map(|prefix| text.split_once(prefix))?;
+    Some((rest.get(..3)?.parse().ok()?, rest))
+}
+
 fn is_transient(error: &Error) -> bool {
     let text = describe(error);
     let has_any = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
-    let status = text.split_once(STATUS_PREFIX);
-    match status.and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok()) {
+    match reply_in(&text).map(|(status, _)| status) {
         Some(501) => false,
         Some(408 | 429 | 499..) => true,
         Some(_) => has_any(&TRANSIENT_CODES),

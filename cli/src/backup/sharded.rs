@@ -5,24 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use jiff::Timestamp;
-use tandem_execute::dump_libraries;
-use tandem_operator_core::instance_client::{
-    BULK_TIMEOUT, Connection, call_for_bytes, full_status,
-};
+use tandem_operator_core::instance_client::{Connection, call_for_bytes, full_status};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
 use super::archive::{Archive, Manifest};
-use super::transfer::{Outcome, load_functions, save, send};
+use super::transfer::{Libraries, Outcome, libraries, load_functions, save, save_functions, send};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
 use crate::eviction::Evictions;
-use crate::exchange::field;
-
-/// The code of function libraries, by name.
-type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Names the data of a cluster. A copy of its volumes has the same id, and must not delete the original's backups.
 pub(super) fn data_set(map: &Map) -> String {
@@ -60,11 +53,7 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
             )),
         }
     }
-    let functions = unite(functions);
-    if !functions.is_empty() {
-        let dump = dump_libraries(functions.values().map(Vec::as_slice));
-        backup.functions = Some(archive.put(&mut backup, &dump).await?);
-    }
+    save_functions(archive, &mut backup, &unite(functions)).await?;
     backup.set_partitions(cluster.map.partitions.iter().map(last_move).collect());
     archive.complete(&backup).await?;
     Ok(backup)
@@ -104,18 +93,6 @@ async fn save_partition(
     // It was never written, unless the server refuses this because it has left.
     let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
     call_for_bytes(server, &args).await.map(drop)
-}
-
-async fn libraries(server: &mut Connection) -> Result<Libraries> {
-    let command = ["FUNCTION", "LIST", "WITHCODE"];
-    let reply = server.call(&command, BULK_TIMEOUT).await?;
-    let library = |one| {
-        let text = |name| Some(field(one, name)?.as_bytes()?.to_vec());
-        text("library_name").zip(text("library_code"))
-    };
-    let all = reply.as_elements();
-    all.and_then(|all| all.iter().map(library).collect())
-        .context("the reply is not a list of libraries")
 }
 
 /// Returns the libraries that any shard has. Clients load them into each shard, so shards can differ.

@@ -13,7 +13,7 @@ use object_store::prefix::PrefixStore;
 use object_store::{ListResult, ObjectStore, ObjectStoreExt as _, PutPayload};
 use sha2::{Digest as _, Sha256};
 
-use super::retry::Retry;
+use super::retry::{Retry, reply_in};
 
 /// Number of small requests that run at once.
 pub(super) const REQUESTS_MAX: usize = 16;
@@ -108,8 +108,14 @@ impl Store {
             Place::Bucket(bucket) => bucket.plain.as_ref(),
             Place::Directory(_) => None,
         };
-        let usual = plain.filter(|(_, is_needed)| is_needed.get());
-        let Err(error) = put(usual.map_or(&*self.objects, |(client, _)| &**client)).await else {
+        let [usual, other] = match plain {
+            Some((client, is_needed)) if is_needed.get() => [&**client, &*self.objects],
+            _ => [
+                &*self.objects,
+                plain.map_or(&*self.objects, |(client, _)| &**client),
+            ],
+        };
+        let Err(error) = put(usual).await else {
             return Ok(());
         };
         // An earlier attempt may have stored it.
@@ -121,8 +127,8 @@ impl Store {
         {
             return Ok(());
         }
-        match plain.filter(|_| usual.is_none() && error.is::<object_store::Error>()) {
-            Some((client, is_needed)) if put(&**client).await.is_ok() => is_needed.set(true),
+        match plain.filter(|_| error.is::<object_store::Error>()) {
+            Some((_, is_needed)) if put(other).await.is_ok() => is_needed.update(|it| !it),
             _ => return Err(error),
         }
         Ok(())
@@ -354,10 +360,7 @@ fn collect(
 fn is_locked(error: &anyhow::Error) -> bool {
     // The text before the status has the URL, with the names that the user has chosen.
     let text = format!("{error:#}").to_lowercase();
-    let reply = text
-        .split_once("status code: 4")
-        .or(text.split_once("(code: 4"));
-    reply.is_some_and(|(_, reply)| LOCKS.iter().any(|lock| reply.contains(lock)))
+    reply_in(&text).is_some_and(|(_, reply)| LOCKS.iter().any(|lock| reply.contains(lock)))
 }
 
 /// Compresses the content of an object. Returns the checksum of the result, and the result.

@@ -1,10 +1,12 @@
 //! Moves one database, or the functions, between a server and a backup.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use tandem_execute::dump_libraries;
 use tandem_link::backup::{Digest, Scanned};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
@@ -14,6 +16,7 @@ use tandem_proto::status::DatabaseStatus;
 use super::archive::{Archive, Manifest};
 use super::chunks::Log;
 use super::until::Continuation;
+use crate::exchange::field;
 
 /// Size of a part before compression.
 const PART_BYTES: usize = 16 << 20;
@@ -24,9 +27,36 @@ const PING_INTERVAL: Duration = Duration::from_millis(400);
 /// Bytes per command, below the smallest `client-query-buffer-limit`.
 const PIECE_BYTES: usize = 512 << 10;
 
-pub(super) async fn has_functions(server: &mut Connection) -> Result<bool> {
-    let libraries = server.call(&["FUNCTION", "LIST"], BULK_TIMEOUT).await?;
-    Ok(libraries.as_elements().is_some_and(|all| !all.is_empty()))
+/// The code of function libraries, by name.
+pub(super) type Libraries = BTreeMap<Vec<u8>, Vec<u8>>;
+
+pub(super) async fn libraries(server: &mut Connection) -> Result<Libraries> {
+    let command = ["FUNCTION", "LIST", "WITHCODE"];
+    let reply = server.call(&command, BULK_TIMEOUT).await?;
+    let library = |one| {
+        let text = |name| Some(field(one, name)?.as_bytes()?.to_vec());
+        text("library_name").zip(text("library_code"))
+    };
+    let all = reply.as_elements();
+    all.and_then(|all| all.iter().map(library).collect())
+        .context("the reply is not a list of libraries")
+}
+
+/// Adds functions to a backup, in the order in which the archive stores them, so that their checksums agree.
+pub(super) async fn save_functions(
+    archive: &Archive,
+    backup: &mut Manifest,
+    libraries: &Libraries,
+) -> Result<()> {
+    let codes: BTreeSet<&[u8]> = libraries.values().map(Vec::as_slice).collect();
+    if !codes.is_empty() {
+        backup.functions = Some(
+            archive
+                .put(backup, &dump_libraries(codes.into_iter()))
+                .await?,
+        );
+    }
+    Ok(())
 }
 
 /// Awaits a request to the store, and pings the server meanwhile. Otherwise the server might close the idle connection,
@@ -89,7 +119,9 @@ pub(super) async fn save(
             let checksum = keep_alive(server, archive.put(backup, &text)).await?;
             backup.digests.insert(number, checksum);
         }
-        Err(error) if matches!(error.downcast_ref(), Some(Failure::Refused(_))) => {
+        // An earlier release, or a user without the permission.
+        Err(error) if matches!(error.downcast_ref(), Some(Failure::Refused(text)) if text.starts_with("ERR unknown") || text.starts_with("NOPERM")) =>
+        {
             view::complain(&format!(
                 "warning: database {number} is saved without a digest for --verify: {error}\n"
             ));

@@ -15,7 +15,7 @@ use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::{Chunk, Header, Log, Name};
-use super::late::{Found, Later};
+use super::late::{Found, Later, OVERLAP_MS};
 use super::store::Damaged;
 use super::time::{stamp_at, time_at, time_of};
 
@@ -110,8 +110,8 @@ pub(super) async fn plan(
             time_at(header.read_ms)
         ));
     }
-    let later = Later::new(&log, moment).await?;
-    let mut late = pin!(log.fetch(stream::iter(later.chunks(until).await?).map(Ok)));
+    let later = Later::new(&log, moment, until).await?;
+    let mut late = pin!(log.fetch(stream::iter(later.chunks().await?).map(Ok)));
     while let Some((chunk, frames)) = late.try_next().await? {
         if chunk.header.from.numbering == walk.base.position.numbering {
             walk.offer(&chunk.name, &frames)?;
@@ -123,7 +123,7 @@ pub(super) async fn plan(
     if let Err(doubt) = checked.await {
         tolerate(selection, &format!("{doubt:#}"), "put missing objects back")?;
     }
-    walk.finish(&start).await
+    walk.finish().await
 }
 
 /// Plans the restore of exactly the records of a position, from one of these backups, which must have no others.
@@ -135,7 +135,7 @@ pub(super) async fn plan_exactly(
 ) -> Result<Plan> {
     let (mut walk, start) = Walk::begin(archive, log, backups, (NEVER, Some(goal)), None).await?;
     walk.advance(&start, &Selection::default()).await?;
-    walk.finish(&start).await
+    walk.finish().await
 }
 
 /// Fails with a reason why the result may be inexact, or warns if the user has accepted that.
@@ -308,15 +308,20 @@ impl<'w> Walk<'w> {
             .goal
             .map_or(ms_of(self.until).saturating_sub(start_ms), |_| 0);
         let progress = Progress::new("checking the log", period_ms / 1000);
-        let mut all = pin!(self.log.fetch(self.log.names(start_ms)));
+        let (mut all, mut gap_ms) = (pin!(self.log.fetch(self.log.names(start_ms))), None);
         while let Some((chunk, frames)) = all.try_next().await? {
             let header = &chunk.header;
             progress.set(((chunk.name.read_ms - start_ms) / 1000) as f64);
             // Another archiver may have the records before a chunk that does not fit.
             has_gap = !reached.reaches(&header.from);
-            if has_gap {
+            if has_gap
+                && chunk.name.read_ms > *gap_ms.get_or_insert(chunk.name.read_ms) + OVERLAP_MS
+            {
+                break;
+            } else if has_gap {
                 continue;
             }
+            gap_ms = None;
             if header.diverged_ms > begun_ms {
                 let doubt = format!(
                     "the result would have writes that the primary lost in a failover before {}",
@@ -372,7 +377,7 @@ impl<'w> Walk<'w> {
         }
     }
 
-    async fn finish(self, start: &Chunk) -> Result<Plan> {
+    async fn finish(self) -> Result<Plan> {
         let mut plan = self.plan;
         match self
             .last_before
@@ -381,8 +386,7 @@ impl<'w> Walk<'w> {
         {
             Some(Some(checksum)) => match self.log.get_functions(&checksum).await {
                 // Functions that are older than the backup may have expired in the store, and the backup has them.
-                Err(error) if error.is::<Damaged>() && start.header.functions == Some(checksum) => {
-                }
+                Err(error) if error.is::<Damaged>() && plan.backup.functions == Some(checksum) => {}
                 dump => plan.functions = Some(dump?),
             },
             Some(None) => plan.functions = None,

@@ -16,9 +16,10 @@ use tandem_link::backup::Position;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::archive::{Archive, Base, Manifest};
-use super::chunks::{Header, Log, Name};
+use super::chunks::{Chunk, Header, Log, Name};
 use super::create::{SaveOptions, retain, take};
-use super::store::{Damaged, REQUESTS_MAX};
+use super::retry::Outage;
+use super::store::REQUESTS_MAX;
 use super::time::time_at;
 
 const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
@@ -41,6 +42,8 @@ pub(super) struct Upkeep<'a> {
     pub(super) broken_ms: Cell<u64>,
     /// The manifests that were read before.
     known: RefCell<Vec<Manifest>>,
+    /// Whether the store has refused one of them, whose log must not be deleted.
+    is_partial: Cell<bool>,
     /// The times at which the two rounds go on.
     listed_ms: Cell<u64>,
     read_ms: Cell<u64>,
@@ -54,6 +57,7 @@ impl<'a> Upkeep<'a> {
             earliest_ms: Cell::default(),
             broken_ms: Cell::default(),
             known: RefCell::default(),
+            is_partial: Cell::default(),
             listed_ms: Cell::default(),
             read_ms: Cell::default(),
         }
@@ -61,7 +65,9 @@ impl<'a> Upkeep<'a> {
 
     /// Returns the backups of a data set, oldest first.
     pub(super) async fn backups(&self, data_set: &str) -> Result<Vec<Manifest>> {
-        let mut all = self.archive.list(&self.known.take()).await?.complete;
+        let listing = self.archive.list(&self.known.take()).await?;
+        self.is_partial.set(listing.is_partial);
+        let mut all = listing.complete;
         self.known.replace(all.clone());
         all.retain(|one| one.data_set == data_set);
         Ok(all)
@@ -79,6 +85,7 @@ impl<'a> Upkeep<'a> {
                 log.id(Some(id)).await?;
                 let oldest_ms = bases(&all).map(|base| base.begun_ms).min();
                 if oldest_ms != pruned_ms
+                    && !self.is_partial.get()
                     && timeout(REVIEW_INTERVAL, self.prune(&log, &all))
                         .await
                         .unwrap_or(Ok(false))?
@@ -108,7 +115,7 @@ impl<'a> Upkeep<'a> {
             .continued(&all, first)
             .map(|(_, base)| base.begun_ms)
             .min()
-            && let Some(broken_ms) = self.audit(log, needed_ms).await?
+            && let Some(broken_ms) = self.audit(log, &all, needed_ms).await?
         {
             let time = time_at(broken_ms);
             tracing::warn!(%time, "a chunk of the archive is lost or damaged, so later times need a later backup");
@@ -162,7 +169,12 @@ impl<'a> Upkeep<'a> {
     }
 
     /// Checks some chunks from `needed_ms` on. Returns the time of the last one that is lost or damaged.
-    async fn audit(&self, log: &Log<'_>, needed_ms: u64) -> Result<Option<u64>> {
+    async fn audit(
+        &self,
+        log: &Log<'_>,
+        backups: &[Manifest],
+        needed_ms: u64,
+    ) -> Result<Option<u64>> {
         let list = async |from_ms: u64, count| -> Result<Vec<Name>> {
             log.names(from_ms.max(needed_ms))
                 .take(count)
@@ -181,14 +193,43 @@ impl<'a> Upkeep<'a> {
         let listed = list(self.listed_ms.get(), LISTED_MAX).await?;
         broken_ms = broken_ms.max(log.last_lost(&listed, needed_ms).await?);
         self.listed_ms.set(after(listed.last()));
-        let (mut bytes, mut last) = (0, None);
-        for name in list(self.read_ms.get() + 1, READ_MAX).await? {
-            match log.get(name.clone()).await {
-                Err(error) if error.is::<Damaged>() => {
-                    broken_ms = broken_ms.max(Some(name.read_ms));
+        let (mut bytes, mut last, mut functions) = (0, None, None);
+        let mut read = async |name: &Name| -> Result<usize> {
+            let read = async {
+                let (Chunk { header, .. }, frames) = log.get(name.clone()).await?;
+                // A restore takes functions that have not changed from its backup.
+                let is_earlier = |one: &&Manifest| {
+                    one.base
+                        .as_ref()
+                        .is_some_and(|it| it.ended_ms <= name.read_ms)
+                };
+                let is_saved = backups
+                    .iter()
+                    .rfind(is_earlier)
+                    .is_none_or(|one| one.functions == header.functions);
+                if let Some(checksum) = header
+                    .functions
+                    .filter(|it| !is_saved && Some(it) != functions.as_ref())
+                {
+                    log.get_functions(&checksum).await?;
+                    functions = Some(checksum);
                 }
-                chunk => bytes += chunk?.1.len(),
+                anyhow::Ok(frames.len())
+            };
+            match read.await {
+                Err(error) if !error.is::<Outage>() => {
+                    tracing::warn!(%error, "an object of the archive cannot be read");
+                    broken_ms = broken_ms.max(Some(name.read_ms));
+                    Ok(0)
+                }
+                bytes => bytes,
             }
+        };
+        if let Some(newest) = recent.last() {
+            read(newest).await?;
+        }
+        for name in list(self.read_ms.get() + 1, READ_MAX).await? {
+            bytes += read(&name).await?;
             last = Some(name);
             if bytes >= READ_BYTES {
                 break;

@@ -7,23 +7,18 @@
 //! that backup and the log                      restored, and compared with digests that the server takes now
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use futures::TryStreamExt as _;
+use futures::{TryStreamExt as _, future};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_link::Frontier;
-use tandem_link::backup::{Compared, Digest, Position, Restore, Restored};
-use tandem_node::process::scratch::Scratch;
+use tandem_link::backup::{Compared, Digest, Position};
+use tandem_node::process::trial::Trial;
 use tandem_operator_core::instance_client::{Endpoint, full_status};
 use tandem_operator_core::view::{self, Progress};
-use tandem_store::disk::RealDisk;
-use tandem_store::tree::Engine;
-use tandem_store::{Database, Options};
 use tokio::time::{Instant, sleep};
 
 use super::archive::{Archive, Manifest};
@@ -34,14 +29,13 @@ use super::store::Damaged;
 use super::time::time_at;
 use super::transfer::{digest, frames};
 use super::until::{Plan, plan_exactly};
+use super::upkeep::bases;
 use crate::cluster::Cluster;
 
-/// Memory of the scratch database for blocks, and for changed objects.
-const SCRATCH_BYTES: usize = 16 << 20;
-const SCRATCH_FILES: usize = 256;
 /// Longest wait for the archive to reach the server's writes.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_mins(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const ATTEMPTS_MAX: u32 = 3;
 const OFFLINE: &str = "or add --offline to verify without the server";
 
 type Digests = BTreeMap<u32, Digest>;
@@ -58,9 +52,11 @@ pub(super) async fn run(
     endpoint: Option<&Endpoint>,
     last: Option<NonZeroUsize>,
 ) -> Result<()> {
+    let mut attempts = 0;
     loop {
         let listing = archive.list(&[]).await?;
         let mut backups = listing.complete;
+        let ids: Vec<String> = backups.iter().map(|one| one.id.clone()).collect();
         let newest = backups
             .last()
             .context("the store has no complete backup; take one first")?;
@@ -69,7 +65,13 @@ pub(super) async fn run(
                 Err(error) if needs_server(archive, &backups).await? => {
                     bail!("{error:#}; check --server, {OFFLINE}")
                 }
-                source => source.ok(),
+                Err(error) => {
+                    view::complain(&format!(
+                        "warning: it is unknown whose backups these are: {error:#}\n"
+                    ));
+                    None
+                }
+                Ok(source) => Some(source),
             },
             None => None,
         };
@@ -94,14 +96,10 @@ pub(super) async fn run(
             view::put("verified\n");
             return Ok(());
         };
-        // Otherwise, the retention has deleted objects meanwhile.
-        if archive
-            .list(&[])
-            .await?
-            .complete
-            .iter()
-            .any(|one| one.id == oldest.id)
-        {
+        // Otherwise, the retention has deleted objects meanwhile, or the log needed a new backup.
+        let now = archive.list(&[]).await?.complete;
+        attempts += 1;
+        if attempts == ATTEMPTS_MAX || now.iter().map(|one| &one.id).eq(&ids) {
             return Err(match error.downcast() {
                 Ok(Damaged { path, state, .. }) => anyhow::anyhow!(
                     "not verified: `{path}` is {state}; put it back, or take a new backup and delete those that need it"
@@ -196,7 +194,7 @@ async fn verify(
             serde_json::from_slice(&archive.get(&plan.backup, part).await?)?,
         );
     }
-    let has_digests = plan.databases.is_empty() || !digests.is_empty();
+    let has_digests = plan.databases.keys().eq(digests.keys());
     let compared = restore(archive, plan, &digests).await?;
     ensure!(
         has_digests,
@@ -206,7 +204,7 @@ async fn verify(
     view::put(&format!(
         "backup {}: restored, {}\n",
         newest.id,
-        describe(compared)
+        describe(compared)?
     ));
     verify_log(archive, backups, source.filter(|source| source.is_archived)).await
 }
@@ -218,6 +216,10 @@ async fn verify_log(
 ) -> Result<()> {
     let log = Log::new(&archive.store, &backups[0].data_set);
     let Some(last) = log.last(u64::MAX).await? else {
+        ensure!(
+            source.is_none(),
+            "the server is archived, but the store has no log; check `tandem archive`, {OFFLINE}"
+        );
         view::put("log: the store has none\n");
         return Ok(());
     };
@@ -229,6 +231,12 @@ async fn verify_log(
             .as_ref()
             .is_some_and(|base| last.header.continues(base) && is_reached(base.ended_ms))
     });
+    // The log before a swap or a gap still continues its own backups.
+    let begun_ms = |all: &[Manifest]| bases(all).next().map_or(u64::MAX, |base| base.begun_ms);
+    let earlier = log
+        .names(begun_ms(backups))
+        .try_take_while(|name| future::ok(name.read_ms < begun_ms(&continued)));
+    log.fetch(earlier).try_for_each(|_| future::ok(())).await?;
     let Some(oldest) = continued.first() else {
         ensure!(
             source.is_none(),
@@ -255,7 +263,7 @@ async fn verify_log(
     );
     let compared = restore(archive, plan, &digests).await?;
     view::put(&match source {
-        Some(_) => format!("log: replayed, {}\n", describe(compared)),
+        Some(_) => format!("log: replayed, {}\n", describe(compared)?),
         None => "log: replayed, but not compared with a server\n".to_owned(),
     });
     Ok(())
@@ -265,7 +273,8 @@ async fn verify_log(
 async fn read_log(log: &Log<'_>, backup: &Manifest, last: &Chunk) -> Result<()> {
     let gap = |ms| {
         format!(
-            "the archived log has a gap after {}; put the missing objects back, or let `tandem archive` take a new backup",
+            "the archived log has a gap after {}; put the missing objects back, or take a new backup and use \
+             --last 1",
             time_at(ms)
         )
     };
@@ -274,7 +283,7 @@ async fn read_log(log: &Log<'_>, backup: &Manifest, last: &Chunk) -> Result<()> 
         .start_of(base)
         .await?
         .with_context(|| gap(base.begun_ms))?;
-    let (start_ms, mut functions) = (start.name.read_ms, start.header.functions);
+    let (start_ms, mut functions) = (start.name.read_ms, backup.functions.clone());
     let progress = Progress::new(
         "reading the log",
         last.name.read_ms.saturating_sub(start_ms),
@@ -289,14 +298,12 @@ async fn read_log(log: &Log<'_>, backup: &Manifest, last: &Chunk) -> Result<()> 
             reached.join(&header.to);
             reached_ms = header.complete_ms;
         }
-        if let Some(checksum) = header
-            .functions
-            .as_ref()
-            .filter(|_| header.functions != functions)
-        {
-            log.get_functions(checksum).await?;
+        if name.read_ms >= base.ended_ms && header.functions != functions {
+            functions = header.functions;
+            if let Some(checksum) = &functions {
+                log.get_functions(checksum).await?;
+            }
         }
-        functions = header.functions;
     }
     ensure!(reached.reaches(&last.header.to), gap(reached_ms));
     let (from, to) = (
@@ -315,65 +322,36 @@ async fn restore(archive: &Archive, plan: Plan, digests: &Digests) -> Result<Com
     );
     let mut sum = Compared::default();
     for (number, rest) in plan.databases {
-        let scratch = Scratch::create("verify")?;
-        let options = Options {
-            side_bytes: SCRATCH_BYTES,
-            ..Options::default()
-        };
-        let engine = Engine::new(SCRATCH_BYTES as u64, SCRATCH_FILES);
-        let store = tandem_store::Store::open(
-            &scratch.path(),
-            1,
-            Arc::new(RealDisk),
-            engine,
-            options,
-            |_, _| {},
-        )?;
-        let database = store.open_stored(0)?;
-        let (mut restore, mut state) = (Restore::new(database, BTreeSet::new()), Restored::Partly);
+        let (mut trial, mut is_complete) = (Trial::begin()?, false);
         let mut all = pin!(frames((archive, &log), (&plan.backup, rest), number));
-        while state == Restored::Partly {
+        while !is_complete {
             let bytes = all
                 .try_next()
                 .await?
                 .with_context(|| format!("database {number} is incomplete"))?;
-            state = restore
+            is_complete = trial
                 .push(&bytes)
                 .with_context(|| format!("failed to restore database {number} into TMPDIR"))?;
             progress.step();
         }
-        let compared = match digests.get(&number) {
-            Some(digest) => {
-                compare(database, digest).with_context(|| format!("database {number}"))?
-            }
-            None => Compared {
-                equal: 0,
-                left_out: database.cells.keys().max(0) as u64,
-            },
-        };
+        let compared = trial
+            .compare(digests.get(&number))
+            .with_context(|| format!("database {number}"))?;
         sum.equal += compared.equal;
         sum.left_out += compared.left_out;
     }
     Ok(sum)
 }
 
-fn compare(database: &Database, digest: &Digest) -> Result<Compared> {
-    let held = Frontier::of(database);
+fn describe(Compared { equal, left_out }: Compared) -> Result<String> {
     ensure!(
-        held.lacks(&digest.held) == 0 && digest.held.lacks(&held) == 0,
-        "it has other writes than the source had, which happens while masters are disconnected; repeat the command"
+        equal > 0 || left_out == 0,
+        "the restore has worked, but all keys were changing, so none could be compared"
     );
-    digest.check(database)?.context(
-        "the restored keys differ from those of the source; take a new backup, and report this",
-    )
-}
-
-fn describe(Compared { equal, left_out }: Compared) -> String {
-    let rest = (left_out > 0).then(|| {
-        format!(", and {left_out} that were changing or have no digest were not compared")
-    });
-    format!(
+    let rest =
+        (left_out > 0).then(|| format!(", and {left_out} that were changing were not compared"));
+    Ok(format!(
         "{equal} keys are equal to the source's{}",
         rest.unwrap_or_default()
-    )
+    ))
 }

@@ -17,6 +17,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::tools::compare::{EXIT_DIFFERENT, SHOWN_MAX};
 use tandem_operator_core::view;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -25,6 +26,8 @@ use super::changes::Feed;
 use super::progress::Progress;
 use super::state::{State, StateFile};
 use super::transfer::copy_keys;
+use crate::cluster::Cluster;
+use crate::eviction::Evictions;
 use crate::exchange::{Bytes, Request, info_field};
 use crate::keyspace::difference::{Difference, Walk};
 use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote, Scan};
@@ -59,6 +62,8 @@ pub(crate) struct CopyOptions {
 struct Copier {
     source: Remote,
     target: Remote,
+    /// The masters of the target that may evict keys.
+    caches: Vec<(Endpoint, Evictions)>,
     feed: Option<Feed>,
     file: StateFile,
     state: State,
@@ -167,6 +172,7 @@ impl Copier {
         Ok(Self {
             source,
             target,
+            caches: caches(&here).await?,
             feed,
             file,
             state,
@@ -251,6 +257,11 @@ impl Copier {
             }
             while self.poll().await? && !self.is_written {}
             ensure_current(&mut self.source).await?;
+            for (endpoint, evictions) in &self.caches {
+                evictions
+                    .ensure_none(&mut endpoint.connect(PASSWORD_VARIABLE).await?)
+                    .await?;
+            }
             if pass.repaired > 0 {
                 view::put(&format!(
                     "{} keys differed, and were copied again\n",
@@ -387,6 +398,22 @@ fn how_changes_arrive(feed: Option<&Feed>, no_follow: bool) -> &'static str {
     }
 }
 
+async fn caches(target: &Endpoint) -> Result<Vec<(Endpoint, Evictions)>> {
+    let cluster = Cluster::of(
+        &mut target.connect(PASSWORD_VARIABLE).await?,
+        target,
+        PASSWORD_VARIABLE,
+    )
+    .await?;
+    let mut all = Vec::new();
+    for endpoint in cluster.map_or_else(|| vec![target.clone()], |it| it.owners()) {
+        let evictions =
+            Evictions::before_import(&mut endpoint.connect(PASSWORD_VARIABLE).await?).await?;
+        all.extend(evictions.is_possible().then_some((endpoint, evictions)));
+    }
+    Ok(all)
+}
+
 /// Fails unless the source is known to be a master, or a replica that has its link.
 async fn ensure_current(source: &mut Remote) -> Result<()> {
     match source.info("replication").await? {
@@ -463,7 +490,7 @@ async fn report_the_rest(source: &mut Remote) -> Result<()> {
         view::put("note: the source has functions; load them with FUNCTION LOAD\n");
     } else if functions
         .as_error()
-        .is_some_and(|text| text.starts_with("NOPERM"))
+        .is_some_and(|text| text.starts_with("NOPERM") || source.dialect.has_expiry_time)
     {
         view::put(
             "note: the source refuses FUNCTION LIST, so it is unknown whether it has functions\n",

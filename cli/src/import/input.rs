@@ -47,7 +47,12 @@ pub(super) fn open(path: &Path) -> Result<File> {
         let whole = head.as_slice().chain(&file);
         let mut input: Box<dyn Read> = match (is_gzip, is_zstd) {
             (true, _) => Box::new(MultiGzDecoder::new(whole)),
-            (_, true) => Box::new(zstd::Decoder::new(whole)?),
+            (_, true) => {
+                let mut decoder = zstd::Decoder::new(whole)?;
+                // As for `zstd --long=31`.
+                decoder.window_log_max(31)?;
+                Box::new(decoder)
+            }
             _ => Box::new(whole),
         };
         let mut copy =

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Server};
+use tandem_operator_core::view;
 use tandem_proto::value::Value;
 
 use super::shards::{Router, SliceScan};
@@ -124,6 +125,15 @@ impl Remote {
                 .as_error()
                 .is_some_and(|text| text.starts_with("ERR")),
         };
+        ensure!(
+            remote.dialect.has_field_expiry
+                || remote
+                    .call(&["HTTL", PROBE_KEY, "FIELDS", "1", "f"])
+                    .await?
+                    .as_error()
+                    .is_some(),
+            "{address} can expire fields of hashes, but refuses HPEXPIRETIME, which reads their times; allow it"
+        );
         if database != 0 {
             ensure!(
                 !remote.dialect.is_kvrocks,
@@ -185,6 +195,11 @@ impl Remote {
     }
 
     pub(crate) async fn ensure_distinct(&mut self, other: &mut Self) -> Result<()> {
+        if self.run_id.is_none() && other.run_id.is_none() && !self.dialect.is_kvrocks {
+            view::complain(
+                "warning: neither server tells its id, so make sure that they are two\n",
+            );
+        }
         let is_same = self.address == other.address
             || (self.run_id.is_some() && self.run_id == other.run_id)
             || self.shares_namespace(other).await?;

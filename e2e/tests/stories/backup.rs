@@ -235,10 +235,26 @@ fn a_cache_keeps_what_it_is_sent_or_the_tool_fails() -> Result<()> {
     let (restore, small) = (format!("restore {store}"), cache("maxmemory")?);
     ensure!(succeeds(small.instance(), &restore)?.contains("until you set `maxdata`"));
 
-    fails(cache("maxdata")?.instance(), &restore, "is evicting")?;
-    let other = cache("maxmemory")?;
-    let import = format!("import {} --port {}", file.display(), other.port());
-    fails(other.instance(), &import, "is evicting")?;
+    let (import, copy) = (
+        format!("import {} --server", file.display()),
+        format!("copy {} --no-follow", old.instance().address()),
+    );
+    let copy = format!("{copy} --state {store}/state --server");
+    for (bound, command) in [
+        ("maxdata", format!("{restore} --server")),
+        ("maxmemory", import),
+        ("maxdata", copy),
+    ] {
+        let full = cache(bound)?;
+        let (code, text) = tool(
+            full.instance(),
+            &format!("{command} {}", full.instance().address()),
+        )?;
+        ensure!(
+            code == 3 && text.contains("is evicting"),
+            "{command}: {text}"
+        );
+    }
     wait_for("the policy to be suspended", TIMEOUT, || {
         Ok(small.output().contains("is not applied").then_some(()))
     })?;

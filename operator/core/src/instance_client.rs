@@ -21,7 +21,7 @@ use tokio::time::timeout;
 pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
 };
-pub use endpoint::{BULK_TIMEOUT, Endpoint, Server, call_for_bytes, full_status};
+pub use endpoint::{BULK_TIMEOUT, Endpoint, Server, ServerParser, call_for_bytes, full_status};
 pub use tandem_client::{Connection, Error as Failure, Pipeline};
 
 /// Timeout for connecting, including authentication.

@@ -6,7 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::client::{
+    WebPkiServerVerifier, verify_server_cert_signed_by_trust_anchor, verify_server_name,
+};
 use rustls::crypto::ring::default_provider;
 use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -14,9 +16,16 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
+
+const NAME_REMEDY: &str =
+    "use a name that the certificate has, or rediss://HOST:PORT?ssl_check_hostname=false";
+/// Longest reply to the question whether a server is Tandem.
+const REPLY_BYTES_MAX: u64 = 256;
 
 /// A certificate, its key and the CA do not work together, for this reason.
 #[derive(Debug, thiserror::Error)]
@@ -122,27 +131,100 @@ impl Trust {
     }
 
     /// Whether the CAs have signed the own certificate, as among the instances of a deployment.
-    pub fn is_mutual(&self) -> bool {
-        let roots = Arc::new(self.authorities.clone());
-        let verifier =
-            WebPkiClientVerifier::builder_with_provider(roots, Arc::new(default_provider()));
+    fn is_mutual(&self) -> bool {
         let own = self.own.as_ref().and_then(|(chain, _)| chain.split_first());
-        let both = own.filter(|_| !self.is_public).zip(verifier.build().ok());
-        both.is_some_and(|((own, rest), verifier)| {
-            verifier
-                .verify_client_cert(own, rest, UnixTime::now())
-                .is_ok()
-        })
+        let Some((own, rest)) = own.filter(|_| !self.is_public) else {
+            return false;
+        };
+        let (now, algorithms) = (
+            UnixTime::now(),
+            default_provider().signature_verification_algorithms,
+        );
+        let as_server = ParsedCertificate::try_from(own).and_then(|own| {
+            verify_server_cert_signed_by_trust_anchor(
+                &own,
+                &self.authorities,
+                rest,
+                now,
+                algorithms.all,
+            )
+        });
+        let as_client = WebPkiClientVerifier::builder_with_provider(
+            Arc::new(self.authorities.clone()),
+            Arc::new(default_provider()),
+        );
+        as_server.is_ok()
+            || as_client
+                .build()
+                .is_ok_and(|it| it.verify_client_cert(own, rest, now).is_ok())
     }
 
-    /// Returns the configuration.
-    pub fn config(self, checks_name: bool) -> Result<Arc<ClientConfig>, InvalidIdentity> {
-        if self.is_public && !checks_name {
+    /// Starts a session to which a password may be sent. The caller sets the deadline.
+    pub async fn connect<S: AsyncRead + AsyncWrite + Unpin>(
+        self,
+        host: &str,
+        naming: Naming,
+        stream: S,
+    ) -> io::Result<TlsStream<S>> {
+        if self.is_public && naming == Naming::Any {
             let reason = "without a check of its name, any server with a public CA would pass; give the server's CA";
-            return Err(InvalidIdentity(reason.to_owned()));
+            return Err(io::Error::other(reason));
         }
-        config(self.own, Arc::new(self.authorities), checks_name)
+        let may_be_own = naming == Naming::HostOrOwn && self.is_mutual();
+        let config = config(
+            self.own,
+            Arc::new(self.authorities),
+            !may_be_own && naming != Naming::Any,
+        );
+        let mut session = handshake(config.map_err(io::Error::other)?, host, stream)
+            .await
+            .map_err(explain)?;
+        if may_be_own
+            && !names(
+                session.get_ref().1.peer_certificates().unwrap_or_default(),
+                host,
+            )
+        {
+            session.write_all(b"*1\r\n$6\r\nTANDEM\r\n").await?;
+            session.flush().await?;
+            let mut reply = String::new();
+            BufReader::new((&mut session).take(REPLY_BYTES_MAX))
+                .read_line(&mut reply)
+                .await?;
+            if !reply.starts_with("-ERR wrong number of arguments") {
+                return Err(io::Error::other(format!(
+                    "the certificate is not valid for name `{host}`; {NAME_REMEDY}"
+                )));
+            }
+        }
+        Ok(session)
     }
+}
+
+/// The names that a server's certificate may have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Naming {
+    /// The host.
+    Host,
+    /// Any if the server is one of our own instances, whose addresses change. It counts as that if one CA has signed
+    /// both certificates, and it knows the command `TANDEM`.
+    HostOrOwn,
+    /// Any.
+    Any,
+}
+
+/// Adds the remedy to a failed check of a certificate.
+fn explain(error: io::Error) -> io::Error {
+    let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
+        )) => NAME_REMEDY,
+        Some(rustls::Error::InvalidCertificate(_)) => {
+            "the server needs a valid certificate from a separate CA, which you give or the system has"
+        }
+        _ => "check that this port uses TLS",
+    };
+    io::Error::new(error.kind(), format!("{error}; {remedy}"))
 }
 
 /// Whether the first certificate of a chain is valid for a host.

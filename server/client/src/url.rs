@@ -5,6 +5,8 @@ use std::str::FromStr;
 use percent_encoding::percent_decode_str;
 use tandem_proto::Secret;
 
+use crate::tls::Naming;
+
 const PORT_DEFAULT: u16 = 6379;
 
 /// A text is not a usable URL. The message leaves the text out, because it can contain a password.
@@ -23,8 +25,8 @@ pub struct Url {
     pub port: u16,
     /// Whether the scheme is `rediss`.
     pub is_encrypted: bool,
-    /// Whether the query is `ssl_check_hostname=false`, as for redis-py.
-    pub accepts_any_name: bool,
+    /// Any name if the query is `ssl_check_hostname=false`, as for redis-py.
+    pub naming: Naming,
     /// The text before the colon. Without a colon, some clients take it for the password.
     pub user: Option<Secret>,
     /// The text after the colon.
@@ -45,9 +47,9 @@ impl FromStr for Url {
             "rediss" | "valkeys" => true,
             _ => return Err(InvalidUrl("the URL has an unknown scheme")),
         };
-        let accepts_any_name = match url.query().map(str::to_lowercase).as_deref() {
-            None | Some("") => false,
-            Some("ssl_check_hostname=false") if is_encrypted => true,
+        let naming = match url.query().map(str::to_lowercase).as_deref() {
+            None | Some("") => Naming::Host,
+            Some("ssl_check_hostname=false") if is_encrypted => Naming::Any,
             Some(_) => {
                 return Err(InvalidUrl(
                     "the only option is `ssl_check_hostname=false`, with TLS",
@@ -65,7 +67,7 @@ impl FromStr for Url {
             host: host.trim_matches(['[', ']']).to_owned(),
             port: url.port().unwrap_or(PORT_DEFAULT),
             is_encrypted,
-            accepts_any_name,
+            naming,
             user: decode(url.username())?,
             password: decode(url.password().unwrap_or_default())?,
             database: database

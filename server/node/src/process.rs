@@ -5,3 +5,4 @@ mod executor;
 pub mod scratch;
 pub mod service;
 pub mod start;
+pub mod trial;

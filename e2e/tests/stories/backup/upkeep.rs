@@ -1,6 +1,7 @@
 //! An archive whose objects are lost, damaged or expired, and one that has nothing to do.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
@@ -20,8 +21,20 @@ fn the_period_begins_again_after_a_lost_or_damaged_object() -> Result<()> {
     let at = server.instance();
     let mut archiver = store.archive(at)?;
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
-    for fault in ["lost chunk", "damaged chunk", "lost parts"] {
+    for fault in [
+        "lost chunk",
+        "damaged chunk",
+        "unreadable chunk",
+        "lost functions",
+        "lost parts",
+    ] {
         at.ask::<()>(&["SET", fault, "needle"])?;
+        at.ask::<()>(&[
+            "FUNCTION",
+            "LOAD",
+            "REPLACE",
+            &format!("{LIBRARY} -- {fault}"),
+        ])?;
         wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
         wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
         drop(archiver);
@@ -34,7 +47,27 @@ fn the_period_begins_again_after_a_lost_or_damaged_object() -> Result<()> {
             path.extension().is_some_and(|end| end == "lz4") && !chunks.contains(path)
         };
         match fault {
-            "lost chunk" => fs::remove_file(chunk)?,
+            "lost chunk" => {
+                fs::remove_file(chunk)?;
+                let warnings = store.command(at, "log")?.output()?.stderr;
+                ensure!(String::from_utf8(warnings)?.contains("has a gap"));
+            }
+            "unreadable chunk" => fs::remove_file(chunk).and_then(|()| symlink(chunk, chunk))?,
+            "lost functions" => {
+                let is_functions =
+                    |path: &&PathBuf| path.extension().is_some_and(|end| end == "functions");
+                store
+                    .files()?
+                    .iter()
+                    .filter(is_functions)
+                    .try_for_each(fs::remove_file)?;
+                let end = Timestamp::from_millisecond(
+                    at.status()?.archive.unwrap_or_default().latest_ms as i64,
+                )?;
+                store.refuses(Server::start(&[])?.instance(), end, "functions` is missing")?;
+                // Otherwise, the archiver would simply store them again.
+                ask::<()>(at, "FUNCTION FLUSH")?;
+            }
             "damaged chunk" => fs::write(chunk, "")?,
             _ => store
                 .files()?
@@ -60,6 +93,11 @@ fn objects_from_before_a_backup_may_expire() -> Result<()> {
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
     at.ask::<()>(&["FUNCTION", "LOAD", LIBRARY])?;
+    at.ask::<()>(&[
+        "FUNCTION",
+        "LOAD",
+        "#!lua name=a\nredis.register_function('one', function() return 1 end)",
+    ])?;
     ask::<()>(at, "SET k old")?;
     let _archiver = store.archive(at)?;
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;

@@ -124,6 +124,11 @@ fn damage_to_any_object_fails_the_verification() -> Result<()> {
     )?;
     refusal(&store, at, VERIFY, "has a gap")?;
     store.run(at, "backup --verify --last 1")?;
+    let log = chunks[0].ancestors().nth(2).context("no folder")?;
+    let away = log.with_file_name("away");
+    fs::rename(log, &away)?;
+    refusal(&store, at, VERIFY, "the store has no log")?;
+    fs::rename(away, log)?;
     server.kill();
     refusal(&store, at, "backup --verify --last 1", "add --offline")?;
     ensure!(

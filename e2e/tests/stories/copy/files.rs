@@ -14,7 +14,7 @@ use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::value::encode_command;
 
 use crate::duplication::site::ask;
-use crate::stage::{TIMEOUT, tool};
+use crate::stage::{TIMEOUT, tool, wait_for_value};
 
 #[test]
 fn an_export_and_an_import_work_over_tls() -> Result<()> {
@@ -48,6 +48,19 @@ fn an_export_and_an_import_work_over_tls() -> Result<()> {
         ensure!(code == 0 && text == result, text);
         ensure!(ask::<String>(server.instance(), "GETDEL long")? == value);
     }
+    // The certificate does not name the address, but the source is an instance of the same CA.
+    ask::<()>(server.instance(), "SET k v")?;
+    let file = |name| format!("{path}/{name}");
+    let other = Server::start(&[
+        ("tls-cert-file", &file("tls.crt")),
+        ("tls-key-file", &file("tls.key")),
+        ("tls-ca-cert-file", &file("ca.crt")),
+    ])?;
+    ask::<()>(
+        other.instance(),
+        &format!("TANDEM IMPORT 127.0.0.1 {port} TLS"),
+    )?;
+    wait_for_value(other.instance(), "k", "v")?;
     Ok(())
 }
 
@@ -73,6 +86,7 @@ fn files_go_through_pipes_and_may_be_compressed() -> Result<()> {
     let (marked, (start, end)) = ([&dump[..], &[b'a'; 40]].concat(), dump.split_at(9));
     for (content, result) in [
         (marked.clone(), "imported 1 keys"),
+        ([&dump[..], b"\n"].concat(), "imported 1 keys"),
         ([gzip(start)?, gzip(end)?].concat(), "imported 1 keys"),
         (zstd::encode_all(&marked[..], 1)?, "imported 1 keys"),
         (gzip(&encode_command(["SET", "k", "v"]))?, "imported 1 keys"),

@@ -57,6 +57,8 @@ fn only_a_source_with_the_right_name_gets_the_password() -> Result<()> {
     let unnamed = format!("rediss://reader:p%40ss@127.0.0.1:{port}");
     for (words, reason) in [
         (unnamed.clone(), "ssl_check_hostname=false"),
+        (format!("{unnamed}?timeout=5"), "the only option"),
+        (unnamed.replace("rediss://", ""), "unknown scheme"),
         (
             format!("127.0.0.1:{port} {user} --other-tls-dir ca"),
             "ssl_check_hostname=false",
@@ -126,6 +128,11 @@ fn a_source_that_refuses_info_is_not_taken_for_a_whole_master() -> Result<()> {
             &["--replicaof", "127.0.0.1", &nowhere],
             1,
             "may be a replica",
+        ),
+        (
+            &["--rename-command", "HPEXPIRETIME", ""],
+            1,
+            "refuses HPEXPIRETIME",
         ),
         (&[], 0, "unknown whether other databases"),
     ] {

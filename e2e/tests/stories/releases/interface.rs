@@ -112,7 +112,7 @@ fn command_line(path: &[&str], names: &mut Names) -> Result<()> {
         let words = aliases.split([' ', ',']).skip(1);
         names.add(&kind, words.filter(|word| !word.is_empty()));
     }
-    names.add("variable", between(&help, "[env: ", '='));
+    names.add("variable", between(&help.replace(']', "="), "[env: ", '='));
     let commands = section("\nCommands:\n").take_while(|line| !line.is_empty());
     for command in commands.filter_map(|line| line.split_whitespace().next()) {
         if command != "help" {

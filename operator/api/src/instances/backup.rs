@@ -49,7 +49,7 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verify: Option<Verify>,
     /// Resource requests and limits of the Jobs. By default, they request `100m` and `128Mi` and are limited to
-    /// `256Mi`, and to at most `500m` if the servers have a CPU limit.
+    /// `256Mi`, or `1Gi` to verify, and to at most `500m` if the servers have a CPU limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<Resources>,
     /// Scheduling, labels and annotations of the pods of the Jobs. Tolerations and image pull secrets default to

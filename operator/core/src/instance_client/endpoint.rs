@@ -1,12 +1,14 @@
 //! The command-line options with which a tool connects to a server, and the calls that the tools share.
 
+use std::ffi::OsStr;
 use std::fmt;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use tandem_client::tls::{Trust, handshake, names};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use clap::builder::{TypedValueParser, ValueParserFactory};
+use clap::error::ErrorKind;
+use tandem_client::tls::{Naming, Trust};
 use tandem_client::url::{InvalidUrl, Url};
 use tandem_client::{Connection, Error};
 use tandem_config::deployment::password_in;
@@ -19,8 +21,6 @@ use super::access::{AUTHORITIES_KEY, CERTIFICATE_KEY, PRIVATE_KEY_KEY};
 /// Timeout for a command that reads or writes a lot of data.
 pub const BULK_TIMEOUT: Duration = Duration::from_mins(5);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-const NAME_REMEDY: &str =
-    "use a name that the certificate has, or rediss://HOST:PORT?ssl_check_hostname=false";
 
 /// A server as the user has named it. It is displayed without credentials.
 #[derive(Debug, Clone)]
@@ -30,17 +30,45 @@ pub struct Server {
     url: Option<Url>,
 }
 
-impl FromStr for Server {
-    type Err = InvalidUrl;
-
-    fn from_str(text: &str) -> Result<Self, InvalidUrl> {
-        let url: Option<Url> = text.contains("://").then(|| text.parse()).transpose()?;
+impl Server {
+    /// Parses `HOST:PORT` or a URL.
+    pub fn parse(text: &str) -> Result<Self, InvalidUrl> {
+        let url: Option<Url> = text
+            .contains(['/', '@'])
+            .then(|| text.parse())
+            .transpose()?;
         let address = match &url {
             Some(Url { host, port, .. }) if host.contains(':') => format!("[{host}]:{port}"),
             Some(Url { host, port, .. }) => format!("{host}:{port}"),
             None => text.to_owned(),
         };
         Ok(Self { address, url })
+    }
+}
+
+/// Parses a [`Server`]. Unlike clap's own errors, it does not repeat the text, which can contain a password.
+#[derive(Debug, Clone)]
+pub struct ServerParser;
+
+impl TypedValueParser for ServerParser {
+    type Value = Server;
+
+    fn parse_ref(
+        &self,
+        _: &clap::Command,
+        _: Option<&clap::Arg>,
+        text: &OsStr,
+    ) -> Result<Server, clap::Error> {
+        let invalid = |error| clap::Error::raw(ErrorKind::ValueValidation, format!("{error}\n"));
+        Server::parse(&text.to_string_lossy()).map_err(invalid)
+    }
+}
+
+impl ValueParserFactory for Server {
+    type Parser = ServerParser;
+
+    fn value_parser() -> ServerParser {
+        ServerParser
     }
 }
 
@@ -98,18 +126,17 @@ impl Endpoint {
             let credentials = self.credentials(password_variable)?;
             let mut connection = self.open().await?;
             if !credentials.is_empty() {
-                let words = credentials.iter().map(String::as_str);
-                let login: Vec<&str> = ["AUTH"].into_iter().chain(words).collect();
-                match connection.call(&login, CONNECT_TIMEOUT).await {
-                    Err(Error::Refused(text)) => bail!(Error::WrongPassword(text)),
-                    reply => reply?,
-                };
+                log_in(&mut connection, &credentials).await?;
             }
             Ok(connection)
         };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
         connected
-            .unwrap_or_else(|late| Err(late.into()))
+            .unwrap_or_else(|_| {
+                Err(anyhow!(
+                    "it does not answer; check the address, and whether its port uses TLS"
+                ))
+            })
             .with_context(|| format!("failed to connect to {}", self.server))
     }
 
@@ -120,7 +147,8 @@ impl Endpoint {
         let stored = || Some(password_in(&std::env::var(variable).ok()?).to_owned());
         let password = url.and_then(|url| text(&url.password)).or_else(stored);
         let password = password.filter(|password| !password.is_empty());
-        let user = self.user.clone().filter(|user| user != "default");
+        let user = self.user.clone();
+        let user = user.filter(|user| user != "default" || (password.is_some() && url.is_none()));
         Ok(
             match (url.and_then(|url| text(&url.user)), user, password) {
                 (Some(named), Some(user), _) if named != user => {
@@ -136,42 +164,25 @@ impl Endpoint {
         )
     }
 
-    /// Opens a connection to which a password may be sent.
-    ///
-    /// The certificate must name the host. Those of our own instances need not, because their addresses change. An
-    /// instance is ours if one CA has signed both certificates, and it knows the command `TANDEM`.
     async fn open(&self) -> Result<Connection> {
         let Server { address, url } = &self.server;
         let url = url.as_ref().filter(|url| url.is_encrypted);
         if url.is_none() && self.tls_dir.is_none() {
             return Ok(Connection::new(tandem_client::connect(address).await?));
         }
-        let trust = self.trust()?;
-        let may_be_own = url.is_none() && trust.is_mutual();
-        let config = trust.config(!may_be_own && url.is_none_or(|url| !url.accepts_any_name))?;
         let host = address
             .rsplit_once(':')
             .map_or(&**address, |(host, _)| host);
-        let host = host.trim_matches(['[', ']']);
-        let session = match handshake(config, host, tandem_client::connect(address).await?).await {
-            Err(error) if error.to_string().contains("not valid for name") => {
-                bail!("{error}; {NAME_REMEDY}")
-            }
-            session => session?,
-        };
-        let is_named = names(
-            session.get_ref().1.peer_certificates().unwrap_or_default(),
-            host,
+        let (host, naming) = (
+            host.trim_matches(['[', ']']),
+            url.map_or(Naming::HostOrOwn, |url| url.naming),
         );
-        let mut connection = Connection::new(session);
-        if may_be_own && !is_named {
-            match connection.call(&["TANDEM"], CONNECT_TIMEOUT).await {
-                Err(Error::Refused(text)) if text.starts_with("ERR wrong number of arguments") => {}
-                Err(error @ (Error::Io(_) | Error::Timeout(_))) => bail!(error),
-                _ => bail!("the certificate is not valid for `{host}`; {NAME_REMEDY}"),
-            }
-        }
-        Ok(connection)
+        let trust = self.trust()?;
+        Ok(Connection::new(
+            trust
+                .connect(host, naming, tandem_client::connect(address).await?)
+                .await?,
+        ))
     }
 
     fn trust(&self) -> Result<Trust> {
@@ -184,6 +195,19 @@ impl Endpoint {
         // A directory without any of the files is a mistake, and reading this one reports it.
         let authorities = (authorities.exists() || own.is_none()).then_some(&*authorities);
         Ok(Trust::read(own, authorities)?)
+    }
+}
+
+async fn log_in(connection: &mut Connection, credentials: &[String]) -> Result<(), Error> {
+    let words = credentials.iter().map(String::as_str);
+    let login: Vec<&str> = ["AUTH"].into_iter().chain(words).collect();
+    match (connection.call(&login, CONNECT_TIMEOUT).await, &login[1..]) {
+        // Kvrocks and Redis 5 have no users.
+        (Err(Error::Refused(text)), ["default", password]) if text.starts_with("ERR") => {
+            connection.authenticate(password, CONNECT_TIMEOUT).await
+        }
+        (Err(Error::Refused(text)), _) => Err(Error::WrongPassword(text)),
+        (reply, _) => reply.map(drop),
     }
 }
 

@@ -242,22 +242,28 @@ impl Metrics {
     }
 
     fn register_backups(&mut self) {
-        for (noun, jobs) in [
-            ("backup", &self.backups),
-            ("verification", &self.verifications),
-        ] {
-            self.registry.register(
-                format!("{noun}_failing"),
-                format!("Whether no {noun} has succeeded since the last one that failed or could not start"),
-                jobs.failing.clone(),
-            );
-            self.registry.register_with_unit(
-                format!("{noun}_last_success_timestamp"),
-                format!("End of the last successful {noun}, or 0"),
-                Unit::Seconds,
-                jobs.success.clone(),
-            );
-        }
+        self.registry.register(
+            "backup_failing",
+            "Whether no backup has succeeded since the last one that failed or could not start",
+            self.backups.failing.clone(),
+        );
+        self.registry.register_with_unit(
+            "backup_last_success_timestamp",
+            "End of the last successful backup, or 0",
+            Unit::Seconds,
+            self.backups.success.clone(),
+        );
+        self.registry.register(
+            "verification_failing",
+            "Whether no verification has succeeded since the last one that failed or could not start",
+            self.verifications.failing.clone(),
+        );
+        self.registry.register_with_unit(
+            "verification_last_success_timestamp",
+            "End of the last successful verification, or 0",
+            Unit::Seconds,
+            self.verifications.success.clone(),
+        );
         self.registry.register(
             "archive_failing",
             "Whether the archive has no base backup or is over a minute behind",

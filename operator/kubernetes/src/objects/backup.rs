@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, json};
 use tandem_api::instances::{Backup, ImagePullPolicy, Metadata};
 use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::tools::compare::EXIT_DIFFERENT;
 use tandem_operator_core::tools::restore::IF_MISSING_VARIABLE;
 use tandem_plan::fleet::Template;
 use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_RW};
@@ -75,6 +76,10 @@ pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
         ),
     ] {
         pod.pointer_mut(list)?.as_array_mut()?.push(entry);
+    }
+    if backup.resources.is_none() {
+        // A restore holds several copies of the longest string.
+        pod["spec"]["containers"][0]["resources"]["limits"]["memory"] = "1Gi".into();
     }
     let name = names::verification(desired.valid.name.as_str());
     cron_job(
@@ -164,9 +169,14 @@ pub(crate) fn restore(desired: &Desired) -> Option<Job> {
     let mut metadata = meta(desired, &restore_name(desired));
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(RESTORE_OF.into(), valid.name.to_string());
+    // Another attempt would find the data restored, and hide that a cache has evicted some of it.
+    let evicted =
+        json!({"action": "FailJob", "onExitCodes": {"operator": "In", "values": [EXIT_DIFFERENT]}});
+    let spec =
+        json!({"backoffLimit": 3, "podFailurePolicy": {"rules": [evicted]}, "template": pod});
     Some(Job {
         metadata,
-        spec: serde_json::from_value(json!({"backoffLimit": 3, "template": pod})).ok()?,
+        spec: serde_json::from_value(spec).ok()?,
         status: None,
     })
 }

@@ -55,12 +55,17 @@ impl Restore {
         }
     }
 
-    /// Consumes the next bytes of the backup. They need not end at a frame boundary.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<Restored, BackupError> {
+    /// Consumes the next bytes of the backup. They need not end at a frame boundary. `before_switch` runs just
+    /// before the data appears.
+    pub fn push(
+        &mut self,
+        bytes: &[u8],
+        before_switch: &dyn Fn(),
+    ) -> Result<Restored, BackupError> {
         let (mut frames, mut state) = (std::mem::take(&mut self.frames), Restored::Partly);
         frames.push(bytes, |message| {
             if state == Restored::Partly {
-                state = self.message(message)?;
+                state = self.message(message, before_switch)?;
             }
             Ok(())
         })?;
@@ -68,7 +73,11 @@ impl Restore {
         Ok(state)
     }
 
-    fn message(&mut self, message: Message<'_>) -> Result<Restored, BackupError> {
+    fn message(
+        &mut self,
+        message: Message<'_>,
+        before_switch: &dyn Fn(),
+    ) -> Result<Restored, BackupError> {
         let Some(mut full) = self.full.take() else {
             return match message {
                 Message::Held { held, .. } => {
@@ -120,6 +129,7 @@ impl Restore {
         if let Some(goal) = &self.goal
             && full.holds(goal)?
         {
+            before_switch();
             full.switch()?;
             return Ok(Restored::Completely);
         }

@@ -8,7 +8,7 @@ use crate::instance::socket::Socket;
 use bytes::{Buf, BytesMut};
 use std::io::{self, Read};
 use std::time::{Duration, Instant};
-use tandem_client::tls::{Trust, handshake};
+use tandem_client::tls::{Naming, Trust};
 use tandem_proto::value::encode_command;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
@@ -58,18 +58,17 @@ async fn dial(instance: &Instance, source: &Source) -> io::Result<Socket> {
         .zip(config.tls_key_file.as_deref());
     let mut trust =
         Trust::read(own, config.tls_ca_cert_file.as_deref()).map_err(io::Error::other)?;
-    if source.verification == Verification::Public {
-        trust.add_system();
-    }
-    let tls = trust.config(source.verification != Verification::AnyName);
-    let session = handshake(tls.map_err(io::Error::other)?, host, connect.await?).await;
-    let failed = |error| {
-        io::Error::other(format!(
-            "TLS handshake failed: {error}; use the name in the source's certificate, or with its CA in \
-             `tls-ca-cert-file`, TANDEM IMPORT rediss://HOST:PORT?ssl_check_hostname=false"
-        ))
+    let naming = match source.verification {
+        Verification::Configured => Naming::HostOrOwn,
+        Verification::AnyName => Naming::Any,
+        Verification::Public => {
+            trust.add_system();
+            Naming::Host
+        }
     };
-    Ok(Either::Right(session.map_err(failed)?.into()))
+    Ok(Either::Right(
+        trust.connect(host, naming, connect.await?).await?.into(),
+    ))
 }
 
 pub(super) struct SourceConnection<'c> {

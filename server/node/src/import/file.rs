@@ -45,7 +45,9 @@ impl Snapshot {
         input.take(2 * MARK_BYTES as u64).read_to_end(&mut rest)?;
         let is_mark =
             |rest: &[u8]| rest.len() == MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
-        Ok((rest.is_empty() || is_mark(rest.trim_ascii_end())).then_some(Self(file)))
+        Ok((rest.len() < 2 * MARK_BYTES
+            && (rest.trim_ascii().is_empty() || is_mark(rest.trim_ascii())))
+        .then_some(Self(file)))
     }
 
     /// Returns the file, whose position shows how far it has been sent.

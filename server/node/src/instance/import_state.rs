@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
 use std::time::Instant;
+use tandem_client::tls::Naming;
 use tandem_client::url::Url;
 use tandem_config::Secret;
 use tandem_store::{SYSTEM, Store, StoreError};
@@ -31,7 +32,7 @@ pub(crate) struct Source {
 /// The check of the source's certificate.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Verification {
-    /// Its name, and `tls-ca-cert-file`, or else the CAs of the system.
+    /// Its name unless it is Tandem, and `tls-ca-cert-file`, or else the CAs of the system.
     #[default]
     Configured,
     /// Its name, and any of those CAs.
@@ -45,7 +46,7 @@ impl Source {
         Self {
             credentials: Some(url.credentials()),
             is_encrypted: url.is_encrypted,
-            verification: if url.accepts_any_name {
+            verification: if url.naming == Naming::Any {
                 Verification::AnyName
             } else {
                 Verification::Public

@@ -46,7 +46,7 @@ pub fn open_snapshot(
 
 /// A private directory in `TMPDIR`. It is removed when it is dropped, or after a kill, by the next tool that needs one.
 #[derive(Debug)]
-pub struct Scratch {
+pub(super) struct Scratch {
     directory: TempDir,
     /// Marks it as in use.
     _lock: File,
@@ -54,7 +54,7 @@ pub struct Scratch {
 
 impl Scratch {
     /// Creates the directory of a tool.
-    pub fn create(tool: &str) -> anyhow::Result<Self> {
+    pub(super) fn create(tool: &str) -> anyhow::Result<Self> {
         remove_leftovers();
         let create = || {
             let directory = tempfile::Builder::new()
@@ -74,7 +74,7 @@ impl Scratch {
     }
 
     /// Returns the place for the data.
-    pub fn path(&self) -> PathBuf {
+    pub(super) fn path(&self) -> PathBuf {
         self.directory.path().join(STORE)
     }
 }

@@ -267,6 +267,8 @@ fn listen_addresses(config: &Config) -> Vec<ListenAddress> {
 }
 
 fn listen(server: &Server) -> std::io::Result<Acceptor> {
+    // The first status has to show an archive. A failure is repeated and logged by the maintenance.
+    drop(server.upkeep.archived.load(&server.instance));
     let config = server.instance.config.read();
     let (addresses, backlog) = (listen_addresses(&config), config.tcp_backlog as i32);
     let mut acceptor = Acceptor::bind(&addresses, backlog, Arc::clone(&server.accepting))?;

@@ -169,7 +169,7 @@ impl Archived {
         }
     }
 
-    fn load(&self, instance: &Instance) -> Result<()> {
+    pub(crate) fn load(&self, instance: &Instance) -> Result<()> {
         let Some(system) = instance.store.get(SYSTEM) else {
             return Ok(());
         };

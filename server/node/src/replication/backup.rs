@@ -186,10 +186,7 @@ impl Transfer {
             "this instance imports from Redis; end that with TANDEM IMPORT STOP"
         );
         stay.confirm_lasting(instance)?;
-        let restored = restore.push(piece)?;
-        if restored != Restored::Already {
-            instance.keep_data();
-        }
+        let restored = restore.push(piece, &|| instance.keep_data())?;
         stay.confirm_lasting(instance)?;
         match restored {
             Restored::Partly => *self = Self::Restore(stay, restore),
