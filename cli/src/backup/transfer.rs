@@ -50,11 +50,7 @@ pub(super) async fn save_functions(
 ) -> Result<()> {
     let codes: BTreeSet<&[u8]> = libraries.values().map(Vec::as_slice).collect();
     if !codes.is_empty() {
-        backup.functions = Some(
-            archive
-                .put(backup, &dump_libraries(codes.into_iter()))
-                .await?,
-        );
+        backup.functions = Some(archive.put(backup, &dump_libraries(codes)).await?);
     }
     Ok(())
 }

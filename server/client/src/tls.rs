@@ -178,7 +178,7 @@ impl Trust {
         );
         let mut session = handshake(config.map_err(io::Error::other)?, host, stream)
             .await
-            .map_err(explain)?;
+            .map_err(|error| explain(&error))?;
         if may_be_own
             && !names(
                 session.get_ref().1.peer_certificates().unwrap_or_default(),
@@ -214,7 +214,7 @@ pub enum Naming {
 }
 
 /// Adds the remedy to a failed check of a certificate.
-fn explain(error: io::Error) -> io::Error {
+fn explain(error: &io::Error) -> io::Error {
     let remedy = match error.get_ref().and_then(|cause| cause.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
