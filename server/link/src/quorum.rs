@@ -4,7 +4,7 @@
 //! called the *leader*. docs/internals/quorum.md has the rules and the argument for their safety.
 //!
 //! ```text
-//! candidate ─ Campaign: seal the voters, wait for their leases, collect ─▶ Quorum::lead
+//! candidate ─ Candidacy: seal the voters, collect, wait for their leases ─▶ Quorum::lead
 //!
 //! leader                                              voter
 //!   Welcome ────────────────────────────────────────▶ promises the term, discards what the leader lacks
@@ -18,6 +18,7 @@
 
 mod barrier;
 mod campaign;
+mod candidacy;
 mod leader;
 mod rules;
 mod standing;
@@ -25,7 +26,7 @@ mod state;
 mod tally;
 
 pub use barrier::{Barrier, Passage};
-pub use campaign::Campaign;
+pub use candidacy::{Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination};
 pub use rules::Rule;
 pub use standing::StandingFile;
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};

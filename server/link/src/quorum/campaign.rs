@@ -1,8 +1,4 @@
 //! The count of ballots during a promotion.
-//!
-//! ```text
-//! seal this instance ─▶ seal the others, until `is_won` ─▶ collect from `sources` ─▶ wait for `leases_end_ms` ─▶ lead
-//! ```
 
 use super::rules::Rule;
 use super::state::Quorum;
@@ -10,7 +6,7 @@ use tandem_proto::status::quorum::{Ballot, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.
 #[derive(Debug)]
-pub struct Campaign<A> {
+pub(super) struct Campaign<A> {
     voters: Voters,
     own: Ballot,
     others: Vec<(A, Ballot)>,
@@ -23,7 +19,7 @@ pub struct Campaign<A> {
 
 impl<A: PartialEq> Campaign<A> {
     /// Begins with the candidate's own ballot.
-    pub fn new(quorum: &Quorum, voters: Voters, own: Ballot, now_ms: u64) -> Self {
+    pub(super) fn new(quorum: &Quorum, voters: Voters, own: Ballot, now_ms: u64) -> Self {
         Self {
             voters,
             leases: vec![(own.lease_holder.clone(), now_ms + own.lease_left_ms)],
@@ -36,7 +32,7 @@ impl<A: PartialEq> Campaign<A> {
 
     /// Adds a ballot that has just arrived. A voter that is synced in a later term than the candidate does not count:
     /// the candidate may have records that were discarded in that term.
-    pub fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
+    pub(super) fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
         self.sealed.push(ballot.id.clone());
         if ballot.synced <= self.own.synced && ballot.id != self.own.id {
             let end_ms = now_ms + ballot.lease_left_ms;
@@ -46,12 +42,12 @@ impl<A: PartialEq> Campaign<A> {
     }
 
     /// Removes the ballot of a voter whose records could not be collected.
-    pub fn remove(&mut self, address: &A) {
+    pub(super) fn remove(&mut self, address: &A) {
         self.others.retain(|(known, _)| known != address);
     }
 
     /// Whether the ballots suffice.
-    pub fn is_won(&self) -> bool {
+    pub(super) fn is_won(&self) -> bool {
         let others = self.others.iter().map(|(_, ballot)| ballot);
         let ballots: Vec<Ballot> = others.chain([&self.own]).cloned().collect();
         self.skips_voters || self.voters.are_covered_by(&ballots)
@@ -62,7 +58,7 @@ impl<A: PartialEq> Campaign<A> {
     ///
     /// A handover counts only if its source has the id and the run in the ballot. Otherwise the voter may have lost
     /// data since, and its ballot must be [removed](Self::remove).
-    pub fn sources(&self, quorum: &Quorum) -> Vec<&(A, Ballot)> {
+    pub(super) fn sources(&self, quorum: &Quorum) -> Vec<&(A, Ballot)> {
         let is_source =
             |it: &Ballot| it.synced == self.own.synced && it.is_complete && it.has_records;
         let sources: Vec<_> = self.others.iter().filter(|(_, it)| is_source(it)).collect();
@@ -71,14 +67,14 @@ impl<A: PartialEq> Campaign<A> {
     }
 
     /// Returns the time from which no earlier leader serves reads.
-    pub fn leases_end_ms(&self) -> u64 {
+    pub(super) fn leases_end_ms(&self) -> u64 {
         let leases = self.leases.iter();
         let held = leases.filter(|(holder, _)| !self.sealed.contains(holder));
         held.map(|(_, end_ms)| *end_ms).max().unwrap_or(0)
     }
 
     /// Explains why the ballots do not suffice.
-    pub fn shortfall(&self) -> String {
+    pub(super) fn shortfall(&self) -> String {
         let seats = &self.voters.current;
         let answered = seats.iter().filter(|id| self.sealed.contains(id)).count();
         let ballots = self.others.iter().map(|(_, it)| it).chain([&self.own]);

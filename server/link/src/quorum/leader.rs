@@ -11,7 +11,7 @@ use tandem_store::{Database, Store};
 const LEASE_USED_MS: u64 = 250;
 
 impl Quorum {
-    /// Becomes the leader, after a [campaign](super::Campaign) for `term`. The caller must not write before the leader
+    /// Becomes the leader, after a [candidacy](super::Candidacy) for `term`. The caller must not write before the leader
     /// [is established](Self::is_established).
     pub fn lead(
         &self,

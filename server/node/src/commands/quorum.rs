@@ -4,13 +4,14 @@
 use super::flow::Flow;
 use crate::instance::identity::StoredRole;
 use crate::quorum::listed::Roll;
-use crate::quorum::promotion::{Promotion, PromotionError, cast_ballot, promote};
+use crate::quorum::promotion::{PromotionError, cast_ballot, promote};
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_link::quorum::Gate;
+use tandem_link::quorum::Nomination;
 use tandem_proto::admin::QuorumCommand;
 use tandem_proto::command::{CommandId, CommandSpec, Flags};
 use tokio::task::block_in_place;
@@ -118,15 +119,14 @@ async fn answer(
             first,
             from,
         } => {
-            let promotion = Promotion {
+            let nomination = Nomination {
                 epoch,
                 voters,
-                timeout,
                 first,
                 from,
             };
             let turn = instance.promoting.lock().await;
-            let records = promote(server, links, &turn, promotion).await?;
+            let records = promote(server, links, &turn, nomination, timeout).await?;
             Ok(Some(describe_promotion(server, records, begun)))
         }
         QuorumCommand::Seal {

@@ -4,13 +4,14 @@
 //! that has lost its disk, and with it a promise. It gets a seat only when a majority of the others shows that no later
 //! leader exists.
 
-use super::promotion::{Promotion, PromotionError, promote};
+use super::promotion::{PromotionError, promote};
 use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_link::quorum::{Defeat, Nomination};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
@@ -150,7 +151,7 @@ impl Roll {
         let own_id = server.instance.meta().instance_id;
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
             let text = "no address in sync-voters leads to this instance; list it there";
-            return Err(PromotionError::NoMajority(text.to_owned()));
+            return Err(Defeat::NoMajority(text.to_owned()).into());
         };
         if let Some((target, _)) = self
             .answers()
@@ -159,7 +160,7 @@ impl Roll {
             let text = format!(
                 "{target} has followed a later primary than this instance; promote that one"
             );
-            return Err(PromotionError::NoMajority(text));
+            return Err(Defeat::NoMajority(text).into());
         }
         let others = || self.answers().filter(|(_, it)| it.instance_id != own_id);
         let first = others()
@@ -167,18 +168,17 @@ impl Roll {
             .map(|(target, _)| target.clone());
         let from = others().map(|(target, _)| target.clone());
         let former = server.instance.quorum.former_voters();
-        let promotion = Promotion {
+        let nomination = Nomination {
             epoch,
             voters: self
                 .voters(former.map_or(1, |it| it.version + 1))
-                .map_err(PromotionError::NoMajority)?,
-            timeout: COLLECT_TIMEOUT,
+                .map_err(Defeat::NoMajority)?,
             from: from
                 .filter(|target| Some(target) != first.as_ref())
                 .collect(),
             first,
         };
-        let records = promote(server, links, turn, promotion).await?;
+        let records = promote(server, links, turn, nomination, COLLECT_TIMEOUT).await?;
         self.call_back(server, epoch).await;
         Ok(records)
     }

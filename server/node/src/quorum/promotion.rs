@@ -9,15 +9,14 @@ use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_link::quorum::{Campaign, QuorumError, Rule};
+use tandem_link::quorum::{
+    Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination, QuorumError,
+};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
-use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, Term};
 use tokio::sync::{MutexGuard, mpsc};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
-
-/// Timeout for a ballot.
-const BALLOT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Reason why a promotion failed or a ballot was refused. The text is the complete error reply.
 #[derive(Debug, thiserror::Error)]
@@ -26,23 +25,10 @@ pub(crate) enum PromotionError {
     Role(#[from] RoleError),
     #[error(transparent)]
     Quorum(#[from] QuorumError),
-    #[error("NOREPLICAS {0}")]
-    NoMajority(String),
-    /// A voter has promised a later term. Holds its reply.
-    #[error("{0}")]
-    Superseded(String),
+    #[error(transparent)]
+    Defeat(#[from] Defeat),
     #[error("ERR the candidate has server id {theirs}, and this group {own}")]
     OtherGroup { theirs: u32, own: u32 },
-}
-
-/// Arguments of a promotion; see [`QuorumCommand::Lead`].
-#[derive(Debug)]
-pub(crate) struct Promotion {
-    pub(crate) epoch: u64,
-    pub(crate) voters: Voters,
-    pub(crate) timeout: Duration,
-    pub(crate) first: Option<Target>,
-    pub(crate) from: Vec<Target>,
 }
 
 /// Promises a term to another instance, and gives up the role of primary for it.
@@ -90,15 +76,21 @@ async fn seal(
     })
 }
 
-/// Asks another instance for its ballot. The error is its refusal, if it has answered.
-async fn ask(server: &Server, target: &Target, term: Term) -> Result<Ballot, Option<String>> {
+/// Asks another instance for its ballot.
+async fn ask(server: &Server, target: &Target, term: Term) -> Answer {
     let meta = server.instance.meta();
     let command = AdminCommand::Quorum(QuorumCommand::Seal {
         term,
         candidate: meta.instance_id,
         server_id: meta.server_id,
     });
-    let reply = call(&server.instance, target, &command, BALLOT_TIMEOUT).await;
+    let reply = call(
+        &server.instance,
+        target,
+        &command,
+        Duration::from_millis(BALLOT_TIMEOUT_MS),
+    )
+    .await;
     let reply = reply.map_err(|error| {
         tracing::info!(error = &error as &dyn std::error::Error, "no ballot");
         error.refusal().map(str::to_owned)
@@ -110,81 +102,71 @@ async fn ask(server: &Server, target: &Target, term: Term) -> Result<Ballot, Opt
 }
 
 /// Makes this instance the leader. It accepts commands once a majority follows it. Returns the number of records that
-/// it has collected. `_turn` is the instance's `promoting` lock.
+/// it has collected, for which it waits up to `timeout`. `_turn` is the instance's `promoting` lock.
 pub(crate) async fn promote(
     server: &Arc<Server>,
     links: &Links,
     _turn: &MutexGuard<'_, ()>,
-    mut promotion: Promotion,
+    nomination: Nomination<Target>,
+    timeout: Duration,
 ) -> Result<u64, PromotionError> {
     let (instance, quorum) = (&server.instance, &server.instance.quorum);
     if quorum
         .leading()
-        .is_some_and(|term| term.epoch == promotion.epoch)
+        .is_some_and(|term| term.epoch == nomination.epoch)
     {
         return Ok(0);
     }
-    instance.check_promotion(promotion.epoch)?;
-    let (term, own_id) = (
-        quorum.next_term(promotion.epoch),
-        instance.meta().instance_id,
-    );
-    quorum.check_seal(term, &own_id)?;
-    if quorum.omits(Rule::Seal) {
-        (promotion.first, promotion.from) = (None, Vec::new());
-    }
-    let (sender, mut answers) = mpsc::unbounded_channel();
-    if let Some(first) = promotion.first {
-        let answer = ask(server, &first, term).await;
-        drop(sender.send((first, answer)));
-    }
-    let (own, _leaving) = seal(server, term, &own_id).await?;
-    let mut campaign = Campaign::new(quorum, promotion.voters.clone(), own, uptime_ms());
-    for target in promotion.from {
-        let (server, sender) = (Arc::clone(server), sender.clone());
-        tokio::spawn(async move {
-            let answer = ask(&server, &target, term).await;
-            drop(sender.send((target, answer)));
-        });
-    }
-    drop(sender);
-    let (mut records, mut superseded) = (0, None);
-    loop {
-        // Ballots that have arrived are used even if fewer suffice, because they may end a lease.
-        while !campaign.is_won() || !answers.is_empty() {
-            match (answers.recv().await, superseded.clone()) {
-                (Some((target, Ok(ballot))), _) => campaign.add(target, ballot, uptime_ms()),
-                (Some((_, Err(refusal))), _) => {
-                    superseded = superseded.or(refusal.filter(|text| text.starts_with("STALE")));
+    instance.check_promotion(nomination.epoch)?;
+    let own_id = instance.meta().instance_id;
+    let (mut candidacy, mut action) = Candidacy::begin(quorum, &own_id, nomination)?;
+    let (term, mut records, mut _leaving) = (candidacy.term(), 0, None);
+    let (sender, mut arrived) = mpsc::unbounded_channel();
+    let voters = loop {
+        let mut answers = Vec::new();
+        let event = match action {
+            Action::Ask(targets) => {
+                for target in targets {
+                    let (server, sender) = (Arc::clone(server), sender.clone());
+                    tokio::spawn(async move {
+                        let answer = ask(&server, &target, term).await;
+                        drop(sender.send((target, answer)));
+                    });
                 }
-                (None, Some(refusal)) => return Err(PromotionError::Superseded(refusal)),
-                (None, None) => return Err(PromotionError::NoMajority(campaign.shortfall())),
+                None
             }
-        }
-        let sources: Vec<_> = campaign.sources(quorum).into_iter().cloned().collect();
-        let targets = sources.iter().map(|(target, _)| target.clone()).collect();
-        let collected = links.collect(targets, promotion.timeout).await;
-        records += collected.records;
-        for (target, ballot) in sources {
-            if !collected.runs.contains(&(ballot.id, ballot.run)) {
-                let failure = collected
-                    .failed
-                    .iter()
-                    .find(|(failed, _)| *failed == target);
-                let reason = failure.map_or("it has restarted", |(_, reason)| reason);
-                tracing::warn!(%target, reason, "failed to collect from a voter");
-                campaign.remove(&target);
+            Action::Wait(None) => {
+                answers.extend(arrived.recv().await);
+                None
             }
-        }
-        if campaign.is_won() {
-            break;
-        }
-    }
-    let lease_ms = campaign.leases_end_ms().saturating_sub(uptime_ms());
-    sleep(Duration::from_millis(lease_ms)).await;
-    block_in_place(|| instance.become_leader(term, promotion.voters))?;
+            Action::Wait(Some(until_ms)) => {
+                sleep(Duration::from_millis(until_ms.saturating_sub(uptime_ms()))).await;
+                None
+            }
+            Action::Seal => {
+                let own;
+                (own, _leaving) = seal(server, term, &own_id).await?;
+                Some(Event::Sealed(own))
+            }
+            Action::Collect(targets) => {
+                let collected = links.collect(targets, timeout).await;
+                for (target, reason) in &collected.failed {
+                    tracing::warn!(%target, reason, "failed to collect from a voter");
+                }
+                records += collected.records;
+                Some(Event::Collected(collected.runs))
+            }
+            Action::Lead(voters) => break voters,
+        };
+        let event = event.unwrap_or_else(|| {
+            answers.extend(std::iter::from_fn(|| arrived.try_recv().ok()));
+            Event::Answers(answers)
+        });
+        action = candidacy.step(quorum, event, uptime_ms())?;
+    };
+    block_in_place(|| instance.become_leader(term, voters))?;
     links.close_replicas("the primary has changed");
-    tracing::info!(%term, records, lease_ms, "promoted, waiting for a majority");
+    tracing::info!(%term, records, "promoted, waiting for a majority");
     server.spawn(open_when_established(Arc::clone(server), term));
     Ok(records)
 }

@@ -1,7 +1,7 @@
 //! The task that keeps a primary in office: it resumes after a restart, and without an operator it gathers its voters.
 
 use super::listed::{COLLECT_TIMEOUT, Roll};
-use super::promotion::{Promotion, PromotionError, promote};
+use super::promotion::{PromotionError, promote};
 use crate::base::log_limiter::LogLimiter;
 use crate::instance::RoleError;
 use crate::instance::identity::StoredRole;
@@ -10,6 +10,7 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_config::BootRole;
+use tandem_link::quorum::{Defeat, Nomination};
 use tandem_proto::status::quorum::Term;
 use tokio::sync::MutexGuard;
 use tokio::task::block_in_place;
@@ -85,15 +86,13 @@ async fn resume(
                 .into_iter()
                 .filter_map(|it| it.target)
                 .collect();
-            let (timeout, first) = (COLLECT_TIMEOUT, None);
-            let promotion = Promotion {
+            let nomination = Nomination {
                 epoch,
                 voters,
-                timeout,
-                first,
+                first: None,
                 from,
             };
-            promote(server, links, turn, promotion).await
+            promote(server, links, turn, nomination, COLLECT_TIMEOUT).await
         }
         None if is_listed && !quorum.is_member() => {
             let roll = Roll::call(server).await;
@@ -108,9 +107,10 @@ async fn resume(
         None => return give_up(server),
     };
     match outcome {
-        Err(PromotionError::Superseded(_) | PromotionError::Role(RoleError::Stale { .. })) => {
-            give_up(server)
-        }
+        Err(
+            PromotionError::Defeat(Defeat::Superseded(_))
+            | PromotionError::Role(RoleError::Stale { .. }),
+        ) => give_up(server),
         outcome => outcome.map(drop),
     }
 }

@@ -9,14 +9,7 @@ use tandem_proto::status::{InstanceStatus, Route};
 pub(crate) const OPERATOR: usize = usize::MAX;
 
 /// The arguments of a promotion in quorum mode.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Nomination {
-    pub(crate) epoch: u64,
-    pub(crate) voters: Voters,
-    /// A primary that still runs, and is sealed before the others.
-    pub(crate) first: Option<usize>,
-    pub(crate) from: Vec<usize>,
-}
+pub(crate) type Nomination = tandem_link::quorum::Nomination<usize>;
 
 /// A `TANDEM` command. Instances are named by their index.
 #[derive(Debug, Clone, PartialEq, Eq)]

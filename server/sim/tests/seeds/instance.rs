@@ -1,6 +1,6 @@
 //! One instance: a disk with a real store on it, an identity, and its end of all links.
 
-use crate::candidacy::{Candidacy, Phase};
+use crate::candidacy::Promotion;
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::front::Front;
@@ -101,7 +101,7 @@ pub(crate) struct Instance {
     /// Instance id and run of the sources whose handovers have completed.
     pub(crate) collected: BTreeSet<(String, u64)>,
     /// Its running promotion in quorum mode.
-    pub(crate) candidacy: Option<(Candidacy, Phase)>,
+    pub(crate) candidacy: Option<Promotion>,
     /// The term that it leads, until a majority follows it.
     pub(crate) awaited_term: Option<Term>,
     /// Time of its next attempt to resume as a leader.

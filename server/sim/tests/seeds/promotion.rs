@@ -1,19 +1,17 @@
-//! Promotions in quorum mode, as `server/node/src/quorum` runs them. Each phase takes at least one step of the world,
-//! so that faults fall between them.
+//! Carries out the actions of a [`Candidacy`]. Each takes at least one step of the world, so that faults fall between
+//! them.
 
 use crate::call::{Command, Nomination, Reply};
-use crate::candidacy::{Candidacy, Phase};
+use crate::candidacy::Promotion;
 use crate::control::COLLECT_MS;
 use crate::dial::Pull;
 use crate::identity::Role;
 use crate::world::World;
 use std::task::{Poll, ready};
-use tandem_link::quorum::{Campaign, Rule};
+use tandem_link::quorum::{Action, BALLOT_TIMEOUT_MS, Candidacy, Event};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::{Ballot, Term};
 
-/// Timeout for a ballot.
-const BALLOT_TIMEOUT_MS: u64 = 1_000;
 /// Pause between two attempts to resume.
 const RESUME_PAUSE_MS: u64 = 200;
 
@@ -33,14 +31,13 @@ impl World {
             }
             self.stand(at, nomination.clone(), Some(since_ms))?;
         }
-        let is_finished = |(candidacy, phase): &mut (Candidacy, Phase)| {
-            (&candidacy.nomination, candidacy.ordered_ms) == (nomination, Some(since_ms))
-                && matches!(phase, Phase::Done(_))
+        let is_finished = |it: &mut Promotion| {
+            (&it.nomination, it.ordered_ms) == (nomination, Some(since_ms)) && it.done.is_some()
         };
-        match self.instances[at].candidacy.take_if(is_finished) {
-            Some((_, Phase::Done(done))) => Poll::Ready(done),
-            _ => Poll::Pending,
-        }
+        let finished = self.instances[at].candidacy.take_if(is_finished);
+        finished
+            .and_then(|it| it.done)
+            .map_or(Poll::Pending, Poll::Ready)
     }
 
     /// `TANDEM QUORUM SEAL`: promises a term, and gives up the role of primary for it.
@@ -77,38 +74,27 @@ impl World {
     fn stand(
         &mut self,
         at: usize,
-        mut nomination: Nomination,
+        nomination: Nomination,
         ordered_ms: Option<u64>,
     ) -> Result<(), String> {
         let instance = &self.instances[at];
-        let quorum = instance.quorum();
         instance.check_promotion(nomination.epoch)?;
-        let term = quorum.next_term(nomination.epoch);
-        let checked = quorum.check_seal(term, &instance.name);
-        checked.map_err(|error| error.to_string())?;
-        let first = nomination.first.filter(|_| !quorum.omits(Rule::Seal));
-        if quorum.omits(Rule::Seal) {
-            nomination.from.clear();
-        }
-        let mut candidacy = Candidacy {
+        let begun = Candidacy::begin(instance.quorum(), &instance.name, nomination.clone());
+        let (candidacy, action) = begun.map_err(|error| error.to_string())?;
+        let (asked, answers, since_ms) = (Vec::new(), Vec::new(), self.now_ms);
+        let mut promotion = Promotion {
             nomination,
             ordered_ms,
-            term,
-            asked: Vec::new(),
-            ballots: Vec::new(),
-            superseded: None,
+            candidacy,
+            action,
+            since_ms,
+            asked,
+            answers,
+            done: None,
         };
-        if let Some(first) = first {
-            self.ask(at, first, &mut candidacy);
-        }
-        self.instances[at].candidacy = Some((candidacy, Phase::First));
+        self.begin_action(at, &mut promotion)?;
+        self.instances[at].candidacy = Some(promotion);
         Ok(())
-    }
-
-    fn ask(&mut self, at: usize, voter: usize, candidacy: &mut Candidacy) {
-        let seal = Command::Seal(candidacy.term, self.name(at));
-        let call = self.call((at, voter), vec![seal], BALLOT_TIMEOUT_MS);
-        candidacy.asked.push((voter, call));
     }
 
     /// Runs the tasks of an instance in quorum mode for one step.
@@ -125,103 +111,94 @@ impl World {
             instance.begin_writing();
             self.note_leader(at, term);
         }
-        if let Some((mut candidacy, phase)) = self.instances[at].candidacy.take() {
-            self.take_ballots(&mut candidacy);
-            let next = self.advance_candidacy(at, &mut candidacy, phase);
-            match next.unwrap_or_else(|refusal| Phase::Done(Err(refusal))) {
-                Phase::Done(done) if candidacy.ordered_ms.is_none() => self.resumed(at, &done),
-                phase => self.instances[at].candidacy = Some((candidacy, phase)),
+        if let Some(mut promotion) = self.instances[at].candidacy.take() {
+            self.take_answers(&mut promotion);
+            if promotion.done.is_none()
+                && let Err(refusal) = self.advance_promotion(at, &mut promotion)
+            {
+                promotion.done = Some(Err(refusal));
+            }
+            match &promotion.done {
+                Some(done) if promotion.ordered_ms.is_none() => self.resumed(at, done),
+                _ => self.instances[at].candidacy = Some(promotion),
             }
         } else if self.now_ms >= self.instances[at].resumes_ms {
             self.resume_quorum(at);
         }
     }
 
-    fn take_ballots(&mut self, candidacy: &mut Candidacy) {
-        for (voter, call) in std::mem::take(&mut candidacy.asked) {
+    fn take_answers(&mut self, promotion: &mut Promotion) {
+        for (voter, call) in std::mem::take(&mut promotion.asked) {
             match self.calls.poll(call, self.now_ms) {
-                None => candidacy.asked.push((voter, call)),
-                Some(Ok(Reply::Ballot(ballot))) => candidacy.ballots.push((voter, ballot)),
-                Some(Err(text)) if text.starts_with("STALE") => candidacy.superseded = Some(text),
-                Some(_) => {}
+                None => promotion.asked.push((voter, call)),
+                Some(Ok(Reply::Ballot(ballot))) => promotion.answers.push((voter, Ok(ballot))),
+                Some(other) => promotion.answers.push((voter, Err(other.err()))),
             }
         }
     }
 
-    /// Returns the next phase, or the same one.
-    fn advance_candidacy(
-        &mut self,
-        at: usize,
-        candidacy: &mut Candidacy,
-        phase: Phase,
-    ) -> Result<Phase, String> {
-        let (term, uptime_ms) = (candidacy.term, self.uptime_ms(at));
-        Ok(match phase {
-            Phase::First if candidacy.asked.is_empty() => Phase::SteppingDown(self.now_ms),
-            Phase::SteppingDown(since_ms) => {
-                let Poll::Ready(own) = self.seal(at, (term, &self.name(at)), since_ms)? else {
-                    return Ok(Phase::SteppingDown(since_ms));
+    /// Begins the next action if the current one has ended.
+    fn advance_promotion(&mut self, at: usize, promotion: &mut Promotion) -> Result<(), String> {
+        let event = match &promotion.action {
+            Action::Seal => {
+                let term = promotion.candidacy.term();
+                let Poll::Ready(own) = self.seal(at, (term, &self.name(at)), promotion.since_ms)?
+                else {
+                    return Ok(());
                 };
-                for voter in candidacy.nomination.from.clone() {
-                    self.ask(at, voter, candidacy);
-                }
-                let (quorum, voters) = (self.instances[at].quorum(), &candidacy.nomination.voters);
-                Phase::Counting(Campaign::new(quorum, voters.clone(), own, uptime_ms))
+                Event::Sealed(own)
             }
-            Phase::Counting(mut campaign) => {
-                for (voter, ballot) in candidacy.ballots.drain(..) {
-                    campaign.add(voter, ballot, uptime_ms);
-                }
-                if campaign.is_won() {
-                    self.begin_collecting(at, campaign)
-                } else if candidacy.asked.is_empty() {
-                    let refusal = candidacy.superseded.take();
-                    return Err(refusal.unwrap_or_else(|| campaign.shortfall()));
-                } else {
-                    Phase::Counting(campaign)
-                }
-            }
-            Phase::Collecting(mut campaign, sources, until_ms) => {
+            Action::Collect(sources) => {
                 let instance = &mut self.instances[at];
-                let is_pulled = |(source, _): &(usize, Ballot)| instance.pulls.contains_key(source);
-                if self.now_ms < until_ms && sources.iter().any(is_pulled) {
-                    return Ok(Phase::Collecting(campaign, sources, until_ms));
+                let is_pulled = |source| instance.pulls.contains_key(source);
+                if self.now_ms < promotion.since_ms + COLLECT_MS && sources.iter().any(is_pulled) {
+                    return Ok(());
                 }
-                for (source, ballot) in sources {
-                    if !instance.collected.contains(&(ballot.id, ballot.run)) {
-                        instance.pulls.remove(&source);
-                        campaign.remove(&source);
-                    }
-                }
-                if campaign.is_won() {
-                    Phase::Leases(campaign.leases_end_ms())
-                } else {
-                    Phase::Counting(campaign)
+                instance.pulls.retain(|source, _| !sources.contains(source));
+                Event::Collected(instance.collected.iter().cloned().collect())
+            }
+            _ => Event::Answers(std::mem::take(&mut promotion.answers)),
+        };
+        let action =
+            promotion
+                .candidacy
+                .step(self.instances[at].quorum(), event, self.uptime_ms(at));
+        (promotion.action, promotion.since_ms) =
+            (action.map_err(|defeat| defeat.to_string())?, self.now_ms);
+        self.begin_action(at, promotion)
+    }
+
+    fn begin_action(&mut self, at: usize, promotion: &mut Promotion) -> Result<(), String> {
+        let term = promotion.candidacy.term();
+        match &promotion.action {
+            Action::Ask(voters) => {
+                for &voter in voters {
+                    let seal = Command::Seal(term, self.name(at));
+                    promotion
+                        .asked
+                        .push((voter, self.call((at, voter), vec![seal], BALLOT_TIMEOUT_MS)));
                 }
             }
-            Phase::Leases(end_ms) if uptime_ms >= end_ms => {
-                let (voters, incarnation) = (&candidacy.nomination.voters, self.random.bits());
+            Action::Collect(sources) => {
+                self.instances[at].collected.clear();
+                for &source in sources {
+                    self.instances[at]
+                        .pulls
+                        .insert(source, Pull::BeforePromotion);
+                    self.backoff.remove(&(at, source, true));
+                    self.links
+                        .retain(|link| !link.is(LinkKind::Handover, at, source));
+                }
+            }
+            Action::Lead(voters) => {
+                let (incarnation, uptime_ms) = (self.random.bits(), self.uptime_ms(at));
                 self.instances[at].become_leader((term, voters.clone()), incarnation, uptime_ms)?;
                 self.adjust_dials(at);
-                Phase::Done(Ok(()))
+                promotion.done = Some(Ok(()));
             }
-            waiting => waiting,
-        })
-    }
-
-    /// Begins a new handover from each source, because an older one may end before the records in its ballot.
-    fn begin_collecting(&mut self, at: usize, campaign: Campaign<usize>) -> Phase {
-        let instance = &mut self.instances[at];
-        let sources = campaign.sources(instance.quorum());
-        let sources: Vec<(usize, Ballot)> = sources.into_iter().cloned().collect();
-        instance.collected.clear();
-        for &(source, _) in &sources {
-            instance.pulls.insert(source, Pull::BeforePromotion);
-            self.backoff.remove(&(at, source, true));
-            self.links
-                .retain(|link| !link.is(LinkKind::Handover, at, source));
+            Action::Wait(_) | Action::Seal => {}
         }
-        Phase::Collecting(campaign, sources, self.now_ms + COLLECT_MS)
+        Ok(())
     }
 
     /// Lets a primary that has restarted stand for the next round of its epoch.
