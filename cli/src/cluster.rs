@@ -11,7 +11,7 @@ use futures::future::join_all;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
+use tandem_proto::shards::{ArrivalPhase, Assignment, Map, NOT_SERVED, ShardStatus};
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,15 +24,14 @@ const ATTEMPTS_MIN: u32 = 5;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which a silent shard is given up, because its address may lead to a new primary by then.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Parts of the refusals that a move or a failover causes.
-const TRANSIENT_REFUSALS: [&str; 7] = [
-    "try again",
-    "repeat",
-    "not a master",
-    "has not received all data",
+/// Codes of the refusals that a move or a failover causes.
+const TRANSIENT_CODES: [&str; 6] = [
+    "TRYAGAIN",
     "LOADING",
     "READONLY",
     "NOREPLICAS",
+    "MASTERDOWN",
+    "CLUSTERDOWN",
 ];
 const NO_MAP: &str = "this shard has no map yet; see the status of its ShardedCluster";
 
@@ -250,9 +249,15 @@ fn has_received(status: &ShardStatus, partition: u32) -> bool {
         || matches!(phase, Some(ArrivalPhase::Serving | ArrivalPhase::Complete))
 }
 
+/// Whether a refusal has one of these codes, or is about a partition that is elsewhere.
+pub(crate) fn has_code(refusal: &str, codes: &[&str]) -> bool {
+    let (code, text) = refusal.split_once(' ').unwrap_or((refusal, ""));
+    codes.contains(&code) || text.starts_with(NOT_SERVED)
+}
+
 fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
-        Some(Failure::Refused(text)) => TRANSIENT_REFUSALS.iter().any(|it| text.contains(it)),
+        Some(Failure::Refused(text)) => has_code(text, &TRANSIENT_CODES),
         Some(failure) => matches!(failure, Failure::Io(_) | Failure::Timeout(_)),
         // The store of backups wraps its own errors of input and output.
         None => error.is::<Unavailable>() || error.is::<io::Error>(),

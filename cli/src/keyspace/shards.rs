@@ -15,13 +15,13 @@ use tandem_proto::status::DIGEST_SLICES;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster::{Cluster, Goal, Visit};
+use crate::cluster::{Cluster, Goal, Visit, has_code};
 use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, words};
 
 /// Pause before commands that were redirected are sent again.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(50);
-/// Beginnings of the errors for a partition that is elsewhere. The command has had no effect.
-const REDIRECTIONS: [&str; 3] = ["MOVED ", "CLUSTERDOWN ", "ERR this shard does not serve"];
+/// Codes of the errors for a partition that is elsewhere. The command has had no effect.
+const REDIRECTIONS: [&str; 2] = ["MOVED", "CLUSTERDOWN"];
 
 /// The connections to the shards of a cluster.
 pub(super) struct Router {
@@ -153,7 +153,7 @@ impl Router {
 fn redirection(replies: &[Value]) -> Option<&str> {
     let nested = replies.iter().filter_map(Value::as_elements).flatten();
     let mut errors = replies.iter().chain(nested).filter_map(Value::as_error);
-    errors.find(|text| REDIRECTIONS.iter().any(|start| text.starts_with(start)))
+    errors.find(|text| has_code(text, &REDIRECTIONS))
 }
 
 /// Position in the keys of a cluster. `SCAN` would miss a partition that moves to a shard that it has finished, so this

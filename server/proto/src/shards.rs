@@ -39,6 +39,10 @@ pub fn partition_of(slot: u16, count: u32) -> u32 {
     u32::from(slot) * count / SLOTS
 }
 
+/// Start of the refusal to read or restore a partition that is elsewhere. It follows the code `ERR` instead of having
+/// its own, because released tools know it by these words.
+pub const NOT_SERVED: &str = "this shard does not serve partition";
+
 /// Returns the slots of a partition, in a cluster with `count` partitions.
 pub fn slots_of(partition: u32, count: u32) -> RangeInclusive<u16> {
     let first = |partition: u32| (partition * SLOTS).div_ceil(count) as u16;
@@ -100,11 +104,13 @@ impl Map {
         owned.map(|(number, _)| number)
     }
 
-    /// Whether every partition names listed shards, and every shard has valid addresses.
+    /// Whether every partition names listed shards and can move again, and every shard has valid addresses.
     pub fn is_valid(&self) -> bool {
         let is_listed = |shard: u32| self.shards.contains_key(&shard);
         let is_placed = |one: &Partition| {
-            is_listed(one.shard) && one.to.is_none_or(|to| to != one.shard && is_listed(to))
+            one.moves < u32::MAX
+                && is_listed(one.shard)
+                && one.to.is_none_or(|to| to != one.shard && is_listed(to))
         };
         let shards = self.shards.values();
         let mut addresses = shards.flat_map(|one| one.replicas.iter().chain([&one.primary]));

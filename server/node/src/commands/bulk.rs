@@ -4,16 +4,16 @@ use super::flow::Flow;
 use crate::instance::Instance;
 use crate::notify::unblock::serve_received;
 use crate::replication::archive::{Piece, Reading};
-use crate::replication::backup::{Stay, Transfer, database};
+use crate::replication::backup::{Stay, Transfer, Transient, database};
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
 use parking_lot::Mutex;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tandem_execute::dump_libraries;
-use tandem_link::backup::{Head, Restored};
+use tandem_link::backup::{BackupError, Head, Restored};
 use tandem_merge::Kind;
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
@@ -47,7 +47,13 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
             answer(&server, (&transfer, version), command, &mut reply)
         }) {
             reply.rewind(0);
-            reply.error_display(format_args!("ERR {error}"));
+            let is_transient = error.is::<Transient>()
+                || matches!(
+                    error.downcast_ref(),
+                    Some(BackupError::Log(_) | BackupError::Disturbed(_))
+                );
+            let code = if is_transient { "TRYAGAIN" } else { "ERR" };
+            reply.error_display(format_args!("{code} {error}"));
         }
         bytes
     }))
@@ -214,14 +220,12 @@ fn await_majority(server: &Server, database: &Database) -> Result<()> {
         .lsn;
     database.flush(lsn)?;
     server.log_grew();
-    let deadline = Instant::now() + RESTORE_TIMEOUT;
-    while database.committed() < lsn {
-        ensure!(
-            quorum.leading() == Some(term) && Instant::now() < deadline,
+    ensure!(
+        database.await_committed(lsn, RESTORE_TIMEOUT, || quorum.leading() == Some(term)),
+        Transient(
             "the restored data has not reached a majority of the group; check the replicas, and repeat the restore"
-        );
-        std::thread::sleep(Duration::from_millis(10));
-    }
+        )
+    );
     Ok(())
 }
 

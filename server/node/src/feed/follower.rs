@@ -20,8 +20,6 @@ const STEP_BYTES: usize = 1 << 20;
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
 /// Interval of the line ends that tell a client that its snapshot is still being written.
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(1);
-/// Interval at which the commit point is checked in quorum mode.
-const COMMIT_PERIOD: Duration = Duration::from_millis(1);
 
 /// The options that a client has set with `REPLCONF`.
 #[derive(Debug, Clone, Copy, Default)]
@@ -129,13 +127,11 @@ impl Follower {
     fn await_commit(&self) -> Result<(), Error> {
         let begun = Instant::now();
         for database in self.instance.store.opened() {
-            let lsn = database.last_record();
-            while database.committed() < lsn {
+            let left = self.timeout().saturating_sub(begun.elapsed());
+            if !database.await_committed(database.last_record(), left, || !self.outlet.is_closed())
+            {
                 self.check_connection()?;
-                if begun.elapsed() > self.timeout() {
-                    return Err(Error::Unconfirmed);
-                }
-                std::thread::sleep(COMMIT_PERIOD);
+                return Err(Error::Unconfirmed);
             }
         }
         Ok(())

@@ -8,10 +8,16 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
 use tandem_link::shards::Place;
+use tandem_proto::shards::NOT_SERVED;
 use tandem_store::Database;
 
 /// Largest size of a reply.
 const PIECE_BYTES: usize = 1 << 20;
+
+/// A refusal that a failover, a move or a resync has caused. Its reply has the code `TRYAGAIN`, so that a tool retries.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Transient(pub(crate) &'static str);
 
 /// A database that is served here. For a partition, this lasts until it leaves, even if it comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,15 +62,14 @@ impl Stay {
     fn confirm_lasting(self, instance: &Instance) -> Result<()> {
         ensure!(
             !self.confirm(instance)?.is_ending,
-            "partition {} is moving; try again at its new shard",
-            self.number
+            Transient("the partition is moving; try again at its new shard")
         );
         Ok(())
     }
 }
 
 fn not_served(number: u32) -> String {
-    format!("this shard does not serve partition {number}; try again at the one that does")
+    format!("{NOT_SERVED} {number}; try again at the one that does")
 }
 
 /// State between two commands of a client. An error resets it.
@@ -179,7 +184,7 @@ impl Transfer {
         };
         ensure!(
             instance.is_writable(),
-            "this instance is not a master; restore into its primary"
+            Transient("this instance is not a master; restore into its primary")
         );
         ensure!(
             !instance.import.is_active(),
@@ -204,14 +209,14 @@ fn ensure_complete(instance: &Instance) -> Result<()> {
     let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
     ensure!(
         !instance.meta().unfinished_resync && !is_filling && numberings.is_complete(),
-        "this instance has not received all data yet; back up its primary"
+        Transient("this instance has not received all data yet; back up its primary")
     );
     ensure!(
         !instance
             .import
             .marker()
             .is_some_and(|marker| marker.is_incomplete),
-        "the import from Redis is incomplete; repeat the backup when it has all data"
+        Transient("the import from Redis is incomplete; repeat the backup when it has all data")
     );
     Ok(())
 }
@@ -219,7 +224,7 @@ fn ensure_complete(instance: &Instance) -> Result<()> {
 fn ensure_unswapped(instance: &Instance, version: u64) -> Result<()> {
     ensure!(
         instance.store.numberings().version() == version,
-        "databases were swapped since this connection was opened; repeat the backup"
+        Transient("databases were swapped since this connection was opened; repeat the backup")
     );
     Ok(())
 }

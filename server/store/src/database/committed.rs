@@ -11,7 +11,7 @@ use super::Database;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Interval at which a checkpoint looks at the commit point.
+/// Interval at which a waiting thread looks at the commit point.
 const POLL_PERIOD: Duration = Duration::from_millis(1);
 
 impl Database {
@@ -50,12 +50,21 @@ impl Database {
         self.point.is_tracked.store(is_tracked, Ordering::Release);
     }
 
+    /// Blocks until an LSN is committed, for at most `timeout` and only while `goes_on` holds. Returns whether it is.
+    pub fn await_committed(&self, lsn: u64, timeout: Duration, goes_on: impl Fn() -> bool) -> bool {
+        let begun = Instant::now();
+        while self.committed() < lsn {
+            if begun.elapsed() >= timeout || !goes_on() {
+                return false;
+            }
+            std::thread::sleep(POLL_PERIOD);
+        }
+        true
+    }
+
     /// Waits until the records so far are committed, so that a checkpoint does not prevent a rewind. The wait is
     /// bounded: a majority may depend on this checkpoint, if a voter needs memory to catch up.
     pub(super) fn await_commit(&self) {
-        let (lsn, begun) = (self.last_record(), Instant::now());
-        while self.committed() < lsn && begun.elapsed() < self.options.commit_wait {
-            std::thread::sleep(POLL_PERIOD);
-        }
+        self.await_committed(self.last_record(), self.options.commit_wait, || true);
     }
 }
