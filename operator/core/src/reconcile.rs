@@ -147,8 +147,14 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         let now_ms = unix_ms();
         let observed = observe(self.runtime.as_ref(), &self.tracker).await?;
         let mut plan = K::plan(&valid, &observed, &self.conditions, now_ms);
-        let violations = || plan.violations(&observed);
-        debug_assert!(violations().is_empty(), "{:?}:\n{plan}", violations());
+        let violations = plan.disarm(&observed);
+        debug_assert!(violations.is_empty(), "{violations:?}:\n{plan}");
+        if !violations.is_empty() {
+            tracing::error!(
+                ?violations,
+                "the plan for a group is invalid and is not carried out; report this as a bug"
+            );
+        }
         // Announce first, so that a reconcile that fails halfway is visible too.
         for event in &plan.events {
             self.announcer.event(event);

@@ -8,22 +8,43 @@ use crate::step::Step;
 impl<S> Plan<S> {
     /// Returns the violated invariants. Any violation is a bug in the planner.
     pub fn violations(&self, observed: &Observed) -> Vec<String> {
-        let mut found = Vec::new();
-        for group in &self.groups {
-            if let Some(step) = group.claim.as_ref().filter(|_| group.failover.is_some()) {
-                let own = self.instances.iter().filter(|one| one.group == group.group);
-                let mut seen =
-                    own.filter_map(|one| observed.instances.get(&one.name)?.last_status());
-                if seen.any(|status| status.epoch >= step.claim.epoch) {
-                    found.push(format!(
-                        "group {} claims an epoch that was used",
-                        group.group
-                    ));
-                }
+        self.groups
+            .iter()
+            .flat_map(|group| self.violations_of(group, observed))
+            .collect()
+    }
+
+    /// Takes the claim and the steps away from each group that violates an invariant, and returns the violations. The
+    /// other groups go on, so that a bug in the plan for one does not stop their failovers.
+    pub fn disarm(&mut self, observed: &Observed) -> Vec<String> {
+        let mut all = Vec::new();
+        for at in 0..self.groups.len() {
+            let found = self.violations_of(&self.groups[at], observed);
+            if !found.is_empty() {
+                let group = &mut self.groups[at];
+                (group.claim, group.failover, group.steps) = (None, None, Vec::new());
+                // They would announce what is not done.
+                (self.events, self.replies) = (Vec::new(), Vec::new());
             }
-            let steps = group.steps.iter();
-            found.extend(steps.filter_map(|step| self.step_violation(group, step, observed)));
+            all.extend(found);
         }
+        all
+    }
+
+    fn violations_of(&self, group: &GroupPlan, observed: &Observed) -> Vec<String> {
+        let mut found = Vec::new();
+        if let Some(step) = group.claim.as_ref().filter(|_| group.failover.is_some()) {
+            let own = self.instances.iter().filter(|one| one.group == group.group);
+            let mut seen = own.filter_map(|one| observed.instances.get(&one.name)?.last_status());
+            if seen.any(|status| status.epoch >= step.claim.epoch) {
+                found.push(format!(
+                    "group {} claims an epoch that was used",
+                    group.group
+                ));
+            }
+        }
+        let steps = group.steps.iter();
+        found.extend(steps.filter_map(|step| self.step_violation(group, step, observed)));
         found
     }
 

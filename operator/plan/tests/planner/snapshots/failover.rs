@@ -441,3 +441,20 @@ instances:
     );
     assert_eq!(chosen(90_000), ["dm-a-1"], "the other one is far behind");
 }
+
+#[test]
+fn a_group_whose_plan_breaks_an_invariant_does_nothing() {
+    let mut plan = plan_of(&format!(
+        "{HEALTHY_PAIR}
+instances:
+  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
+  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
+"
+    ));
+    let observed = tandem_plan::Observed::default();
+    assert_eq!(plan.disarm(&observed), Vec::<String>::new());
+    let (foreign, before) = (plan.groups[1].steps[0].clone(), plan.groups[1].clone());
+    plan.groups[0].steps.push(foreign);
+    assert_eq!(plan.disarm(&observed).len(), 1);
+    assert_eq!((plan.groups[0].steps.len(), &plan.groups[1]), (0, &before));
+}
