@@ -53,14 +53,6 @@ pub(super) fn check(input: &[u8]) -> bool {
     let Ok((records, recovered)) = recover(&disk, known) else {
         return false;
     };
-    // Recovery does not detect segments whose LSNs overlap, which only files from different logs can have.
-    let ranges = recovered.segments.values().map(|segment| {
-        let length = segments[segment.number as usize - 1].len() as u64;
-        segment.base..segment.base + length
-    });
-    if !ranges.is_sorted_by(|one, next| one.end <= next.start) {
-        return false;
-    }
     let is_ordered = records.is_sorted_by(|(_, end, _), (start, ..)| end <= start);
     assert!(is_ordered, "records overlap");
     let (again, repaired) = recover(&disk, known).unwrap();

@@ -90,10 +90,17 @@ pub(super) fn read_heads(
     let mut heads: BTreeMap<u64, SegmentHead> = BTreeMap::new();
     for (number, path) in &paths {
         let error = match read_head(disk, path)? {
-            Head::Whole(head) if head.number == *number => {
-                heads.insert(*number, head);
-                continue;
-            }
+            Head::Whole(head) if head.number == *number => match heads.last_key_value() {
+                Some((before, last)) if reaches_beyond(disk, directory, last, head.base)? => {
+                    format!(
+                        "it begins before the end of segment {before}, so one of them is from another log"
+                    )
+                }
+                _ => {
+                    heads.insert(*number, head);
+                    continue;
+                }
+            },
             Head::Whole(head) => format!("it is that of segment {}", head.number),
             Head::Foreign(error) => error,
             Head::Torn(damage) => {
@@ -169,6 +176,26 @@ fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
         Ok(None) => Head::Torn("it is empty".to_owned()),
         Err(damage) => Head::Torn(damage.to_string()),
     })
+}
+
+/// Whether a segment has a valid entry that ends after an LSN. Other bytes there are ordinary damage.
+fn reaches_beyond(
+    disk: &Arc<dyn Disk>,
+    directory: &Path,
+    head: &SegmentHead,
+    lsn: u64,
+) -> io::Result<bool> {
+    let file = disk.open(&path_of(directory, head.number))?;
+    let (mut cursor, limit) = (Cursor::new(&*file)?, lsn.saturating_sub(head.base));
+    while cursor.len > limit {
+        match cursor.next()? {
+            Ok(Some(_)) if cursor.offset > limit => return Ok(true),
+            Ok(Some(_)) => {}
+            Err(_) if cursor.skip_damage()? => {}
+            Ok(None) | Err(_) => break,
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the LSN at which the segment before `number` ends, or 0 if that segment is missing.

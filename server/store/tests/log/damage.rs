@@ -300,6 +300,21 @@ fn the_head_of_another_segment_is_not_mistaken_for_a_torn_one() {
 }
 
 #[test]
+fn segments_of_two_logs_that_overlap_are_refused() {
+    let (journal, mut other) = (rolled(), Journal::open(&SimDisk::default(), u64::MAX));
+    other.append(0, 9_000);
+    other.flush().unwrap();
+    let disk = journal.disk.copy();
+    disk.put(&segment(1), other.disk.bytes(&segment(1)).unwrap());
+    let error = read_back(&disk, 0).expect_err("the first segment reaches into the second");
+    assert!(
+        error.to_string().contains("before the end of segment 1"),
+        "{error}"
+    );
+    assert!(disk.bytes(&segment(2)).is_some(), "nothing was removed");
+}
+
+#[test]
 fn a_segment_that_is_missing_is_reported() {
     let mut journal = Journal::open(&SimDisk::default(), 300);
     for _ in 0..12 {
