@@ -433,6 +433,14 @@ impl From<&VersionVector> for SparseVector {
 }
 
 impl SparseVector {
+    /// Whether it includes a record. The rows must be in order, as those of a [`VersionVector`] are.
+    pub(crate) fn covers(&self, dot: Dot) -> bool {
+        let found = self
+            .0
+            .binary_search_by_key(&dot.origin, |(origin, _)| *origin);
+        found.is_ok_and(|at| self.0[at].1.covers(dot.sequence))
+    }
+
     /// Iterates over the rows in the order in which they were sent.
     pub fn rows(&self) -> impl Iterator<Item = (OriginIndex, &Row)> + '_ {
         self.0.iter().map(|(origin, row)| (*origin, row))

@@ -21,7 +21,7 @@ impl Object {
     ) -> Option<Self> {
         let redot = Redot {
             written: (dot, stamp.max(1)),
-            seen: seen.clone(),
+            seen: seen.into(),
         };
         let mut copy = General::new(key, 0);
         copy.tables.push(self.general().table(kind)?.copied(redot));

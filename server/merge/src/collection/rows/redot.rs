@@ -8,8 +8,8 @@ use crate::cell::encode::{put_written, take_written};
 use crate::cell::written::Written;
 use crate::codec::{DecodeError, Reader};
 use crate::collection::leaf::{Content, LeafRow};
-use crate::origin::{Dot, ORIGINS_MAX};
-use crate::vv::VersionVector;
+use crate::origin::Dot;
+use crate::vv::SparseVector;
 use std::sync::Arc;
 
 /// The record that copied a tree.
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub(crate) struct Redot {
     pub(crate) written: Written,
     /// Covers all dots that the tree had at the time of the copy, and none that the record had not observed.
-    pub(crate) seen: VersionVector,
+    pub(crate) seen: SparseVector,
 }
 
 impl Redot {
@@ -29,7 +29,7 @@ impl Redot {
     pub(crate) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
             written: take_written(reader, &Some)?,
-            seen: VersionVector::decode(reader, ORIGINS_MAX)?,
+            seen: SparseVector::decode(reader)?,
         })
     }
 

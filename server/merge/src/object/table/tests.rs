@@ -36,7 +36,7 @@ fn each_way_to_make_a_collection_tracks_its_latest_write() {
     joined.absorb(&written(191..=200), &Origins::default());
     let copy = written(1..=199).copied(Redot {
         written: (dot(200), 200),
-        seen: VersionVector::new(),
+        seen: (&VersionVector::new()).into(),
     });
     let just_split = written(136..=200);
     for table in [written(1..=200), just_split, builder.finish(), joined, copy] {
