@@ -6,7 +6,6 @@
 //! ```text
 //! state         the file from which a copy resumes
 //! transfer      replaces keys
-//! write_batch   the names of the keys in Kvrocks' log
 //! changes       learns which keys have changed
 //! run           scan ─▶ follow ─▶ verify
 //! ```
@@ -16,4 +15,3 @@ mod progress;
 pub(crate) mod run;
 mod state;
 mod transfer;
-mod write_batch;

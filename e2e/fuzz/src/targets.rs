@@ -1,6 +1,8 @@
 //! The list of targets, and the check that applies to all of them.
 
+mod archive;
 mod config;
+mod foreign;
 mod link;
 mod log;
 mod lua;
@@ -8,6 +10,7 @@ mod pages;
 mod rdb;
 mod record;
 mod resp;
+mod shards;
 
 use crate::allocator::with_peak_bytes;
 use std::fs;
@@ -35,6 +38,14 @@ pub const TARGETS: &[Target] = &[
     Target::new("log", log::check, log::seeds),
     Target::new("record", record::check, record::seeds),
     Target::new("pages", pages::check, pages::seeds),
+    Target::new("archive", archive::check, archive::seeds),
+    Target::new("map", shards::check, shards::seeds),
+    Target::new("aof", foreign::check_aof, foreign::aof_seeds),
+    Target::new(
+        "kvrocks",
+        foreign::check_write_batch,
+        foreign::write_batch_seeds,
+    ),
     Target::new("cjson", lua::check_cjson, lua::cjson_seeds),
     Target::new("cmsgpack", lua::check_cmsgpack, lua::cmsgpack_seeds),
 ];

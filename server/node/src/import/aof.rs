@@ -11,17 +11,18 @@ use crate::instance::identity::Target;
 use crate::instance::import_state::Marker;
 use crate::state::functions;
 use crate::state::server::Server;
-use anyhow::{Context as _, anyhow, bail, ensure};
-use std::io::{BufRead, BufReader, Read, Seek, Write};
+use anyhow::{Context as _, anyhow, bail};
+use std::io::{BufRead, BufReader, Seek, Write};
 use std::time::Duration;
 use tandem_execute::{RdbFile, dump_libraries};
 use tandem_merge::Kind;
 use tandem_merge::stamp::ms_of;
-use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
+use tandem_proto::aof::{Commands, Logged, REPAIR};
 use tandem_proto::value::{Value, decode};
 use tandem_store::SYSTEM;
 
-const READ_BYTES: usize = 256 << 10;
+/// Bytes of commands after which the log is written.
+const FLUSH_BYTES: u64 = 256 << 10;
 const SCAN_KEYS: usize = 1000;
 /// Size of the version and the checksum that follow the RDB data in a dump.
 const FOOTER_BYTES: usize = 10;
@@ -31,7 +32,6 @@ const EXPIRY_MS: u8 = 252;
 const SELECT: u8 = 254;
 const END: u8 = 255;
 
-const REPAIR: &str = "copy it again, or drop the rest with `redis-check-aof --fix`";
 const DETOUR: &str = "load the file into the server that wrote it, and import the result of BGSAVE";
 
 /// Replays the files on an empty server, and writes the result to `out` as an RDB file.
@@ -77,16 +77,11 @@ fn replay_part(writer: &mut Writer<'_>, part: &Part, is_first: bool) -> anyhow::
     } else if part.path.extension().is_some_and(|end| end == "rdb") {
         bail!("it does not begin like an RDB file; copy it again");
     }
-    let mut commands = Commands {
-        offset: input.stream_position()?,
-        input,
-        buffer: Vec::new(),
-        start: 0,
-        args: Args::new(),
-    };
+    let offset = input.stream_position()?;
+    let mut commands = Commands::new(input, offset);
     // No client sees the server and an error discards it, so the commands of a transaction need not wait for `EXEC`.
     let (mut database, mut transaction, mut flushed) = (0, None, 0);
-    while let Some((at, words)) = commands.next_command()? {
+    while let Some(Logged { at, words }) = commands.next_command()? {
         match (&words[0].to_ascii_lowercase()[..], transaction) {
             (b"multi", None) => transaction = Some(at),
             (b"exec", Some(_)) => transaction = None,
@@ -95,7 +90,7 @@ fn replay_part(writer: &mut Writer<'_>, part: &Part, is_first: bool) -> anyhow::
                 .map_err(explain)
                 .with_context(|| format!("stopped at byte {at}"))?,
         }
-        if at - flushed >= READ_BYTES as u64 {
+        if at - flushed >= FLUSH_BYTES {
             writer.flush().map_err(|error| explain(error.into()))?;
             flushed = at;
         }
@@ -121,76 +116,6 @@ fn explain(error: ImportError) -> anyhow::Error {
             anyhow!(error).context("failed to write to the temporary store in TMPDIR")
         }
         error => error.into(),
-    }
-}
-
-/// The commands of a file, without its annotations.
-struct Commands<R> {
-    input: R,
-    buffer: Vec<u8>,
-    /// Position of the next command in the buffer, and in the file.
-    start: usize,
-    offset: u64,
-    args: Args,
-}
-
-impl<R: Read> Commands<R> {
-    /// Returns the position and the words of the next command, which has at least one.
-    fn next_command(&mut self) -> anyhow::Result<Option<(u64, Vec<Vec<u8>>)>> {
-        let limits = Limits {
-            args_max: 1 << 26,
-            ..Limits::default()
-        };
-        loop {
-            let (rest, at) = (&self.buffer[self.start..], self.offset);
-            let damaged = || format!("it is damaged at byte {at}; {REPAIR}");
-            match rest.first() {
-                None => {}
-                Some(b'#') => {
-                    if let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
-                        self.advance(end + 1);
-                        continue;
-                    }
-                }
-                Some(b'*') => {
-                    let parsed = parse_command(rest, &limits, &mut self.args).ok();
-                    if let Parsed::Complete { consumed } = parsed.with_context(damaged)? {
-                        let words = self.args.view(rest);
-                        let words: Vec<_> = words.iter().map(<[u8]>::to_vec).collect();
-                        // The parser skips the line end, and a crash can leave zeros in place of the last bytes.
-                        let is_whole = !words.is_empty() && rest[..consumed].ends_with(b"\r\n");
-                        ensure!(is_whole, damaged());
-                        self.advance(consumed);
-                        return Ok(Some((at, words)));
-                    }
-                }
-                Some(_) if at == 0 => {
-                    bail!(
-                        "it is neither an RDB nor an append-only file; unpack it or copy it again"
-                    )
-                }
-                Some(_) => bail!(damaged()),
-            }
-            if self.read_more()? == 0 {
-                ensure!(
-                    self.buffer.is_empty(),
-                    "it is cut off in the command at byte {at}; {REPAIR}"
-                );
-                return Ok(None);
-            }
-        }
-    }
-
-    fn advance(&mut self, bytes: usize) {
-        self.start += bytes;
-        self.offset += bytes as u64;
-    }
-
-    /// At least doubles the unread bytes, so that a long command is parsed only a few times.
-    fn read_more(&mut self) -> std::io::Result<usize> {
-        self.buffer.drain(..std::mem::take(&mut self.start));
-        let bytes = self.buffer.len().max(READ_BYTES) as u64;
-        Read::take(&mut self.input, bytes).read_to_end(&mut self.buffer)
     }
 }
 

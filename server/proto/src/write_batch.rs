@@ -9,8 +9,6 @@
 //! element key    namespace length: 1 byte | namespace | name length: 4 bytes | name | ...
 //! ```
 
-use crate::exchange::Bytes;
-
 const HEADER_BYTES: usize = 12;
 
 // Column families of Kvrocks.
@@ -24,7 +22,7 @@ const SEARCH: usize = 6;
 
 /// Returns the keys that a batch in hexadecimal digits changes, in any namespace. Returns `None` if it may change
 /// others too: for a flush, and for a record that is not understood.
-pub(super) fn changed_keys(digits: &[u8]) -> Option<Vec<Bytes>> {
+pub fn changed_keys(digits: &[u8]) -> Option<Vec<Vec<u8>>> {
     let mut input = Digits(digits);
     input.take(HEADER_BYTES)?;
     let mut keys = Vec::new();
@@ -74,7 +72,7 @@ impl Digits<'_> {
         u8::from_str_radix(str::from_utf8(self.take(1)?.0).ok()?, 16).ok()
     }
 
-    fn bytes(mut self) -> Option<Bytes> {
+    fn bytes(mut self) -> Option<Vec<u8>> {
         (0..self.0.len() / 2).map(|_| self.byte()).collect()
     }
 
