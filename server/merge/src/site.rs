@@ -1,6 +1,6 @@
 //! One database at one instance, in memory: a reference implementation that combines history, objects and log.
 //!
-//! Only tests and the simulator use it. The store does the same with shards, files and locks.
+//! Only tests and the simulator use it. The store does the same with stripes, files and locks.
 
 use crate::context::Context;
 use crate::draft::{Draft, Objects};

@@ -73,7 +73,10 @@ mod tests {
 
     #[test]
     fn keys_are_returned_earliest_first_and_only_when_due() {
-        let slice = SliceId { shard: 3, slice: 5 };
+        let slice = SliceId {
+            stripe: 3,
+            slice: 5,
+        };
         let first = slice.first();
         let mut agenda = Agenda::default();
         for ms in [9_000, 1_000, 5_000] {

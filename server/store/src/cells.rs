@@ -1,4 +1,4 @@
-//! A database's objects: shards in memory over a tree, without log or version vector.
+//! A database's objects: stripes in memory over a tree, without log or version vector.
 //!
 //! Both the main state of a database and the side state of a full resync are `Cells`.
 
@@ -22,13 +22,13 @@ pub(crate) use replace::is_replacement;
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of, slice_of};
+use crate::hash::{SLICES, STRIPES, SliceId, hash_key, slice_of, stripe_of};
 use crate::listener::Listener;
 use crate::observer::Observer;
 use crate::prefetch::TableHint;
 use crate::readers::Readers;
 use crate::record_info::RecordInfo;
-use crate::shard::{Bucket, ColdDue, Shard, WARMED};
+use crate::stripe::{Bucket, ColdDue, Stripe, WARMED};
 use crate::tree::{ReadScope, Stored, Tree};
 use crate::usage::Usage;
 use parking_lot::{Mutex, MutexGuard, RwLock};
@@ -40,10 +40,10 @@ use tandem_merge::{
     Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, VersionVector,
 };
 
-/// Shards over a tree.
+/// Stripes over a tree.
 #[derive(Debug)]
 pub struct Cells {
-    shards: Vec<Mutex<Shard>>,
+    stripes: Vec<Mutex<Stripe>>,
     /// One prefetch hint per slice, allocated when the first table becomes large.
     hints: OnceLock<Vec<TableHint>>,
     tree: RwLock<Arc<Tree>>,
@@ -70,11 +70,11 @@ pub struct Cells {
     pub usage: Usage,
 }
 
-/// How long a report waits for shards that are in use.
+/// How long a report waits for stripes that are in use.
 const REPORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 impl Cells {
-    /// Creates empty shards over `tree`. Collections of at least `large_bytes` are stored leaf by leaf.
+    /// Creates empty stripes over `tree`. Collections of at least `large_bytes` are stored leaf by leaf.
     pub(crate) fn new(
         tree: Arc<Tree>,
         origins: &Arc<Origins>,
@@ -86,8 +86,8 @@ impl Cells {
     ) -> Self {
         let whole = tree.is_empty();
         let cells = Self {
-            shards: (0..SHARDS)
-                .map(|_| Mutex::new(Shard::new(Arc::clone(origins), whole)))
+            stripes: (0..STRIPES)
+                .map(|_| Mutex::new(Stripe::new(Arc::clone(origins), whole)))
                 .collect(),
             hints: OnceLock::new(),
             readers: Arc::clone(tree.readers()),
@@ -111,10 +111,10 @@ impl Cells {
         } else {
             NEVER
         };
-        for shard in &cells.shards {
-            shard.lock().cold_due = ColdDue::All(due);
+        for stripe in &cells.stripes {
+            stripe.lock().cold_due = ColdDue::All(due);
         }
-        cells.shards[0].lock().counts = counts;
+        cells.stripes[0].lock().counts = counts;
         cells
     }
 
@@ -123,7 +123,7 @@ impl Cells {
         Arc::clone(&self.tree.read())
     }
 
-    /// Replaces the tree and returns the old one. All shards must be locked.
+    /// Replaces the tree and returns the old one. All stripes must be locked.
     pub(crate) fn replace_tree(&self, tree: Arc<Tree>) -> Arc<Tree> {
         if let Some(listener) = self.listener.get() {
             listener.replaced();
@@ -163,10 +163,10 @@ impl Cells {
 
     /// Reports an effect to the listener, unless it removes a key whose expiry was reported.
     #[inline]
-    fn announce(&self, shard: &Shard, (hash, key): (u64, &[u8]), effect: &Effect<'_>) {
+    fn announce(&self, stripe: &Stripe, (hash, key): (u64, &[u8]), effect: &Effect<'_>) {
         if let Some(listener) = self.listener.get()
             && !(matches!(effect, Effect::Expire { .. } | Effect::Clear { .. })
-                && shard.has_ended(hash))
+                && stripe.has_ended(hash))
         {
             listener.changed(hash, key);
         }
@@ -177,32 +177,32 @@ impl Cells {
     fn note_use(
         &self,
         scope: &ReadScope,
-        shard: &Shard,
+        stripe: &Stripe,
         (hash, key): (u64, &[u8]),
         record: RecordInfo<'_>,
     ) {
         if self.usage.is_on() {
-            let object = shard.find(scope, hash, key);
+            let object = stripe.find(scope, hash, key);
             self.usage.note(hash, object, record.stamp, true);
         }
     }
 
-    /// Locks one shard.
+    /// Locks one stripe.
     #[inline]
-    pub(crate) fn lock_shard(&self, shard: usize) -> MutexGuard<'_, Shard> {
-        self.shards[shard].lock()
+    pub(crate) fn lock_stripe(&self, stripe: usize) -> MutexGuard<'_, Stripe> {
+        self.stripes[stripe].lock()
     }
 
-    /// Locks the shard of one key and makes sure that its object is in memory if it exists.
+    /// Locks the stripe of one key and makes sure that its object is in memory if it exists.
     #[inline]
     pub(crate) fn lock_one(&self, hash: u64, key: &[u8]) -> Result<Guards<'_>, StoreError> {
-        let at = shard_of(hash);
-        let mut guard = self.shards[at].lock();
+        let at = stripe_of(hash);
+        let mut guard = self.stripes[at].lock();
         self.load_unlocking(&mut guard, hash, key)?;
         Ok(Guards::one(hash, guard))
     }
 
-    /// Locks the shards of these keys in order and loads their objects.
+    /// Locks the stripes of these keys in order and loads their objects.
     pub(crate) fn lock_keys<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]>,
@@ -215,7 +215,7 @@ impl Cells {
         }
         let mut wanted = hashed
             .iter()
-            .fold(0u64, |set, (hash, _)| set | 1 << shard_of(*hash));
+            .fold(0u64, |set, (hash, _)| set | 1 << stripe_of(*hash));
         let mut guards = Guards {
             list: SmallVec::new(),
             surveyed: None,
@@ -223,68 +223,68 @@ impl Cells {
         };
         while wanted != 0 {
             let at = wanted.trailing_zeros() as usize;
-            guards.list.push((at, self.shards[at].lock()));
+            guards.list.push((at, self.stripes[at].lock()));
             wanted &= wanted - 1;
         }
         for (hash, key) in hashed {
-            if let Some(shard) = guards.shard_mut(hash) {
-                self.load(shard, hash, key)?;
+            if let Some(stripe) = guards.stripe_mut(hash) {
+                self.load(stripe, hash, key)?;
             }
         }
         Ok(guards)
     }
 
-    /// Locks all shards.
+    /// Locks all stripes.
     pub(crate) fn lock_all(&self) -> Guards<'_> {
         Guards {
-            list: self.shards.iter().map(Mutex::lock).enumerate().collect(),
+            list: self.stripes.iter().map(Mutex::lock).enumerate().collect(),
             surveyed: None,
             stub: None,
         }
     }
 
     #[inline]
-    fn load(&self, shard: &mut Shard, hash: u64, key: &[u8]) -> Result<(), StoreError> {
-        if shard.bucket(hash, key).is_none() {
-            self.load_cold(shard, hash, key)?;
+    fn load(&self, stripe: &mut Stripe, hash: u64, key: &[u8]) -> Result<(), StoreError> {
+        if stripe.bucket(hash, key).is_none() {
+            self.load_cold(stripe, hash, key)?;
         }
         Ok(())
     }
 
-    /// Like `load`, while only this shard is locked. Releases the lock during the tree read. Returns the bucket of the
+    /// Like `load`, while only this stripe is locked. Releases the lock during the tree read. Returns the bucket of the
     /// object, and whether the tree was read.
     fn load_unlocking(
         &self,
-        shard: &mut MutexGuard<'_, Shard>,
+        stripe: &mut MutexGuard<'_, Stripe>,
         hash: u64,
         key: &[u8],
     ) -> Result<(Option<Bucket>, bool), StoreError> {
         let mut is_read = false;
         loop {
-            let bucket = shard.bucket(hash, key);
-            if bucket.is_some() || shard.is_whole(slice_of(hash)) {
+            let bucket = stripe.bucket(hash, key);
+            if bucket.is_some() || stripe.is_whole(slice_of(hash)) {
                 return Ok((bucket, is_read));
             }
             let tree = self.tree();
             let version = tree.version();
-            let stored = MutexGuard::unlocked(shard, || {
+            let stored = MutexGuard::unlocked(stripe, || {
                 ReadScope::try_run(|scope| read_from(scope, &tree, hash, key))
             })?;
             is_read = true;
             // Meanwhile another thread may have loaded, changed, checkpointed and evicted the key.
             let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
-            if is_current && shard.bucket(hash, key).is_none() {
-                return Ok((stored.map(|object| shard.admit(hash, object)), true));
+            if is_current && stripe.bucket(hash, key).is_none() {
+                return Ok((stored.map(|object| stripe.admit(hash, object)), true));
             }
         }
     }
 
-    /// Loads a key from the tree into its shard.
-    fn load_cold(&self, shard: &mut Shard, hash: u64, key: &[u8]) -> Result<(), StoreError> {
-        if !shard.is_whole(slice_of(hash))
+    /// Loads a key from the tree into its stripe.
+    fn load_cold(&self, stripe: &mut Stripe, hash: u64, key: &[u8]) -> Result<(), StoreError> {
+        if !stripe.is_whole(slice_of(hash))
             && let Some(object) = ReadScope::try_run(|scope| self.read(scope, hash, key))?
         {
-            shard.admit(hash, object);
+            stripe.admit(hash, object);
         }
         Ok(())
     }
@@ -299,16 +299,16 @@ impl Cells {
         read_from(scope, &self.tree(), hash, key)
     }
 
-    /// Makes sure that a key's object is in memory; its shard must be among the guards.
+    /// Makes sure that a key's object is in memory; its stripe must be among the guards.
     pub(crate) fn load_into(&self, guards: &mut Guards<'_>, key: &[u8]) -> Result<(), StoreError> {
         let hash = hash_key(key);
-        if let Some(shard) = guards.shard_mut(hash) {
-            self.load(shard, hash, key)?;
+        if let Some(stripe) = guards.stripe_mut(hash) {
+            self.load(stripe, hash, key)?;
         }
         Ok(())
     }
 
-    /// Applies the effects of a record to locked shards whose objects are loaded. A flush needs all shards; it takes an
+    /// Applies the effects of a record to locked stripes whose objects are loaded. A flush needs all stripes; it takes an
     /// empty tree from `fresh` and returns the old one. A record with copies needs `seen`, the version vector of its
     /// writer.
     pub(crate) fn apply(
@@ -323,7 +323,7 @@ impl Cells {
             self.observe(
                 observer,
                 (effects, record.dot),
-                &|hash| guards.shard(hash),
+                &|hash| guards.stripe(hash),
                 guards.stub.is_some(),
             )
         });
@@ -344,18 +344,18 @@ impl Cells {
                 self.note(&effect, record.dot.origin);
                 let hash = hash_key(key);
                 let stub = guards.stub.take();
-                let Some(shard) = guards.shard_mut(hash) else {
+                let Some(stripe) = guards.stripe_mut(hash) else {
                     continue;
                 };
                 let bucket = match stub {
-                    None => shard.bucket(hash, key),
+                    None => stripe.bucket(hash, key),
                     Some(stub) => {
-                        self.admit_replaced(shard, (hash, key), &stub, (&effect, record.context))?
+                        self.admit_replaced(stripe, (hash, key), &stub, (&effect, record.context))?
                     }
                 };
-                self.announce(shard, (hash, key), &effect);
-                shard.apply(scope, (hash, key), bucket, &effect, record)?;
-                self.note_use(scope, shard, (hash, key), record);
+                self.announce(stripe, (hash, key), &effect);
+                stripe.apply(scope, (hash, key), bucket, &effect, record)?;
+                self.note_use(scope, stripe, (hash, key), record);
             }
             Ok(old_tree)
         });
@@ -373,32 +373,32 @@ impl Cells {
         from: u64,
         each: impl FnMut(u64, &Object) -> bool,
     ) -> Result<bool, StoreError> {
-        let shard = self.shards[id.shard].lock();
-        ReadScope::try_run(|scope| self.visit_locked(scope, &shard, id, from, each))
+        let stripe = self.stripes[id.stripe].lock();
+        ReadScope::try_run(|scope| self.visit_locked(scope, &stripe, id, from, each))
     }
 
-    /// Like [`visit_slice`](Self::visit_slice), for a shard that is already locked.
+    /// Like [`visit_slice`](Self::visit_slice), for a stripe that is already locked.
     pub(crate) fn visit_locked(
         &self,
         scope: &ReadScope,
-        shard: &Shard,
+        stripe: &Stripe,
         id: SliceId,
         from: u64,
         mut each: impl FnMut(u64, &Object) -> bool,
     ) -> Result<bool, StoreError> {
-        let mut resident: Vec<(u64, &Object)> = shard
+        let mut resident: Vec<(u64, &Object)> = stripe
             .slice(scope, id.slice)
             .map(|object| (hash_key(object.key()), object))
             .filter(|(hash, _)| *hash >= from)
             .collect();
         resident.sort_unstable_by(|a, b| (a.0, a.1.key()).cmp(&(b.0, b.1.key())));
         let tree = self.tree();
-        let mut stored: Box<dyn Iterator<Item = _>> = if tree.is_empty() || shard.is_whole(id.slice)
-        {
-            Box::new(std::iter::empty())
-        } else {
-            Box::new(tree.scan(id.first().max(from), id.last()))
-        };
+        let mut stored: Box<dyn Iterator<Item = _>> =
+            if tree.is_empty() || stripe.is_whole(id.slice) {
+                Box::new(std::iter::empty())
+            } else {
+                Box::new(tree.scan(id.first().max(from), id.last()))
+            };
         let mut resident = resident.into_iter().peekable();
         let mut cold: Option<Stored> = stored.next().transpose()?;
         loop {
@@ -437,15 +437,15 @@ impl Cells {
         from: usize,
         mut each: impl FnMut(&Object) -> bool,
     ) -> Result<(), StoreError> {
-        let count = SHARDS * SLICES;
+        let count = STRIPES * SLICES;
         for id in SliceId::nth(from % count)
             .onwards()
             .chain(SliceId::all())
             .take(count)
         {
-            let shard = self.shards[id.shard].lock();
+            let stripe = self.stripes[id.stripe].lock();
             let found = ReadScope::run(|scope| {
-                shard
+                stripe
                     .slice(scope, id.slice)
                     .filter(|object| each(object))
                     .count()
@@ -463,9 +463,9 @@ impl Cells {
             self.contributors.store(OriginSet::ALL.0, Ordering::Release);
             self.remembers.store(true, Ordering::Release);
         }
-        let mut shard = self.shards[shard_of(hash)].lock();
-        self.load(&mut shard, hash, part.key())?;
-        ReadScope::run(|scope| shard.join(scope, hash, part, Object::absorb))?;
+        let mut stripe = self.stripes[stripe_of(hash)].lock();
+        self.load(&mut stripe, hash, part.key())?;
+        ReadScope::run(|scope| stripe.join(scope, hash, part, Object::absorb))?;
         Ok(())
     }
 
@@ -488,16 +488,19 @@ impl Cells {
     /// Returns the counts, without the keys that are known to be expired.
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
-        for shard in &self.shards {
-            counts += shard.lock().shown();
+        for stripe in &self.stripes {
+            counts += stripe.lock().shown();
         }
         counts
     }
 
     /// Whether any key has an expiry, in the future or in the past.
     pub fn has_expiries(&self) -> bool {
-        let shards = self.shards.iter();
-        shards.map(|shard| shard.lock().counts.expires).sum::<i64>() > 0
+        let stripes = self.stripes.iter();
+        stripes
+            .map(|stripe| stripe.lock().counts.expires)
+            .sum::<i64>()
+            > 0
     }
 
     /// Like [`counts`](Self::counts), for reports. Returns the previous result instead of waiting for a long script.
@@ -505,43 +508,43 @@ impl Cells {
         let deadline = Instant::now() + REPORT_TIMEOUT;
         let mut reported = self.reported.lock();
         let mut counts = Counts::default();
-        for shard in &self.shards {
-            let Some(shard) = shard.try_lock_until(deadline) else {
+        for stripe in &self.stripes {
+            let Some(stripe) = stripe.try_lock_until(deadline) else {
                 return *reported;
             };
-            counts += shard.shown();
+            counts += stripe.shown();
         }
         *reported = counts;
         counts
     }
 
-    /// Passes a new origin table to every shard. Must be called before a dot of a new origin arrives.
+    /// Passes a new origin table to every stripe. Must be called before a dot of a new origin arrives.
     pub(crate) fn set_origins(&self, origins: &Arc<Origins>) {
-        for shard in &self.shards {
-            shard.lock().origins = Arc::clone(origins);
+        for stripe in &self.stripes {
+            stripe.lock().origins = Arc::clone(origins);
         }
     }
 
-    /// Sets [`Shard::unsent`] in every shard.
+    /// Sets [`Stripe::unsent`] in every stripe.
     pub(crate) fn set_unsent(&self, unsent: Option<(OriginIndex, u64)>) {
-        for shard in &self.shards {
-            shard.lock().unsent = unsent;
+        for stripe in &self.stripes {
+            stripe.lock().unsent = unsent;
         }
     }
 
-    /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the shard's
+    /// Prefetches the objects of a slice, a few at a time, so that a scan does not wait for memory under the stripe's
     /// lock.
     pub(crate) fn warm(&self, id: SliceId) {
         yield_core();
         let mut from = 0;
-        while self.shards[id.shard].lock().warm(id.slice, from, WARMED) {
+        while self.stripes[id.stripe].lock().warm(id.slice, from, WARMED) {
             from += WARMED;
         }
     }
 
     /// Exchanges the contents of two states of the same database. No other thread may hold a lock on either.
     pub(crate) fn swap(&self, guards: &mut Guards<'_>, other: &Self) -> Arc<Tree> {
-        for (mine, theirs) in guards.shards_mut().zip(&other.shards) {
+        for (mine, theirs) in guards.stripes_mut().zip(&other.stripes) {
             let mut theirs = theirs.lock();
             std::mem::swap(mine, &mut theirs);
             // Watches and blocked clients belong to the database, not to its state.

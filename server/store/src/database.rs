@@ -1,7 +1,7 @@
 //! One database: its objects, log and history, and the commit of local and received records.
 //!
-//! Lock order: checkpoint → shards (ascending) → commit. Nothing waits for I/O under the commit
-//! lock; a shard lock may wait for a tree read of a cold key.
+//! Lock order: checkpoint → stripes (ascending) → commit. Nothing waits for I/O under the commit
+//! lock; a stripe lock may wait for a tree read of a cold key.
 
 mod apply;
 mod begin;
@@ -314,7 +314,7 @@ impl Database {
         }
     }
 
-    /// Makes the origin table known to every shard; must precede the first dot of a new origin.
+    /// Makes the origin table known to every stripe; must precede the first dot of a new origin.
     pub(crate) fn share_origins(&self) {
         let _one_at_a_time = self.sharing.lock();
         let origins = Arc::new(self.commit.lock().history.origins.clone());
@@ -378,7 +378,7 @@ impl Database {
 
     /// Refuses records until a restart, because one in the log could not be applied. Recovery replays that record. A
     /// replica with a damaged tree needs no restart, because it replaces its state. The caller still holds the locks of
-    /// its shards.
+    /// its stripes.
     #[cold]
     fn poison(&self, error: &StoreError) {
         self.lacks_record.store(true, Ordering::Release);
@@ -423,7 +423,7 @@ impl Database {
         }
     }
 
-    /// Appends a local record. The caller holds the locks of all shards it touches.
+    /// Appends a local record. The caller holds the locks of all stripes it touches.
     #[inline]
     fn append_own(
         &self,

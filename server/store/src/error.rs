@@ -125,7 +125,7 @@ pub enum ResyncError {
     /// The scan stopped before it had covered all hashes.
     #[error("the scan ended early")]
     EndedEarly,
-    /// A chunk does not continue the previous one, or spans shards.
+    /// A chunk does not continue the previous one, or spans stripes.
     #[error("chunk {first:x}..{last:x} out of order")]
     ChunkOutOfOrder {
         /// First hash of the chunk.

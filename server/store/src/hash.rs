@@ -1,4 +1,4 @@
-//! The key hash. It selects shard and slice, orders the tree and the resync stream, and is the cursor of `SCAN`.
+//! The key hash. It selects stripe and slice, orders the tree and the resync stream, and is the cursor of `SCAN`.
 //!
 //! It is SipHash-1-3 with a fixed key, and must never change, so that a full resync arrives in the receiver's own
 //! order. Because the key is public, an attacker can spend work to put many keys into one slice. That only slows `SCAN`
@@ -7,9 +7,9 @@
 use siphasher::sip::SipHasher13;
 use std::hash::Hasher;
 
-/// Number of shards per database. Each has one lock.
-pub const SHARDS: usize = 64;
-/// Number of slices per shard. Each has one hash table.
+/// Number of stripes per database. Each has one lock.
+pub const STRIPES: usize = 64;
+/// Number of slices per stripe. Each has one hash table.
 pub const SLICES: usize = 64;
 /// Maximum key length in bytes. It leaves room for the hash within the tree's limit.
 pub const KEY_BYTES_MAX: usize = 65_000;
@@ -24,13 +24,13 @@ pub fn hash_key(key: &[u8]) -> u64 {
     hasher.finish().min(u64::MAX - 1)
 }
 
-/// Returns the shard of a hash: its top six bits.
+/// Returns the stripe of a hash: its top six bits.
 #[inline]
-pub fn shard_of(hash: u64) -> usize {
+pub fn stripe_of(hash: u64) -> usize {
     (hash >> 58) as usize
 }
 
-/// Returns the slice of a hash within its shard: the next six bits.
+/// Returns the slice of a hash within its stripe: the next six bits.
 #[inline]
 pub fn slice_of(hash: u64) -> usize {
     (hash >> 52) as usize & (SLICES - 1)
@@ -43,11 +43,11 @@ pub fn table_hash(hash: u64) -> u64 {
     hash.rotate_left(32)
 }
 
-/// One of the `SHARDS * SLICES` slices of a database. Slices are ordered like their hashes.
+/// One of the `STRIPES * SLICES` slices of a database. Slices are ordered like their hashes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SliceId {
-    pub(crate) shard: usize,
-    /// Number within the shard.
+    pub(crate) stripe: usize,
+    /// Number within the stripe.
     pub(crate) slice: usize,
 }
 
@@ -60,7 +60,7 @@ impl SliceId {
     /// Returns the slice with this index among all slices of a database.
     pub(crate) fn nth(index: usize) -> Self {
         Self {
-            shard: index / SLICES,
+            stripe: index / SLICES,
             slice: index % SLICES,
         }
     }
@@ -72,12 +72,12 @@ impl SliceId {
 
     /// Iterates over this slice and all later ones.
     pub(crate) fn onwards(self) -> impl Iterator<Item = Self> {
-        (self.shard * SLICES + self.slice..SHARDS * SLICES).map(Self::nth)
+        (self.stripe * SLICES + self.slice..STRIPES * SLICES).map(Self::nth)
     }
 
     /// Returns the lowest hash of the slice.
     pub(crate) fn first(self) -> u64 {
-        ((self.shard * SLICES + self.slice) as u64) << 52
+        ((self.stripe * SLICES + self.slice) as u64) << 52
     }
 
     /// Returns the highest hash of the slice.

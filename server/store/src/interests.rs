@@ -1,12 +1,12 @@
-//! Observers of the keys of a shard: transactions that watch them, and clients that wait until they have content.
-//! Every change passes here under the shard's lock, whichever instance made it.
+//! Observers of the keys of a stripe: transactions that watch them, and clients that wait until they have content.
+//! Every change passes here under the stripe's lock, whichever instance made it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_merge::{CellId, Effect, Kind};
 
-/// Returns a number above all earlier ones. It orders waiting clients, and ready keys across shards.
+/// Returns a number above all earlier ones. It orders waiting clients, and ready keys across stripes.
 pub(crate) fn next_number() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
@@ -42,7 +42,7 @@ pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
 /// Entries of the table of watches that stay allocated.
 const WATCHES_KEPT: usize = 16;
 
-/// The watches and blocked clients of one shard.
+/// The watches and blocked clients of one stripe.
 #[derive(Debug, Default)]
 pub(crate) struct Interests {
     /// Flags of transactions, by the hash of the key. A watch ends when its flag is set or dropped.
@@ -169,7 +169,7 @@ impl Interests {
     }
 }
 
-/// Returns the ready keys of several shards in the order of their writes.
+/// Returns the ready keys of several stripes in the order of their writes.
 pub(crate) fn in_order(ready: impl Iterator<Item = HashMap<Vec<u8>, u64>>) -> Vec<Vec<u8>> {
     let mut ready: Vec<_> = ready.flatten().map(|(key, number)| (number, key)).collect();
     ready.sort_unstable();

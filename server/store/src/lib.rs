@@ -1,4 +1,4 @@
-//! Log, shards, trees, recovery and resync of the databases of one instance.
+//! Log, stripes, trees, recovery and resync of the databases of one instance.
 
 mod agenda;
 pub mod background;
@@ -24,9 +24,9 @@ mod record_info;
 pub mod reserve;
 mod residence;
 pub mod resync;
-mod shard;
 mod span;
 pub mod store;
+mod stripe;
 mod sync_point;
 pub mod tree;
 mod unsaved;

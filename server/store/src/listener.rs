@@ -1,6 +1,6 @@
 //! Notification of all changes that clients can see, for client-side caching.
 
-/// Receives the changes of a database, whichever instance made them. The affected shards are locked
+/// Receives the changes of a database, whichever instance made them. The affected stripes are locked
 /// during a call, so a read that begins after the call sees the change.
 pub trait Listener: std::fmt::Debug + Send + Sync {
     /// A key is written or removed, or has expired. One change can cause several calls.

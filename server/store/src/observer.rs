@@ -4,7 +4,7 @@ use crate::error::StoreError;
 use crate::tree::ReadScope;
 use tandem_merge::{Dot, Effect, Object, Origins};
 
-/// Receives the state of keys before and after each record, whichever instance wrote it. The affected shards are locked
+/// Receives the state of keys before and after each record, whichever instance wrote it. The affected stripes are locked
 /// during a call, so the calls for one key are in the order of its records.
 pub trait Observer: std::fmt::Debug + Send + Sync {
     /// Whether changes are wanted now. Nothing is copied while they are not.

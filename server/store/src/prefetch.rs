@@ -37,7 +37,7 @@ impl TableHint {
         let object = table.get_bucket(index)?;
         let tags = std::ptr::from_ref(object).wrapping_add(index + 1).addr() as u64;
         let hint = tags | u64::from(table.num_buckets().trailing_zeros()) << Self::ADDRESS_BITS;
-        // A table moves without its slots when its shard gets another slice.
+        // A table moves without its slots when its stripe gets another slice.
         let head = std::ptr::from_ref(table).addr();
         if self.content.load(Ordering::Relaxed) != hint || self.head.load(Ordering::Relaxed) != head
         {

@@ -1,4 +1,4 @@
-//! Snapshots of objects, taken while their shard is locked. Keys and encoded states are appended to an arena. A large
+//! Snapshots of objects, taken while their stripe is locked. Keys and encoded states are appended to an arena. A large
 //! object is cloned instead, which takes constant time.
 
 use lsm_tree::Slice;

@@ -4,7 +4,7 @@
 //! update it. It identifies keys by their hash, so eviction checks the key itself before removing it. Its locks are
 //! taken last.
 
-use crate::hash::{SHARDS, shard_of, table_hash};
+use crate::hash::{STRIPES, stripe_of, table_hash};
 use hashbrown::HashTable;
 use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,13 +13,13 @@ use tandem_merge::{NEVER, Object, Stamp};
 
 /// Frequency of a new key. It is above 0, so that the key has time to be used.
 pub const FREQUENCY_NEW: u8 = 5;
-/// Bytes that a key counts in addition to its object: its slots here and in its shard.
+/// Bytes that a key counts in addition to its object: its slots here and in its stripe.
 const KEY_OVERHEAD: usize = 64;
 /// Number of buckets that a sample reads under one lock.
 const BUCKETS_PER_LOCK: usize = 256;
 /// Number of buckets after which a sample that has found anything ends.
 const BUCKETS_PER_SAMPLE: usize = 1 << 16;
-/// Largest number of uses per shard that wait to be shared.
+/// Largest number of uses per stripe that wait to be shared.
 const UNSHARED_MAX: usize = 1_024;
 
 /// How uses are counted.
@@ -117,7 +117,7 @@ impl std::ops::AddAssign for Totals {
     }
 }
 
-/// The keys of one shard.
+/// The keys of one stripe.
 #[derive(Debug, Default)]
 struct Table {
     keys: HashTable<KeyUse>,
@@ -178,7 +178,7 @@ impl Usage {
     pub(crate) fn new(large_bytes: usize) -> Self {
         Self {
             is_on: AtomicBool::new(false),
-            tables: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            tables: (0..STRIPES).map(|_| Mutex::default()).collect(),
             scan: RwLock::default(),
             hand: Mutex::default(),
             large_bytes,
@@ -231,9 +231,9 @@ impl Usage {
         }
     }
 
-    /// Records the state of a key, whose shard is locked. A write counts as a use; a scan only adds unknown keys.
+    /// Records the state of a key, whose stripe is locked. A write counts as a use; a scan only adds unknown keys.
     pub(crate) fn note(&self, hash: u64, object: Option<&Object>, now: Stamp, is_write: bool) {
-        let mut table = self.tables[shard_of(hash)].lock();
+        let mut table = self.tables[stripe_of(hash)].lock();
         if !is_write && table.find(hash).is_some() {
             return;
         }
@@ -276,7 +276,7 @@ impl Usage {
 
     /// Sets the size of a known key.
     pub(crate) fn resize(&self, hash: u64, bytes: usize) {
-        let mut table = self.tables[shard_of(hash)].lock();
+        let mut table = self.tables[stripe_of(hash)].lock();
         if let Some(key) = table.take(hash) {
             let bytes = counted(bytes);
             // A size is exact once it stops changing.
@@ -289,12 +289,12 @@ impl Usage {
 
     /// Removes a key that no longer exists or has expired.
     pub(crate) fn forget(&self, hash: u64) {
-        self.tables[shard_of(hash)].lock().take(hash);
+        self.tables[stripe_of(hash)].lock().take(hash);
     }
 
     /// Counts a use by a client. `chance` is random, from 0 to 1.
     pub fn touch(&self, hash: u64, now: Stamp, chance: f64) {
-        let mut table = self.tables[shard_of(hash)].lock();
+        let mut table = self.tables[stripe_of(hash)].lock();
         let (counting, has_room) = (table.counting, table.unshared.len() < UNSHARED_MAX);
         let Some(key) = table.find(hash) else {
             return;
@@ -311,7 +311,7 @@ impl Usage {
 
     /// Sets the use of a key that was just written.
     pub fn restore(&self, hash: u64, past: PastUse) {
-        let mut table = self.tables[shard_of(hash)].lock();
+        let mut table = self.tables[stripe_of(hash)].lock();
         match (table.find(hash), past) {
             (Some(key), PastUse::IdleSeconds(seconds)) => {
                 key.set_used_ms(key.used_ms().saturating_sub(seconds.saturating_mul(1_000)));
@@ -323,7 +323,7 @@ impl Usage {
 
     /// Returns the idle milliseconds and the frequency of a key.
     pub fn of(&self, hash: u64, now: Stamp) -> Option<(u64, u8)> {
-        let mut table = self.tables[shard_of(hash)].lock();
+        let mut table = self.tables[stripe_of(hash)].lock();
         let counting = table.counting;
         let key = table.find(hash)?;
         Some((key.idle_ms(now), key.frequency(now, counting)))
@@ -349,7 +349,7 @@ impl Usage {
     pub fn add_uses(&self, uses: &[u8], now: Stamp) {
         for [hash @ .., frequency] in uses.as_chunks::<9>().0 {
             let hash = u64::from_le_bytes(*hash);
-            let mut table = self.tables[shard_of(hash)].lock();
+            let mut table = self.tables[stripe_of(hash)].lock();
             let counting = table.counting;
             if let Some(key) = table.find(hash) {
                 key.use_at(now, counting);
@@ -386,7 +386,7 @@ impl Usage {
             } else {
                 table.keys.num_buckets()
             };
-            let end = if passed == SHARDS {
+            let end = if passed == STRIPES {
                 size.min(first_bucket)
             } else {
                 size
@@ -397,10 +397,10 @@ impl Usage {
             read += buckets.len();
             hand.1 = buckets.end;
             if hand.1 >= end {
-                if passed == SHARDS {
+                if passed == STRIPES {
                     break;
                 }
-                (*hand, passed) = (((hand.0 + 1) % SHARDS, 0), passed + 1);
+                (*hand, passed) = (((hand.0 + 1) % STRIPES, 0), passed + 1);
             }
         }
         found

@@ -15,7 +15,7 @@ use tandem_proto::{CommandId, CommandSpec, Reply, number};
 
 type Element = Vec<u8>;
 
-/// Most keys that are locked one by one. More would need all shards anyway.
+/// Most keys that are locked one by one. More would need all stripes anyway.
 const LOCKED_KEYS_MAX: usize = 1024;
 
 /// A BY or GET pattern.

@@ -19,9 +19,9 @@ use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
 use tandem_store::Database;
-use tandem_store::hash::{SHARDS, SLICES};
+use tandem_store::hash::{SLICES, STRIPES};
 
-const _: () = assert!(DIGEST_SLICES == SHARDS * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
+const _: () = assert!(DIGEST_SLICES == STRIPES * SLICES && SYSTEM_DATABASE == tandem_store::SYSTEM);
 
 /// Longest wait for the voters after a restore. `tandem restore` waits five minutes for a reply.
 const RESTORE_TIMEOUT: Duration = Duration::from_mins(4);

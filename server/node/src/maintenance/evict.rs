@@ -14,7 +14,7 @@ use crate::state::server::Server;
 use crate::stats::Stats;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use tandem_store::hash::{SHARDS, SLICES};
+use tandem_store::hash::{SLICES, STRIPES};
 
 /// Fraction of the budget above which dirty objects are written.
 const DIRTY_PART: usize = 4;
@@ -126,25 +126,25 @@ fn evict(
     (mut held, target): (usize, usize),
     hand: &mut usize,
 ) -> usize {
-    // The slices of the current shard that may hold clean objects, by database.
+    // The slices of the current stripe that may hold clean objects, by database.
     let mut occupied = Vec::new();
     // Two rounds: the first clears the marks of recently used objects.
-    for _ in 0..2 * SHARDS * SLICES {
+    for _ in 0..2 * STRIPES * SLICES {
         if held <= target {
             break;
         }
-        let position = *hand % (SHARDS * SLICES);
+        let position = *hand % (STRIPES * SLICES);
         *hand = position + 1;
-        let (shard, slice) = (position / SLICES, position % SLICES);
+        let (stripe, slice) = (position / SLICES, position % SLICES);
         if slice == 0 || occupied.is_empty() {
             let databases = instance.store.opened();
             occupied = databases
-                .map(|one| (one, one.cells.evictable(shard)))
+                .map(|one| (one, one.cells.evictable(stripe)))
                 .collect();
         }
         for (database, _) in occupied.iter().filter(|(_, set)| set & (1 << slice) != 0) {
             let (cells, wanted) = (&database.cells, held.saturating_sub(target));
-            let gained = cells.evict_slice(shard, slice, wanted);
+            let gained = cells.evict_slice(stripe, slice, wanted);
             held = held.saturating_sub(gained);
             let evicted = &stats.evicted;
             evicted.fetch_add(u64::from(gained > 0), Ordering::Relaxed);

@@ -15,7 +15,7 @@ use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_store::database::{Commit, Ended, Found};
-use tandem_store::hash::SHARDS;
+use tandem_store::hash::STRIPES;
 use tandem_store::{Database, StoreError};
 
 /// Number of keys that one record removes.
@@ -46,7 +46,7 @@ pub struct SweepResult {
 /// Removes expired keys, one database at a time.
 #[derive(Debug, Default)]
 pub struct Sweeper {
-    /// Shard at which the next round begins, so that no shard starves.
+    /// Stripe at which the next round begins, so that no stripe starves.
     hand: usize,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
@@ -159,11 +159,11 @@ struct ExpiryPass<'a> {
 }
 
 impl ExpiryPass<'_> {
-    /// Handles expired keys in memory, starting with shard `hand`, then those on disk.
+    /// Handles expired keys in memory, starting with stripe `hand`, then those on disk.
     fn sweep(&self, hand: usize, end: Instant, swept: &mut SweepResult) -> Result<(), StoreError> {
-        for step in 0..SHARDS {
+        for step in 0..STRIPES {
             loop {
-                let found = self.database.look((hand + step) % SHARDS, self.now);
+                let found = self.database.look((hand + step) % STRIPES, self.now);
                 if found.is_empty() {
                     break;
                 }

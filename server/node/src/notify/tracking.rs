@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use tandem_store::Listener;
 use tandem_store::background::free;
-use tandem_store::hash::{SHARDS, hash_key, shard_of};
+use tandem_store::hash::{STRIPES, hash_key, stripe_of};
 
 /// Largest number of keys that a read evicts. After the limit was lowered, the maintenance thread
 /// evicts the rest.
@@ -96,9 +96,9 @@ impl TrackingClients {
     }
 }
 
-/// Tracked keys of one shard.
+/// Tracked keys of one stripe.
 #[derive(Debug, Default)]
-struct Shard {
+struct Stripe {
     /// Sorted ids of clients, which may have left.
     readers: IndexMap<Box<[u8]>, SmallVec<[u64; 2]>>,
     /// Total number of these ids.
@@ -114,12 +114,12 @@ pub struct Totals {
     pub prefixes: usize,
 }
 
-/// The tracking table of a server. `clients` is locked before a shard.
+/// The tracking table of a server. `clients` is locked before a stripe.
 #[derive(Debug)]
 pub struct Tracker {
     clients: RwLock<TrackingClients>,
     has_clients: AtomicBool,
-    shards: Vec<Mutex<Shard>>,
+    stripes: Vec<Mutex<Stripe>>,
     key_count: AtomicUsize,
     keys_max: AtomicUsize,
 }
@@ -129,7 +129,7 @@ impl Default for Tracker {
         Self {
             clients: RwLock::default(),
             has_clients: AtomicBool::new(false),
-            shards: (0..SHARDS).map(|_| Mutex::default()).collect(),
+            stripes: (0..STRIPES).map(|_| Mutex::default()).collect(),
             key_count: AtomicUsize::new(0),
             keys_max: AtomicUsize::new(usize::MAX),
         }
@@ -176,21 +176,21 @@ impl Tracker {
     pub fn remember(&self, id: u64, key: &[u8]) {
         {
             let clients = self.clients.read();
-            let shard = &mut *self.shards[shard_of(hash_key(key))].lock();
-            let at = shard.readers.get_index_of(key).unwrap_or_else(|| {
+            let stripe = &mut *self.stripes[stripe_of(hash_key(key))].lock();
+            let at = stripe.readers.get_index_of(key).unwrap_or_else(|| {
                 self.key_count.fetch_add(1, Relaxed);
-                shard.readers.insert_full(key.into(), SmallVec::new()).0
+                stripe.readers.insert_full(key.into(), SmallVec::new()).0
             });
-            let readers = &mut shard.readers[at];
+            let readers = &mut stripe.readers[at];
             let Err(position) = readers.binary_search(&id) else {
                 return;
             };
-            shard.items -= readers.len();
+            stripe.items -= readers.len();
             readers.insert(position, id);
             if readers.len() > 2 * clients.by_id.len() {
                 readers.retain(|id| clients.by_id.contains_key(id));
             }
-            shard.items += readers.len();
+            stripe.items += readers.len();
         }
         self.evict(EVICTED_BY_READ);
     }
@@ -199,10 +199,10 @@ impl Tracker {
     pub fn evict(&self, mut count: usize) {
         while count > 0 && self.key_count.load(Relaxed) > self.keys_max.load(Relaxed) {
             let clients = self.clients.read();
-            let mut shard = self.shards[fastrand::usize(..SHARDS)].lock();
-            let at = fastrand::usize(..shard.readers.len().max(1));
-            if let Some((key, readers)) = shard.readers.swap_remove_index(at) {
-                shard.items -= readers.len();
+            let mut stripe = self.stripes[fastrand::usize(..STRIPES)].lock();
+            let at = fastrand::usize(..stripe.readers.len().max(1));
+            if let Some((key, readers)) = stripe.readers.swap_remove_index(at) {
+                stripe.items -= readers.len();
                 self.key_count.fetch_sub(1, Relaxed);
                 clients.invalidate(&key, readers);
                 count -= 1;
@@ -211,33 +211,33 @@ impl Tracker {
     }
 
     fn invalidate_readers(&self, clients: &TrackingClients, hash: u64, key: &[u8]) {
-        let mut shard = self.shards[shard_of(hash)].lock();
-        let Some((owned, mut readers)) = shard.readers.swap_remove_entry(key) else {
+        let mut stripe = self.stripes[stripe_of(hash)].lock();
+        let Some((owned, mut readers)) = stripe.readers.swap_remove_entry(key) else {
             return;
         };
         match WRITER.get().and_then(|id| readers.binary_search(&id).ok()) {
             // The writer is not notified, so it may keep the key in its cache.
             Some(at) => drop(
-                shard
+                stripe
                     .readers
                     .insert(owned, readers.drain(at..=at).collect()),
             ),
             None => drop(self.key_count.fetch_sub(1, Relaxed)),
         }
-        shard.items -= readers.len();
+        stripe.items -= readers.len();
         clients.invalidate(key, readers);
     }
 
     fn clear(&self) {
-        let take = |shard: &Mutex<Shard>| {
-            let mut shard = shard.lock();
-            self.key_count.fetch_sub(shard.readers.len(), Relaxed);
-            std::mem::take(&mut *shard)
+        let take = |stripe: &Mutex<Stripe>| {
+            let mut stripe = stripe.lock();
+            self.key_count.fetch_sub(stripe.readers.len(), Relaxed);
+            std::mem::take(&mut *stripe)
         };
         let is_large = self.key_count.load(Relaxed) > FREED_INLINE_MAX;
-        let shards: Vec<Shard> = self.shards.iter().map(take).collect();
+        let stripes: Vec<Stripe> = self.stripes.iter().map(take).collect();
         if is_large {
-            free(shards);
+            free(stripes);
         }
     }
 
@@ -246,7 +246,7 @@ impl Tracker {
         Totals {
             clients: clients.by_id.len(),
             keys: self.key_count.load(Relaxed),
-            items: self.shards.iter().map(|shard| shard.lock().items).sum(),
+            items: self.stripes.iter().map(|stripe| stripe.lock().items).sum(),
             prefixes: clients.by_prefix.len(),
         }
     }

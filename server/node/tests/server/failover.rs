@@ -199,7 +199,7 @@ fn an_abort_releases_the_waiting_writes() {
     client.ok(&["SET", "k", "0"]);
     assert_eq!(client.integer(&["WAIT", "1", "10000"]), 1);
     let database = replica.database(0);
-    // The replica applies nothing as long as its shards are locked.
+    // The replica applies nothing as long as its stripes are locked.
     let held = database.lock_all(0);
     client.ok(&["SET", "k", "1"]);
     client.ok(&["FAILOVER", "TIMEOUT", "60000"]);

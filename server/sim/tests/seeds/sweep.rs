@@ -10,14 +10,16 @@ use tandem_merge::history::Sweep;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
-use tandem_store::hash::SHARDS;
+use tandem_store::hash::STRIPES;
 
 impl World {
     pub(crate) fn sweep(&mut self, at: usize, database: &Database) -> Result<(), Failure> {
         let instance = &self.instances[at];
         let (identity, now) = (&instance.identity, instance.now(self.now_ms));
         database.recall();
-        let mut found: Vec<_> = (0..SHARDS).map(|shard| database.look(shard, now)).collect();
+        let mut found: Vec<_> = (0..STRIPES)
+            .map(|stripe| database.look(stripe, now))
+            .collect();
         for slice in database.cold_due(now) {
             found.push(database.walk(slice, now)?);
         }

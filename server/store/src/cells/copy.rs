@@ -40,26 +40,26 @@ impl Cells {
         {
             let (from, hash) = (hash_key(source), hash_key(key));
             let source = guards
-                .shard(from)
-                .and_then(|shard| shard.find(scope, from, source));
+                .stripe(from)
+                .and_then(|stripe| stripe.find(scope, from, source));
             let copy = source
                 .filter(|_| is_new)
                 .and_then(|source| source.copied(key, kind, (record.dot, record.stamp), seen));
-            let Some(shard) = guards.shard_mut(hash) else {
+            let Some(stripe) = guards.stripe_mut(hash) else {
                 continue;
             };
             let clear = Effect::Clear { key, watermarks };
             self.note(&clear, record.dot.origin);
-            shard.apply(scope, (hash, key), shard.bucket(hash, key), &clear, record)?;
+            stripe.apply(scope, (hash, key), stripe.bucket(hash, key), &clear, record)?;
             if let Some(mut copy) = copy {
                 if !moves {
                     // A page belongs to one key.
                     copy.detach();
                 }
-                shard.join(scope, hash, copy, Object::adopt);
-                shard.paged.entry(hash).or_default();
+                stripe.join(scope, hash, copy, Object::adopt);
+                stripe.paged.entry(hash).or_default();
             }
-            self.note_use(scope, shard, (hash, key), record);
+            self.note_use(scope, stripe, (hash, key), record);
         }
         Ok(())
     }
@@ -88,9 +88,9 @@ impl Cells {
 
     /// Starts a run. Returns the records whose copies it will contain, which include all that are in the log by now.
     pub(super) fn begin_run(&self) -> Vec<Dot> {
-        // A record is appended and applied under the locks of its shards.
-        for shard in &self.shards {
-            drop(shard.lock());
+        // A record is appended and applied under the locks of its stripes.
+        for stripe in &self.stripes {
+            drop(stripe.lock());
         }
         let mut copies = self.copies.lock();
         assert!(copies.run.is_none(), "only one run is written at a time");
@@ -104,7 +104,7 @@ impl Cells {
         run.unwrap_or_default().grown
     }
 
-    /// Notes that the run takes a slice, whose shard is locked. Returns its keys that were taken early.
+    /// Notes that the run takes a slice, whose stripe is locked. Returns its keys that were taken early.
     pub(super) fn pass(&self, id: SliceId) -> Vec<EarlyKey> {
         let mut copies = self.copies.lock();
         let Some(run) = &mut copies.run else {

@@ -4,24 +4,24 @@ use super::Cells;
 use crate::background::yield_core;
 use crate::flags;
 use crate::hash::hash_key;
-use crate::shard::{Header, LARGE_BYTES};
+use crate::stripe::{Header, LARGE_BYTES};
 use crate::unsaved::Unsaved;
 use smallvec::SmallVec;
 use std::time::{Duration, Instant};
 
 /// Time for which the most recently used large object is kept.
 const LARGE_KEPT: Duration = Duration::from_secs(10);
-/// Number of elements whose leaves are checked under one lock of their shard.
+/// Number of elements whose leaves are checked under one lock of their stripe.
 const COOLED_ELEMENTS: usize = 16 << 10;
 
 impl Cells {
     /// Returns the heap bytes of all objects and tables, and the part that cannot be evicted.
     pub fn memory(&self) -> (usize, Unsaved) {
         let (mut bytes, mut unsaved) = (0, Unsaved::default());
-        for shard in &self.shards {
-            let shard = shard.lock();
-            bytes += shard.bytes + shard.table_bytes();
-            unsaved += shard.unsaved;
+        for stripe in &self.stripes {
+            let stripe = stripe.lock();
+            bytes += stripe.bytes + stripe.table_bytes();
+            unsaved += stripe.unsaved;
         }
         let tree = self.tree();
         unsaved.read += tree.pages().changed_bytes();
@@ -29,14 +29,14 @@ impl Cells {
         (bytes + tree.pages().held_bytes() + superseded, unsaved)
     }
 
-    /// Returns the slices of a shard in which eviction may gain something, one bit each.
+    /// Returns the slices of a stripe in which eviction may gain something, one bit each.
     pub fn evictable(&self, at: usize) -> u64 {
-        let shard = self.shards[at].lock();
-        let is_all_dirty = shard.bytes > 0 && shard.bytes == shard.unsaved.dirty;
-        if is_all_dirty && shard.paged.is_empty() {
+        let stripe = self.stripes[at].lock();
+        let is_all_dirty = stripe.bytes > 0 && stripe.bytes == stripe.unsaved.dirty;
+        if is_all_dirty && stripe.paged.is_empty() {
             0
         } else {
-            shard.occupied()
+            stripe.occupied()
         }
     }
 
@@ -44,9 +44,9 @@ impl Cells {
     /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
     pub fn evict_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
         yield_core();
-        let mut shard = self.shards[at].lock();
-        let before = shard.bytes;
-        shard.evict(slice, |mut object| {
+        let mut stripe = self.stripes[at].lock();
+        let before = stripe.bytes;
+        stripe.evict(slice, |mut object| {
             let flags = object.flags();
             if flags & (flags::DIRTY | flags::FLUSHING) != 0 {
                 return true;
@@ -57,15 +57,15 @@ impl Cells {
                 object.heap_bytes() > LARGE_BYTES && self.keeps_large(&object, is_touched);
             is_touched || is_kept
         });
-        let mut gained = before - shard.bytes;
-        let paged: SmallVec<[u64; 4]> = shard.paged_in(slice).collect();
-        drop(shard);
+        let mut gained = before - stripe.bytes;
+        let paged: SmallVec<[u64; 4]> = stripe.paged_in(slice).collect();
+        drop(stripe);
         for hash in paged {
             let mut passed = 0;
             while gained < wanted {
                 yield_core();
-                let mut shard = self.shards[at].lock();
-                let Some((bytes, count)) = shard.cool(hash, COOLED_ELEMENTS) else {
+                let mut stripe = self.stripes[at].lock();
+                let Some((bytes, count)) = stripe.cool(hash, COOLED_ELEMENTS) else {
                     break;
                 };
                 gained += bytes;

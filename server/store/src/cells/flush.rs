@@ -49,7 +49,7 @@ impl Flush<'_> {
 
 impl Cells {
     /// Removes everything that a flush has observed, replaces the tree with `fresh`, and returns the old tree. All
-    /// shards must be locked. After an error, resident objects may be partly flushed.
+    /// stripes must be locked. After an error, resident objects may be partly flushed.
     pub(super) fn flush(
         &self,
         guards: &mut Guards<'_>,
@@ -61,7 +61,7 @@ impl Cells {
         }: RecordInfo<'_>,
         fresh: Arc<Tree>,
     ) -> Result<Arc<Tree>, StoreError> {
-        assert!(guards.is_whole(), "a flush holds every shard");
+        assert!(guards.is_whole(), "a flush holds every stripe");
         let flush = &Flush {
             watermarks,
             dot,
@@ -80,8 +80,8 @@ impl Cells {
                 (_, None) => self.survivors(scope, guards, flush, &origins),
             })?;
         let mut emptied = Vec::new();
-        for shard in guards.shards_mut() {
-            shard.clear(&mut emptied);
+        for stripe in guards.stripes_mut() {
+            stripe.clear(&mut emptied);
         }
         if emptied.iter().map(HashTable::len).sum::<usize>() > FREED_INLINE_MAX {
             free(emptied);
@@ -93,8 +93,8 @@ impl Cells {
             .store(!survivors.is_empty(), Ordering::Release);
         for survivor in survivors {
             let hash = hash_key(survivor.key());
-            if let Some(shard) = guards.shard_mut(hash) {
-                shard.insert(hash, survivor);
+            if let Some(stripe) = guards.stripe_mut(hash) {
+                stripe.insert(hash, survivor);
             }
         }
         Ok(self.replace_tree(fresh))
@@ -114,8 +114,8 @@ impl Cells {
         let mut look = |key: &[u8], watermarks: Watermarks<'_>| {
             let hash = hash_key(key);
             let object = match guards
-                .shard(hash)
-                .and_then(|shard| shard.find(scope, hash, key))
+                .stripe(hash)
+                .and_then(|stripe| stripe.find(scope, hash, key))
             {
                 Some(resident) => Some(resident.clone()),
                 None => self.read(scope, hash, key)?,
@@ -163,8 +163,8 @@ impl Cells {
             let stored = stored?;
             let key = stored.key();
             let resident = guards
-                .shard(stored.hash)
-                .is_some_and(|shard| shard.bucket(stored.hash, key).is_some());
+                .stripe(stored.hash)
+                .is_some_and(|stripe| stripe.bucket(stored.hash, key).is_some());
             let may_stay = !has_seen_all || Object::may_be_counted(stored.state());
             if may_stay && !resident {
                 let mut object = tree.load(scope, key, stored.state())?;
@@ -173,9 +173,9 @@ impl Cells {
                 }
             }
         }
-        for shard in guards.shards_mut() {
+        for stripe in guards.stripes_mut() {
             for slice in 0..SLICES {
-                for object in shard.slice_mut(scope, slice) {
+                for object in stripe.slice_mut(scope, slice) {
                     let watermarks = watermarks(object.key());
                     if flush.apply(object, watermarks, origins)? {
                         left.push(std::mem::take(object));

@@ -1,17 +1,17 @@
-//! The locked shards of a command or a record.
+//! The locked stripes of a command or a record.
 
-use crate::hash::{SHARDS, shard_of};
-use crate::shard::Shard;
+use crate::hash::{STRIPES, stripe_of};
+use crate::stripe::Stripe;
 use lsm_tree::Slice;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use tandem_merge::Origins;
 
-/// The locks of the shards that a command or record touches, taken in order.
+/// The locks of the stripes that a command or record touches, taken in order.
 #[derive(Debug)]
 pub(crate) struct Guards<'c> {
-    pub(super) list: SmallVec<[(usize, MutexGuard<'c, Shard>); 2]>,
+    pub(super) list: SmallVec<[(usize, MutexGuard<'c, Stripe>); 2]>,
     /// The sorted keys that may survive a flush, if a survey has found them in advance.
     pub(crate) surveyed: Option<Box<[Vec<u8>]>>,
     /// The stub of the only key, if its string was not read.
@@ -19,10 +19,10 @@ pub(crate) struct Guards<'c> {
 }
 
 impl<'c> Guards<'c> {
-    /// Wraps the lock of the shard of `hash`.
-    pub(crate) fn one(hash: u64, guard: MutexGuard<'c, Shard>) -> Self {
+    /// Wraps the lock of the stripe of `hash`.
+    pub(crate) fn one(hash: u64, guard: MutexGuard<'c, Stripe>) -> Self {
         let mut list = SmallVec::new();
-        list.push((shard_of(hash), guard));
+        list.push((stripe_of(hash), guard));
         Self {
             list,
             surveyed: None,
@@ -32,11 +32,11 @@ impl<'c> Guards<'c> {
 }
 
 impl Guards<'_> {
-    /// Returns the shard of a hash, if it is locked.
+    /// Returns the stripe of a hash, if it is locked.
     #[inline]
-    pub(crate) fn shard(&self, hash: u64) -> Option<&Shard> {
-        let wanted = shard_of(hash);
-        if self.list.len() == SHARDS {
+    pub(crate) fn stripe(&self, hash: u64) -> Option<&Stripe> {
+        let wanted = stripe_of(hash);
+        if self.list.len() == STRIPES {
             return self.list.get(wanted).map(|(_, guard)| &**guard);
         }
         self.list
@@ -46,9 +46,9 @@ impl Guards<'_> {
     }
 
     #[inline]
-    pub(crate) fn shard_mut(&mut self, hash: u64) -> Option<&mut Shard> {
-        let wanted = shard_of(hash);
-        if self.list.len() == SHARDS {
+    pub(crate) fn stripe_mut(&mut self, hash: u64) -> Option<&mut Stripe> {
+        let wanted = stripe_of(hash);
+        if self.list.len() == STRIPES {
             return self.list.get_mut(wanted).map(|(_, guard)| &mut **guard);
         }
         self.list
@@ -57,22 +57,22 @@ impl Guards<'_> {
             .map(|(_, guard)| &mut **guard)
     }
 
-    /// Returns the current origin table, unless no shard is locked.
+    /// Returns the current origin table, unless no stripe is locked.
     #[inline]
     pub(crate) fn origins(&self) -> Option<&Arc<Origins>> {
         self.list.first().map(|(_, guard)| &guard.origins)
     }
 
-    /// Whether all shards are locked.
+    /// Whether all stripes are locked.
     pub(crate) fn is_whole(&self) -> bool {
-        self.list.len() == SHARDS
+        self.list.len() == STRIPES
     }
 
-    pub(crate) fn shards(&self) -> impl Iterator<Item = &Shard> {
+    pub(crate) fn stripes(&self) -> impl Iterator<Item = &Stripe> {
         self.list.iter().map(|(_, guard)| &**guard)
     }
 
-    pub(crate) fn shards_mut(&mut self) -> impl Iterator<Item = &mut Shard> {
+    pub(crate) fn stripes_mut(&mut self) -> impl Iterator<Item = &mut Stripe> {
         self.list.iter_mut().map(|(_, guard)| &mut **guard)
     }
 }

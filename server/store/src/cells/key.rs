@@ -2,20 +2,20 @@
 
 use super::{Cells, Guards};
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SLICES, shard_of, slice_of, table_hash};
+use crate::hash::{SLICES, STRIPES, slice_of, stripe_of, table_hash};
 use crate::prefetch::{TableHint, prefetch_address, prefetch_objects, prefetch_whole};
 use crate::record_info::RecordInfo;
-use crate::shard::{Bucket, Shard};
+use crate::stripe::{Bucket, Stripe};
 use crate::tree::ReadScope;
 use lsm_tree::Slice;
 use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use tandem_merge::{EffectReader, Object, Wanted};
 
-/// The locked shard of one key.
+/// The locked stripe of one key.
 #[derive(Debug)]
 pub(crate) struct KeyGuard<'c> {
-    pub(crate) shard: MutexGuard<'c, Shard>,
+    pub(crate) stripe: MutexGuard<'c, Stripe>,
     /// The bucket of the key's object; `None` if the key does not exist.
     pub(crate) bucket: Option<Bucket>,
     /// Whether locking had to wait for another thread or to read the tree.
@@ -27,36 +27,36 @@ pub(crate) struct KeyGuard<'c> {
 impl<'c> KeyGuard<'c> {
     /// Keeps the lock for a command or record in general.
     pub(crate) fn widen(self, hash: u64) -> Guards<'c> {
-        let mut guards = Guards::one(hash, self.shard);
+        let mut guards = Guards::one(hash, self.stripe);
         guards.stub = self.stub;
         guards
     }
 }
 
 impl Cells {
-    /// Locks the shard of one key, and loads its object if it is not in memory.
+    /// Locks the stripe of one key, and loads its object if it is not in memory.
     #[inline]
     pub(crate) fn lock_key(&self, hash: u64, key: &[u8]) -> Result<KeyGuard<'_>, StoreError> {
         let mut guard = self.lock_resident(hash, key);
         if guard.bucket.is_none() {
-            let (bucket, is_read) = self.load_unlocking(&mut guard.shard, hash, key)?;
+            let (bucket, is_read) = self.load_unlocking(&mut guard.stripe, hash, key)?;
             guard.bucket = bucket;
             guard.has_waited |= is_read;
         }
         Ok(guard)
     }
 
-    /// Locks the shard of one key, and looks for its object only in memory.
+    /// Locks the stripe of one key, and looks for its object only in memory.
     #[inline]
     pub(super) fn lock_resident(&self, hash: u64, key: &[u8]) -> KeyGuard<'_> {
-        let mutex = &self.shards[shard_of(hash)];
-        let (shard, has_waited) = match mutex.try_lock() {
-            Some(shard) => (shard, false),
+        let mutex = &self.stripes[stripe_of(hash)];
+        let (stripe, has_waited) = match mutex.try_lock() {
+            Some(stripe) => (stripe, false),
             None => (mutex.lock(), true),
         };
         KeyGuard {
-            bucket: shard.bucket(hash, key),
-            shard,
+            bucket: stripe.bucket(hash, key),
+            stripe,
             has_waited,
             stub: None,
         }
@@ -64,11 +64,15 @@ impl Cells {
 
     #[inline]
     fn hint(&self, hash: u64) -> &TableHint {
-        let new = || (0..SHARDS * SLICES).map(|_| TableHint::default()).collect();
-        &self.hints.get_or_init(new)[shard_of(hash) * SLICES + slice_of(hash)]
+        let new = || {
+            (0..STRIPES * SLICES)
+                .map(|_| TableHint::default())
+                .collect()
+        };
+        &self.hints.get_or_init(new)[stripe_of(hash) * SLICES + slice_of(hash)]
     }
 
-    /// Prefetches keys that are needed soon, and their elements: first the hash tables, then the objects. Skips shards
+    /// Prefetches keys that are needed soon, and their elements: first the hash tables, then the objects. Skips stripes
     /// that are locked.
     #[inline]
     pub fn prefetch(&self, keys: &[(u64, Option<Wanted<'_>>)]) {
@@ -76,7 +80,7 @@ impl Cells {
     }
 
     /// Like [`prefetch`](Self::prefetch), for keys of several databases. `cells` returns that of the key at an index.
-    /// `is_spread` says that many databases are in use, so that not even shards and small tables stay in the CPU cache.
+    /// `is_spread` says that many databases are in use, so that not even stripes and small tables stay in the CPU cache.
     #[inline]
     pub fn prefetch_each<'c>(
         keys: &[(u64, Option<Wanted<'_>>)],
@@ -85,7 +89,7 @@ impl Cells {
     ) {
         if is_spread {
             for (at, (hash, _)) in keys.iter().enumerate() {
-                prefetch_whole(&cells(at).shards[shard_of(*hash)]);
+                prefetch_whole(&cells(at).stripes[stripe_of(*hash)]);
             }
         }
         let addresses = |(at, (hash, _)): (usize, &(u64, _))| {
@@ -108,8 +112,8 @@ impl Cells {
             at += same.len();
             let wanted = same.iter().filter_map(|one| one.1);
             let hint = |is_large: bool| (is_large || is_spread).then(|| cells.hint(hash));
-            if let Some(shard) = cells.shards[shard_of(hash)].try_lock()
-                && let Some(memory) = shard.prefetch(hash, wanted, hint)
+            if let Some(stripe) = cells.stripes[stripe_of(hash)].try_lock()
+                && let Some(memory) = stripe.prefetch(hash, wanted, hint)
             {
                 objects.push(memory);
             }
@@ -131,7 +135,7 @@ impl Cells {
             self.observe(
                 observer,
                 (effects, record.dot),
-                &|_| Some(&*guard.shard),
+                &|_| Some(&*guard.stripe),
                 guard.stub.is_some(),
             )
         });
@@ -146,7 +150,7 @@ impl Cells {
     fn apply_effects(
         &self,
         KeyGuard {
-            shard,
+            stripe,
             bucket,
             stub,
             ..
@@ -164,13 +168,13 @@ impl Cells {
                 );
                 if let Some(stub) = stub.take() {
                     let by = (&effect, record.context);
-                    *bucket = self.admit_replaced(shard, (hash, key), &stub, by)?;
+                    *bucket = self.admit_replaced(stripe, (hash, key), &stub, by)?;
                 }
                 self.note(&effect, record.dot.origin);
-                self.announce(shard, (hash, key), &effect);
-                *bucket = shard.apply(scope, (hash, key), *bucket, &effect, record)?;
+                self.announce(stripe, (hash, key), &effect);
+                *bucket = stripe.apply(scope, (hash, key), *bucket, &effect, record)?;
             }
-            self.note_use(scope, shard, (hash, key), record);
+            self.note_use(scope, stripe, (hash, key), record);
             Ok(())
         })
     }

@@ -4,7 +4,7 @@ use super::{Cells, Guards, KeyGuard};
 use crate::error::StoreError;
 use crate::hash::{SLICES, hash_key};
 use crate::observer::{Change, Changes, Observer};
-use crate::shard::Shard;
+use crate::stripe::Stripe;
 use crate::tree::ReadScope;
 use std::collections::BTreeMap;
 use tandem_merge::effect::is_flush;
@@ -33,7 +33,7 @@ impl Cells {
         &self,
         (database, observer): (u32, &'a dyn Observer),
         (effects, dot): (&'a [u8], Dot),
-        shard_of: &dyn Fn(u64) -> Option<&'s Shard>,
+        stripe_of: &dyn Fn(u64) -> Option<&'s Stripe>,
         has_stub: bool,
     ) -> Observation<'a> {
         let is_flush = is_flush(effects);
@@ -48,7 +48,7 @@ impl Cells {
                     let before = if has_stub {
                         self.read(scope, hash, key)?
                     } else {
-                        shard_of(hash).and_then(|shard| shard.find(scope, hash, key).cloned())
+                        stripe_of(hash).and_then(|stripe| stripe.find(scope, hash, key).cloned())
                     };
                     keys.push(Change {
                         key,
@@ -72,8 +72,8 @@ impl Cells {
 
     /// Waits until every record that is being applied is complete.
     pub fn await_records(&self) {
-        for shard in &self.shards {
-            drop(shard.lock());
+        for stripe in &self.stripes {
+            drop(stripe.lock());
         }
     }
 }
@@ -81,36 +81,37 @@ impl Cells {
 impl Observation<'_> {
     /// Reports a record on the locked keys.
     pub(super) fn report(self, guards: &Guards<'_>, is_applied: bool) {
-        let shards: Vec<&Shard> = guards.shards().collect();
-        self.report_in(&shards, &|hash| guards.shard(hash), is_applied);
+        let stripes: Vec<&Stripe> = guards.stripes().collect();
+        self.report_in(&stripes, &|hash| guards.stripe(hash), is_applied);
     }
 
     /// Reports a record on one locked key.
     pub(super) fn report_key(self, guard: &KeyGuard<'_>, is_applied: bool) {
-        let shard = &*guard.shard;
-        self.report_in(&[shard], &|_| Some(shard), is_applied);
+        let stripe = &*guard.stripe;
+        self.report_in(&[stripe], &|_| Some(stripe), is_applied);
     }
 
     /// An error here concerns only the observer, and does not fail the record.
     fn report_in<'s>(
         self,
-        shards: &[&'s Shard],
-        shard_of: &dyn Fn(u64) -> Option<&'s Shard>,
+        stripes: &[&'s Stripe],
+        stripe_of: &dyn Fn(u64) -> Option<&'s Stripe>,
         is_applied: bool,
     ) {
         let (true, Ok(keys)) = (is_applied, self.keys) else {
             return self.observer.lost_track();
         };
-        let Some(first) = shards.first() else { return };
+        let Some(first) = stripes.first() else { return };
         let reported = ReadScope::run(|scope| {
             let mut keys: Vec<Change<'_>> = keys;
             for change in &mut keys {
                 let hash = hash_key(change.key);
-                change.after = shard_of(hash).and_then(|shard| shard.find(scope, hash, change.key));
+                change.after =
+                    stripe_of(hash).and_then(|stripe| stripe.find(scope, hash, change.key));
             }
             // Everything that survives a flush is in memory.
-            for shard in shards.iter().filter(|_| self.is_flush) {
-                let objects = (0..SLICES).flat_map(|slice| shard.slice(scope, slice));
+            for stripe in stripes.iter().filter(|_| self.is_flush) {
+                let objects = (0..SLICES).flat_map(|slice| stripe.slice(scope, slice));
                 keys.extend(objects.map(|object| Change {
                     key: object.key(),
                     before: None,

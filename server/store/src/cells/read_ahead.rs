@@ -4,7 +4,7 @@
 //! or that could not be read, needs no handling here, and the memory stays within the size of the caches.
 
 use super::{Cells, is_replacement};
-use crate::hash::{hash_key, shard_of, slice_of};
+use crate::hash::{hash_key, slice_of, stripe_of};
 use crate::readers::Task;
 use crate::tree::{ReadScope, RowKey, Tree};
 use std::sync::{Arc, mpsc};
@@ -16,7 +16,7 @@ use tandem_merge::{CellId, Effect, EffectReader, RecordHeader, Wanted};
 pub struct ReadAhead<'c> {
     cells: &'c Cells,
     rows: Vec<Lookup>,
-    /// How long to wait for a shard before its key is left out. A script may hold the lock for long.
+    /// How long to wait for a stripe before its key is left out. A script may hold the lock for long.
     patience: Duration,
 }
 
@@ -65,13 +65,13 @@ impl ReadAhead<'_> {
 
     fn missing(&mut self, key: &[u8], wanted: Option<Wanted<'_>>) -> Option<RowKey> {
         let hash = hash_key(key);
-        let Some(shard) = self.cells.shards[shard_of(hash)].try_lock_for(self.patience) else {
+        let Some(stripe) = self.cells.stripes[stripe_of(hash)].try_lock_for(self.patience) else {
             self.patience = Duration::ZERO;
             return None;
         };
-        let missing = ReadScope::run(|scope| match shard.find(scope, hash, key) {
+        let missing = ReadScope::run(|scope| match stripe.find(scope, hash, key) {
             Some(object) => object.missing_page(wanted?).map(RowKey::of_page),
-            None if shard.is_whole(slice_of(hash)) => None,
+            None if stripe.is_whole(slice_of(hash)) => None,
             None => Some(RowKey::of_key(hash, key)),
         });
         missing.ok().flatten()

@@ -1,12 +1,12 @@
 //! Replaces a string that is not in memory, without reading its value.
 //!
-//! The key is locked with only its stub, and appears absent. The stand-in for the string enters the shard directly
+//! The key is locked with only its stub, and appears absent. The stand-in for the string enters the stripe directly
 //! before the `SET` is applied to it, so nothing else ever sees the stand-in.
 
 use super::{Cells, KeyGuard};
 use crate::error::StoreError;
 use crate::hash::slice_of;
-use crate::shard::{Bucket, Shard};
+use crate::stripe::{Bucket, Stripe};
 use lsm_tree::Slice;
 use parking_lot::MutexGuard;
 use std::sync::Arc;
@@ -21,23 +21,28 @@ impl Cells {
         key: &[u8],
     ) -> Result<KeyGuard<'_>, StoreError> {
         let mut guard = self.lock_resident(hash, key);
-        if guard.bucket.is_none() && !guard.shard.is_whole(slice_of(hash)) {
+        if guard.bucket.is_none() && !guard.stripe.is_whole(slice_of(hash)) {
             guard.has_waited = true;
-            guard.stub = self.read_stub(&mut guard.shard, hash, key);
+            guard.stub = self.read_stub(&mut guard.stripe, hash, key);
             if guard.stub.is_none() {
-                guard.bucket = self.load_unlocking(&mut guard.shard, hash, key)?.0;
+                guard.bucket = self.load_unlocking(&mut guard.stripe, hash, key)?.0;
             }
         }
         Ok(guard)
     }
 
     /// Returns the stub of a key that is not in memory. Releases the lock meanwhile.
-    fn read_stub(&self, shard: &mut MutexGuard<'_, Shard>, hash: u64, key: &[u8]) -> Option<Slice> {
+    fn read_stub(
+        &self,
+        stripe: &mut MutexGuard<'_, Stripe>,
+        hash: u64,
+        key: &[u8],
+    ) -> Option<Slice> {
         let tree = Some(self.tree()).filter(|tree| tree.may_have_stub(key))?;
         let version = tree.version();
-        let (_, stub) = MutexGuard::unlocked(shard, || tree.stub(key)).ok()??;
+        let (_, stub) = MutexGuard::unlocked(stripe, || tree.stub(key)).ok()??;
         let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
-        (is_current && shard.bucket(hash, key).is_none()).then_some(stub)
+        (is_current && stripe.bucket(hash, key).is_none()).then_some(stub)
     }
 
     /// Prepares a key that was locked with its stub for an effect. Reads the string after all, unless the effect removes
@@ -45,7 +50,7 @@ impl Cells {
     #[cold]
     pub(super) fn admit_replaced(
         &self,
-        shard: &mut Shard,
+        stripe: &mut Stripe,
         (hash, key): (u64, &[u8]),
         stub: &[u8],
         (effect, context): (&Effect<'_>, Context<'_>),
@@ -53,10 +58,10 @@ impl Cells {
         if is_replacement(effect)
             && let Some(stand_in) = Object::from_stub(key, stub, context)
         {
-            return Ok(Some(shard.admit_as(hash, stand_in, 0)));
+            return Ok(Some(stripe.admit_as(hash, stand_in, 0)));
         }
-        self.load_cold(shard, hash, key)?;
-        Ok(shard.bucket(hash, key))
+        self.load_cold(stripe, hash, key)?;
+        Ok(stripe.bucket(hash, key))
     }
 }
 

@@ -7,7 +7,7 @@ use crate::tree::ReadScope;
 use std::collections::BTreeSet;
 use tandem_merge::{Dot, Object};
 
-/// State that copies and checkpoints share. Locked after shards.
+/// State that copies and checkpoints share. Locked after stripes.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
     /// Records whose copies were applied, and which a restart may still replay.
@@ -44,8 +44,9 @@ impl Run {
         if is_passed || self.early.iter().any(|one| one.key == key) {
             return;
         }
-        let shard = guards.shard_mut(hash);
-        let object = shard.and_then(|shard| shard.take_if_dirty(scope, hash, key, &mut self.grown));
+        let stripe = guards.stripe_mut(hash);
+        let object =
+            stripe.and_then(|stripe| stripe.take_if_dirty(scope, hash, key, &mut self.grown));
         self.early.push(EarlyKey {
             hash,
             key: key.to_vec(),

@@ -1,9 +1,9 @@
 //! Writes dirty objects to the tree while commands continue.
 //!
 //! ```text
-//! shard locked   encode small objects, clone large ones in constant time
+//! stripe locked   encode small objects, clone large ones in constant time
 //! no lock        write the run: keys and states, stubs, tombstones of replaced pages, new pages
-//! shard locked   mark the new leaves as evictable, unless they have changed meanwhile
+//! stripe locked   mark the new leaves as evictable, unless they have changed meanwhile
 //! ```
 //!
 //! The states and pages of a run become visible together, so a state in the tree never lists a missing page.
@@ -14,16 +14,16 @@ use crate::background::yield_core;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
-use crate::hash::{SHARDS, SLICES, SliceId, hash_key, shard_of};
-use crate::shard::{LARGE_BYTES, Shard, begin_flush};
+use crate::hash::{SLICES, STRIPES, SliceId, hash_key, stripe_of};
 use crate::span::Span;
+use crate::stripe::{LARGE_BYTES, Stripe, begin_flush};
 use crate::tree::{ReadScope, Sink, Stubs, Summary, Tree, TreeError};
 use lsm_tree::Slice;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
 
-/// Maximum number of leaves that are marked as stored under one lock of their shard.
+/// Maximum number of leaves that are marked as stored under one lock of their stripe.
 const SETTLED_MAX: usize = 256;
 /// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
 /// random writes, that is soon most of them.
@@ -154,7 +154,7 @@ impl Cells {
                 sink.discard();
                 return Ok(());
             }
-            let origins = Origins::clone(&self.lock_shard(0).origins);
+            let origins = Origins::clone(&self.lock_stripe(0).origins);
             sink.put_summary(&Summary {
                 counts: *counts,
                 copies,
@@ -185,11 +185,11 @@ impl Cells {
         arena: &mut Vec<u8>,
         spans: &mut Vec<Span>,
     ) -> Counts {
-        let mut guard = self.shards[id.shard].lock();
-        let shard: &mut Shard = &mut guard;
+        let mut guard = self.stripes[id.stripe].lock();
+        let stripe: &mut Stripe = &mut guard;
         let (mut grown, mut cleaned) = (Counts::default(), 0);
         let early = self.pass(id);
-        for object in shard.slice_mut(scope, id.slice) {
+        for object in stripe.slice_mut(scope, id.slice) {
             if object.flags() & flags::DIRTY == 0 || early.iter().any(|one| one.key == object.key())
             {
                 continue;
@@ -207,17 +207,17 @@ impl Cells {
             spans.extend(one.object.as_ref().map(copy));
         }
         for span in spans {
-            span.was_paged = shard.paged.contains_key(&span.hash);
+            span.was_paged = stripe.paged.contains_key(&span.hash);
             if let Some(object) = &span.large {
                 self.snapshots.note_taken(object.heap_bytes());
-                shard.paged.entry(span.hash).or_default();
+                stripe.paged.entry(span.hash).or_default();
             }
         }
         if id.slice == 0 {
-            (shard.unsaved.read, shard.unsaved.loaded) = (0, 0);
+            (stripe.unsaved.read, stripe.unsaved.loaded) = (0, 0);
         }
-        shard.unsaved.drop_dirty(cleaned);
-        shard.unsaved.flushing += cleaned;
+        stripe.unsaved.drop_dirty(cleaned);
+        stripe.unsaved.flushing += cleaned;
         grown
     }
 
@@ -226,12 +226,12 @@ impl Cells {
         for (hash, key, pages) in written {
             for pages in pages.chunks(SETTLED_MAX) {
                 yield_core();
-                let mut shard = self.shards[shard_of(*hash)].lock();
+                let mut stripe = self.stripes[stripe_of(*hash)].lock();
                 // A flush has replaced this tree.
                 if !Arc::ptr_eq(&self.tree(), tree) {
                     return;
                 }
-                shard.note_written((*hash, key), pages, tree.pages());
+                stripe.note_written((*hash, key), pages, tree.pages());
             }
         }
     }
@@ -249,12 +249,12 @@ impl Cells {
 
     /// Clears [`flags::FLUSHING`] on all objects that have it, and applies `change` to their flags.
     fn settle(&self, change: impl Fn(u8) -> u8) {
-        for at in 0..SHARDS {
+        for at in 0..STRIPES {
             for slice in 0..SLICES {
-                self.warm(SliceId { shard: at, slice });
-                let mut shard = self.shards[at].lock();
+                self.warm(SliceId { stripe: at, slice });
+                let mut stripe = self.stripes[at].lock();
                 let (mut void, mut again) = (false, 0);
-                for mut object in shard.headers(slice) {
+                for mut object in stripe.headers(slice) {
                     let flags = object.flags();
                     if flags & flags::FLUSHING != 0 {
                         let changed = change(flags & !flags::FLUSHING);
@@ -265,14 +265,14 @@ impl Cells {
                         void |= object.is_void();
                     }
                 }
-                shard.unsaved.redirty(again);
+                stripe.unsaved.redirty(again);
                 if void {
-                    shard.evict(slice, |object| {
+                    stripe.evict(slice, |object| {
                         !object.is_void() || object.flags() & flags::DIRTY != 0
                     });
                 }
             }
-            let unsaved = &mut self.shards[at].lock().unsaved;
+            let unsaved = &mut self.stripes[at].lock().unsaved;
             (unsaved.flushing, unsaved.copied) = (0, 0);
         }
     }

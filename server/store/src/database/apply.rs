@@ -171,7 +171,7 @@ impl Database {
         if let Some(old) = old {
             self.retire(old);
         }
-        if guards.shards().any(|shard| shard.interests.has_ready()) {
+        if guards.stripes().any(|stripe| stripe.interests.has_ready()) {
             self.cells.has_ready.store(true, Ordering::Release);
         }
         self.has_news.store(true, Ordering::Release);

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! 1 under the commit lock: P = head, history at P
-//! 2 slice by slice under its shard lock: encode dirty objects (may be newer than P: a fuzzy cut)
+//! 2 slice by slice under its stripe lock: encode dirty objects (may be newer than P: a fuzzy cut)
 //! 3 sync the log to its current head, then publish the run: the tree is never ahead of the log
 //! 4 manifest: tree, P, history at P           ← commit point
 //! ```
@@ -31,7 +31,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const FLUSHED_BYTES_MIN: u64 = 256 << 10;
 
 impl Database {
-    /// Keeps an old tree until a manifest no longer names it. May be called with shards locked.
+    /// Keeps an old tree until a manifest no longer names it. May be called with stripes locked.
     pub(crate) fn retire(&self, old: Arc<Tree>) {
         self.retired.lock().push(old);
     }
@@ -179,10 +179,10 @@ impl Database {
         delay: impl FnOnce(),
     ) -> Result<bool, StoreError> {
         let ((replay_from, serve_from), history, stamp, tree, retired) = {
-            // A flush holds all shards from appending its record until it has replaced the tree. Locking one shard
+            // A flush holds all stripes from appending its record until it has replaced the tree. Locking one stripe
             // therefore gives the tree that belongs to this LSN, so a tree is always older than any flush that is
             // replayed on top of it.
-            let _no_flush = self.cells.lock_shard(0);
+            let _no_flush = self.cells.lock_stripe(0);
             let commit = self.commit.lock();
             let retired = std::mem::take(&mut *self.retired.lock());
             let (history, stamp) = (commit.history.clone(), commit.clock.last);

@@ -20,7 +20,7 @@ const STEP_KEYS: usize = 128;
 impl Database {
     /// Whether a flush would have to search a large database for counters.
     pub fn is_slow_to_flush(&self) -> bool {
-        let growing = self.cells.lock_shard(0).origins.growing();
+        let growing = self.cells.lock_stripe(0).origins.growing();
         self.cells.contributors().meets(growing)
             && self.cells.memory().0 as u64 + self.cells.tree().disk_bytes() > SMALL_BYTES
     }
@@ -54,7 +54,7 @@ impl Database {
         Ok(Some(locked))
     }
 
-    /// Removes the keys of one of the `SHARDS * SLICES` slices, a few with each record. Returns the
+    /// Removes the keys of one of the `STRIPES * SLICES` slices, a few with each record. Returns the
     /// last record.
     pub fn remove_slice(&self, slice: usize, now: Stamp) -> Result<Option<Receipt>, StoreError> {
         let mut keys = Vec::new();

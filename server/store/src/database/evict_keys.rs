@@ -2,7 +2,7 @@
 
 use super::{Database, Locked};
 use crate::error::StoreError;
-use crate::hash::{SliceId, hash_key, shard_of};
+use crate::hash::{SliceId, hash_key, stripe_of};
 use tandem_merge::{Objects, Stamp};
 
 /// Number of keys that the index takes under one lock.
@@ -57,7 +57,7 @@ impl Database {
         let mut keys = Vec::new();
         for hash in hashes {
             if let Some(key) = self.key_of(hash)? {
-                // Reads the key now, so that the batch does not wait for the disk with many shards locked.
+                // Reads the key now, so that the batch does not wait for the disk with many stripes locked.
                 drop(self.lock_one(&key, now)?);
                 keys.push(key);
             }
@@ -89,15 +89,15 @@ impl Database {
 
     /// Returns the key with this hash. If there is none, the index forgets the hash.
     fn key_of(&self, hash: u64) -> Result<Option<Vec<u8>>, StoreError> {
-        if let Some(key) = self.cells.lock_shard(shard_of(hash)).key_of(hash) {
+        if let Some(key) = self.cells.lock_stripe(stripe_of(hash)).key_of(hash) {
             return Ok(Some(key.to_vec()));
         }
         let tree = self.cells.tree();
         let stored = tree.scan(hash, hash).next().transpose()?;
         let key = stored.map(|stored| stored.key().to_vec());
         if key.is_none() {
-            let shard = self.cells.lock_shard(shard_of(hash));
-            if shard.key_of(hash).is_none() {
+            let stripe = self.cells.lock_stripe(stripe_of(hash));
+            if stripe.key_of(hash).is_none() {
                 self.cells.usage.forget(hash);
             }
         }

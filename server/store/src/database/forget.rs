@@ -7,8 +7,8 @@
 use super::Database;
 use crate::cells::Cells;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SliceId, hash_key, shard_of, slices_in};
-use crate::shard::Shard;
+use crate::hash::{STRIPES, SliceId, hash_key, slices_in, stripe_of};
+use crate::stripe::Stripe;
 use crate::tree::{ReadScope, TreeError};
 use smallvec::SmallVec;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use tandem_merge::history::Expired;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Dot, NEVER, Object, Stamp};
 
-/// Maximum number of agenda entries that are processed under one lock of a shard.
+/// Maximum number of agenda entries that are processed under one lock of a stripe.
 const CHECKED_MAX: usize = 1_000;
 /// Minimum interval between walks through a slice, per key that is only in the tree. This limits walks to a small share
 /// of a core for any number of keys.
@@ -131,18 +131,18 @@ impl Found {
     }
 
     /// Reports the expired keys to the listener, and excludes them from the counts.
-    fn note(&self, shard: &mut Shard, cells: &Cells) {
+    fn note(&self, stripe: &mut Stripe, cells: &Cells) {
         for ended in &self.ended {
             let hash = hash_key(&ended.key);
             if let Some(listener) = cells.listener.get()
-                && !shard.has_ended(hash)
+                && !stripe.has_ended(hash)
             {
                 listener.changed(hash, &ended.key);
             }
             if ended.is_shown {
-                shard.note_leftovers(hash);
+                stripe.note_leftovers(hash);
             } else {
-                shard.note_ended(hash);
+                stripe.note_ended(hash);
                 cells.usage.forget(hash);
             }
         }
@@ -159,41 +159,41 @@ pub struct Dropped {
 }
 
 impl Database {
-    /// Checks a bounded number of a shard's resident keys that are due. They are not reported again before
+    /// Checks a bounded number of a stripe's resident keys that are due. They are not reported again before
     /// [`recall`](Self::recall).
     pub fn look(&self, at: usize, now: Stamp) -> Found {
         let mut found = Found::default();
         let mut ahead: SmallVec<[(Stamp, u64); 8]> = SmallVec::new();
-        let mut shard = self.cells.lock_shard(at);
+        let mut stripe = self.cells.lock_stripe(at);
         let mut left = CHECKED_MAX;
-        for slice in slices_in(shard.scheduled()) {
+        for slice in slices_in(stripe.scheduled()) {
             while left > 0
-                && let Some(entry) = shard.pop_due(SliceId { shard: at, slice }, now)
+                && let Some(entry) = stripe.pop_due(SliceId { stripe: at, slice }, now)
             {
                 left -= 1;
-                let examine = |object: &Object| Found::of(object, now, shard.is_only_here(object));
-                for (hash, examined) in shard.read_due(entry, examine) {
+                let examine = |object: &Object| Found::of(object, now, stripe.is_only_here(object));
+                for (hash, examined) in stripe.read_due(entry, examine) {
                     ahead.push((found.add(examined, now), hash));
                 }
             }
         }
         for (end, hash) in ahead {
-            shard.enter(end, hash);
+            stripe.enter(end, hash);
         }
-        found.note(&mut shard, &self.cells);
+        found.note(&mut stripe, &self.cells);
         found
     }
 
     /// Returns the slices that are due for a [`walk`](Self::walk).
     pub fn cold_due(&self, now: Stamp) -> Vec<SliceId> {
         let mut due = Vec::new();
-        for at in 0..SHARDS {
-            let shard = self.cells.lock_shard(at);
+        for at in 0..STRIPES {
+            let stripe = self.cells.lock_stripe(at);
             due.extend(
-                shard
+                stripe
                     .cold_due
                     .before(now)
-                    .map(|slice| SliceId { shard: at, slice }),
+                    .map(|slice| SliceId { stripe: at, slice }),
             );
         }
         due
@@ -202,12 +202,12 @@ impl Database {
     /// Checks the keys of a slice that are only in the tree.
     pub fn walk(&self, id: SliceId, now: Stamp) -> Result<Found, StoreError> {
         let (mut found, mut next, mut count) = (Found::default(), NEVER, 0);
-        let mut shard = self.cells.lock_shard(id.shard);
-        if !shard.is_whole(id.slice) {
+        let mut stripe = self.cells.lock_stripe(id.stripe);
+        if !stripe.is_whole(id.slice) {
             let tree = self.cells.tree();
             for stored in tree.scan(id.first(), id.last()) {
                 let stored = stored?;
-                if shard.bucket(stored.hash, stored.key()).is_none() {
+                if stripe.bucket(stored.hash, stored.key()).is_none() {
                     let examined = ReadScope::run(|scope| {
                         let object = tree.load(scope, stored.key(), stored.state());
                         object.map(|object| Found::of(&object, now, false))
@@ -227,8 +227,8 @@ impl Database {
         if next != NEVER {
             next = next.max(now + stamp_of_ms(WALK_MS * count));
         }
-        shard.cold_due.set(id.slice, next);
-        found.note(&mut shard, &self.cells);
+        stripe.cold_due.set(id.slice, next);
+        found.note(&mut stripe, &self.cells);
         Ok(found)
     }
 
@@ -236,21 +236,21 @@ impl Database {
     pub fn keep<'k>(&self, keys: impl Iterator<Item = &'k [u8]>) {
         for key in keys {
             let hash = hash_key(key);
-            self.cells.lock_shard(shard_of(hash)).note_leftovers(hash);
+            self.cells.lock_stripe(stripe_of(hash)).note_leftovers(hash);
         }
     }
 
     /// Evicts an expired key that cannot be removed yet, if it is clean.
     pub fn evict_expired(&self, key: &[u8], now: Stamp) {
         let hash = hash_key(key);
-        let mut shard = self.cells.lock_shard(shard_of(hash));
-        shard.evict_expired(hash, key, now + stamp_of_ms(RETRY_MS));
+        let mut stripe = self.cells.lock_stripe(stripe_of(hash));
+        stripe.evict_expired(hash, key, now + stamp_of_ms(RETRY_MS));
     }
 
     /// Makes all postponed keys due again, and returns their number.
     pub fn recall(&self) -> usize {
-        let shards = 0..SHARDS;
-        shards.map(|at| self.cells.lock_shard(at).recall()).sum()
+        let stripes = 0..STRIPES;
+        stripes.map(|at| self.cells.lock_stripe(at).recall()).sum()
     }
 
     /// Whether records have arrived or origins have become complete since the last call.
@@ -267,7 +267,7 @@ impl Database {
     pub fn drop_dead(&self, key: &[u8], members: &[u32]) -> Result<Dropped, StoreError> {
         let hash = hash_key(key);
         let mut guards = self.cells.lock_one(hash, key)?;
-        let Some(shard) = guards.shard_mut(hash) else {
+        let Some(stripe) = guards.stripe_mut(hash) else {
             return Ok(Dropped::default());
         };
         let commit = self.commit.lock();
@@ -283,7 +283,7 @@ impl Database {
             left.set(left.get() || !goes);
             goes
         };
-        ReadScope::run(|scope| shard.drop_dead(scope, hash, key, &may_drop))?;
+        ReadScope::run(|scope| stripe.drop_dead(scope, hash, key, &may_drop))?;
         Ok(Dropped {
             is_left: left.get(),
             is_awaited: awaited.get(),

@@ -5,7 +5,7 @@ use crate::cells::KeyGuard;
 use crate::cold::ColdObjects;
 use crate::error::StoreError;
 use crate::hash::hash_key;
-use crate::shard::Shard;
+use crate::stripe::Stripe;
 use crate::tree::ReadScope;
 use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
 
@@ -24,7 +24,7 @@ pub struct LockedKey<'d, 'k> {
 #[derive(Debug)]
 pub struct KeyView<'v> {
     scope: &'v ReadScope,
-    shard: &'v Shard,
+    stripe: &'v Stripe,
     key: &'v [u8],
     object: Option<&'v Object>,
     own: Option<OriginIndex>,
@@ -99,7 +99,7 @@ impl<'d> LockedKey<'d, '_> {
     /// Whether a key that blocked clients wait for was written under this lock.
     #[inline]
     pub fn has_ready(&self) -> bool {
-        self.guard.shard.interests.has_ready()
+        self.guard.stripe.interests.has_ready()
     }
 
     /// Runs `read` on the key and returns its result.
@@ -108,13 +108,13 @@ impl<'d> LockedKey<'d, '_> {
     /// A leaf of the object could not be read. The caller must discard all output of `read`.
     #[inline]
     pub fn read<T>(&self, read: impl FnOnce(&KeyView<'_>) -> T) -> Result<T, StoreError> {
-        let KeyGuard { shard, bucket, .. } = &self.guard;
+        let KeyGuard { stripe, bucket, .. } = &self.guard;
         let result = ReadScope::run(|scope| {
             read(&KeyView {
                 scope,
-                shard,
+                stripe,
                 key: self.key,
-                object: bucket.and_then(|bucket| shard.at(scope, self.hash, bucket)),
+                object: bucket.and_then(|bucket| stripe.at(scope, self.hash, bucket)),
                 own: self.own,
                 now: self.now,
             })
@@ -148,7 +148,7 @@ impl Objects for KeyView<'_> {
             return self.object;
         }
         debug_assert!(false, "a command on one key asks for another");
-        self.shard.find(self.scope, hash_key(key), key)
+        self.stripe.find(self.scope, hash_key(key), key)
     }
 }
 
@@ -168,7 +168,7 @@ impl KeyView<'_> {
     /// Returns the origin table.
     #[inline]
     pub fn origins(&self) -> &Origins {
-        &self.shard.origins
+        &self.stripe.origins
     }
 
     /// Returns the local origin, or `None` if this instance is not a writer.

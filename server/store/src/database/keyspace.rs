@@ -105,7 +105,7 @@ impl Database {
         Ok((sum, keys))
     }
 
-    /// Calls `each` with the name and digest of the visible keys in one of the `SHARDS * SLICES` slices.
+    /// Calls `each` with the name and digest of the visible keys in one of the `STRIPES * SLICES` slices.
     pub fn digest_slice(
         &self,
         slice: usize,
@@ -170,16 +170,16 @@ impl Locked<'_> {
         let tree = cells.tree();
         for stored in tree.scan(0, u64::MAX) {
             let stored = stored?;
-            let Some(shard) = self.guards.shard_mut(stored.hash) else {
+            let Some(stripe) = self.guards.stripe_mut(stored.hash) else {
                 continue;
             };
             if Object::may_be_counted(stored.state())
-                && shard.bucket(stored.hash, stored.key()).is_none()
+                && stripe.bucket(stored.hash, stored.key()).is_none()
             {
                 let object =
                     ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()))??;
                 if object.is_counted_by(growing) {
-                    shard.admit(stored.hash, object);
+                    stripe.admit(stored.hash, object);
                 }
             }
         }

@@ -24,7 +24,7 @@ pub struct Locked<'d> {
     pub(super) guards: Guards<'d>,
     pub(super) own: Option<OriginIndex>,
     pub(super) now: Stamp,
-    /// Objects that a view has read from the tree. The next commit moves them into their shards.
+    /// Objects that a view has read from the tree. The next commit moves them into their stripes.
     pub(super) cold: ColdObjects,
 }
 
@@ -88,7 +88,7 @@ impl Locked<'_> {
         self.own
     }
 
-    /// Loads a key whose shard is locked.
+    /// Loads a key whose stripe is locked.
     pub fn load(&mut self, key: &[u8]) -> Result<(), StoreError> {
         self.database.cells.load_into(&mut self.guards, key)
     }
@@ -134,13 +134,13 @@ impl Locked<'_> {
         Ok(Some(receipt))
     }
 
-    /// Moves the objects that views have read from the tree into their shards, where effects find them.
+    /// Moves the objects that views have read from the tree into their stripes, where effects find them.
     fn admit_cold(&mut self) {
         for (hash, object) in self.cold.take() {
-            if let Some(shard) = self.guards.shard_mut(hash)
-                && shard.bucket(hash, object.key()).is_none()
+            if let Some(stripe) = self.guards.stripe_mut(hash)
+                && stripe.bucket(hash, object.key()).is_none()
             {
-                shard.admit(hash, object);
+                stripe.admit(hash, object);
             }
         }
     }

@@ -13,13 +13,13 @@ impl Database {
         self.note_numbering(&mut commit);
     }
 
-    /// Puts the numbering of the history into effect if it is the newest. Must precede the release of the shards.
+    /// Puts the numbering of the history into effect if it is the newest. Must precede the release of the stripes.
     pub(crate) fn note_numbering(&self, commit: &mut Commit) {
         commit.numberings.note(self.number, &mut commit.history);
         commit.numbered_at = 0;
     }
 
-    /// Reports a change of the numbering. The caller must hold no shard.
+    /// Reports a change of the numbering. The caller must hold no stripe.
     pub(crate) fn announce_numbering(&self) {
         let numberings = Arc::clone(&self.commit().numberings);
         numberings.announce();

@@ -95,8 +95,8 @@ impl Database {
         history.base = history.vv.clone();
         self.cells.swap(&mut guards, &replay.cells);
         let origins = Arc::new(history.origins.clone());
-        for shard in guards.shards_mut() {
-            shard.origins = Arc::clone(&origins);
+        for stripe in guards.stripes_mut() {
+            stripe.origins = Arc::clone(&origins);
         }
         commit.history = history;
         self.note_numbering(&mut commit);

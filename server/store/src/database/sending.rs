@@ -27,7 +27,7 @@ impl Drop for Sending {
 }
 
 impl Database {
-    /// Updates the shards after the local origin has changed or the shards were replaced.
+    /// Updates the stripes after the local origin has changed or the stripes were replaced.
     pub(crate) fn renew_unsent(&self) {
         let count = self.sendings.lock();
         self.note_unsent(*count);

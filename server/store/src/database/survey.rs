@@ -95,9 +95,9 @@ impl Survey {
         // Memory comes first, because an object that is evicted meanwhile is in the tree.
         for id in SliceId::all() {
             yield_core();
-            let shard = database.cells.lock_shard(id.shard);
+            let stripe = database.cells.lock_stripe(id.stripe);
             let done =
-                ReadScope::run(|scope| shard.slice(scope, id.slice).try_for_each(&mut take))?;
+                ReadScope::run(|scope| stripe.slice(scope, id.slice).try_for_each(&mut take))?;
             if done.is_none() {
                 return Ok(false);
             }
@@ -145,7 +145,7 @@ impl Survey {
         Some(())
     }
 
-    /// Completes the survey with all shards locked, and hands its keys to the flush if it is
+    /// Completes the survey with all stripes locked, and hands its keys to the flush if it is
     /// still valid.
     pub(super) fn finish(mut self, database: &Database, guards: &mut Guards<'_>) {
         let is_logged = self.context.as_ref().is_none_or(|context| {

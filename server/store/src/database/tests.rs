@@ -2,7 +2,7 @@
 
 use super::Database;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SliceId, hash_key};
+use crate::hash::{STRIPES, SliceId, hash_key};
 use crate::log::LogError;
 use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, evict_all, try_open};
 use crate::resync::{Mode, Source};
@@ -258,7 +258,7 @@ fn the_sweeper_and_the_evictor_skip_a_key_whose_expiries_are_unreadable() {
             .lock_keys([KEY, b"expired"].into_iter(), 0)
             .expect("locks"),
     );
-    let looks = (0..SHARDS).map(|shard| database.look(shard, late));
+    let looks = (0..STRIPES).map(|stripe| database.look(stripe, late));
     assert_eq!(expired(looks.collect()), [b"expired"]);
     evict_all(&database);
     assert!(

@@ -97,9 +97,9 @@ impl Objects for LockedView<'_, '_> {
             ..
         } = self.locked;
         let hash = hash_key(key);
-        let shard = guards.shard(hash)?;
-        let found = shard.find(self.scope, hash, key);
-        if found.is_some() || !guards.is_whole() || shard.is_whole(slice_of(hash)) {
+        let stripe = guards.stripe(hash)?;
+        let found = stripe.find(self.scope, hash, key);
+        if found.is_some() || !guards.is_whole() || stripe.is_whole(slice_of(hash)) {
             return found;
         }
         cold.get(hash, key, || database.cells.read(self.scope, hash, key))
@@ -110,7 +110,7 @@ impl Objects for LockedView<'_, '_> {
         let Locked {
             database, guards, ..
         } = self.locked;
-        let is_sent = guards.shards().any(|shard| shard.unsent.is_none());
+        let is_sent = guards.stripes().any(|stripe| stripe.unsent.is_none());
         let is_scanned = database.scans.load(Ordering::Acquire) > 0;
         object.is_large(database.options.large_bytes)
             && !(is_sent || is_scanned || database.is_resyncing() || database.has_holes())
@@ -150,15 +150,15 @@ impl LockedView<'_, '_> {
     /// Whether a key that is in memory is visible to clients.
     pub fn is_shown(&self, key: &[u8]) -> bool {
         let hash = hash_key(key);
-        let shard = self.locked.guards.shard(hash);
-        shard.is_some_and(|shard| shard.is_shown(self.scope, hash, key, self.now()))
+        let stripe = self.locked.guards.stripe(hash);
+        stripe.is_some_and(|stripe| stripe.is_shown(self.scope, hash, key, self.now()))
     }
 
-    /// Returns the key counts of the locked shards.
+    /// Returns the key counts of the locked stripes.
     pub fn counts(&self) -> Counts {
         let mut counts = Counts::default();
-        for shard in self.locked.guards.shards() {
-            counts += shard.shown();
+        for stripe in self.locked.guards.stripes() {
+            counts += stripe.shown();
         }
         counts
     }
@@ -166,8 +166,8 @@ impl LockedView<'_, '_> {
     /// Whether [`counts`](Self::counts) includes a key that is in memory.
     pub fn is_counted(&self, key: &[u8]) -> bool {
         let hash = hash_key(key);
-        let shard = self.locked.guards.shard(hash);
-        shard.is_some_and(|shard| shard.shows(hash, key))
+        let stripe = self.locked.guards.stripe(hash);
+        stripe.is_some_and(|stripe| stripe.shows(hash, key))
     }
 
     /// Calls `each` with the objects from hash `from` on, in order of (hash, key), until it returns false. The whole
@@ -180,12 +180,12 @@ impl LockedView<'_, '_> {
         let Locked {
             database, guards, ..
         } = self.locked;
-        debug_assert!(guards.is_whole(), "a scan holds every shard");
+        debug_assert!(guards.is_whole(), "a scan holds every stripe");
         for id in SliceId::of(from).onwards() {
-            if let Some(shard) = guards.shard(id.first())
+            if let Some(stripe) = guards.stripe(id.first())
                 && !database
                     .cells
-                    .visit_locked(self.scope, shard, id, from, &mut each)?
+                    .visit_locked(self.scope, stripe, id, from, &mut each)?
             {
                 break;
             }
@@ -201,12 +201,12 @@ impl LockedView<'_, '_> {
         let surveyed = guards.surveyed.as_deref();
         let named = surveyed.into_iter().flatten().filter_map(move |key| {
             let hash = hash_key(key);
-            guards.shard(hash)?.find(scope, hash, key)
+            guards.stripe(hash)?.find(scope, hash, key)
         });
         guards
-            .shards()
+            .stripes()
             .filter(move |_| owes && surveyed.is_none())
-            .flat_map(move |shard| (0..SLICES).flat_map(move |slice| shard.slice(scope, slice)))
+            .flat_map(move |stripe| (0..SLICES).flat_map(move |slice| stripe.slice(scope, slice)))
             .chain(named)
             .filter(move |object| object.is_counted_by(growing))
     }

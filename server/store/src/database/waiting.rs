@@ -2,7 +2,7 @@
 
 use super::{Database, Locked};
 use crate::error::StoreError;
-use crate::hash::{SHARDS, hash_key, shard_of};
+use crate::hash::{STRIPES, hash_key, stripe_of};
 use crate::interests::{in_order, next_number};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +11,8 @@ impl Locked<'_> {
     /// Watches a locked key. The next visible change sets the flag; expiry does not.
     pub fn watch(&mut self, key: &[u8]) -> Arc<AtomicBool> {
         let hash = hash_key(key);
-        let shard = self.guards.shard_mut(hash);
-        shard.map_or_else(Arc::default, |shard| shard.interests.watch(hash))
+        let stripe = self.guards.stripe_mut(hash);
+        stripe.map_or_else(Arc::default, |stripe| stripe.interests.watch(hash))
     }
 
     /// Queues a client for content in locked keys, and with `sees_removals` also for removals. Returns its turn, which
@@ -20,10 +20,10 @@ impl Locked<'_> {
     pub fn wait(&mut self, keys: &[Vec<u8>], client: u64, sees_removals: bool) -> u64 {
         let turn = next_number();
         for key in keys {
-            if let Some(shard) = self.guards.shard_mut(hash_key(key)) {
-                shard.interests.wait(key, turn, client);
+            if let Some(stripe) = self.guards.stripe_mut(hash_key(key)) {
+                stripe.interests.wait(key, turn, client);
                 if sees_removals {
-                    shard.interests.wake_on_removal(key);
+                    stripe.interests.wake_on_removal(key);
                 }
             }
         }
@@ -33,32 +33,32 @@ impl Locked<'_> {
     /// Returns the turn and id of the first client in the queue of a key whose turn is at least `from`.
     pub fn waiter(&self, key: &[u8], from: u64) -> Option<(u64, u64)> {
         self.guards
-            .shard(hash_key(key))?
+            .stripe(hash_key(key))?
             .interests
             .waiter(key, from)
     }
 
     /// Takes the keys with waiting clients that have received content.
     pub fn take_ready(&mut self) -> Vec<Vec<u8>> {
-        let shards = self.guards.shards_mut();
-        let ready = shards.filter(|shard| shard.interests.has_ready());
-        in_order(ready.map(|shard| shard.interests.take_ready()))
+        let stripes = self.guards.stripes_mut();
+        let ready = stripes.filter(|stripe| stripe.interests.has_ready());
+        in_order(ready.map(|stripe| stripe.interests.take_ready()))
     }
 
     /// Leaves the ready keys to [`Database::take_ready`].
     pub fn leave_ready(&self) {
         if self
             .guards
-            .shards()
-            .any(|shard| shard.interests.has_ready())
+            .stripes()
+            .any(|stripe| stripe.interests.has_ready())
         {
             self.database.cells.has_ready.store(true, Ordering::Release);
         }
     }
 
-    /// Loads a key if its shard is locked. Returns whether it is.
+    /// Loads a key if its stripe is locked. Returns whether it is.
     pub fn reach(&mut self, key: &[u8]) -> Result<bool, StoreError> {
-        let is_locked = self.guards.shard(hash_key(key)).is_some();
+        let is_locked = self.guards.stripe(hash_key(key)).is_some();
         if is_locked {
             self.load(key)?;
         }
@@ -71,8 +71,8 @@ impl Database {
     pub fn end_wait(&self, keys: &[Vec<u8>], turn: u64) {
         for key in keys {
             let hash = hash_key(key);
-            let mut shard = self.cells.lock_shard(shard_of(hash));
-            shard.interests.end_wait(key, turn);
+            let mut stripe = self.cells.lock_stripe(stripe_of(hash));
+            stripe.interests.end_wait(key, turn);
         }
     }
 
@@ -81,7 +81,7 @@ impl Database {
         if !self.cells.has_ready.swap(false, Ordering::AcqRel) {
             return Vec::new();
         }
-        let shards = (0..SHARDS).map(|at| self.cells.lock_shard(at));
-        in_order(shards.map(|mut shard| shard.interests.take_ready()))
+        let stripes = (0..STRIPES).map(|at| self.cells.lock_stripe(at));
+        in_order(stripes.map(|mut stripe| stripe.interests.take_ready()))
     }
 }

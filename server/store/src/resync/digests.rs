@@ -28,7 +28,7 @@ pub fn digest_keys(
             Some(Object::decode(key, state, &Some)?)
         } else {
             let guard = database.cells.lock_key(hash, key)?;
-            ReadScope::run(|scope| guard.shard.at(scope, hash, guard.bucket?).cloned())?
+            ReadScope::run(|scope| guard.stripe.at(scope, hash, guard.bucket?).cloned())?
         };
         match ReadScope::run(|_| digest_object(object.as_ref()?, now, &origins)) {
             Ok(None) => {}

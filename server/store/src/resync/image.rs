@@ -1,12 +1,12 @@
-//! A snapshot of a range of one shard, read while writes continue.
+//! A snapshot of a range of one stripe, read while writes continue.
 //!
-//! Resident objects are copied and the tree's current version is pinned under the shard lock. The tree is read
+//! Resident objects are copied and the tree's current version is pinned under the stripe lock. The tree is read
 //! afterwards. It is up to date for all other keys, because a checkpoint keeps its objects in memory until the tree
 //! shows them.
 
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::{SLICES, SliceId, hash_key, shard_of, slice_of};
+use crate::hash::{SLICES, SliceId, hash_key, slice_of, stripe_of};
 use crate::prefetch::prefetch;
 use crate::span::Span;
 use crate::tree::{ReadScope, Stored, TreeError};
@@ -24,7 +24,7 @@ pub(super) struct Buffers {
     spans: Vec<Span>,
 }
 
-/// A snapshot of a range of one shard.
+/// A snapshot of a range of one stripe.
 pub(super) struct Image {
     /// Last hash of the range, inclusive.
     pub(super) last: u64,
@@ -38,7 +38,7 @@ pub(super) struct Image {
     stored: Option<Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send>>,
 }
 
-/// Returns the last hash of a range that begins at `first` and spans up to `slices` slices of its shard.
+/// Returns the last hash of a range that begins at `first` and spans up to `slices` slices of its stripe.
 pub(super) fn range_end(first: u64, slices: usize) -> u64 {
     let mut id = SliceId::of(first);
     id.slice = (id.slice + slices.max(1) - 1).min(SLICES - 1);
@@ -46,7 +46,7 @@ pub(super) fn range_end(first: u64, slices: usize) -> u64 {
 }
 
 impl Image {
-    /// Takes a snapshot of the hashes `first..=last`, which are in one shard. The range ends earlier once about
+    /// Takes a snapshot of the hashes `first..=last`, which are in one stripe. The range ends earlier once about
     /// `bytes_max` of resident objects are copied.
     pub(super) fn take(
         database: &Database,
@@ -56,7 +56,7 @@ impl Image {
     ) -> Result<Self, TreeError> {
         buffers.arena.clear();
         buffers.spans.clear();
-        let at = shard_of(first);
+        let at = stripe_of(first);
         let mut image = Self {
             last,
             vv: VersionVector::new(),
@@ -66,13 +66,13 @@ impl Image {
             stored: None,
         };
         database.cells.warm(SliceId::of(first));
-        let shard = database.cells.lock_shard(at);
+        let stripe = database.cells.lock_stripe(at);
         image.vv = database.commit().history.vv.clone();
         ReadScope::run(|scope| {
             for slice in slice_of(first)..=slice_of(last) {
-                let id = SliceId { shard: at, slice };
+                let id = SliceId { stripe: at, slice };
                 let (begin, end) = (id.first(), id.last());
-                let objects: Vec<&Object> = shard.slice(scope, slice).collect();
+                let objects: Vec<&Object> = stripe.slice(scope, slice).collect();
                 let bytes: usize = objects.iter().map(|object| object.heap_bytes()).sum();
                 if begin < first || last < end || bytes > SLICE_PARTS * bytes_max {
                     if !image.copy_part(&objects, (first, last), bytes_max) {
@@ -89,11 +89,11 @@ impl Image {
         })?;
         let tree = database.cells.tree();
         let last = slice_of(image.last);
-        let is_resident = (slice_of(first)..=last).all(|slice| shard.is_whole(slice));
+        let is_resident = (slice_of(first)..=last).all(|slice| stripe.is_whole(slice));
         if !tree.is_empty() && !is_resident {
             image.stored = Some(Box::new(tree.scan(first, image.last)));
         }
-        drop(shard);
+        drop(stripe);
         let Buffers { arena, spans } = &mut image.buffers;
         spans.sort_unstable_by(|a, b| {
             a.hash
@@ -107,7 +107,7 @@ impl Image {
         self.copied
     }
 
-    /// Copies all objects of a slice. They are sorted after the shard is unlocked.
+    /// Copies all objects of a slice. They are sorted after the stripe is unlocked.
     fn copy_all(&mut self, objects: &[&Object]) {
         for (at, object) in objects.iter().enumerate() {
             if let Some(soon) = objects.get(at + FETCHED_AHEAD) {

@@ -11,7 +11,7 @@ use crate::background::lower_priority;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
-use crate::hash::{hash_key, shard_of};
+use crate::hash::{hash_key, stripe_of};
 use crate::tree::{Sink, Tree};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -182,7 +182,7 @@ impl Merging<'_> {
         map: &OriginMap,
     ) -> Result<(), StoreError> {
         let (first, last) = (chunk.first, chunk.last);
-        if self.next != Some(first) || last < first || shard_of(first) != shard_of(last) {
+        if self.next != Some(first) || last < first || stripe_of(first) != stripe_of(last) {
             return Err(ResyncError::ChunkOutOfOrder { first, last }.into());
         }
         self.next = last.checked_add(1);

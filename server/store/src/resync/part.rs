@@ -30,8 +30,8 @@ pub(super) fn copy_part(
     let guard = database.cells.lock_key(hash, key)?;
     let vv = database.commit().history.vv.clone();
     let part = ReadScope::run(|scope| {
-        let object = guard.shard.at(scope, hash, guard.bucket?)?;
-        Some(object.part(range, bytes_max, &guard.shard.origins))
+        let object = guard.stripe.at(scope, hash, guard.bucket?)?;
+        Some(object.part(range, bytes_max, &guard.stripe.origins))
     })?;
     drop(guard);
     let (object, end) = match part {

@@ -4,7 +4,7 @@ use crate::cells::Cells;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, is_at_writer_state, lock_effects};
 use crate::error::{ResyncError, StoreError};
-use crate::hash::{SHARDS, SLICES};
+use crate::hash::{SLICES, STRIPES};
 use crate::record_info::RecordInfo;
 use crate::tree::Tree;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ impl Side {
         }
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {
-            for at in 0..SHARDS * SLICES {
+            for at in 0..STRIPES * SLICES {
                 self.cells.evict_slice(at / SLICES, at % SLICES, wanted);
             }
             bytes = self.cells.memory().0;

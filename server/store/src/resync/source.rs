@@ -6,7 +6,7 @@ use super::packed::{pack_later, pack_object, pack_part};
 use super::part::copy_part;
 use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
-use crate::hash::{SHARDS, SLICES, hash_key};
+use crate::hash::{SLICES, STRIPES, hash_key};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,7 +17,7 @@ use tandem_merge::{History, PartEnd, SparseVector, VersionVector};
 pub struct Chunk {
     /// First hash.
     pub first: u64,
-    /// Last hash, inclusive. It is in the same shard as the first.
+    /// Last hash, inclusive. It is in the same stripe as the first.
     pub last: u64,
     /// The version vector of the snapshot, with the source's origin indexes.
     pub vv: SparseVector,
@@ -26,10 +26,10 @@ pub struct Chunk {
 impl Chunk {
     /// Iterates over the chunks of a database without records.
     pub fn of_nothing() -> impl Iterator<Item = Self> {
-        let width = u64::MAX / SHARDS as u64;
-        (0..SHARDS as u64).map(move |shard| Self {
-            first: shard * (width + 1),
-            last: shard * (width + 1) + width,
+        let width = u64::MAX / STRIPES as u64;
+        (0..STRIPES as u64).map(move |stripe| Self {
+            first: stripe * (width + 1),
+            last: stripe * (width + 1) + width,
             vv: SparseVector::from(&VersionVector::new()),
         })
     }
@@ -37,7 +37,7 @@ impl Chunk {
 
 /// Returns the end of as many slices as have about `bytes_max` in the tree. `Image::take` limits the resident objects.
 pub(super) fn scan_end(database: &Database, first: u64, bytes_max: usize) -> u64 {
-    let slice_bytes = database.cells.tree().disk_bytes() / (SHARDS * SLICES) as u64;
+    let slice_bytes = database.cells.tree().disk_bytes() / (STRIPES * SLICES) as u64;
     let slices = (bytes_max as u64 / slice_bytes.max(1)).clamp(1, SLICES as u64);
     range_end(first, slices as usize)
 }

@@ -184,8 +184,8 @@ fn exchange(
     database.note_numbering(&mut commit);
     let old = database.cells.swap(&mut guards, &side.cells);
     let origins = Arc::new(commit.history.origins.clone());
-    for shard in guards.shards_mut() {
-        shard.origins = Arc::clone(&origins);
+    for stripe in guards.stripes_mut() {
+        stripe.origins = Arc::clone(&origins);
     }
     let has_holes = commit.history.vv.has_holes();
     database.holes.store(has_holes, Ordering::Release);

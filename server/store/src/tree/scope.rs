@@ -5,12 +5,12 @@
 //! [`ReadScope::run`] returns it in place of the result:
 //!
 //! ```text
-//! ReadScope::run(|scope| ─▶ Shard::find(scope, ..) ─▶ &Object ─▶ merge, execute ─▶ value) ─▶ Ok(value)
+//! ReadScope::run(|scope| ─▶ Stripe::find(scope, ..) ─▶ &Object ─▶ merge, execute ─▶ value) ─▶ Ok(value)
 //!                           Tree::load(scope, ..)                  └─ page fails ──────────▶ Err(error)
 //! ```
 //!
 //! Every function that hands out an object takes a `&ReadScope`, and only `run` creates one. A borrowed object cannot
-//! outlive the scope. An owned one can, to be moved into a shard, so debug builds also check that every page is read
+//! outlive the scope. An owned one can, to be moved into a stripe, so debug builds also check that every page is read
 //! within a scope.
 
 use super::error::TreeError;

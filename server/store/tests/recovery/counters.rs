@@ -6,7 +6,7 @@ use crate::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, Number};
 use tandem_sim::disk::Crash;
-use tandem_store::hash::{SHARDS, SLICES};
+use tandem_store::hash::{SLICES, STRIPES};
 
 const COUNTERS: u32 = 20_000;
 /// Most bytes that a removal of any size may write to the log.
@@ -114,7 +114,7 @@ fn two_masters(counters: u32) -> (Site, Site) {
     assert!(one.write("c0", |draft| assert!(draft.delete(b"c0"))));
     for site in [&one, &two] {
         site.database.checkpoint().unwrap();
-        for index in (0..SHARDS * SLICES).step_by(2) {
+        for index in (0..STRIPES * SLICES).step_by(2) {
             let cells = &site.database.cells;
             cells.evict_slice(index / SLICES, index % SLICES, usize::MAX);
         }
@@ -172,7 +172,7 @@ fn too_many_counters_for_one_record_are_removed_in_steps() {
     let now = stamp_of_ms(one.now_ms());
     assert!(one.database.is_slow_to_flush());
     assert!(one.database.lock_for_flush(|| now).unwrap().is_none());
-    for slice in 0..SHARDS * SLICES {
+    for slice in 0..STRIPES * SLICES {
         one.database.remove_slice(slice, now).unwrap();
     }
     only_concurrent_writes_survive(&one, two);

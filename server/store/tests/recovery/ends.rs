@@ -4,11 +4,11 @@ use crate::site::Site;
 use tandem_merge::Kind;
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_sim::disk::Crash;
-use tandem_store::hash::SHARDS;
+use tandem_store::hash::STRIPES;
 
 /// Returns the keys that the sweeper finds expired at this time.
 fn ended(site: &Site, now_ms: u64) -> Vec<String> {
-    let looks = (0..SHARDS).map(|at| site.database.look(at, stamp_of_ms(now_ms)));
+    let looks = (0..STRIPES).map(|at| site.database.look(at, stamp_of_ms(now_ms)));
     let found = looks.flat_map(|found| found.ended);
     let mut keys: Vec<String> = found
         .map(|one| String::from_utf8(one.key).unwrap())

@@ -14,7 +14,7 @@ use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_store::hash::{SHARDS, SLICES};
+use tandem_store::hash::{SLICES, STRIPES};
 use tandem_store::{Database, Receipt, StoreError};
 use tokio::task::block_in_place;
 
@@ -88,7 +88,7 @@ async fn empty_all(
             receipt => receipt?,
         };
         if last.is_none() {
-            for slice in 0..SHARDS * SLICES {
+            for slice in 0..STRIPES * SLICES {
                 let in_steps = || database.remove_slice(slice, now());
                 last = step(server, database, in_steps).await?.or(last);
             }

@@ -3,7 +3,7 @@
 
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::{SHARDS, SliceId, hash_key, shard_of};
+use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
 use crate::resync::Mode;
 use crate::resync::tests::world::{
     LATE_MS, Link, Resync, Site, copy_directory, evict_all, name, open,
@@ -168,10 +168,10 @@ fn references_have_the_same_result_as_listed_elements() {
 
 #[test]
 fn a_run_has_both_keys_of_a_rename_or_neither() {
-    const MIDDLE: usize = SHARDS / 2;
-    let shard = |key: &String| shard_of(hash_key(key.as_bytes()));
-    let low = (0..60).map(name).min_by_key(shard).expect("a key");
-    let high = (0..60).map(name).max_by_key(shard).expect("a key");
+    const MIDDLE: usize = STRIPES / 2;
+    let stripe = |key: &String| stripe_of(hash_key(key.as_bytes()));
+    let low = (0..60).map(name).min_by_key(stripe).expect("a key");
+    let high = (0..60).map(name).max_by_key(stripe).expect("a key");
     for (from, to) in [(&low, &high), (&high, &low)] {
         let mut site = Site::new(1, 1).write_as_master();
         let database = Arc::clone(&site.database);
@@ -198,15 +198,15 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
                 let run = scope.spawn(|| checkpoint(&database));
                 while passed()
                     < Some(SliceId {
-                        shard: shard(&low) + 1,
+                        stripe: stripe(&low) + 1,
                         slice: 0,
                     })
                     && !run.is_finished()
                 {
                     std::hint::spin_loop();
                 }
-                let _stop = database.cells.lock_shard(MIDDLE);
-                was_between = passed().is_some_and(|id| id.shard < MIDDLE);
+                let _stop = database.cells.lock_stripe(MIDDLE);
+                was_between = passed().is_some_and(|id| id.stripe < MIDDLE);
                 rename(&site, from, to);
             });
         }

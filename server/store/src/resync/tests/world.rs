@@ -229,7 +229,7 @@ impl Site {
                 for id in SliceId::all() {
                     self.database
                         .cells
-                        .evict_slice(id.shard, id.slice, usize::MAX);
+                        .evict_slice(id.stripe, id.slice, usize::MAX);
                 }
             }
             95..100 => self.command(|draft| change_collection(&mut random, draft)),
@@ -317,7 +317,7 @@ fn change_collection(random: &mut Rng, draft: &mut Draft<'_>) {
 /// Evicts all clean objects and leaves. A recently used one takes more than one pass.
 pub(crate) fn evict_all(database: &Database) {
     for id in (0..3).flat_map(|_| SliceId::all()) {
-        database.cells.evict_slice(id.shard, id.slice, usize::MAX);
+        database.cells.evict_slice(id.stripe, id.slice, usize::MAX);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Operations on large collections, whose leaves may be on disk.
 
-use super::{Shard, begin_flush};
+use super::{Stripe, begin_flush};
 use crate::counts::Counts;
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
@@ -8,7 +8,7 @@ use crate::tree::ReadScope;
 use std::sync::Arc;
 use tandem_merge::{NewPage, Object, Origins, Pages};
 
-impl Shard {
+impl Stripe {
     /// Iterates over the hashes of a slice's objects that may have leaves on disk.
     pub(crate) fn paged_in(&self, slice: usize) -> impl Iterator<Item = u64> {
         let hashes = self.paged.keys().copied();

@@ -1,6 +1,6 @@
-//! A shard: the decoded objects under one lock, with one hash table per slice of the hash space.
+//! A stripe: the decoded objects under one lock, with one hash table per slice of the hash space.
 //!
-//! A shard is both memtable and cache. An object stays in it from its first use until it is evicted. A dirty object
+//! A stripe is both memtable and cache. An object stays in it from its first use until it is evicted. A dirty object
 //! differs from the tree. A void object stays as a tombstone while the tree has an older version.
 
 mod header;
@@ -35,9 +35,9 @@ pub(crate) struct Bucket(usize);
 
 /// The objects of one range of hashes, with their counts and sizes.
 #[derive(Debug)]
-pub(crate) struct Shard {
+pub(crate) struct Stripe {
     slices: Slices,
-    /// The current origin table, which is the same in all shards of a database.
+    /// The current origin table, which is the same in all stripes of a database.
     pub(crate) origins: Arc<Origins>,
     /// Key counts of memory and tree together.
     pub(crate) counts: Counts,
@@ -160,10 +160,10 @@ const KEY_PREFETCH_BYTES: usize = 128;
 /// Minimum number of objects in a table for which a prefetch hint is kept.
 const HINTED_MIN: usize = 8;
 
-/// Number of objects that are prefetched under one lock of the shard.
+/// Number of objects that are prefetched under one lock of the stripe.
 pub(crate) const WARMED: usize = 128;
 
-/// Whether another group may know of an object, given the value of [`Shard::unsent`].
+/// Whether another group may know of an object, given the value of [`Stripe::unsent`].
 #[inline]
 fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
     unsent.is_some_and(|(origin, sequence)| !object.is_created_after(origin, sequence))
@@ -175,8 +175,8 @@ pub(crate) const LARGE_BYTES: usize = if cfg!(test) { 100_000 } else { 1 << 20 }
 /// Size of an object above which a background thread frees it.
 const FREED_INLINE_MAX: usize = 256 << 10;
 
-impl Shard {
-    /// Creates an empty shard. `whole` means that the tree is empty, too.
+impl Stripe {
+    /// Creates an empty stripe. `whole` means that the tree is empty, too.
     pub(crate) fn new(origins: Arc<Origins>, whole: bool) -> Self {
         Self {
             slices: Slices::default(),
@@ -223,7 +223,7 @@ impl Shard {
         table.find_mut(table_hash(hash), |object| object.key() == key)
     }
 
-    /// Returns the bucket of a key, if it is in memory. Any change of the shard invalidates it.
+    /// Returns the bucket of a key, if it is in memory. Any change of the stripe invalidates it.
     #[inline]
     pub(crate) fn bucket(&self, hash: u64, key: &[u8]) -> Option<Bucket> {
         self.table(hash)?
@@ -238,7 +238,7 @@ impl Shard {
         found.map(Object::key)
     }
 
-    /// Returns the object in a bucket that [`Shard::bucket`] or [`Shard::apply`] returned for this hash.
+    /// Returns the object in a bucket that [`Stripe::bucket`] or [`Stripe::apply`] returned for this hash.
     #[inline]
     pub(crate) fn at<'s>(
         &'s self,
@@ -495,7 +495,7 @@ impl Shard {
             .flat_map(|one| &one.table)
     }
 
-    /// Like [`slice`](Self::slice), but mutable. The caller keeps the counts and sizes of the shard up to date.
+    /// Like [`slice`](Self::slice), but mutable. The caller keeps the counts and sizes of the stripe up to date.
     pub(crate) fn slice_mut<'s>(
         &'s mut self,
         _: &'s ReadScope,
@@ -549,7 +549,7 @@ impl Shard {
         }
     }
 
-    /// Empties the shard for a flush, which also replaces the tree. Moves the tables to `emptied`, for the caller to
+    /// Empties the stripe for a flush, which also replaces the tree. Moves the tables to `emptied`, for the caller to
     /// free.
     pub(crate) fn clear(&mut self, emptied: &mut Vec<HashTable<Object>>) {
         self.whole = u64::MAX;

@@ -1,7 +1,7 @@
-//! The bookkeeping of a shard for the sweeper: which keys are due, which have expired, and which must wait.
+//! The bookkeeping of a stripe for the sweeper: which keys are due, which have expired, and which must wait.
 
 use super::slices::Slice;
-use super::{Shard, next_look_at};
+use super::{Stripe, next_look_at};
 use crate::agenda::Agenda;
 use crate::flags;
 use crate::hash::{SliceId, hash_key, slice_of, table_hash};
@@ -11,7 +11,7 @@ use tandem_merge::{NEVER, Object, Stamp};
 /// Number of agenda entries that are tolerated beyond two per object in memory.
 const SPARE_ENTRIES: usize = 64;
 
-impl Shard {
+impl Stripe {
     /// Schedules a key in its slice's agenda, unless `at` is [`NEVER`].
     #[inline]
     pub(crate) fn enter(&mut self, at: Stamp, hash: u64) {

@@ -1,4 +1,4 @@
-//! The slices of a shard. Only those that hold objects take memory, so that a database with few keys
+//! The slices of a stripe. Only those that hold objects take memory, so that a database with few keys
 //! is small.
 
 use crate::agenda::Agenda;
@@ -21,7 +21,7 @@ pub(super) struct Slice {
     pub(super) agenda: Agenda,
 }
 
-/// The slices of one shard.
+/// The slices of one stripe.
 #[derive(Debug)]
 pub(super) struct Slices {
     /// For each slice number, its index in `held`.
