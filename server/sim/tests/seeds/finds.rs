@@ -139,12 +139,12 @@ fn a_quorum_without_leases_serves_stale_reads() {
 
 #[test]
 fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
-    assert_needed(quorum::Rule::Seal, "shown record lost", 27_531);
+    assert_needed(quorum::Rule::Seal, "shown record lost", 4511);
 }
 
 #[test]
 fn a_quorum_that_merges_tails_has_concurrent_records() {
-    assert_needed(quorum::Rule::Discard, "concurrent records", 8935);
+    assert_needed(quorum::Rule::Discard, "concurrent records", 11_643);
 }
 
 #[test]
