@@ -90,17 +90,19 @@ pub(super) fn read_heads(
     let mut heads: BTreeMap<u64, SegmentHead> = BTreeMap::new();
     for (number, path) in &paths {
         let error = match read_head(disk, path)? {
-            Head::Whole(head) if head.number == *number => match heads.last_key_value() {
-                Some((before, last)) if reaches_beyond(disk, directory, last, head.base)? => {
-                    format!(
-                        "it begins before the end of segment {before}, so one of them is from another log"
-                    )
+            Head::Whole(head) if head.number == *number => {
+                match overlapping(disk, directory, &heads, head.base)? {
+                    Some(before) => {
+                        format!(
+                            "it begins before the end of segment {before}, so one of them is from another log"
+                        )
+                    }
+                    None => {
+                        heads.insert(*number, head);
+                        continue;
+                    }
                 }
-                _ => {
-                    heads.insert(*number, head);
-                    continue;
-                }
-            },
+            }
             Head::Whole(head) => format!("it is that of segment {}", head.number),
             Head::Foreign(error) => error,
             Head::Torn(damage) => {
@@ -178,24 +180,34 @@ fn read_head(disk: &Arc<dyn Disk>, path: &Path) -> io::Result<Head> {
     })
 }
 
-/// Whether a segment has a valid entry that ends after an LSN. Other bytes there are ordinary damage.
-fn reaches_beyond(
+/// Returns a segment that has a record that ends after an LSN. Heads do not count: recovery begins a segment in place
+/// of a missing one, and that file may be restored later.
+fn overlapping(
     disk: &Arc<dyn Disk>,
     directory: &Path,
-    head: &SegmentHead,
+    heads: &BTreeMap<u64, SegmentHead>,
     lsn: u64,
-) -> io::Result<bool> {
-    let file = disk.open(&path_of(directory, head.number))?;
-    let (mut cursor, limit) = (Cursor::new(&*file)?, lsn.saturating_sub(head.base));
-    while cursor.len > limit {
-        match cursor.next()? {
-            Ok(Some(_)) if cursor.offset > limit => return Ok(true),
-            Ok(Some(_)) => {}
-            Err(_) if cursor.skip_damage()? => {}
-            Ok(None) | Err(_) => break,
+) -> io::Result<Option<u64>> {
+    for (number, head) in heads.iter().rev() {
+        let file = disk.open(&path_of(directory, *number))?;
+        let (mut cursor, limit) = (Cursor::new(&*file)?, lsn.saturating_sub(head.base));
+        while cursor.len > limit {
+            match cursor.next()? {
+                Ok(Some(EntryAt {
+                    class: Class::Record,
+                    ..
+                })) if cursor.offset > limit => return Ok(Some(*number)),
+                Ok(Some(_)) => {}
+                Err(_) if cursor.skip_damage()? => {}
+                Ok(None) | Err(_) => break,
+            }
+        }
+        // The earlier segments were checked against this base.
+        if head.base <= lsn {
+            break;
         }
     }
-    Ok(false)
+    Ok(None)
 }
 
 /// Returns the LSN at which the segment before `number` ends, or 0 if that segment is missing.
