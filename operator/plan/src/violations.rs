@@ -1,8 +1,9 @@
-//! Checks a plan against the observations that it was made from, for tests and debug builds. Invariants that hold for
-//! any observation are asserted in [`GroupPlan`].
+//! Checks a plan against the observations that it was made from. Invariants that hold for any observation are asserted
+//! in [`GroupPlan`].
 
 use crate::observed::Observed;
 use crate::outcome::{GroupPlan, Plan};
+use crate::request::Target;
 use crate::step::Step;
 
 impl<S> Plan<S> {
@@ -23,8 +24,12 @@ impl<S> Plan<S> {
             if !found.is_empty() {
                 let group = &mut self.groups[at];
                 (group.claim, group.failover, group.steps) = (None, None, Vec::new());
-                // They would announce what is not done.
-                (self.events, self.replies) = (Vec::new(), Vec::new());
+                // Its requests stay pending.
+                self.replies.retain(|reply| match reply.request.target() {
+                    Ok(Target::Instance(name)) => name.group() != group.group.as_str(),
+                    Ok(Target::Slot { group: name, .. }) => name != group.group,
+                    Err(_) => true,
+                });
             }
             all.extend(found);
         }

@@ -62,6 +62,7 @@ pub(super) fn reconcile_replicas(
             }
             if stalled_ms >= clock.timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR
                 && !status.volume_full
+                && group.desired.contains(name)
             {
                 let (instance, reason) = (
                     name.clone(),

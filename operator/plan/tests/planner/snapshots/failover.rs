@@ -446,6 +446,7 @@ instances:
 fn a_group_whose_plan_breaks_an_invariant_does_nothing() {
     let mut plan = plan_of(&format!(
         "{HEALTHY_PAIR}
+requests: [{{kind: switchover, text: a=dm-a-7}}, {{kind: resync, text: dm-b-7}}]
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
@@ -455,6 +456,9 @@ instances:
     assert_eq!(plan.disarm(&observed), Vec::<String>::new());
     let (foreign, before) = (plan.groups[1].steps[0].clone(), plan.groups[1].clone());
     plan.groups[0].steps.push(foreign);
+    assert_eq!(plan.replies.len(), 2, "{plan}");
     assert_eq!(plan.disarm(&observed).len(), 1);
     assert_eq!((plan.groups[0].steps.len(), &plan.groups[1]), (0, &before));
+    let answered: Vec<_> = plan.replies.iter().map(|it| &it.request.text).collect();
+    assert_eq!(answered, ["dm-b-7"]);
 }

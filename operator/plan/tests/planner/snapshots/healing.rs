@@ -185,6 +185,24 @@ fn a_replica_without_progress_is_not_in_sync_and_is_restarted_in_the_end() {
 }
 
 #[test]
+fn a_stalled_replica_that_a_scale_down_removes_is_not_restarted() {
+    let plan = single_plan_of(
+        "
+spec: {replicas: 1}
+claims: {a: {epoch: 1, instance: sm-a-0}}
+instances:
+  sm-a-0: {role: primary, epoch: 1, stalled: [sm-a-2, 150000]}
+  sm-a-1: {role: replica, epoch: 1, follows: sm-a-0}
+  sm-a-2: {role: replica, epoch: 1, follows: sm-a-0}
+",
+    );
+    assert!(
+        !steps(&plan).iter().any(|it| it.starts_with("restart")),
+        "{plan}"
+    );
+}
+
+#[test]
 fn an_instance_that_no_election_would_choose_is_not_shown_as_eligible() {
     let plan = voters("", ["", ", priority: 0", ""]);
     let eligible: Vec<bool> = plan.status.members.iter().map(|it| it.eligible).collect();
