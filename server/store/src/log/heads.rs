@@ -91,17 +91,17 @@ pub(super) fn read_heads(
     for (number, path) in &paths {
         let error = match read_head(disk, path)? {
             Head::Whole(head) if head.number == *number => {
-                match overlapping(disk, directory, &heads, head.base)? {
-                    Some(before) => {
-                        format!(
-                            "it begins before the end of segment {before}, so one of them is from another log"
-                        )
-                    }
-                    None => {
-                        heads.insert(*number, head);
-                        continue;
-                    }
+                // Neither is dropped, because only the one who has put a file here knows which it is.
+                if let Some(before) = overlapping(disk, directory, &heads, head.base)? {
+                    let text = format!(
+                        "`{}` begins before the end of segment {before}, so one of them is from another log; \
+                         move that file away",
+                        path.display()
+                    );
+                    return Err(io::Error::new(io::ErrorKind::InvalidData, text));
                 }
+                heads.insert(*number, head);
+                continue;
             }
             Head::Whole(head) => format!("it is that of segment {}", head.number),
             Head::Foreign(error) => error,

@@ -1,9 +1,11 @@
 //! Bit flips on disk. Damage in durable data is reported with its position, and later damage is truncated.
 
-use crate::journal::{Appended, Journal, read_back, segment};
+use crate::journal::{Appended, Journal, read_back, read_through, segment};
 use std::io;
+use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
-use tandem_store::log::{Corruption, Damage, Recovered};
+use tandem_store::disk::Disk;
+use tandem_store::log::{Corruption, Damage, Known, Recovered};
 
 const BLOCK: u64 = 32 << 10;
 
@@ -306,7 +308,13 @@ fn segments_of_two_logs_that_overlap_are_refused() {
     other.flush().unwrap();
     let disk = journal.disk.copy();
     disk.put(&segment(1), other.disk.bytes(&segment(1)).unwrap());
-    let error = read_back(&disk, 0).expect_err("the first segment reaches into the second");
+    let known = Known {
+        drops_unreadable: true,
+        ..Known::default()
+    };
+    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let error =
+        read_through(&shared, known).expect_err("the first segment reaches into the second");
     assert!(
         error.to_string().contains("before the end of segment 1"),
         "{error}"
