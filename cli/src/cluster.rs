@@ -33,6 +33,13 @@ const TRANSIENT_CODES: [&str; 6] = [
     "MASTERDOWN",
     "CLUSTERDOWN",
 ];
+/// Words in the refusals to which earlier releases give the code `ERR` instead of `TRYAGAIN`.
+const RELEASED_WORDS: [&str; 4] = [
+    "try again",
+    "repeat",
+    "not a master",
+    "has not received all data",
+];
 const NO_MAP: &str = "this shard has no map yet; see the status of its ShardedCluster";
 
 /// A shard that cannot do its part at the moment.
@@ -257,7 +264,9 @@ pub(crate) fn has_code(refusal: &str, codes: &[&str]) -> bool {
 
 fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
-        Some(Failure::Refused(text)) => has_code(text, &TRANSIENT_CODES),
+        Some(Failure::Refused(text)) => {
+            has_code(text, &TRANSIENT_CODES) || RELEASED_WORDS.iter().any(|it| text.contains(it))
+        }
         Some(failure) => matches!(failure, Failure::Io(_) | Failure::Timeout(_)),
         // The store of backups wraps its own errors of input and output.
         None => error.is::<Unavailable>() || error.is::<io::Error>(),

@@ -139,7 +139,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
                     match answer {
                         Ok(ballot) => self.ballots.push((voter, ballot)),
                         Err(Some(refusal)) if refusal.starts_with("STALE") => {
-                            self.superseded = Some(refusal);
+                            self.superseded.get_or_insert(refusal);
                         }
                         Err(_) => {}
                     }
