@@ -20,7 +20,7 @@
 //!
 //! ```text
 //! source     partial ──────────────────────────────────────────────────▶ Stream: records the receiver lacks
-//!            full ─▶ Waiting ─ a slot is free ─▶ Scan ─▶ Log: everything ─ FullDone ─┘
+//!            full ─▶ Waiting ─ has its permit ─▶ Scan ─▶ Log: everything ─ FullDone ─┘
 //!
 //! receiver   partial ──────────────────────────────────────────────────▶ records go to the live state
 //!            full ─▶ agreed on ─ FullBegin ─▶ chunks ─ FullEnd ─▶ records ─ caught up ─▶ switch ─┘

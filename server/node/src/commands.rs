@@ -55,7 +55,7 @@ pub use data::flush_stats;
 pub use flow::{Flow, Job, Successor, Wait};
 pub(crate) use pubsub::end_departed_subscriptions;
 
-use crate::state::clients::SlotKind;
+use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
 use crate::state::turn::Turn;
@@ -205,7 +205,7 @@ fn admit(
     };
     let named = Named::of(spec, args);
     session.last_command = Some(named);
-    if session.slot_kind == SlotKind::Administrator
+    if session.access == Access::Administrator
         && !admin::serves_administrator(server, session, spec)
     {
         server.stats.rejected.fetch_add(1, Ordering::Relaxed);

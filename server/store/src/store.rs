@@ -24,7 +24,7 @@ pub struct Store {
     disk: Arc<dyn Disk>,
     engine: Engine,
     options: Options,
-    slots: Vec<OnceLock<Arc<Database>>>,
+    databases: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
     opening: Mutex<Option<Origin>>,
     /// Numbers of the databases that refuse local writes.
@@ -58,14 +58,14 @@ impl Store {
         options: Options,
         mut report: impl FnMut(u32, OpenReport),
     ) -> Result<Self, StoreError> {
-        let slots = (0..count).map(|_| OnceLock::new()).collect();
+        let databases = (0..count).map(|_| OnceLock::new()).collect();
         let opening = Mutex::new(None);
         let store = Self {
             root: root.to_path_buf(),
             disk,
             engine,
             options,
-            slots,
+            databases,
             system: OnceLock::new(),
             opening,
             closed: Mutex::default(),
@@ -84,9 +84,9 @@ impl Store {
             if !there.is_empty() {
                 let (database, what) = store.open_one(number)?;
                 report(number, what);
-                // No slot has been set yet.
-                if let Some(slot) = store.slot(number) {
-                    drop(slot.set(database));
+                // No entry has been set yet.
+                if let Some(entry) = store.entry(number) {
+                    drop(entry.set(database));
                 }
             }
         }
@@ -156,31 +156,31 @@ impl Store {
 
     /// Returns the number of selectable databases.
     pub fn count(&self) -> u32 {
-        self.slots.len() as u32
+        self.databases.len() as u32
     }
 
     #[inline]
-    fn slot(&self, number: u32) -> Option<&OnceLock<Arc<Database>>> {
+    fn entry(&self, number: u32) -> Option<&OnceLock<Arc<Database>>> {
         let system = || (number == SYSTEM).then_some(&self.system);
-        self.slots.get(number as usize).or_else(system)
+        self.databases.get(number as usize).or_else(system)
     }
 
     /// Returns a database if it is open.
     #[inline]
     pub fn get(&self, number: u32) -> Option<&Arc<Database>> {
-        self.slot(number)?.get()
+        self.entry(number)?.get()
     }
 
     /// Returns a database, opening it if necessary. Returns `None` if the number is out of range.
     pub fn database(&self, number: u32) -> Result<Option<&Arc<Database>>, StoreError> {
-        let Some(slot) = self.slot(number) else {
+        let Some(entry) = self.entry(number) else {
             return Ok(None);
         };
-        if let Some(database) = slot.get() {
+        if let Some(database) = entry.get() {
             return Ok(Some(database));
         }
         let writer = self.opening.lock();
-        if slot.get().is_none() {
+        if entry.get().is_none() {
             let (database, _) = self.open_one(number)?;
             database.reside(self.residence(number));
             if let Some(origin) = *writer {
@@ -197,16 +197,16 @@ impl Store {
             if let Some(listener) = listener.as_ref().filter(|_| number != SYSTEM) {
                 drop(database.cells.listener.set(Arc::clone(listener)));
             }
-            drop(slot.set(database));
+            drop(entry.set(database));
         }
-        Ok(slot.get())
+        Ok(entry.get())
     }
 
     /// Reports the changes of all selectable databases from now on. Only the first listener is used.
     pub fn listen(&self, listener: Arc<dyn Listener>) {
         let mut current = self.listener.lock();
         let listener = current.get_or_insert(listener);
-        for database in self.slots.iter().filter_map(OnceLock::get) {
+        for database in self.databases.iter().filter_map(OnceLock::get) {
             drop(database.cells.listener.set(Arc::clone(listener)));
         }
     }
@@ -223,7 +223,7 @@ impl Store {
 
     /// Iterates over the open databases, including absent ones.
     fn all(&self) -> impl Iterator<Item = &Arc<Database>> {
-        self.slots
+        self.databases
             .iter()
             .chain([&self.system])
             .filter_map(OnceLock::get)
@@ -236,7 +236,7 @@ impl Store {
 
     /// Iterates over the open databases that clients can select, in order.
     pub fn selectable(&self) -> impl Iterator<Item = &Arc<Database>> {
-        let open = self.slots.iter().filter_map(OnceLock::get);
+        let open = self.databases.iter().filter_map(OnceLock::get);
         open.filter(|it| it.tenancy() != Tenancy::Absent)
     }
 

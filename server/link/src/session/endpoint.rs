@@ -16,10 +16,10 @@ pub struct Endpoint {
     /// Reservations of log for receivers.
     pub reservations: ReservationTable,
     /// Limit of full resyncs that are served at the same time.
-    pub full_resyncs: Slots,
+    pub full_resyncs: Permits,
     /// Lets one voter at a time receive a partition that is arriving. Its other records wait behind that data, so the
     /// remaining voters have to commit them.
-    pub(crate) voter_turn: Slots,
+    pub(crate) voter_turn: Permits,
     /// Number of resyncs served since the process started.
     pub served: Served,
     /// State of quorum mode.
@@ -47,8 +47,8 @@ impl Endpoint {
         Self {
             run: AtomicU64::new(run),
             reservations,
-            full_resyncs: Slots::new(full_resyncs_max),
-            voter_turn: Slots::new(1),
+            full_resyncs: Permits::new(full_resyncs_max),
+            voter_turn: Permits::new(1),
             served: Served::default(),
             quorum: Arc::default(),
             views: Mutex::default(),
@@ -91,36 +91,36 @@ pub(crate) fn count(counter: &AtomicU64) {
     counter.fetch_add(1, Ordering::Relaxed);
 }
 
-/// A semaphore with a fixed number of slots.
+/// A semaphore with a fixed number of permits.
 #[derive(Debug, Clone)]
-pub struct Slots(Arc<AtomicUsize>);
+pub struct Permits(Arc<AtomicUsize>);
 
-/// A slot of [`Slots`], released when dropped.
+/// A permit of [`Permits`], released when dropped.
 #[derive(Debug)]
-pub struct Slot(Arc<AtomicUsize>);
+pub struct Permit(Arc<AtomicUsize>);
 
-impl Slots {
-    /// Creates `count` slots, but at least one.
+impl Permits {
+    /// Creates `count` permits, but at least one.
     pub fn new(count: usize) -> Self {
         Self(Arc::new(AtomicUsize::new(count.max(1))))
     }
 
-    /// Whether a slot is free.
+    /// Whether a permit is free.
     pub fn is_free(&self) -> bool {
         self.0.load(Ordering::Acquire) > 0
     }
 
-    /// Takes a slot if one is free.
-    pub fn take(&self) -> Option<Slot> {
+    /// Takes a permit if one is free.
+    pub fn take(&self) -> Option<Permit> {
         let take = |free: usize| free.checked_sub(1);
         let taken = self
             .0
             .fetch_update(Ordering::AcqRel, Ordering::Acquire, take);
-        taken.ok().map(|_| Slot(Arc::clone(&self.0)))
+        taken.ok().map(|_| Permit(Arc::clone(&self.0)))
     }
 }
 
-impl Drop for Slot {
+impl Drop for Permit {
     fn drop(&mut self) {
         self.0.fetch_add(1, Ordering::AcqRel);
     }
@@ -144,12 +144,12 @@ mod tests {
     }
 
     #[test]
-    fn dropping_a_slot_releases_it() {
-        let slots = Slots::new(2);
-        let (first, second) = (slots.take(), slots.take());
+    fn dropping_a_permit_releases_it() {
+        let permits = Permits::new(2);
+        let (first, second) = (permits.take(), permits.take());
         assert!(first.is_some() && second.is_some());
-        assert!(!slots.is_free() && slots.take().is_none());
+        assert!(!permits.is_free() && permits.take().is_none());
         drop(first);
-        assert!(slots.is_free() && slots.take().is_some());
+        assert!(permits.is_free() && permits.take().is_some());
     }
 }

@@ -74,12 +74,12 @@ pub enum Entrance {
     Unix,
 }
 
-/// Identifies a blocked connection by slot and id, so that a late reply cannot reach another
+/// Identifies a blocked connection by index and id, so that a late reply cannot reach another
 /// client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket {
     /// Index in the worker's table.
-    pub slot: usize,
+    pub index: usize,
     pub client: u64,
 }
 

@@ -14,7 +14,7 @@ use tandem_proto::reply::Reply;
 use tandem_proto::shards::slot_of;
 use tandem_store::StoreError;
 
-/// Whether a command may run in a reserved administrator slot: administrative commands, and those that client libraries
+/// Whether a command may run in a reserved place: administrative commands, and those that client libraries
 /// send on connecting.
 pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &CommandSpec) -> bool {
     use CommandId as Id;

@@ -26,7 +26,7 @@ pub(super) fn admit(
         side,
     }: ListenerKind,
     (inbox, registry): (&Arc<Inbox>, &Registry),
-    slot: usize,
+    index: usize,
 ) -> Option<Connection> {
     socket.set_nonblocking(true).ok()?;
     let (peer, local) = if entrance == Entrance::Unix {
@@ -53,7 +53,7 @@ pub(super) fn admit(
         local,
         descriptor: socket.as_raw_fd(),
     };
-    let Some(mut session) = Session::admit(server, address, inbox, slot) else {
+    let Some(mut session) = Session::admit(server, address, inbox, index) else {
         if !is_encrypted {
             refuse_full(socket);
         }
@@ -63,7 +63,7 @@ pub(super) fn admit(
     session.side = side;
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
-    let registered = registry.register(&mut socket, Token(slot), interest);
+    let registered = registry.register(&mut socket, Token(index), interest);
     let Ok(socket) = registered.and_then(|()| ClientSocket::new(socket, tls)) else {
         session.leave(server);
         return None;

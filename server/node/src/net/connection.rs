@@ -3,7 +3,7 @@
 use super::socket::ClientSocket;
 use super::withheld::Withheld;
 use crate::commands::{Successor, Wait};
-use crate::state::clients::SlotKind;
+use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
 use crate::state::turn::Turn;
@@ -20,7 +20,7 @@ const MOVED_BYTES_MAX: usize = 8 << 10;
 /// Size of unsent replies above which no further commands are run.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
-/// Idle time after which a client in a reserved administrator slot is disconnected.
+/// Idle time after which a client in a reserved place is disconnected.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle time after which a connection that should leave is closed.
 const LEAVING_IDLE: Duration = Duration::from_millis(100);
@@ -262,7 +262,7 @@ impl Connection {
             && session.outlet.is_none()
             && ((!timeout.is_zero() && idle > timeout)
                 || (self.leaving && session.transaction.is_none() && idle > LEAVING_IDLE)
-                || (session.slot_kind == SlotKind::Administrator && idle > ADMIN_TIMEOUT))
+                || (session.access == Access::Administrator && idle > ADMIN_TIMEOUT))
     }
 
     /// Whether the client is blocked by a command that this instance can no longer serve.

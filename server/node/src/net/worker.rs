@@ -128,8 +128,8 @@ impl Worker {
                     stop = self.drain_inbox();
                     continue;
                 }
-                let slot = event.token().0;
-                if let Some(connection) = self.connections.get_mut(slot) {
+                let index = event.token().0;
+                if let Some(connection) = self.connections.get_mut(index) {
                     if event.is_read_closed() || event.is_write_closed() {
                         connection.set_closed(self.turn.clock);
                     } else if event.is_readable() {
@@ -139,15 +139,15 @@ impl Worker {
                         && connection.is_abandoned(&self.server, Duration::ZERO)
                     {
                         // Closes connections whose client does not read replies any more.
-                        self.close(slot);
+                        self.close(index);
                     } else {
-                        self.serve(slot);
+                        self.serve(index);
                     }
                 }
             }
             self.end_waits();
-            for slot in std::mem::take(&mut self.again) {
-                self.serve(slot);
+            for index in std::mem::take(&mut self.again) {
+                self.serve(index);
             }
             self.end_turn();
             if self.housekept.elapsed() >= HOUSEKEEPING {
@@ -164,7 +164,7 @@ impl Worker {
     }
 
     fn unblock(&mut self, ticket: Ticket, reply: &[u8], writes: Vec<Write>) {
-        let connection = self.connections.get(ticket.slot);
+        let connection = self.connections.get(ticket.index);
         let connection = connection.filter(|one| one.session.id == ticket.client);
         let blocked_command = connection.and_then(|one| Some(one.wait.as_ref()?.command));
         if reply.first() == Some(&b'-') {
@@ -176,7 +176,7 @@ impl Worker {
         if self.resume(ticket).is_none() {
             return;
         }
-        let connection = &mut self.connections[ticket.slot];
+        let connection = &mut self.connections[ticket.index];
         // A client that pops a job must first learn what changed before the push. The reply of a
         // write is never cached, so invalidations may overtake it.
         if blocked_command.is_some() && !writes.is_empty() {
@@ -188,12 +188,12 @@ impl Worker {
         if connection.session.takes_reply() {
             connection.output.extend_from_slice(reply);
         }
-        self.serve(ticket.slot);
+        self.serve(ticket.index);
     }
 
     /// Ends the wait of a connection for another thread, and returns it unless it was closed.
     fn resume(&mut self, ticket: Ticket) -> Option<&mut Connection> {
-        let connection = self.connections.get_mut(ticket.slot)?;
+        let connection = self.connections.get_mut(ticket.index)?;
         if connection.session.id != ticket.client || connection.hold != Hold::AwaitingReply {
             return None;
         }
@@ -201,7 +201,7 @@ impl Worker {
         if let Some(wait) = connection.wait.take() {
             self.forget_wait(ticket, wait);
         }
-        self.connections.get_mut(ticket.slot)
+        self.connections.get_mut(ticket.index)
     }
 
     /// Removes a finished wait from the queues of its keys. The removal is deferred while a script holds the locks.
@@ -226,7 +226,7 @@ impl Worker {
             let Some(request) = self.server.frontend.blocked.take(ticket.client) else {
                 continue;
             };
-            let connection = self.connections.get(ticket.slot);
+            let connection = self.connections.get(ticket.index);
             let deadline = connection.and_then(|one| one.wait.as_ref()?.deadline);
             if deadline.is_some_and(|deadline| deadline <= now) {
                 self.unblock(ticket, &request.nothing(), Vec::new());
@@ -238,7 +238,7 @@ impl Worker {
 
     /// Brings the retry of a blocked command forward, unless the wait with this position has ended.
     fn retry_at(&mut self, ticket: Ticket, position: u64, time: Instant) {
-        let connection = self.connections.get_mut(ticket.slot);
+        let connection = self.connections.get_mut(ticket.index);
         let wait = connection.and_then(|one| one.wait.as_mut());
         let Some(wait) = wait.filter(|wait| wait.position == position) else {
             return;
@@ -262,15 +262,15 @@ impl Worker {
         let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
         for ticket in blocked {
             if self.server.frontend.blocked.take(ticket.client).is_some() {
-                self.connections[ticket.slot].session.shown = None;
+                self.connections[ticket.index].session.shown = None;
                 self.unblock(ticket, ROLE_LOST, Vec::new());
             }
         }
     }
 
     /// Reads and runs the commands of a connection, up to its share of the turn.
-    fn serve(&mut self, slot: usize) {
-        let Some(connection) = self.connections.get_mut(slot) else {
+    fn serve(&mut self, index: usize) {
+        let Some(connection) = self.connections.get_mut(index) else {
             return;
         };
         self.stalls.review(connection);
@@ -280,7 +280,7 @@ impl Worker {
         let bytes_max = self.turn.request_bytes_max;
         if connection.should_read(bytes_max) && connection.read().is_err() {
             connection.return_unused(&mut self.input);
-            self.close(slot);
+            self.close(index);
             return;
         }
         // After the read, so that a request sees all changes that were acknowledged before it, and no TTL begins before
@@ -306,14 +306,14 @@ impl Worker {
         connection.session.buffered = connection.parts().0.len();
         connection.session.show();
         if connection.hold == Hold::Paused {
-            park(&mut self.parked, connection, slot);
+            park(&mut self.parked, connection, index);
         }
         if let Some(end) = connection.wait.as_ref().and_then(Wait::end) {
             self.deadlines.insert((end, connection.session.ticket()));
         }
         if connection.wait.is_some() && connection.may_be_gone(bytes_max) {
             // The reply that the client waits for might never be delivered.
-            self.close(slot);
+            self.close(index);
             return;
         }
         connection.leaving |= connection.session.is_misdirected;
@@ -324,10 +324,10 @@ impl Worker {
             connection.closing = true;
         }
         if connection.should_read(bytes_max) {
-            self.again.push(slot);
+            self.again.push(index);
         }
-        self.sending.push(slot);
-        self.count_buffers(slot);
+        self.sending.push(index);
+        self.count_buffers(index);
     }
 
     /// Writes the log once for all commands, then sends the replies.
@@ -341,8 +341,8 @@ impl Worker {
         commands::flush_stats(&self.server, &mut self.turn);
         self.turn.effects.shrink(EFFECTS_KEPT_BYTES);
         self.unpark();
-        for slot in std::mem::take(&mut self.sending) {
-            self.send(slot);
+        for index in std::mem::take(&mut self.sending) {
+            self.send(index);
         }
         if written > 0 {
             self.server.instance.pressure.wrote(written);
@@ -351,8 +351,8 @@ impl Worker {
 
     /// Checks all waiting connections again.
     fn unpark(&mut self) {
-        for slot in std::mem::take(&mut self.parked) {
-            let Some(connection) = self.connections.get_mut(slot) else {
+        for index in std::mem::take(&mut self.parked) {
+            let Some(connection) = self.connections.get_mut(index) else {
                 continue;
             };
             connection.is_parked = false;
@@ -364,20 +364,20 @@ impl Worker {
                     || self.turn.gate == Gate::Waiting
                     || session.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {
-                    park(&mut self.parked, connection, slot);
+                    park(&mut self.parked, connection, index);
                 } else {
                     connection.hold = Hold::Open;
-                    self.again.push(slot);
+                    self.again.push(index);
                 }
             }
             if connection.is_withheld || connection.withheld.start().is_some() {
-                self.sending.push(slot);
+                self.sending.push(index);
             }
         }
     }
 
-    fn send(&mut self, slot: usize) {
-        let connection = self.connections.get_mut(slot);
+    fn send(&mut self, index: usize) {
+        let connection = self.connections.get_mut(index);
         let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
             return;
         };
@@ -401,13 +401,13 @@ impl Worker {
             connection.give_up_replies(offset, UNCERTAIN);
             connection.unsaved_from = connection.unsaved_from.min(offset);
         } else if connection.withheld.start().is_some() {
-            park(&mut self.parked, connection, slot);
+            park(&mut self.parked, connection, index);
         }
         let (store, durability) = (&self.server.instance.store, self.server.durability());
         match connection.session.writes.progress(store, durability) {
             WriteStatus::Saved => {
                 if std::mem::take(&mut connection.is_withheld) {
-                    self.again.push(slot);
+                    self.again.push(index);
                 }
             }
             WriteStatus::Stuck if connection.session.idle() >= STUCK_TIMEOUT => {
@@ -416,7 +416,7 @@ impl Worker {
             }
             WriteStatus::Pending | WriteStatus::Stuck => {
                 connection.is_withheld = true;
-                park(&mut self.parked, connection, slot);
+                park(&mut self.parked, connection, index);
                 return;
             }
             WriteStatus::Lost => {
@@ -434,26 +434,26 @@ impl Worker {
         self.turn.input_bytes += input;
         self.turn.output_bytes += output;
         match outcome {
-            Ok(true) if connection.closing => self.close(slot),
+            Ok(true) if connection.closing => self.close(index),
             Ok(true) => {
                 let has_work = connection.may_run() && connection.worth_parsing();
-                if (has_work || connection.has_feed()) && !self.again.contains(&slot) {
-                    self.again.push(slot);
+                if (has_work || connection.has_feed()) && !self.again.contains(&index) {
+                    self.again.push(index);
                 }
             }
             Ok(false) => {
                 if connection.is_over(&self.turn, self.turn.clock) {
                     connection.log_output_overflow();
-                    self.close(slot);
+                    self.close(index);
                 }
             }
-            Err(_) => self.close(slot),
+            Err(_) => self.close(index),
         }
-        self.count_buffers(slot);
+        self.count_buffers(index);
     }
 
-    fn close(&mut self, slot: usize) {
-        if let Some(mut connection) = self.connections.try_remove(slot) {
+    fn close(&mut self, index: usize) {
+        if let Some(mut connection) = self.connections.try_remove(index) {
             if connection.successor.is_none() {
                 connection.socket.end();
             }
@@ -483,7 +483,7 @@ impl Worker {
         let timeout = self.server.idle_timeout();
         let now = self.turn.clock;
         let mut ended = Vec::new();
-        for (slot, connection) in &mut self.connections {
+        for (index, connection) in &mut self.connections {
             let is_idle = connection.has_timed_out(timeout);
             // A client that does not read causes no events.
             let is_over = connection.is_over(&self.turn, now);
@@ -491,11 +491,11 @@ impl Worker {
                 connection.log_output_overflow();
             }
             if is_idle || is_over || connection.is_abandoned(&self.server, CLOSED_TIMEOUT) {
-                ended.push(slot);
+                ended.push(index);
             }
         }
-        for slot in ended {
-            self.close(slot);
+        for index in ended {
+            self.close(index);
         }
     }
 }
@@ -513,8 +513,8 @@ fn end_wait(server: &Server, wait: &Wait) {
 }
 
 /// Adds a connection to those that are checked at the end of each turn.
-fn park(parked: &mut Vec<usize>, connection: &mut Connection, slot: usize) {
+fn park(parked: &mut Vec<usize>, connection: &mut Connection, index: usize) {
     if !std::mem::replace(&mut connection.is_parked, true) {
-        parked.push(slot);
+        parked.push(index);
     }
 }

@@ -179,7 +179,10 @@ mod tests {
     fn undelivered_messages_are_bounded() {
         let (_poll, inbox) = crate::base::inbox::poll_with_inbox().expect("an event loop");
         let (pubsub, mut subscriptions) = (PubSub::default(), Subscriptions::default());
-        let ticket = Ticket { slot: 0, client: 1 };
+        let ticket = Ticket {
+            index: 0,
+            client: 1,
+        };
         let topic = (Topic::Channel, &b"c"[..]);
         pubsub.subscribe(&mut subscriptions, topic, (&inbox, ticket));
         let payload = vec![0; 8 << 20];

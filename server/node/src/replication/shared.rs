@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_link::Endpoint;
-use tandem_link::endpoint::Slots;
+use tandem_link::endpoint::Permits;
 use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
@@ -41,7 +41,7 @@ pub(crate) struct Shared {
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
-    pub(crate) unfinished: Slots,
+    pub(crate) unfinished: Permits,
     /// Instances from which a handover is in progress, and whether another one must follow.
     pub(crate) pulling: Mutex<Vec<(Target, bool)>>,
     /// Published messages that have arrived.
@@ -99,7 +99,7 @@ impl Shared {
             tunnels: Mutex::default(),
             dials: Mutex::default(),
             runs: Mutex::default(),
-            unfinished: Slots::new(1),
+            unfinished: Permits::new(1),
             pulling: Mutex::default(),
             seen_messages: Mutex::new(SeenMessages::new(random_u64())),
             duplicates: AtomicU64::new(0),

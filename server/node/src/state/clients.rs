@@ -1,8 +1,8 @@
 //! The table of connected clients, for `CLIENT LIST`, `CLIENT KILL` and `INFO`.
 //!
-//! A few slots beyond `maxclients` are reserved for administrators. An operator that restarts must be able to reach a
-//! full server, or it would replace a healthy one. A reserved slot serves no data commands, so other clients gain
-//! nothing from it, and its idle occupant is disconnected when the slot is needed.
+//! A few places beyond `maxclients` are reserved for administrators. An operator that restarts must be able to reach a
+//! full server, or it would replace a healthy one. A reserved place serves no data commands, so other clients gain
+//! nothing from it, and its idle occupant is disconnected when the place is needed.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::notify::tracking::{Mailbox, Mode, Tracking};
@@ -18,8 +18,8 @@ use tandem_proto::command::Named;
 
 mod buffers;
 
-/// Number of slots beyond `maxclients` that are reserved for administrators.
-pub const ADMIN_SLOTS: usize = 16;
+/// Number of places beyond `maxclients` that are reserved for administrators.
+pub const ADMINISTRATORS_MAX: usize = 16;
 /// Idle time after which an administrator can be disconnected for another one.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -190,28 +190,28 @@ impl Client {
     }
 }
 
-/// The kind of slot that a client occupies, which determines the commands that it may run.
+/// The commands that a client may run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SlotKind {
+pub enum Access {
     /// All commands.
     Ordinary,
-    /// Only administrative commands, because all ordinary slots are taken.
+    /// Only administrative commands, because all ordinary places are taken.
     Administrator,
 }
 
 #[derive(Debug, Default)]
 struct Table {
     clients: BTreeMap<u64, Client>,
-    /// Clients in reserved slots: whether the client has run an administrative command, and the time of the last one or
+    /// Clients in reserved places: whether each has run an administrative command, and the time of the last one or
     /// of the connection.
     administrators: BTreeMap<u64, (bool, Instant)>,
 }
 
 impl Table {
-    /// Frees a reserved slot if all are taken. Clients that never ran an administrative command are disconnected first,
+    /// Frees a reserved place if all are taken. Clients that never ran an administrative command are disconnected first,
     /// then the one that has been idle longest.
     fn make_room(&mut self) -> bool {
-        if self.administrators.len() < ADMIN_SLOTS {
+        if self.administrators.len() < ADMINISTRATORS_MAX {
             return true;
         }
         let silent = self.administrators.iter().min_by_key(|(_, seen)| **seen);
@@ -272,20 +272,20 @@ impl Clients {
             .collect()
     }
 
-    /// Registers a connection. Returns its id and kind of slot, or `None` if there are `max` clients and no reserved
-    /// slot can be freed.
+    /// Registers a connection. Returns its id and access, or `None` if there are `max` clients and no reserved
+    /// place can be freed.
     pub fn enter(
         &self,
         address: Address,
         inbox: &Arc<Inbox>,
-        slot: usize,
+        index: usize,
         max: usize,
-    ) -> Option<(u64, Client, SlotKind)> {
+    ) -> Option<(u64, Client, Access)> {
         let mut table = self.table.lock();
-        let slot_kind = if table.clients.len() - table.administrators.len() < max {
-            SlotKind::Ordinary
+        let access = if table.clients.len() - table.administrators.len() < max {
+            Access::Ordinary
         } else if table.make_room() {
-            SlotKind::Administrator
+            Access::Administrator
         } else {
             return None;
         };
@@ -297,16 +297,16 @@ impl Clients {
             library: (Vec::new(), Vec::new()),
             live: Arc::clone(&live),
             inbox: Arc::clone(inbox),
-            mailbox: Mailbox::new(inbox, Ticket { slot, client: id }),
+            mailbox: Mailbox::new(inbox, Ticket { index, client: id }),
             tracking: None,
             user: DEFAULT_USER.to_owned(),
             follows_redirects: false,
         };
-        if slot_kind == SlotKind::Administrator {
+        if access == Access::Administrator {
             table.administrators.insert(id, (false, live.since));
         }
         table.clients.insert(id, client.clone());
-        Some((id, client, slot_kind))
+        Some((id, client, access))
     }
 
     /// Returns an unused client id.
@@ -343,7 +343,7 @@ impl Clients {
         }
     }
 
-    /// Records that a client in a reserved slot has run an administrative command.
+    /// Records that a client in a reserved place has run an administrative command.
     pub fn administers(&self, id: u64) {
         if let Some(seen) = self.table.lock().administrators.get_mut(&id) {
             *seen = (true, Instant::now());

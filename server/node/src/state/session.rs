@@ -1,6 +1,6 @@
 //! Session of a client: identity, selected database, transaction and subscriptions.
 
-use super::clients::{Address, Live, SlotKind};
+use super::clients::{Access, Address, Live};
 use super::rate_limits::Penalty;
 use super::server::Server;
 use crate::auth::account::Account;
@@ -124,9 +124,9 @@ pub struct Session {
     /// Inbox of the worker.
     pub inbox: Arc<Inbox>,
     /// Index of the connection in the worker's table.
-    pub slot: usize,
-    /// The kind of slot, which determines the commands that the client may run.
-    pub slot_kind: SlotKind,
+    pub index: usize,
+    /// The commands that the client may run.
+    pub access: Access,
     pub peer: SocketAddr,
     /// Name set by `CLIENT SETNAME`.
     pub name: Vec<u8>,
@@ -205,18 +205,18 @@ pub struct Session {
 }
 
 impl Session {
-    /// Registers a client, or returns `None` if there are too many. `slot` is its index in the
+    /// Registers a client, or returns `None` if there are too many. `index` is its position in the
     /// worker's table.
     pub fn admit(
         server: &Arc<Server>,
         address: Address,
         inbox: &Arc<Inbox>,
-        slot: usize,
+        index: usize,
     ) -> Option<Self> {
         let entered = server
             .clients
-            .enter(address, inbox, slot, server.clients_max());
-        let Some((id, client, slot_kind)) = entered else {
+            .enter(address, inbox, index, server.clients_max());
+        let Some((id, client, access)) = entered else {
             server.stats.rejected.fetch_add(1, Relaxed);
             return None;
         };
@@ -228,8 +228,8 @@ impl Session {
         Some(Self {
             id,
             inbox: Arc::clone(inbox),
-            slot,
-            slot_kind,
+            index,
+            access,
             peer: address.peer,
             name: Vec::new(),
             database: numbering.stored(0),
@@ -279,7 +279,7 @@ impl Session {
     /// Returns the address for replies from other threads.
     pub fn ticket(&self) -> Ticket {
         Ticket {
-            slot: self.slot,
+            index: self.index,
             client: self.id,
         }
     }

@@ -270,10 +270,10 @@ impl Instance {
             let loaded = ReservationTable::load(saved, &store, &self.name, now);
             loaded.map_err(|error| failed("reservations", &error))?
         };
-        let slots = self.layout.full_resyncs_max;
+        let permits = self.layout.full_resyncs_max;
         let run = random.bits();
         self.endpoint =
-            Arc::new(Endpoint::new(run, reservations, slots).with_quorum(quorum.into()));
+            Arc::new(Endpoint::new(run, reservations, permits).with_quorum(quorum.into()));
         self.store = Some(Arc::new(store));
         self.has_hidden_damage = false;
         self.started_ms = self.clocks(now_ms).uptime_ms;

@@ -2,14 +2,14 @@
 //!
 //! ```text
 //! Stream        log ─ filter by view ─▶ Records
-//! full resync   Waiting ─ a slot is free ─▶ Scan ─ all sent ─▶ Log (unfiltered) ─ switched ─▶ Stream
+//! full resync   Waiting ─ has its permit ─▶ Scan ─ all sent ─▶ Log (unfiltered) ─ switched ─▶ Stream
 //! ```
 
 use super::receiver::Receiver;
 use super::settings::{BatchSizes, BeginScan, Scan, Scanned};
 use super::survivors::Survivors;
 use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
-use crate::session::endpoint::{Endpoint, Slot, count};
+use crate::session::endpoint::{Endpoint, Permit, count};
 use crate::session::origins::announce_origins;
 use crate::session::view::{SharedView, View};
 use std::sync::Arc;
@@ -60,11 +60,14 @@ impl From<ReadError> for FeedError {
 enum Stage {
     /// Sends the records that the receiver lacks.
     Stream,
-    /// Waits for a slot, because other full resyncs are in progress.
+    /// Waits for a permit, because other full resyncs are in progress.
     Waiting(FullMode),
-    /// Sends all objects. The slot is released at the end of the scan, not of the full resync,
+    /// Sends all objects. The permit is released at the end of the scan, not of the full resync,
     /// because a receiver may need the scans of all databases before it can switch any.
-    Scan { scan: Box<dyn Scan>, _slot: Slot },
+    Scan {
+        scan: Box<dyn Scan>,
+        _permit: Permit,
+    },
     /// Waits until the scanned objects are committed. Has the version vector at the end of the scan.
     Scanned(VersionVector),
     /// Sends all records since the start of the scan.
@@ -111,7 +114,7 @@ pub(super) struct Feed {
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
     /// Held until a voter has switched to its copy of an arriving partition.
-    turn: Option<Slot>,
+    turn: Option<Permit>,
 }
 
 impl Feed {
@@ -227,7 +230,7 @@ impl Feed {
         match &self.stage {
             Stage::Waiting(mode) => {
                 let mode = *mode;
-                let Some(slot) = endpoint.full_resyncs.take() else {
+                let Some(permit) = endpoint.full_resyncs.take() else {
                     return Ok(false);
                 };
                 if self.needs_turn() {
@@ -236,7 +239,7 @@ impl Feed {
                     };
                     self.turn = Some(turn);
                 }
-                self.begin_scan((mode, slot), receiver, begin_scan, out)?;
+                self.begin_scan((mode, permit), receiver, begin_scan, out)?;
                 count(&endpoint.served.full);
             }
             Stage::Scan { .. } => self.scan(receiver, out)?,
@@ -260,7 +263,7 @@ impl Feed {
 
     fn begin_scan(
         &mut self,
-        (mode, slot): (FullMode, Slot),
+        (mode, permit): (FullMode, Permit),
         receiver: &Receiver,
         begin_scan: BeginScan,
         out: &mut Vec<u8>,
@@ -281,7 +284,10 @@ impl Feed {
         }
         .encode(out);
         self.reader = LogReader::open(Arc::clone(&self.database.log), lsn)?;
-        self.stage = Stage::Scan { scan, _slot: slot };
+        self.stage = Stage::Scan {
+            scan,
+            _permit: permit,
+        };
         Ok(())
     }
 

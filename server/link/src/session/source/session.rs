@@ -196,7 +196,7 @@ impl SourceSession {
         })
     }
 
-    /// Whether [`step`](Self::step) has work now. A full resync that waits for a slot can become
+    /// Whether [`step`](Self::step) has work now. A full resync that waits for a permit can become
     /// ready without an event, so the caller should check once a second.
     pub fn is_ready(&self, store: &Store) -> bool {
         self.new_databases(store).next().is_some()

@@ -8,8 +8,8 @@ use crate::base::inbox::Message;
 impl Worker {
     /// Counts the buffers of a connection after they have changed.
     #[inline]
-    pub(super) fn count_buffers(&mut self, slot: usize) {
-        let Some(connection) = self.connections.get(slot) else {
+    pub(super) fn count_buffers(&mut self, index: usize) {
+        let Some(connection) = self.connections.get(index) else {
             return;
         };
         let buffers = &self.server.clients.buffers;

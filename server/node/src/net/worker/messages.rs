@@ -23,17 +23,17 @@ impl Worker {
                 Message::Repeat(ticket, request) => {
                     if let Some(connection) = self.resume(ticket) {
                         connection.prepend(&request);
-                        self.again.push(ticket.slot);
+                        self.again.push(ticket.index);
                     }
                 }
                 Message::RetryAt(ticket, position, time) => self.retry_at(ticket, position, time),
                 Message::Loaded(ticket) => {
-                    let connection = self.connections.get_mut(ticket.slot);
+                    let connection = self.connections.get_mut(ticket.index);
                     if let Some(connection) = connection
                         .filter(|one| one.session.ticket() == ticket && one.hold == Hold::Loading)
                     {
                         connection.hold = Hold::Open;
-                        self.again.push(ticket.slot);
+                        self.again.push(ticket.index);
                     }
                 }
                 Message::Rerouted => self.dismiss_rw_clients(),
@@ -44,16 +44,16 @@ impl Worker {
                 }
                 Message::MonitorLine(ticket, line) => self.show(ticket, &line),
                 Message::Invalidated(ticket) => {
-                    if let Some(connection) = self.connections.get_mut(ticket.slot) {
+                    if let Some(connection) = self.connections.get_mut(ticket.index) {
                         connection.catch_up(&self.server);
-                        self.sending.push(ticket.slot);
+                        self.sending.push(ticket.index);
                     }
                 }
-                Message::Fed(ticket) => self.sending.push(ticket.slot),
+                Message::Fed(ticket) => self.sending.push(ticket.index),
                 Message::Kill(id) => {
                     let found = self.connections.iter().find(|(_, c)| c.session.id == id);
-                    if let Some(slot) = found.map(|(slot, _)| slot) {
-                        self.close(slot);
+                    if let Some(index) = found.map(|(index, _)| index) {
+                        self.close(index);
                     }
                 }
                 Message::Disconnect => {
@@ -76,20 +76,20 @@ impl Worker {
     fn review_users(&mut self) {
         let generation = self.server.frontend.users.generation();
         if std::mem::replace(&mut self.reviewed, generation) != generation {
-            for (slot, connection) in &mut self.connections {
+            for (index, connection) in &mut self.connections {
                 connection.catch_up(&self.server);
-                self.sending.push(slot);
+                self.sending.push(index);
             }
         }
     }
 
     fn admit(&mut self, socket: std::net::TcpStream, listener_kind: ListenerKind) {
         let entry = self.connections.vacant_entry();
-        let slot = entry.key();
+        let index = entry.key();
         let worker = (&self.inbox, self.poll.registry());
-        if let Some(connection) = admit(&self.server, socket, listener_kind, worker, slot) {
+        if let Some(connection) = admit(&self.server, socket, listener_kind, worker, index) {
             entry.insert(connection);
-            self.serve(slot);
+            self.serve(index);
         }
     }
 
@@ -101,7 +101,7 @@ impl Worker {
         }
         let mut blocked = Vec::new();
         let all = self.connections.iter_mut();
-        for (slot, connection) in all.filter(|(_, one)| one.session.is_rw) {
+        for (index, connection) in all.filter(|(_, one)| one.session.is_rw) {
             connection.leaving = true;
             // A blocked client that is not in the table has a reply on its way.
             if connection.wait.is_some()
@@ -112,27 +112,27 @@ impl Worker {
                     .take(connection.session.id)
                     .is_some()
             {
-                blocked.push(slot);
+                blocked.push(index);
             } else {
-                self.again.push(slot);
+                self.again.push(index);
             }
         }
-        for slot in blocked {
-            self.close(slot);
+        for index in blocked {
+            self.close(index);
         }
     }
 
     /// Ends the waits and subscriptions in partitions that have left, and forgets the writes to them.
     fn follow_layout(&mut self) {
         self.repeat_moved_waits();
-        for (slot, connection) in &mut self.connections {
+        for (index, connection) in &mut self.connections {
             let (_, session, output) = connection.parts();
             session.writes.forget(|it| self.server.is_elsewhere(it));
             let before = output.len();
             end_departed_subscriptions(&self.server, session, output);
             if output.len() > before {
                 session.show();
-                self.sending.push(slot);
+                self.sending.push(index);
             }
         }
     }
@@ -162,33 +162,33 @@ impl Worker {
     /// Sends a message to its subscribers.
     fn deliver(&mut self, publication: &Publication, listeners: &[Ticket]) {
         for ticket in listeners {
-            let connection = self.connections.get_mut(ticket.slot);
+            let connection = self.connections.get_mut(ticket.index);
             let Some(connection) = connection.filter(|one| one.session.ticket() == *ticket) else {
                 continue;
             };
             let session = &connection.session;
             if let Some(subscriptions) = &session.subscriptions {
                 if connection.unsent() == 0 {
-                    self.sending.push(ticket.slot);
+                    self.sending.push(ticket.index);
                 }
                 let reply = publication.reply_for(subscriptions, session.protocol);
                 connection.output.extend_from_slice(reply);
                 connection.session.shown.get_or_insert(self.turn.generation);
             }
-            self.count_buffers(ticket.slot);
+            self.count_buffers(ticket.index);
         }
     }
 
     /// Sends a command to a client that has sent `MONITOR`.
     fn show(&mut self, ticket: Ticket, line: &[u8]) {
-        let connection = self.connections.get_mut(ticket.slot);
+        let connection = self.connections.get_mut(ticket.index);
         if let Some(connection) = connection.filter(|one| one.session.ticket() == ticket) {
             if connection.unsent() == 0 {
-                self.sending.push(ticket.slot);
+                self.sending.push(ticket.index);
             }
             connection.session.touch_at(self.turn.clock);
             connection.output.extend_from_slice(line);
         }
-        self.count_buffers(ticket.slot);
+        self.count_buffers(ticket.index);
     }
 }

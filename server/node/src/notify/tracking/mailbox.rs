@@ -151,7 +151,13 @@ mod tests {
     #[test]
     fn too_many_waiting_keys_invalidate_the_whole_cache() {
         let (_poll, inbox) = crate::base::inbox::poll_with_inbox().unwrap();
-        let mailbox = Mailbox::new(&inbox, Ticket { slot: 0, client: 1 });
+        let mailbox = Mailbox::new(
+            &inbox,
+            Ticket {
+                index: 0,
+                client: 1,
+            },
+        );
         for byte in 0..10 {
             mailbox.broadcast(b"", &vec![byte; PENDING_BYTES_MAX / 8]);
         }
