@@ -136,7 +136,7 @@ impl Name {
 
     /// Returns the consumer in a name. `self` is the prefix from [`Name::pending_by_consumer`].
     pub(super) fn consumer_in<'n>(&self, name: &'n [u8]) -> &'n [u8] {
-        &name[self.len() + size_of::<u32>()..name.len() - size_of::<StreamId>()]
+        split_text(&name[self.len()..]).0
     }
 
     pub(super) fn all_written(writer: Writer) -> Self {
@@ -196,10 +196,10 @@ impl Name {
     pub(super) fn receipt_in(name: &[u8]) -> (&[u8], StreamId, &[u8]) {
         if name[0] == Part::ReceiptOf as u8 {
             let (producer, rest) = split_text(&name[1..]);
-            let (id, message) = rest.split_at(size_of::<StreamId>());
+            let (id, message) = split(rest, size_of::<StreamId>());
             (producer, id_in(id), message)
         } else {
-            let (id, rest) = name[1..].split_at(size_of::<StreamId>());
+            let (id, rest) = split(&name[1..], size_of::<StreamId>());
             let (producer, message) = split_text(rest);
             (producer, id_in(id), message)
         }
@@ -261,7 +261,12 @@ impl<'n> Subject<'n> {
 /// Splits a part of a name into the text that it starts with, and the rest.
 fn split_text(bytes: &[u8]) -> (&[u8], &[u8]) {
     let (length, rest) = bytes.split_first_chunk().unwrap_or((&[0; 4], &[]));
-    rest.split_at(u32::from_be_bytes(*length) as usize)
+    split(rest, u32::from_be_bytes(*length) as usize)
+}
+
+/// Splits a part of a name after `length` bytes, or at its end if it is malformed.
+fn split(bytes: &[u8], length: usize) -> (&[u8], &[u8]) {
+    bytes.split_at(length.min(bytes.len()))
 }
 
 /// Whether an element of a stream with this name is an entry.

@@ -215,7 +215,7 @@ impl Stream<'_> {
         while let Some((name, _)) = self.range(indexes.clone()).next() {
             let consumer = start.consumer_in(name);
             consumers.push(consumer);
-            indexes.start = self.prefixed(&Name::all_pending_of(group, consumer)).end;
+            self.skip_prefixed(&mut indexes, &Name::all_pending_of(group, consumer));
         }
         consumers
     }

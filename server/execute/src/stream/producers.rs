@@ -215,7 +215,7 @@ impl Stream<'_> {
         while let Some(receipt) = self.receipts(rest.clone()).next() {
             let start = Name::receipts_of(receipt.producer);
             counts.push(self.between(&start, first, StreamId::MAX).len());
-            rest.start = self.prefixed(&start).end;
+            self.skip_prefixed(&mut rest, &start);
         }
         counts.retain(|count| *count > 0);
         counts

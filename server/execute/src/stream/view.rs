@@ -45,6 +45,15 @@ impl<'d> Stream<'d> {
         self.0.count_before(start)..self.0.count_before(&start.clone().successor())
     }
 
+    /// Advances a range that is not empty past a prefix, and at least by one: a malformed name can lack the prefix
+    /// that was read from it.
+    pub(super) fn skip_prefixed(&self, indexes: &mut Range<usize>, start: &Name) {
+        indexes.start = self
+            .prefixed(start)
+            .end
+            .clamp(indexes.start + 1, indexes.end);
+    }
+
     /// Like [`Self::prefixed`], but stops at the first element for which `holds` is false.
     pub(super) fn prefixed_while(
         &self,

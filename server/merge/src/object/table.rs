@@ -522,7 +522,7 @@ fn name_only(name: &[u8]) -> LeafRow<'_> {
 
 /// Whether one element sorts before another. Only for types that can have invisible elements.
 fn is_before(kind: Kind, one: &LeafRow<'_>, other: &LeafRow<'_>) -> bool {
-    if kind == Kind::String {
+    if matches!(kind, Kind::String | Kind::Stream | Kind::FieldExpiry) {
         return one.name < other.name;
     }
     let target = Target::named(other.name);
