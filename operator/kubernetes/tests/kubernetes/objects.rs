@@ -358,7 +358,7 @@ fn the_optional_names_are_those_of_the_objects_that_a_specification_can_drop() {
     };
     let required = objects(json!({"pdb": {"enabled": false}, "networkPolicy": {"enabled": false}}));
     let mut all = objects(json!({"pdb": {"allowConsolidation": true}}));
-    let backup = json!({"url": "s3://b", "archive": true});
+    let backup = json!({"url": "s3://b", "archive": true, "verify": {"schedule": "0 4 * * 0"}});
     all.extend(objects(
         json!({"replicasPerMaster": 2, "backup": backup, "networkPolicy": {"egress": {}}}),
     ));
