@@ -146,7 +146,7 @@ pub(super) async fn digest(
     Ok(all)
 }
 
-/// What a restore has achieved so far.
+/// The result of a restore so far.
 pub(super) struct Outcome {
     pub(super) if_missing: bool,
     /// Whether the target lacked anything.

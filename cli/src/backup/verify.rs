@@ -40,7 +40,7 @@ const OFFLINE: &str = "or add --offline to verify without the server";
 
 type Digests = BTreeMap<u32, Digest>;
 
-/// What the server says about itself.
+/// The server whose backups are verified.
 struct Source<'e> {
     endpoint: &'e Endpoint,
     data_set: String,

@@ -23,7 +23,7 @@ use crate::watch::world::World;
 /// Result of the latest poll; `None` before the first.
 type LatestPoll = Option<Result<Outcomes, String>>;
 
-/// What the Jobs of a `CronJob` do, and how the status words it.
+/// A kind of scheduled Job, and its names in the status.
 struct Task {
     cron_job: fn(&str) -> String,
     label: &'static str,

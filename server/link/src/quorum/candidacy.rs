@@ -42,7 +42,7 @@ pub enum Event<A> {
     Collected(Vec<(String, u64)>),
 }
 
-/// What the candidate has to do next.
+/// The next step of a promotion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action<A> {
     /// Ask these instances for their ballots, without waiting for the answers.
