@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use anyhow::{Context as _, Result, bail};
+use tandem_execute::write_batch::changed_keys;
 use tandem_operator_core::instance_client::{Endpoint, Failure, Pipeline};
 use tandem_proto::value::{Value, encode_command};
-use tandem_proto::write_batch::changed_keys;
 
 use crate::exchange::{Bytes, REPLY_TIMEOUT, field, info_field, size};
 use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};

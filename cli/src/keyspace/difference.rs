@@ -3,7 +3,7 @@
 use anyhow::{Result, bail};
 
 use super::part::Digest;
-use super::reading::{Kind, Reading, advance, now_ms};
+use super::reading::{Reading, advance, now_ms};
 use super::remote::{Remote, Scan};
 use crate::exchange::{BATCH_KEYS, Bytes, Request};
 
@@ -101,7 +101,7 @@ pub(crate) async fn differences(
 }
 
 struct Summary {
-    kind: Kind,
+    kind: Option<tandem_merge::Kind>,
     digest: u128,
     omitted: Option<u128>,
     /// `i64::MAX` for a key that does not expire.
@@ -112,9 +112,9 @@ impl Summary {
     fn difference(&self, there: &Self, tolerance_ms: i64, now_ms: i64) -> Option<Difference> {
         let is_lasting = |one: &Self| one.expires_at_ms > now_ms + EXPIRY_TOLERANCE_MS;
         match (self.kind, there.kind) {
-            (Kind::Missing, Kind::Missing) => None,
-            (Kind::Missing, _) => is_lasting(there).then_some(Difference::OnlyThere),
-            (_, Kind::Missing) => is_lasting(self).then_some(Difference::OnlyHere),
+            (None, None) => None,
+            (None, _) => is_lasting(there).then_some(Difference::OnlyThere),
+            (_, None) => is_lasting(self).then_some(Difference::OnlyHere),
             _ => {
                 let is_equal = (self.kind, self.digest) == (there.kind, there.digest)
                     && (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms;

@@ -2,6 +2,8 @@
 //! server orders or divides the value.
 
 use sha2::{Digest as _, Sha256};
+use tandem_execute::KeyCommand;
+use tandem_merge::Kind;
 
 use crate::exchange::{Bytes, Request};
 
@@ -13,19 +15,10 @@ pub(crate) enum Part {
     Text(Bytes),
     /// The next items of a list.
     Items(Vec<Bytes>),
-    /// Elements without order, of `width` words each, and the command that adds them.
-    Elements {
-        command: &'static str,
-        width: usize,
-        words: Vec<Bytes>,
-    },
-    /// A command, with the arguments that follow the key.
-    Command {
-        name: &'static str,
-        compared: Vec<Bytes>,
-        /// Further arguments, which equal values need not share, such as idle times.
-        rest: Vec<Bytes>,
-    },
+    /// Elements without order, of `width` words each, in the command that adds them.
+    Elements { command: KeyCommand, width: usize },
+    /// Anything else.
+    Command(KeyCommand),
 }
 
 impl Part {
@@ -33,10 +26,11 @@ impl Part {
         match self {
             Self::Text(bytes) => bytes.len(),
             Self::Items(words)
-            | Self::Elements { words, .. }
-            | Self::Command {
-                compared: words, ..
-            } => words
+            | Self::Elements {
+                command: KeyCommand { content: words, .. },
+                ..
+            }
+            | Self::Command(KeyCommand { content: words, .. }) => words
                 .iter()
                 .map(|word| size_of::<Bytes>() + word.len())
                 .sum(),
@@ -45,30 +39,16 @@ impl Part {
 
     /// Appends the commands that add this part to `key`.
     pub(crate) fn write(&self, key: &[u8], request: &mut Request) {
-        let mut push = |name: &str, first: &[Bytes], rest: &[Bytes]| {
-            let mut words: Vec<_> = name.split(' ').map(str::as_bytes).collect();
-            words.push(key);
-            words.extend(first.iter().chain(rest).map(Vec::as_slice));
-            request.push(&words);
-        };
-        let (command, width, words) = match self {
-            Self::Text(bytes) => return push("APPEND", std::slice::from_ref(bytes), &[]),
-            Self::Command {
-                name,
-                compared,
-                rest,
-            } => return push(name, compared, rest),
-            Self::Items(words) => ("RPUSH", 1, words),
-            Self::Elements {
-                command,
-                width,
-                words,
-            } => (*command, *width, words),
+        let (name, width, words) = match self {
+            Self::Text(bytes) => return request.push(&[b"APPEND", key, bytes]),
+            Self::Command(command) => return request.push(&command.words(key)),
+            Self::Items(words) => (KeyCommand::adding(Kind::List), 1, words),
+            Self::Elements { command, width } => (command.name, *width, &command.content),
         };
         // The size of a part is only estimated, and that of a command is limited.
         let commands = self.size().div_ceil(4 * PART_BYTES).max(1);
         for words in words.chunks((words.len() / width).div_ceil(commands).max(1) * width) {
-            push(command, words, &[]);
+            request.push(&KeyCommand::new(name, words.to_vec()).words(key));
         }
     }
 }
@@ -86,17 +66,13 @@ impl Digest {
         match part {
             Part::Text(bytes) => self.ordered.update(bytes),
             Part::Items(items) => hash_words(&mut self.ordered, items),
-            Part::Elements {
-                command,
-                width,
-                words,
-            } => {
-                for element in words.chunks(*width) {
-                    self.add_element(command, element);
+            Part::Elements { command, width } => {
+                for element in command.content.chunks(*width) {
+                    self.add_element(command.name, element);
                 }
             }
-            Part::Command { compared, .. } if compared.is_empty() => {}
-            Part::Command { name, compared, .. } => self.add_element(name, compared),
+            Part::Command(command) if command.content.is_empty() => {}
+            Part::Command(command) => self.add_element(command.name, &command.content),
         }
     }
 

@@ -4,6 +4,8 @@
 //! A key that changes between its steps may yield a value that it never had. The caller has to read it again.
 
 use anyhow::{Context as _, Result, bail};
+use tandem_execute::KeyCommand;
+use tandem_merge::Kind;
 use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
@@ -39,21 +41,11 @@ enum Step {
     Stream(stream::Step),
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
-    Missing,
-    String,
-    List,
-    Set,
-    Hash,
-    SortedSet,
-    Stream,
-}
-
 /// A key that is being read.
 pub(crate) struct Reading<'k> {
     pub(crate) key: &'k [u8],
-    pub(crate) kind: Kind,
+    /// `None` if the key is missing.
+    pub(crate) kind: Option<Kind>,
     pub(crate) expires_at_ms: Option<i64>,
     /// Parts that the caller has not taken yet.
     pub(crate) parts: Vec<Part>,
@@ -111,7 +103,7 @@ impl<'k> Reading<'k> {
     pub(crate) fn new(key: &'k [u8]) -> Self {
         Self {
             key,
-            kind: Kind::Missing,
+            kind: None,
             expires_at_ms: None,
             parts: Vec::new(),
             failure: None,
@@ -155,8 +147,8 @@ impl<'k> Reading<'k> {
             }
             Step::Elements { cursor } => {
                 let command = match self.kind {
-                    Kind::Hash => b"HSCAN",
-                    Kind::SortedSet => b"ZSCAN",
+                    Some(Kind::Hash) => b"HSCAN",
+                    Some(Kind::Zset) => b"ZSCAN",
                     _ => b"SSCAN",
                 };
                 request.push(&[command, key, cursor, b"COUNT", &text(self.count)]);
@@ -225,16 +217,8 @@ impl<'k> Reading<'k> {
                 for (field, time) in fields.into_iter().zip(list(reply()?)?) {
                     // A field that has expired since it was read, and has -2, gets a time in the past.
                     if let Some(time) = time.as_integer().filter(|time| *time != -1) {
-                        self.parts.push(Part::Command {
-                            name: "HPEXPIREAT",
-                            compared: vec![
-                                time.max(1).to_string().into(),
-                                "FIELDS".into(),
-                                "1".into(),
-                                field,
-                            ],
-                            rest: Vec::new(),
-                        });
+                        let command = KeyCommand::expire_field(&field, time.max(1).cast_unsigned());
+                        self.parts.push(Part::Command(command));
                     }
                 }
             }
@@ -266,7 +250,7 @@ impl<'k> Reading<'k> {
             b"list" => (Kind::List, Step::Items { index: 0 }),
             b"set" => (Kind::Set, elements),
             b"hash" => (Kind::Hash, elements),
-            b"zset" => (Kind::SortedSet, elements),
+            b"zset" => (Kind::Zset, elements),
             b"stream" => (
                 Kind::Stream,
                 Step::Stream(stream::Step::Entries("-".into())),
@@ -276,14 +260,14 @@ impl<'k> Reading<'k> {
         if matches!(step, Step::Bitmap) {
             self.part_bytes = Some(PART_BYTES);
         }
-        self.kind = kind;
+        self.kind = Some(kind);
         self.steps.push(step);
         Ok(())
     }
 
     fn accept_elements(&mut self, reply: Value, count: usize, dialect: Dialect) -> Result<()> {
         let (cursor, mut words) = page(reply)?;
-        let width = if self.kind == Kind::Set { 1 } else { 2 };
+        let width = if self.kind == Some(Kind::Set) { 1 } else { 2 };
         // The cursor of Kvrocks can be the last name of a full page, so the name `0` looks like the end.
         let is_full = words.len() == count * width;
         if dialect.is_kvrocks && cursor == b"0" && is_full && words[words.len() - width] == b"0" {
@@ -292,30 +276,20 @@ impl<'k> Reading<'k> {
         if cursor != b"0" {
             self.steps.push(Step::Elements { cursor });
         }
-        let command = match self.kind {
-            Kind::Hash => {
-                if dialect.has_field_expiry && !words.is_empty() {
-                    self.steps.push(Step::FieldExpiry(
-                        words.iter().step_by(2).cloned().collect(),
-                    ));
-                }
-                "HSET"
+        if self.kind == Some(Kind::Hash) && dialect.has_field_expiry && !words.is_empty() {
+            self.steps.push(Step::FieldExpiry(
+                words.iter().step_by(2).cloned().collect(),
+            ));
+        }
+        if self.kind == Some(Kind::Zset) {
+            for [member, score] in words.as_chunks_mut().0 {
+                // Servers print the same score differently. Adding zero removes the sign of -0.
+                let number = parse_f64(score).context("a score is not a number")? + 0.0;
+                *score = std::mem::replace(member, shortest(number).into());
             }
-            Kind::SortedSet => {
-                for [member, score] in words.as_chunks_mut().0 {
-                    // Servers print the same score differently. Adding zero removes the sign of -0.
-                    let number = parse_f64(score).context("a score is not a number")? + 0.0;
-                    *score = std::mem::replace(member, shortest(number).into());
-                }
-                "ZADD"
-            }
-            _ => "SADD",
-        };
-        self.parts.push(Part::Elements {
-            command,
-            width,
-            words,
-        });
+        }
+        let command = KeyCommand::new(KeyCommand::adding(self.kind.unwrap_or(Kind::Set)), words);
+        self.parts.push(Part::Elements { command, width });
         Ok(())
     }
 }

@@ -1,6 +1,7 @@
 //! The steps that read a stream: its entries, its counters, and the consumers and pending entries of each group.
 
 use anyhow::{Context as _, Result};
+use tandem_execute::KeyCommand;
 use tandem_proto::value::Value;
 
 use super::part::Part;
@@ -72,7 +73,7 @@ impl Step {
                     let [id, fields] = tuple(entry)?;
                     let id = word(id)?;
                     next = successor(&id);
-                    out.add("XADD", [vec![id], words(fields)?].concat(), Vec::new());
+                    out.add(KeyCommand::add_entry(id, words(fields)?));
                 }
                 out.steps.push(
                     next.filter(|_| is_full)
@@ -87,8 +88,10 @@ impl Step {
             }
             Self::Consumers(group) => {
                 for consumer in list(reply()?)? {
-                    let names = vec![group.clone(), required(&consumer, "name")?];
-                    out.add("XGROUP CREATECONSUMER", names, Vec::new());
+                    out.add(KeyCommand::add_consumer(
+                        &group,
+                        &required(&consumer, "name")?,
+                    ));
                 }
             }
             Self::Pending { group, .. } => {
@@ -107,7 +110,7 @@ impl Step {
             }
             Self::Claims { group, rows } => {
                 for (row, entry) in rows.into_iter().zip(replies) {
-                    let part = claim(group.clone(), row);
+                    let part = claim(&group, row);
                     if list(entry)?.is_empty() {
                         out.omitted.push(part);
                     } else {
@@ -121,27 +124,22 @@ impl Step {
 }
 
 impl Progress {
-    fn add(&mut self, name: &'static str, compared: Vec<Bytes>, rest: Vec<Bytes>) {
-        self.parts.push(Part::Command {
-            name,
-            compared,
-            rest,
-        });
+    fn add(&mut self, command: KeyCommand) {
+        self.parts.push(Part::Command(command));
     }
 
     fn counters(&mut self, info: &Value) -> Result<()> {
         if required(info, "length")? == b"0" {
-            // Only a group can create a stream without giving it an id.
-            self.add(
-                "XGROUP CREATE",
-                Vec::new(),
-                vec!["g".into(), "0".into(), "MKSTREAM".into()],
-            );
-            self.add("XGROUP DESTROY", Vec::new(), vec!["g".into()]);
+            self.parts
+                .extend(KeyCommand::create_stream().map(Part::Command));
         }
-        let mut rest = option(info, "entries-added", "ENTRIESADDED");
-        rest.extend(option(info, "max-deleted-entry-id", "MAXDELETEDID"));
-        self.add("XSETID", vec![required(info, "last-generated-id")?], rest);
+        let [added, removed] =
+            ["entries-added", "max-deleted-entry-id"].map(|it| required(info, it).ok());
+        self.add(KeyCommand::set_ids(
+            required(info, "last-generated-id")?,
+            added,
+            removed,
+        ));
         self.steps.push(Step::Groups);
         Ok(())
     }
@@ -149,16 +147,11 @@ impl Progress {
     fn group(&mut self, info: &Value, dialect: Dialect) -> Result<()> {
         let group = required(info, "name")?;
         // Kvrocks 2.14 reports 0 entries read for a group that has read some.
-        let rest = if dialect.is_kvrocks {
-            Vec::new()
-        } else {
-            option(info, "entries-read", "ENTRIESREAD")
-        };
-        self.add(
-            "XGROUP CREATE",
-            vec![group.clone(), required(info, "last-delivered-id")?],
-            rest,
-        );
+        let read = required(info, "entries-read")
+            .ok()
+            .filter(|_| !dialect.is_kvrocks);
+        let last = required(info, "last-delivered-id")?;
+        self.add(KeyCommand::set_group(true, &group, last, read));
         self.steps.push(Step::Consumers(group.clone()));
         self.steps.push(Step::Pending {
             group,
@@ -169,38 +162,13 @@ impl Progress {
 }
 
 /// Returns the part that makes an entry pending.
-fn claim(group: Bytes, [id, consumer, idle, deliveries]: PendingRow) -> Part {
+fn claim(group: &[u8], [id, consumer, idle, deliveries]: PendingRow) -> Part {
     // `XNACK` leaves an entry pending without a consumer.
-    if consumer.is_empty() && idle == b"-1" {
-        let words = vec![
-            group,
-            "FAIL".into(),
-            "IDS".into(),
-            "1".into(),
-            id,
-            "RETRYCOUNT".into(),
-            deliveries,
-        ];
-        Part::Command {
-            name: "XNACK",
-            compared: words,
-            rest: vec!["FORCE".into()],
-        }
+    Part::Command(if consumer.is_empty() && idle == b"-1" {
+        KeyCommand::release(group, id, deliveries)
     } else {
-        let words = vec![
-            group,
-            consumer,
-            "0".into(),
-            id,
-            "RETRYCOUNT".into(),
-            deliveries,
-        ];
-        Part::Command {
-            name: "XCLAIM",
-            compared: words,
-            rest: vec!["IDLE".into(), idle, "FORCE".into(), "JUSTID".into()],
-        }
-    }
+        KeyCommand::claim(group, &consumer, id, deliveries, "IDLE", idle)
+    })
 }
 
 fn required(info: &Value, name: &str) -> Result<Bytes> {
@@ -209,11 +177,6 @@ fn required(info: &Value, name: &str) -> Result<Bytes> {
             .with_context(|| format!("XINFO has no `{name}`"))?
             .clone(),
     )
-}
-
-/// Returns an option with the value of a field, or nothing if the server does not report it.
-fn option(info: &Value, name: &str, option: &str) -> Vec<Bytes> {
-    required(info, name).map_or(Vec::new(), |value| vec![option.into(), value])
 }
 
 /// Returns the id after `id`, because not every server has exclusive ranges.

@@ -5,9 +5,9 @@
 
 use crate::env::Env;
 use crate::single_key::SingleKey;
-use crate::{hash, keys, list, set, stream, string, zset};
+use crate::types;
 use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
-use tandem_proto::{CommandId, CommandSpec, Group, Reply};
+use tandem_proto::{CommandSpec, Reply};
 
 /// Tries to run a command on one key. Returns false, without any output, if the command needs a draft. `object` is the
 /// object at the key, and `own` is the origin of this instance once it has written. The effects are appended to `out`.
@@ -37,27 +37,7 @@ pub fn fast(
         present: env.present(),
         is_shared: env.is_shared(),
     };
-    let done = match spec.group {
-        Group::String => string::fast::run(&target, spec.id, args, out, reply),
-        Group::Hash => hash::fast::run(&target, spec.id, args, out, reply),
-        Group::List => list::fast::run(&target, spec.id, args, out, reply),
-        Group::Set => set::fast::run(&target, spec.id, args, env, out, reply),
-        Group::Zset => zset::fast::run(&target, spec.id, args, out, reply),
-        Group::Stream if spec.id == CommandId::XAdd => {
-            stream::xadd_fast(&target, args, env, out, reply)
-        }
-        Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),
-        Group::Bitmap
-        | Group::Geo
-        | Group::HyperLogLog
-        | Group::Stream
-        | Group::Transactions
-        | Group::PubSub
-        | Group::Connection
-        | Group::Server
-        | Group::Scripting => None,
-    };
-    done.is_some()
+    types::run_fast(&target, spec, args, env, out, reply).is_some()
 }
 
 #[cfg(test)]

@@ -8,17 +8,14 @@
 //!                         string hash set ... keys                    several over one draft
 //! ```
 //! Each data type has a folder, in which `commands.rs` is the dispatch table and `fast.rs` has the commands that need
-//! no draft. The server itself handles transactions, connections and commands on whole databases, such as SCAN and
+//! no draft; `types.rs` lists them. The server itself handles transactions, connections and commands on whole databases, such as SCAN and
 //! FLUSHDB. Time and randomness come in through [`Env`].
 
 mod argument;
 mod bitmap;
 mod collection;
-mod command_buffer;
-mod dump;
 mod env;
 mod expiry;
-mod export;
 mod fast;
 mod geo;
 mod hash;
@@ -27,7 +24,7 @@ mod keys;
 mod list;
 mod multi_pop;
 mod random;
-mod rdb;
+mod redis;
 mod refusal;
 mod scan;
 mod set;
@@ -37,27 +34,31 @@ mod string;
 #[doc(hidden)]
 pub mod testing;
 mod time_limit;
+mod types;
 mod zset;
 
-pub use command_buffer::Commands;
-pub use dump::file::{RdbFile, RdbItem, RdbKey};
-pub use dump::libraries::{dump_libraries, read_libraries};
-pub use dump::piece::Piece;
 pub use env::{Env, Style};
 pub use expiry::fields::count_named_fields;
-pub use export::changes::{describe_change, describe_libraries};
-pub use export::file::{Dialect, RdbWriter};
-pub use export::key::KeyState;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
-pub use rdb::reader::RdbError;
+pub use redis::dump::file::{RdbFile, RdbItem, RdbKey};
+pub use redis::dump::libraries::{dump_libraries, read_libraries};
+pub use redis::dump::piece::Piece;
+pub use redis::export::buffer::Commands;
+pub use redis::export::changes::{describe_change, describe_libraries};
+pub use redis::export::commands::{KeyCommand, PieceWriter};
+pub use redis::export::file::RdbWriter;
+pub use redis::export::key::KeyState;
+pub use redis::rdb::reader::RdbError;
+pub use redis::rdb::value::Dialect;
+pub use redis::{aof, write_batch};
 pub use stream::{
-    StreamId, StreamPiece, has_consumer, is_entry, replay_on_stream, stream_additions,
-    stream_length, with_time_limit,
+    StreamId, StreamPiece, has_consumer, replay_on_stream, stream_additions, stream_length,
 };
 pub use string::set::{has_expiry_time, remove_conditions};
-pub use time_limit::{may_wait, time_limit, time_to_retry, waiting_args};
+pub use time_limit::{may_wait, time_limit, time_to_retry, waiting_args, with_time_limit};
+pub use types::{Change, event_of, kind_of};
 
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, CommandSpec, Group, Reply, command};
@@ -80,19 +81,7 @@ pub fn execute(
     if is_data_command(spec.id) && command::refuse_subcommand(spec, args, reply) {
         return;
     }
-    let done = match spec.group {
-        Group::String => string::commands::run(spec.id, args, draft, env, reply),
-        Group::Bitmap => bitmap::commands::run(spec.id, args, draft, env, reply),
-        Group::Hash => hash::commands::run(spec.id, args, draft, env, reply),
-        Group::List => list::commands::run(spec.id, args, draft, env, reply),
-        Group::Set => set::commands::run(spec.id, args, draft, env, reply),
-        Group::Zset => zset::commands::run(spec.id, args, draft, env, reply),
-        Group::Geo => geo::commands::run(spec.id, args, draft, env, reply),
-        Group::HyperLogLog => hyperloglog::commands::run(spec.id, args, draft, reply),
-        Group::Stream => stream::commands::run(spec.id, args, draft, env, reply),
-        Group::Generic | Group::Server => keys::commands::run(spec.id, args, draft, env, reply),
-        Group::Transactions | Group::Scripting | Group::PubSub | Group::Connection => None,
-    };
+    let done = types::run(spec, args, draft, env, reply);
     match done {
         Some(Ok(())) => {}
         Some(Err(refusal)) => reply.error_display(refusal),

@@ -43,13 +43,12 @@ pub(crate) use add::xadd_fast;
 pub use commands::replay_on_stream;
 pub use consumer::has_consumer;
 pub use id::StreamId;
-pub use layout::is_entry;
+pub(crate) use layout::is_entry;
 pub use piece::StreamPiece;
 pub(crate) use producers::Limit;
 pub use range::{stream_additions, stream_length};
 pub(crate) use read::time_to_claim;
-pub use request::with_time_limit;
-pub(crate) use request::{blocks, time_limit, with_last_ids};
+pub(crate) use request::{blocks, time_limit, with_last_ids, with_time_limit};
 
 /// The encoding that Redis would use.
 pub(crate) const ENCODING: &str = "stream";

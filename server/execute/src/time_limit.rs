@@ -30,6 +30,22 @@ pub fn time_limit(spec: &CommandSpec, args: &[&[u8]]) -> Option<Duration> {
     parse(text?).ok()?
 }
 
+/// Returns the arguments of a blocking command with another timeout.
+pub fn with_time_limit(
+    spec: &CommandSpec,
+    args: &[Vec<u8>],
+    limit: Option<Duration>,
+) -> Vec<Vec<u8>> {
+    let at = match spec.id {
+        CommandId::XRead | CommandId::XReadGroup => return stream::with_time_limit(args, limit),
+        CommandId::BZMPop | CommandId::BLMPop => 1,
+        _ => args.len() - 1,
+    };
+    let (mut args, ms) = (args.to_vec(), limit.map_or(0, |it| it.as_millis() + 1));
+    args[at] = format!("{}.{:03}", ms / 1000, ms % 1000).into_bytes();
+    args
+}
+
 /// Whether a blocking command waits if there is no data. XREAD and XREADGROUP do so only with BLOCK.
 pub fn may_wait(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     !matches!(spec.id, CommandId::XRead | CommandId::XReadGroup) || stream::blocks(args)

@@ -10,8 +10,9 @@
 mod names;
 mod watermark;
 
+pub use crate::kind::Kind;
 pub(crate) use names::ROSTER;
-pub use names::{CellId, Kind, Number};
+pub use names::{CellId, Number};
 pub use watermark::{Watermark, Watermarks};
 
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};

@@ -23,6 +23,7 @@ pub mod draft;
 pub mod effect;
 pub mod history;
 pub mod hyperloglog;
+mod kind;
 pub mod object;
 pub mod origin;
 pub mod patch;

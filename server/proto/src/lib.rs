@@ -8,7 +8,6 @@
 
 mod address;
 pub mod admin;
-pub mod aof;
 pub mod command;
 pub mod error;
 pub mod glob;
@@ -20,7 +19,6 @@ pub mod shards;
 pub mod status;
 pub mod value;
 pub mod words;
-pub mod write_batch;
 
 pub use address::{Address, Contact, Contacts, Side, is_host, parse_host};
 pub use command::{CommandId, CommandSpec, Flags, Group};

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use tandem_merge::{CellId, Effect, Kind};
+use tandem_merge::{CellId, Effect};
 
 /// Returns a number above all earlier ones. It orders waiting clients, and ready keys across stripes.
 pub(crate) fn next_number() -> u64 {
@@ -33,10 +33,7 @@ pub(crate) fn may_end_wait(effect: &Effect<'_>) -> bool {
         | Effect::Remove { .. }
         | Effect::Cut { .. } => return false,
     };
-    match kind {
-        Kind::List | Kind::Zset | Kind::Stream => true,
-        Kind::String | Kind::Hash | Kind::Set | Kind::FieldExpiry => false,
-    }
+    kind.is_awaited()
 }
 
 /// Entries of the table of watches that stay allocated.

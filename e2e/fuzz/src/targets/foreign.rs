@@ -1,8 +1,8 @@
 //! The logs of other servers: append-only files, and the write batches of Kvrocks.
 
-use tandem_proto::aof::{Commands, Logged};
+use tandem_execute::aof::{Commands, Logged};
+use tandem_execute::write_batch::changed_keys;
 use tandem_proto::value::encode_command;
-use tandem_proto::write_batch::changed_keys;
 
 /// Commands must lie in order inside the file, and survive a round trip.
 pub(super) fn check_aof(input: &[u8]) -> bool {

@@ -3,8 +3,8 @@
 
 use crate::argument::{integer, is};
 use crate::refusal::{Done, Refusal};
-use crate::{hash, list, set, stream, string, zset};
-use tandem_merge::{Draft, Kind};
+use crate::types::encoding;
+use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply, command};
 
 /// `OBJECT ENCODING | REFCOUNT | IDLETIME | FREQ key`, `OBJECT HELP`
@@ -18,7 +18,7 @@ pub(crate) fn object(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
         return Ok(());
     };
     match subcommand.to_ascii_lowercase().as_slice() {
-        b"encoding" => reply.bulk(encoding(key, kind, draft).as_bytes()),
+        b"encoding" => reply.bulk(encoding(draft, key, kind).as_bytes()),
         b"refcount" => reply.integer(1),
         // The server replaces these two replies if it counts the uses of keys.
         b"idletime" => reply.integer(0),
@@ -45,16 +45,4 @@ pub(crate) fn memory(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -
         None => reply.null(),
     }
     Ok(())
-}
-
-/// Returns the encoding that Redis would use.
-fn encoding(key: &[u8], kind: Kind, draft: &Draft<'_>) -> &'static str {
-    match kind {
-        Kind::String => string::encoding(draft, key),
-        Kind::Hash | Kind::FieldExpiry => hash::encoding(draft, key),
-        Kind::Set => set::encoding(draft, key),
-        Kind::Zset => zset::encoding(draft, key),
-        Kind::List => list::encoding(draft, key),
-        Kind::Stream => stream::ENCODING,
-    }
 }

@@ -6,7 +6,8 @@ use super::id::StreamId;
 use super::layout::{Name, Subject, id_in};
 use super::state::State;
 use super::view::Stream;
-use crate::command_buffer::{Commands, word};
+use crate::redis::export::buffer::{Commands, word};
+use crate::redis::export::commands::KeyCommand;
 use std::collections::BTreeSet;
 use tandem_merge::Draft;
 
@@ -14,7 +15,7 @@ const ALL_IDS: (StreamId, StreamId) = (StreamId::MIN, StreamId::MAX);
 
 /// Appends the commands that create a stream. Returns false, and appends nothing, if it has groups or no entries.
 pub(crate) fn create(draft: &Draft<'_>, key: &[u8], out: &mut Commands) -> bool {
-    let stream = Stream(draft.by_name(key));
+    let stream = Stream::of(draft, key);
     if stream.groups().len() > 0 || stream.ends().is_none() {
         return false;
     }
@@ -36,7 +37,7 @@ pub(crate) fn describe(
     touched: &BTreeSet<&[u8]>,
     out: &mut Commands,
 ) -> bool {
-    let (old, new) = (Stream(before.by_name(key)), Stream(after.by_name(key)));
+    let (old, new) = (Stream::of(before, key), Stream::of(after, key));
     let difference = Difference {
         key,
         was: State::read(&old, 0),
@@ -54,18 +55,15 @@ pub(crate) fn describe(
 }
 
 fn add_entry(key: &[u8], id: StreamId, entry: &Entry<'_>, out: &mut Commands) {
-    let id = word(id);
-    let mut args = vec![&b"XADD"[..], key, &id];
-    args.extend(entry.texts());
-    out.push(&args);
+    let texts = entry.texts().map(<[u8]>::to_vec);
+    out.push(&KeyCommand::add_entry(word(id), texts).words(key));
 }
 
 /// Sets the last id, the last deleted id and the number of additions, unless the follower has `predicted` them.
 fn set_ids(key: &[u8], state: &State, predicted: (StreamId, StreamId, u64), out: &mut Commands) {
     if (state.last, state.removed, state.added) != predicted {
         let (last, added, removed) = (word(state.last), word(state.added), word(state.removed));
-        let options = [&b"ENTRIESADDED"[..], &added, b"MAXDELETEDID", &removed];
-        out.push(&[&[b"XSETID", key, &last][..], &options].concat());
+        out.push(&KeyCommand::set_ids(last, Some(added), Some(removed)).words(key));
     }
 }
 
@@ -170,21 +168,12 @@ impl Difference<'_> {
             }
             return;
         };
-        let verb: &[u8] = match self.old.group(name) {
-            Some(_) => b"SETID",
-            None => b"CREATE",
-        };
         let (last, read) = position(&self.new, &self.is, &group);
-        let (last, read) = (word(last), read.map_or_else(|| word(-1), word));
-        out.push(&[
-            b"XGROUP",
-            verb,
-            self.key,
-            name,
-            &last,
-            b"ENTRIESREAD",
-            &read,
-        ]);
+        let (is_new, read) = (
+            self.old.group(name).is_none(),
+            read.map_or_else(|| word(-1), word),
+        );
+        out.push(&KeyCommand::set_group(is_new, name, word(last), Some(read)).words(self.key));
     }
 
     fn pending(&self, group: &[u8], id: StreamId, out: &mut Commands) {
@@ -192,15 +181,7 @@ impl Difference<'_> {
             return out.push(&[b"XACK", self.key, group, &word(id)]);
         };
         let (id, time, count) = (word(id), word(pending.delivered_ms), word(pending.count));
-        let claim = [b"XCLAIM", self.key, group, &pending.consumer, b"0", &id];
-        let options = [
-            &b"TIME"[..],
-            &time,
-            b"RETRYCOUNT",
-            &count,
-            b"FORCE",
-            b"JUSTID",
-        ];
-        out.push(&[claim, options].concat());
+        let claim = KeyCommand::claim(group, &pending.consumer, id, count, "TIME", time);
+        out.push(&claim.words(self.key));
     }
 }

@@ -4,19 +4,19 @@ use super::consumer::Consumer;
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::{Name, id_in, is_entry};
 use super::producers::Limit;
 use super::state::State;
 use super::unread::unread;
 use super::view::Stream;
-use crate::rdb::length::{put_length, put_number, put_string};
-use crate::rdb::packed::Listpack;
-use crate::refusal::Refusal;
+use crate::redis::rdb::length::{put_length, put_number, put_string};
+use crate::redis::rdb::packed::Listpack;
+use crate::redis::rdb::value::Output;
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_merge::Draft;
+use tandem_merge::{Draft, Kind};
 
 /// Entries in a node (`stream-node-max-entries`).
-pub(crate) const NODE_ENTRIES: usize = 100;
+const NODE_ENTRIES: usize = 100;
 
 /// The format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,8 +29,8 @@ pub(crate) enum Format {
 
 impl Format {
     /// Returns the oldest format that holds a stream, apart from its statistics.
-    pub(crate) fn of(draft: &Draft<'_>, key: &[u8], now_ms: u64) -> Result<Self, Refusal> {
-        Ok(Stream::open(draft, key)?.format(now_ms))
+    pub(crate) fn of(draft: &Draft<'_>, key: &[u8], now_ms: u64) -> Self {
+        Stream::of(draft, key).format(now_ms)
     }
 }
 
@@ -50,28 +50,37 @@ impl Stream<'_> {
     }
 }
 
-pub(crate) fn dump(draft: &Draft<'_>, key: &[u8], format: Format, now_ms: u64, out: &mut Vec<u8>) {
-    let stream = Stream(draft.by_name(key));
-    let entries: Vec<_> = stream.range(stream.prefixed(&Name::entries())).collect();
-    put_length(entries.len().div_ceil(NODE_ENTRIES), out);
-    for node in entries.chunks(NODE_ENTRIES) {
-        put_node(node, out);
-    }
-    put_state(draft, key, format, out);
+pub(crate) fn write(
+    draft: &Draft<'_>,
+    key: &[u8],
+    format: Format,
+    now_ms: u64,
+    out: &mut impl Output,
+) {
+    let stream = Stream::of(draft, key);
+    let mut left = stream.prefixed(&Name::entries()).len();
+    put_length(left.div_ceil(NODE_ENTRIES), out.buffer());
+    let mut node = Vec::new();
+    draft.for_each_element(key, Kind::Stream, |name, value| {
+        if is_entry(name) {
+            node.push((name.to_vec(), value.to_vec()));
+            left = left.saturating_sub(1);
+            if node.len() == NODE_ENTRIES || left == 0 {
+                put_node(&std::mem::take(&mut node), out.buffer());
+                out.relieve();
+            }
+        }
+    });
+    put_state(&stream, format, out.buffer());
     if format == Format::Extended {
-        put_producers(&stream, now_ms, out);
+        put_producers(&stream, now_ms, out.buffer());
     }
-}
-
-pub(crate) fn entry_count(draft: &Draft<'_>, key: &[u8]) -> usize {
-    Stream(draft.by_name(key)).prefixed(&Name::entries()).len()
 }
 
 /// Writes what follows the nodes, up to the last group.
-pub(crate) fn put_state(draft: &Draft<'_>, key: &[u8], format: Format, out: &mut Vec<u8>) {
-    let stream = Stream(draft.by_name(key));
-    let state = State::read(&stream, 0);
-    put_length(entry_count(draft, key), out);
+fn put_state(stream: &Stream<'_>, format: Format, out: &mut Vec<u8>) {
+    let state = State::read(stream, 0);
+    put_length(stream.prefixed(&Name::entries()).len(), out);
     put_id(state.last, out);
     put_id(stream.ends().unwrap_or_default().0, out);
     put_id(state.removed, out);
@@ -79,10 +88,10 @@ pub(crate) fn put_state(draft: &Draft<'_>, key: &[u8], format: Format, out: &mut
     put_length(stream.groups().len(), out);
     for (name, group) in stream.groups() {
         put_string(name, out);
-        let (last, read) = position(&stream, &state, &group);
+        let (last, read) = position(stream, &state, &group);
         put_id(last, out);
         put_number(read.unwrap_or(u64::MAX), out);
-        put_consumers(&stream, name, format, out);
+        put_consumers(stream, name, format, out);
     }
 }
 
@@ -117,7 +126,7 @@ fn put_id(id: StreamId, out: &mut Vec<u8>) {
 }
 
 /// Writes a node without shared field names.
-pub(crate) fn put_node<B: AsRef<[u8]>>(entries: &[(B, B)], out: &mut Vec<u8>) {
+fn put_node<B: AsRef<[u8]>>(entries: &[(B, B)], out: &mut Vec<u8>) {
     let base = id_in(entries[0].0.as_ref());
     let mut node = Listpack::default();
     for number in [entries.len() as u64, 0, 0, 0] {

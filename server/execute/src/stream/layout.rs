@@ -270,7 +270,7 @@ fn split(bytes: &[u8], length: usize) -> (&[u8], &[u8]) {
 }
 
 /// Whether an element of a stream with this name is an entry.
-pub fn is_entry(name: &[u8]) -> bool {
+pub(crate) fn is_entry(name: &[u8]) -> bool {
     Name::entries().rest_of(name).is_some()
 }
 

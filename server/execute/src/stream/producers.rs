@@ -77,7 +77,7 @@ impl Tally {
     /// Adds this to the tally of a writer.
     pub(super) fn count(self, key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
         let name = Name::tally(writer);
-        let sum = self.plus(draft.by_name(key).value(&name).unwrap_or_default());
+        let sum = self.plus(Stream::of(draft, key).value(&name).unwrap_or_default());
         let value = FieldWriter::default().number(sum.added);
         draft.put(key, Kind::Stream, &name, &value.number(sum.duplicates).0);
     }

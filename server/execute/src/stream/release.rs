@@ -52,7 +52,8 @@ pub(super) fn release(
     draft: &mut Draft<'_>,
 ) {
     let name = Name::releases(group);
-    let number = FieldReader::of(draft.by_name(key).value(&name).unwrap_or_default()).number() + 1;
+    let number =
+        FieldReader::of(Stream::of(draft, key).value(&name).unwrap_or_default()).number() + 1;
     let value = FieldWriter::default().number(number);
     draft.put(key, Kind::Stream, &name, &value.0);
     let pending = Pending {

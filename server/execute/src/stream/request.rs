@@ -136,7 +136,7 @@ pub(crate) fn time_limit(args: &[&[u8]]) -> Option<Duration> {
 }
 
 /// Returns the arguments of XREAD or XREADGROUP with another timeout, rounded up. `None` waits forever.
-pub fn with_time_limit(args: &[Vec<u8>], limit: Option<Duration>) -> Vec<Vec<u8>> {
+pub(crate) fn with_time_limit(args: &[Vec<u8>], limit: Option<Duration>) -> Vec<Vec<u8>> {
     let mut words = args.to_vec();
     let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
     if let Some(at) = limit_at(&args) {

@@ -14,7 +14,12 @@ impl<'d> Stream<'d> {
     /// Fails if the key has another type.
     pub(super) fn open(draft: &'d Draft<'_>, key: &[u8]) -> Result<Self, Refusal> {
         holds(draft, key, Kind::Stream)?;
-        Ok(Self(draft.by_name(key)))
+        Ok(Self::of(draft, key))
+    }
+
+    /// Returns the stream at a key, which is empty if the key has another type.
+    pub(super) fn of(draft: &'d Draft<'_>, key: &[u8]) -> Self {
+        Self(draft.by_name(key, Kind::Stream))
     }
 
     /// Like [`Self::open`], but also fails if the key does not exist.

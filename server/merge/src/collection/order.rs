@@ -1,6 +1,6 @@
 //! The sort orders of elements: by a 64-bit key, then by name.
 
-use crate::effect::Kind;
+use crate::kind::{Kind, Sorting};
 use crate::origin::Origins;
 use crate::position;
 use siphasher::sip::SipHasher13;
@@ -38,10 +38,10 @@ impl<'o> Order<'o> {
     /// Returns the order in which a collection of this type is stored.
     #[inline]
     pub(crate) fn of(kind: Kind, origins: &'o Origins) -> Self {
-        match kind {
-            Kind::List => Self::Position(origins),
-            Kind::Stream | Kind::String | Kind::FieldExpiry => Self::Name,
-            _ => Self::Hash,
+        match kind.sorting() {
+            Sorting::Position => Self::Position(origins),
+            Sorting::Name => Self::Name,
+            Sorting::Hash => Self::Hash,
         }
     }
 
@@ -90,10 +90,10 @@ impl<'o> Order<'o> {
 
 /// Returns the key by which a collection of this type orders a name.
 pub(crate) fn key_of(kind: Kind, name: &[u8]) -> u64 {
-    match kind {
-        Kind::List => position::key(name),
-        Kind::Stream | Kind::String | Kind::FieldExpiry => prefix_key(name),
-        _ => name_hash(name),
+    match kind.sorting() {
+        Sorting::Position => position::key(name),
+        Sorting::Name => prefix_key(name),
+        Sorting::Hash => name_hash(name),
     }
 }
 

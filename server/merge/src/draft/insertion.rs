@@ -50,7 +50,7 @@ impl Draft<'_> {
     ) -> impl Iterator<Item = (&'a [u8], Cow<'a, [u8]>)> + 'a {
         let mut elements = self.elements(key, kind);
         let mut sorted = Vec::new();
-        if kind == Kind::Hash && self.element_count(key, kind) <= SORTED_MAX {
+        if self.has_insertion_order(key, kind) {
             let pending = self.keys.get(key);
             let stored = Stored {
                 object: pending.map_or_else(|| self.base(key), |pending| pending.base_of(kind)),
@@ -67,5 +67,22 @@ impl Draft<'_> {
         }
         let sorted = sorted.into_iter().map(|(_, name, value)| (name, value));
         sorted.chain(elements)
+    }
+
+    /// Calls `each` with the elements [by insertion](Self::by_insertion). A large collection that the draft has not
+    /// changed is not kept in memory.
+    pub fn for_each_element(&self, key: &[u8], kind: Kind, mut each: impl FnMut(&[u8], &[u8])) {
+        let is_unchanged = !self.has_insertion_order(key, kind) && self.keys.get(key).is_none();
+        match self.base(key).filter(|_| is_unchanged) {
+            Some(object) => object.for_each_element(kind, self.now, self.origins, each),
+            None => self
+                .by_insertion(key, kind)
+                .for_each(|(name, value)| each(name, &value)),
+        }
+    }
+
+    /// Whether a collection is a hash that is small enough to have an order of insertion.
+    pub fn has_insertion_order(&self, key: &[u8], kind: Kind) -> bool {
+        kind == Kind::Hash && self.element_count(key, kind) <= SORTED_MAX
     }
 }

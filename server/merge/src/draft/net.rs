@@ -64,7 +64,7 @@ impl Pending<'_> {
             .iter()
             .map(std::collections::BTreeMap::len)
             .sum::<usize>();
-        if !self.is_cleared || self.types != 1 << Kind::String as u8 || others != 1 {
+        if !self.is_cleared || self.types != Kind::String.bit() || others != 1 {
             return None;
         }
         let value = strings.get(&[][..])?.put.as_deref()?;
@@ -121,7 +121,7 @@ impl KeyEffects<'_, '_> {
             });
         }
         for kind in Kind::ALL {
-            if pending.swept & (1 << kind as u8) != 0 {
+            if pending.swept & (1 << kind as u16) != 0 {
                 self.observe(Observed::OtherThan(kind));
                 self.out.push(&Effect::Others {
                     key,
@@ -131,7 +131,7 @@ impl KeyEffects<'_, '_> {
             }
         }
         for kind in Kind::ALL {
-            if pending.types & (1 << kind as u8) != 0 {
+            if pending.types & (1 << kind as u16) != 0 {
                 let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
                 self.out.push(&Effect::Put {
                     key,
@@ -203,7 +203,7 @@ impl KeyEffects<'_, '_> {
             }
             for (name, touched) in cells {
                 let cell = CellId::Element(kind, name);
-                let left = !pending.is_cleared && pending.swept & !(1 << kind.owner() as u8) == 0;
+                let left = !pending.is_cleared && pending.swept & !kind.bit() == 0;
                 let base = pending.base.filter(|_| left);
                 let is_held = || base.is_some_and(|base| base.has_cell(&cell, self.origins));
                 if !touched.replaced || (touched.put.is_none() && !is_held()) {

@@ -149,9 +149,9 @@ impl Draft<'_> {
             .map(|one| one.value)
     }
 
-    /// Returns the elements of a stream ordered by name; empty if the key has another type.
-    pub fn by_name(&self, key: &[u8]) -> Elements<'_> {
-        let table = self.view(key, Kind::Stream);
+    /// Returns the elements of a type that is sorted by name; empty if the key has another type.
+    pub fn by_name(&self, key: &[u8], kind: Kind) -> Elements<'_> {
+        let table = self.view(key, kind);
         Elements {
             table,
             order: Order::Name,

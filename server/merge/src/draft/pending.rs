@@ -49,9 +49,9 @@ pub(crate) struct Pending<'o> {
     /// Whether expired content and the deadlines of the base have been removed.
     pub(crate) has_removed_expired: bool,
     /// Bit set of the types for which all other types were removed from the base.
-    pub(crate) swept: u8,
+    pub(crate) swept: u16,
     /// Bit set of the types whose type cell was written.
-    pub(crate) types: u8,
+    pub(crate) types: u16,
     /// The written deadline.
     pub(crate) ttl: Option<Stamp>,
     /// Written elements, by type.
@@ -87,10 +87,6 @@ fn bytes_of(name: &[u8], cell: &Touched) -> usize {
     name.len() + cell.put.as_ref().map_or(0, Vec::len)
 }
 
-fn bit(kind: Kind) -> u8 {
-    1 << kind.owner() as u8
-}
-
 impl<'o> Pending<'o> {
     pub(crate) fn new(base: Option<&'o Object>, now: Stamp, origins: &Origins) -> Self {
         Self {
@@ -119,7 +115,7 @@ impl<'o> Pending<'o> {
 
     /// Returns the base unless its cells of this type were removed.
     pub(super) fn base_of(&self, kind: Kind) -> Option<&'o Object> {
-        if self.is_cleared || self.swept & !bit(kind) != 0 {
+        if self.is_cleared || self.swept & !kind.bit() != 0 {
             None
         } else {
             self.base
@@ -228,7 +224,7 @@ impl<'o> Pending<'o> {
                 continue;
             }
             // A type written by this transaction is newer than any other.
-            let here = self.types & bit(kind) != 0;
+            let here = self.types & kind.bit() != 0;
             let born = if here {
                 None
             } else {
@@ -324,7 +320,7 @@ impl<'o> Pending<'o> {
 
     /// Writes the type cell.
     pub(crate) fn create(&mut self, kind: Kind) {
-        self.types |= bit(kind);
+        self.types |= kind.bit();
     }
 
     /// Prepares a write of this type: creates the key if needed, and removes hidden content of other types. Returns
@@ -344,9 +340,9 @@ impl<'o> Pending<'o> {
             .base_of(kind)
             .is_some_and(|base| base.has_other_type(kind));
         if others {
-            self.swept |= bit(kind);
+            self.swept |= kind.bit();
         }
-        self.types &= bit(kind);
+        self.types &= kind.bit();
         for other in Kind::ALL.into_iter().filter(|other| other.owner() != kind) {
             if self.cells[other as usize].is_empty() && self.gain[other as usize] == 0 {
                 continue;

@@ -1,67 +1,8 @@
-//! The operands of effects: types, cells and numbers.
+//! The operands of effects: cells and numbers.
 
 use crate::codec::{DecodeError, Reader, put_prefixed, put_varint, unzigzag, zigzag};
 
-/// Type of a key's content. If a key has content of several types and no type cell, the first variant wins (rule 12).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-#[repr(u8)]
-pub enum Kind {
-    /// A string or number.
-    String = 0,
-    /// Fields and values.
-    Hash = 1,
-    /// Members.
-    Set = 2,
-    /// Members with scores.
-    Zset = 3,
-    /// Values by position.
-    List = 4,
-    /// Values by name, in the order of names.
-    Stream = 5,
-    /// The expiry and the order of hash fields. Never the visible type of a key.
-    FieldExpiry = 6,
-}
-
-impl Kind {
-    /// All kinds, in order of precedence.
-    pub const ALL: [Self; 7] = [
-        Self::String,
-        Self::Hash,
-        Self::Set,
-        Self::Zset,
-        Self::List,
-        Self::Stream,
-        Self::FieldExpiry,
-    ];
-
-    /// Returns the name that `TYPE` reports.
-    pub fn name(self) -> &'static str {
-        match self {
-            Self::String => "string",
-            Self::Hash | Self::FieldExpiry => "hash",
-            Self::Set => "set",
-            Self::Zset => "zset",
-            Self::List => "list",
-            Self::Stream => "stream",
-        }
-    }
-
-    /// Returns the type of key that elements of this kind belong to.
-    #[inline]
-    pub(crate) fn owner(self) -> Self {
-        if self == Self::FieldExpiry {
-            Self::Hash
-        } else {
-            self
-        }
-    }
-
-    /// Returns the kind with this discriminant.
-    pub fn from_u8(number: u8) -> Option<Self> {
-        Self::ALL.get(usize::from(number)).copied()
-    }
-}
-
+use crate::kind::Kind;
 /// Name of the element of [`Kind::FieldExpiry`] that holds the order of a hash (rule 21).
 pub(crate) const ROSTER: &[u8] = &[2];
 

@@ -108,7 +108,7 @@ impl Object {
         let trees = match kind {
             Kind::Hash | Kind::Set => 1,
             Kind::Zset => 2,
-            Kind::String | Kind::List | Kind::Stream | Kind::FieldExpiry => return 0,
+            _ => return 0,
         };
         let shared = |table: &Table| table.shown().shared_bytes(&Target::named(name));
         trees * self.table(kind).map_or(0, shared)

@@ -16,7 +16,7 @@ use crate::cell::Cell;
 use crate::cell::counter::Entry;
 use crate::cell::written::{UNWRITTEN, Written};
 use crate::collection::leaf::{Content, Leaf, LeafRow};
-use crate::collection::order::{Order, Target};
+use crate::collection::order::{Order, Target, key_of};
 use crate::collection::rows::{Rows, RowsBuilder};
 use crate::context::Context;
 use crate::effect::{Kind, Watermark};
@@ -522,12 +522,7 @@ fn name_only(name: &[u8]) -> LeafRow<'_> {
 
 /// Whether one element sorts before another. Only for types that can have invisible elements.
 fn is_before(kind: Kind, one: &LeafRow<'_>, other: &LeafRow<'_>) -> bool {
-    if matches!(kind, Kind::String | Kind::Stream | Kind::FieldExpiry) {
-        return one.name < other.name;
-    }
-    let target = Target::named(other.name);
-    let order = target.compare(Order::Hash.key(one.name, &[]), || one.name);
-    order.is_lt()
+    (key_of(kind, one.name), one.name) < (key_of(kind, other.name), other.name)
 }
 
 /// Returns a member without its dot, as the order by score stores it.

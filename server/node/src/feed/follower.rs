@@ -1,21 +1,18 @@
 //! The thread that serves one follower: a snapshot unless it can continue, and then the backlog.
 
+use super::objects::{Copies, STEP_BYTES, copy_objects, write_objects};
 use super::outlet::Outlet;
-use super::snapshot::copy_bytes;
-use super::source::{Error, Feed, LIBRARIES_KEY, Start};
+use super::source::{Error, Feed, Start};
 use crate::base::random::random_hex;
 use crate::instance::Instance;
 use std::cell::Cell;
-use std::collections::BTreeMap;
 use std::io::{self, Read as _, Seek as _, Write as _};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_execute::{Dialect, KeyState, RdbWriter};
-use tandem_merge::{Cursors, Object};
-use tandem_store::{SYSTEM, read_copies};
+use tandem_execute::{Dialect, RdbWriter};
+use tandem_merge::Cursors;
+use tandem_store::SYSTEM;
 
-/// Size of the objects that one step of the scan copies.
-const STEP_BYTES: usize = 1 << 20;
 /// Interval at which a waiting thread checks its connection and the numbering of the databases.
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
 /// Interval of the line ends that tell a client that its snapshot is still being written.
@@ -222,7 +219,13 @@ impl Follower {
             while let Some(from) = cursor {
                 let objects;
                 (objects, cursor) = self.scan(database, from)?;
-                read_copies(|| self.write(&objects, start, &mut file))?;
+                write_objects(
+                    &self.instance,
+                    &objects,
+                    &start.numbering,
+                    start.time,
+                    &mut file,
+                )?;
                 check()?;
             }
         }
@@ -238,45 +241,18 @@ impl Follower {
     }
 
     /// Runs one step of the scan. Returns the objects to write with their databases, and the next cursor.
-    fn scan(&self, number: u32, cursor: u64) -> Result<Step, Error> {
-        let (mut objects, mut bytes, mut next) = (Vec::new(), 0, 0);
-        if let Some(database) = self.instance.store.get(number) {
-            next = database.scan(cursor, 1, |object| {
-                bytes += copy_bytes(object);
-                objects.push(object.clone());
-                bytes >= STEP_BYTES
-            })?;
-        }
+    fn scan(&self, number: u32, cursor: u64) -> Result<(Copies, Option<u64>), Error> {
+        let copied = self
+            .instance
+            .store
+            .get(number)
+            .map(|it| copy_objects(it, cursor));
+        let (objects, next) = copied.transpose()?.unwrap_or_default();
         let place = match next {
             0 => (number + 1, 0),
             _ => (number, Cursors::KEYS.first_hash(next)),
         };
-        let objects = self.feed.advance(self.client, (number, objects), place)?;
+        let objects = self.feed.advance(self.client, objects, place)?;
         Ok((objects, (next != 0).then_some(next)))
     }
-
-    fn write(&self, objects: &[(u32, Object)], start: &Start, file: &mut RdbWriter<'_>) {
-        let mut tables = BTreeMap::new();
-        for (number, object) in objects {
-            let origins = tables.entry(*number).or_insert_with(|| {
-                let database = self.instance.store.get(*number);
-                let origins = database.map(|it| it.commit().history.origins.clone());
-                origins.unwrap_or_default()
-            });
-            let state = KeyState {
-                key: object.key(),
-                object: Some(object),
-                origins,
-                now: start.time.now,
-                wall_ms: start.time.wall_ms,
-            };
-            if *number != SYSTEM {
-                file.key(start.numbering.number_of(*number), &state);
-            } else if state.key == LIBRARIES_KEY {
-                file.libraries(&state);
-            }
-        }
-    }
 }
-
-type Step = (Vec<(u32, Object)>, Option<u64>);

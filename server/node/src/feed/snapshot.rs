@@ -69,8 +69,7 @@ impl Snapshot {
     /// Advances to `next`, given copies of all objects before it. Returns the objects to write.
     pub(super) fn advance(
         &mut self,
-        database: u32,
-        scanned: Vec<Object>,
+        scanned: Vec<(u32, Object)>,
         next: Place,
     ) -> Vec<(u32, Object)> {
         let ahead = self.changed.split_off(&(next, Vec::new()));
@@ -83,8 +82,10 @@ impl Snapshot {
             .sum::<usize>();
         self.saved_bytes = 0;
         self.next = next;
-        let unchanged = scanned.into_iter().filter(|it| !passed.contains(it.key()));
-        objects.extend(unchanged.map(|object| (database, object)));
+        let unchanged = scanned
+            .into_iter()
+            .filter(|(_, it)| !passed.contains(it.key()));
+        objects.extend(unchanged);
         objects
     }
 }

@@ -205,12 +205,12 @@ impl Feed {
     pub(super) fn advance(
         &self,
         client: u64,
-        (database, scanned): (u32, Vec<Object>),
+        scanned: Vec<(u32, Object)>,
         next: Place,
     ) -> Result<Vec<(u32, Object)>, Error> {
         let snapshots = &mut self.state.lock().snapshots;
         let mut snapshot = snapshots.remove(&client).ok_or(Error::Replaced)??;
-        let objects = snapshot.advance(database, scanned, next);
+        let objects = snapshot.advance(scanned, next);
         snapshots.insert(client, Ok(snapshot));
         Ok(objects)
     }

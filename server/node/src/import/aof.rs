@@ -7,30 +7,21 @@ use super::error::ImportError;
 use super::manifest::Part;
 use super::writer::Writer;
 use super::{replay, snapshot};
+use crate::feed::objects::{copy_objects, write_objects};
+use crate::instance::Instance;
 use crate::instance::identity::Target;
 use crate::instance::import_state::Marker;
-use crate::state::functions;
 use crate::state::server::Server;
 use anyhow::{Context as _, anyhow, bail};
 use std::io::{BufRead, BufReader, Seek, Write};
 use std::time::Duration;
-use tandem_execute::{RdbFile, dump_libraries};
-use tandem_merge::Kind;
+use tandem_execute::aof::{Commands, Logged, REPAIR};
+use tandem_execute::{Dialect, RdbFile, RdbWriter};
 use tandem_merge::stamp::ms_of;
-use tandem_proto::aof::{Commands, Logged, REPAIR};
-use tandem_proto::value::{Value, decode};
 use tandem_store::SYSTEM;
 
 /// Bytes of commands after which the log is written.
 const FLUSH_BYTES: u64 = 256 << 10;
-const SCAN_KEYS: usize = 1000;
-/// Size of the version and the checksum that follow the RDB data in a dump.
-const FOOTER_BYTES: usize = 10;
-/// Bytes of the RDB format. `LENGTH` precedes a length of 32 bits.
-const LENGTH: u8 = 0x80;
-const EXPIRY_MS: u8 = 252;
-const SELECT: u8 = 254;
-const END: u8 = 255;
 
 const DETOUR: &str = "load the file into the server that wrote it, and import the result of BGSAVE";
 
@@ -59,7 +50,8 @@ pub(crate) fn convert(server: &Server, parts: &[Part], out: &mut impl Write) -> 
     while now_ms() <= replayed_ms + 1 {
         std::thread::sleep(Duration::from_millis(1));
     }
-    write_rdb(&writer, out).context("failed to write a temporary file; set TMPDIR to another disk")
+    write_rdb(&server.instance, out)
+        .context("failed to write a temporary file; set TMPDIR to another disk")
 }
 
 /// Whether the input begins with RDB data.
@@ -119,64 +111,36 @@ fn explain(error: ImportError) -> anyhow::Error {
     }
 }
 
-/// Writes the functions, and the keys that have not expired. One value at a time is in memory.
-fn write_rdb(writer: &Writer<'_>, out: &mut impl Write) -> anyhow::Result<()> {
-    let instance = &writer.server.instance;
-    out.write_all(b"REDIS0014")?;
-    let libraries = writer.lock(SYSTEM, &[functions::KEY])?.read(|view| {
-        let draft = view.draft();
-        let codes = draft.by_insertion(functions::KEY, Kind::Hash);
-        let codes: Vec<Vec<u8>> = codes.map(|(_, code)| code.to_vec()).collect();
-        dump_libraries(codes.iter().map(Vec::as_slice))
-    })?;
-    out.write_all(&libraries[..libraries.len() - FOOTER_BYTES])?;
-    let numbering = instance.store.numberings().current();
-    for database in instance.store.selectable() {
-        let number = numbering.number_of(database.number);
-        out.write_all(&[SELECT, LENGTH])?;
-        out.write_all(&number.to_be_bytes())?;
-        let origins = database.commit().history.origins.clone();
-        let mut cursor = 0;
-        loop {
-            let (now, mut keys) = (instance.clock.now(), Vec::new());
-            cursor = database.scan(cursor, SCAN_KEYS, |object| {
-                let exists = object.kind(now, &origins).is_some();
-                keys.extend(exists.then(|| object.key().to_vec()));
-                exists
-            })?;
-            for key in keys {
-                write_key(writer, number, &key, out)?;
-            }
-            if cursor == 0 {
-                break;
-            }
+/// Writes the functions, and the keys that have not expired.
+fn write_rdb(instance: &Instance, out: &mut impl Write) -> anyhow::Result<()> {
+    let mut written = Ok(());
+    let mut sink = |part: &[u8]| {
+        if written.is_ok() {
+            written = out.write_all(part);
+        }
+    };
+    let mut file = RdbWriter::new(Dialect::Latest, &mut sink);
+    for database in instance
+        .store
+        .get(SYSTEM)
+        .into_iter()
+        .chain(instance.store.selectable())
+    {
+        let mut cursor = Some(0);
+        while let Some(from) = cursor {
+            let (objects, next) = copy_objects(database, from)?;
+            let numbering = instance.store.numberings().current();
+            write_objects(
+                instance,
+                &objects,
+                &numbering,
+                instance.clock.present(),
+                &mut file,
+            )?;
+            cursor = (next != 0).then_some(next);
         }
     }
-    // A checksum of 0 stands for none.
-    out.write_all(&[END, 0, 0, 0, 0, 0, 0, 0, 0])?;
+    file.finish();
+    written?;
     Ok(out.flush()?)
-}
-
-fn write_key(
-    writer: &Writer<'_>,
-    database: u32,
-    key: &[u8],
-    out: &mut impl Write,
-) -> anyhow::Result<()> {
-    let expiry = replay::read(writer, database, &[b"PEXPIRETIME", key])?;
-    if let Some((Value::Integer(unix_ms @ 0..), _)) = decode(&expiry)? {
-        out.write_all(&[EXPIRY_MS])?;
-        out.write_all(&unix_ms.to_le_bytes())?;
-    }
-    // `decode` would copy the dump, and refuse one of more than 1 GiB.
-    let reply = replay::read(writer, database, &[b"DUMP", key])?;
-    let dump = reply.splitn(2, |byte| *byte == b'\n').nth(1);
-    let Some(dump) = dump.and_then(|dump| dump.strip_suffix(b"\r\n")) else {
-        let (key, reply) = (key.escape_ascii(), reply.escape_ascii());
-        bail!("DUMP of `{key}` returned `{reply}`");
-    };
-    out.write_all(&[dump[0], LENGTH])?;
-    out.write_all(&u32::try_from(key.len())?.to_be_bytes())?;
-    out.write_all(key)?;
-    Ok(out.write_all(&dump[1..dump.len() - FOOTER_BYTES])?)
 }

@@ -6,22 +6,15 @@ use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read as _, Seek, Write};
 use std::time::Duration;
 use tandem_client::{Connection, Pipeline};
-use tandem_execute::{Piece, RdbError, RdbFile, RdbItem, RdbKey, StreamId, StreamPiece};
+use tandem_execute::{KeyCommand, PieceWriter, RdbError, RdbFile, RdbItem, RdbKey};
 use tandem_proto::value::{Value, encode_command, encode_command_into};
 use tokio::runtime::Runtime;
 
-/// Size of the elements of one command, and of the commands that are sent together.
+/// Size of the commands that are sent together.
 const BATCH_BYTES: usize = 64 << 10;
 /// Size of the mark that ends a snapshot on the wire. `redis-cli --rdb -` cannot cut it off.
 const MARK_BYTES: usize = 40;
 const TIMEOUT: Duration = Duration::from_mins(5);
-
-type OwnedCommand = Vec<Vec<u8>>;
-
-/// Builds a command from texts and byte strings.
-macro_rules! command {
-    ($($word:expr),*) => { vec![$(Vec::<u8>::from($word)),*] };
-}
 
 /// An RDB file that was read to its end and found valid.
 #[derive(Debug)]
@@ -68,7 +61,7 @@ impl Snapshot {
         };
         let mut batch = (Vec::new(), 0);
         let keys = self.commands(&mut |command| {
-            encode_command_into(&command, &mut batch.0);
+            encode_command_into(command, &mut batch.0);
             batch.1 += 1;
             // If `SELECT` fails, the following commands would run in another database.
             if batch.0.len() >= BATCH_BYTES || command[0] == b"SELECT" {
@@ -83,7 +76,7 @@ impl Snapshot {
     /// Writes the commands to the standard output instead, for `redis-cli --pipe`.
     pub fn print(&self) -> anyhow::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
-        self.commands(&mut |command| Ok(out.write_all(&encode_command(&command))?))?;
+        self.commands(&mut |command| Ok(out.write_all(&encode_command(command))?))?;
         Ok(out.flush()?)
     }
 
@@ -94,7 +87,7 @@ impl Snapshot {
     }
 }
 
-type Output<'o> = &'o mut dyn FnMut(OwnedCommand) -> anyhow::Result<()>;
+type Output<'o> = &'o mut dyn FnMut(&[&[u8]]) -> anyhow::Result<()>;
 
 /// Passes the commands for RDB data to `output`, and returns the number of keys.
 fn convert(input: &mut impl io::Read, output: Output<'_>) -> anyhow::Result<u64> {
@@ -102,10 +95,10 @@ fn convert(input: &mut impl io::Read, output: Output<'_>) -> anyhow::Result<u64>
     let (mut database, mut keys) = (None, 0);
     while let Some(item) = file.next_item()? {
         match item {
-            RdbItem::Library(code) => output(command!["FUNCTION", "LOAD", "REPLACE", code])?,
+            RdbItem::Library(code) => output(&[b"FUNCTION", b"LOAD", b"REPLACE", &code])?,
             RdbItem::Key(key) => {
                 if database.replace(key.database) != Some(key.database) {
-                    output(command!["SELECT", key.database.to_string()])?;
+                    output(&[b"SELECT", key.database.to_string().as_bytes()])?;
                 }
                 let converted = convert_key(&mut file, &key, output);
                 converted
@@ -122,124 +115,14 @@ fn convert_key(
     key: &RdbKey,
     output: Output<'_>,
 ) -> anyhow::Result<()> {
-    let name = key.name.as_slice();
-    let (mut batch, mut bytes, mut is_first) = (OwnedCommand::new(), 0, true);
-    let mut entries = Vec::new();
+    let (name, mut writer) = (key.name.as_slice(), PieceWriter::default());
+    let mut write = |command: KeyCommand| output(&command.words(name));
     file.read_value(key, &mut |piece| {
-        let is_new = std::mem::take(&mut is_first);
-        if is_new && !matches!(piece, Piece::String(_)) {
-            output(command!["DEL", name])?;
-        }
-        bytes += piece.bytes();
-        let (verb, words) = match piece {
-            Piece::String(value) => ("SET", command![value]),
-            Piece::Item(value) => ("RPUSH", command![value]),
-            Piece::Member(member) => ("SADD", command![member]),
-            Piece::Scored(member, score) => ("ZADD", command![format!("{score:e}"), member]),
-            Piece::Field(field, value) => ("HSET", command![field, value]),
-            Piece::ExpiringField(field, value, unix_ms) => {
-                // The fields of a small hash keep their order.
-                if !batch.is_empty() {
-                    output(std::mem::take(&mut batch))?;
-                }
-                let time = unix_ms.to_string();
-                return output(command![
-                    "HSETEX", name, "PXAT", time, "FIELDS", "1", field, value
-                ]);
-            }
-            Piece::Stream(piece) => {
-                if is_new {
-                    // A stream can exist without entries.
-                    output(command!["XGROUP", "CREATE", name, "", "0", "MKSTREAM"])?;
-                    output(command!["XGROUP", "DESTROY", name, ""])?;
-                }
-                let command = stream_command(name, piece, &mut entries);
-                return command.map_or(Ok(()), &mut *output);
-            }
-        };
-        if batch.is_empty() {
-            batch = command![verb, name];
-        }
-        batch.extend(words);
-        if bytes >= BATCH_BYTES {
-            bytes = 0;
-            output(std::mem::take(&mut batch))?;
-        }
-        Ok(())
+        writer.add(piece).into_iter().try_for_each(&mut write)
     })?;
-    if !batch.is_empty() {
-        output(batch)?;
+    writer.finish().map(write).transpose()?;
+    match key.expiry_ms {
+        Some(unix_ms) => output(&[b"PEXPIREAT", name, unix_ms.to_string().as_bytes()]),
+        None => Ok(()),
     }
-    if let Some(unix_ms) = key.expiry_ms {
-        output(command!["PEXPIREAT", name, unix_ms.to_string()])?;
-    }
-    Ok(())
-}
-
-/// Returns the command for a piece, if one can write it. `entries` collects the ids of the stream, in order.
-fn stream_command(
-    key: &[u8],
-    piece: StreamPiece,
-    entries: &mut Vec<StreamId>,
-) -> Option<OwnedCommand> {
-    let (mut command, rest) = match piece {
-        StreamPiece::Entry(id, texts) => {
-            entries.push(id);
-            return Some([command!["XADD", key, id.to_string()], texts].concat());
-        }
-        StreamPiece::Consumer { group, name, .. } => {
-            return Some(command!["XGROUP", "CREATECONSUMER", key, group, name]);
-        }
-        StreamPiece::State {
-            last,
-            removed,
-            added,
-        } => (
-            command!["XSETID", key],
-            format!(
-                "{last} ENTRIESADDED {added} MAXDELETEDID {}",
-                removed.min(last)
-            ),
-        ),
-        StreamPiece::Group { name, last, read } => (
-            command!["XGROUP", "CREATE", key, name],
-            format!("{last} ENTRIESREAD {}", read.map_or(-1, u64::cast_signed)),
-        ),
-        StreamPiece::Pending {
-            group,
-            consumer,
-            id,
-            delivered_ms,
-            count,
-        } => (
-            command!["XCLAIM", key, group, consumer],
-            format!("0 {id} TIME {delivered_ms} RETRYCOUNT {count} FORCE JUSTID"),
-        ),
-        StreamPiece::Released { group, id, count } => (
-            command!["XNACK", key, group],
-            format!("FAIL IDS 1 {id} RETRYCOUNT {count} FORCE"),
-        ),
-        StreamPiece::Limits {
-            duration_seconds,
-            size,
-        } => (
-            command!["XCFGSET", key],
-            format!("IDMP-DURATION {duration_seconds} IDMP-MAXSIZE {size}"),
-        ),
-        StreamPiece::Receipt {
-            producer,
-            message,
-            id,
-        } => {
-            // XIDMPRECORD refuses an entry that was deleted.
-            entries.binary_search(&id).ok()?;
-            (
-                command!["XIDMPRECORD", key, producer, message],
-                id.to_string(),
-            )
-        }
-        StreamPiece::Tally { .. } => return None,
-    };
-    command.extend(rest.split(' ').map(Vec::from));
-    Some(command)
 }

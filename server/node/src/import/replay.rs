@@ -181,23 +181,6 @@ fn write(
     }
 }
 
-/// Runs a command that only reads, and returns its encoded reply.
-pub(super) fn read(
-    writer: &Writer<'_>,
-    database: u32,
-    args: &[&[u8]],
-) -> Result<Vec<u8>, ImportError> {
-    let spec = lookup(args[0]).ok_or_else(|| unsupported(args[0]))?;
-    let keys: Vec<&[u8]> = spec.keys_in(args).collect();
-    let mut bytes = Vec::new();
-    let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-    writer.prepare(&writer.lock(database, &keys)?, |draft, env| {
-        execute(spec, args, draft, env, &mut reply);
-        Ok(())
-    })?;
-    Ok(bytes)
-}
-
 fn apply_alone(
     writer: &mut Writer<'_>,
     command: &Command<'_>,

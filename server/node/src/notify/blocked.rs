@@ -70,17 +70,7 @@ impl BlockedRequest {
 
     /// Like [`Self::repeat`], but the command then waits only for the time that is left.
     pub fn repeat_within(&self, left: Option<Duration>) {
-        if self.spec.group == Group::Stream {
-            return self.repeat_as(&with_time_limit(&self.args, left));
-        }
-        let mut args = self.args.clone();
-        let at = match self.spec.id {
-            CommandId::BLMPop | CommandId::BZMPop => 1,
-            _ => args.len() - 1,
-        };
-        let ms = left.map_or(0, |left| left.as_millis() + 1);
-        args[at] = format!("{}.{:03}", ms / 1000, ms % 1000).into_bytes();
-        self.repeat_as(&args);
+        self.repeat_as(&with_time_limit(self.spec, &self.args, left));
     }
 
     fn repeat_as(&self, args: &[Vec<u8>]) {

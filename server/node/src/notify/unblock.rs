@@ -13,8 +13,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{Env, execute, time_to_retry};
-use tandem_merge::{EffectWriter, Kind};
-use tandem_proto::command::{CommandId, CommandSpec, Group, KeyPosition};
+use tandem_merge::EffectWriter;
+use tandem_proto::command::{CommandId, CommandSpec, KeyPosition};
 use tandem_proto::reply::Reply;
 use tandem_store::{Database, Locked, LockedView, Receipt, StoreError};
 
@@ -283,13 +283,7 @@ fn is_in_doubt(instance: &Instance, request: &BlockedRequest) -> bool {
 
 /// Whether a key has content for a command.
 fn has_content(view: &LockedView<'_, '_>, key: &[u8], spec: &CommandSpec) -> bool {
-    let draft = view.draft();
-    matches!(
-        (spec.group, draft.kind(key)),
-        (Group::Zset, Some(Kind::Zset))
-            | (Group::List, Some(Kind::List))
-            | (Group::Stream, Some(Kind::Stream))
-    )
+    view.draft().kind(key) == tandem_execute::kind_of(spec.group)
 }
 
 /// Runs a blocked command. Returns `None` if it has to keep waiting.

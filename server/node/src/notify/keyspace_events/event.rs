@@ -1,6 +1,7 @@
 //! Events on keys.
 
 use tandem_config::EventClasses;
+use tandem_merge::Kind;
 
 /// A kind of event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,4 +38,16 @@ pub struct KeyEvent<'k> {
     pub database: u32,
     pub event: Event,
     pub key: &'k [u8],
+}
+
+/// Returns the class of the events of a type.
+pub(super) fn class_of(kind: Kind) -> EventClasses {
+    match kind {
+        Kind::String => EventClasses::STRING,
+        Kind::Hash | Kind::FieldExpiry => EventClasses::HASH,
+        Kind::Set => EventClasses::SET,
+        Kind::Zset => EventClasses::ZSET,
+        Kind::List => EventClasses::LIST,
+        Kind::Stream => EventClasses::STREAM,
+    }
 }

@@ -1,9 +1,9 @@
 //! Events of records from other instances. A record contains no commands, only their effects, so
 //! each key gets the event of the simplest command with the same effect.
 
-use super::event::{Event, KeyEvent};
+use super::event::{Event, KeyEvent, class_of};
 use tandem_config::EventClasses;
-use tandem_execute::is_entry;
+use tandem_execute::{Change, event_of};
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
 
 /// Returns the events of a record. An invalid record has none; the error is reported elsewhere.
@@ -51,34 +51,15 @@ fn event(effect: &Effect<'_>) -> Option<Event> {
         }
         Effect::SetString { .. } => (Kind::String, "set"),
         Effect::Put {
-            cell: CellId::Element(Kind::Stream, name),
+            cell: CellId::Element(kind, name),
             ..
-        } => (Kind::Stream, is_entry(name).then_some("xadd")?),
+        } => (*kind, event_of(*kind, name, Change::Put)?),
         Effect::Remove {
-            cell: CellId::Element(Kind::Stream, name),
+            cell: CellId::Element(kind, name),
             ..
-        } => (Kind::Stream, is_entry(name).then_some("xdel")?),
-        Effect::Put {
-            cell: CellId::Element(kind, _),
-            ..
-        } => {
-            let names = ["set", "hset", "sadd", "zadd", "linsert"];
-            (*kind, names.get(*kind as usize).copied()?)
-        }
-        Effect::Remove {
-            cell: CellId::Element(kind, _),
-            ..
-        } => (
-            *kind,
-            ["del", "hdel", "srem", "zrem", "lrem"]
-                .get(*kind as usize)
-                .copied()?,
-        ),
+        } => (*kind, event_of(*kind, name, Change::Remove)?),
         Effect::Cut { .. } => (Kind::List, "lrem"),
-        Effect::Add { kind, .. } => {
-            let names = ["incrby", "hincrby", "sadd", "zincr", "lset"];
-            (*kind, names.get(*kind as usize).copied()?)
-        }
+        Effect::Add { kind, element, .. } => (*kind, event_of(*kind, element, Change::Add)?),
         Effect::Flush { .. }
         | Effect::Others { .. }
         | Effect::Put { .. }
@@ -86,13 +67,5 @@ fn event(effect: &Effect<'_>) -> Option<Event> {
             return None;
         }
     };
-    let class = match kind {
-        Kind::String => EventClasses::STRING,
-        Kind::Hash | Kind::FieldExpiry => EventClasses::HASH,
-        Kind::Set => EventClasses::SET,
-        Kind::Zset => EventClasses::ZSET,
-        Kind::List => EventClasses::LIST,
-        Kind::Stream => EventClasses::STREAM,
-    };
-    Some(Event::new(class, name))
+    Some(Event::new(class_of(kind), name))
 }

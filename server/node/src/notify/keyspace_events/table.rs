@@ -4,7 +4,7 @@ use super::event::{Event, KeyEvent};
 use super::view::{KeyState, KeyStates, View};
 use tandem_config::EventClasses;
 use tandem_execute::{CopyRequest, has_expiry_time};
-use tandem_proto::command::{Access, CommandId, CommandSpec, Group};
+use tandem_proto::command::{Access, CommandId, CommandSpec};
 use tandem_proto::number::parse_i64;
 
 /// A completed command.
@@ -257,16 +257,11 @@ fn event(id: CommandId, args: &[&[u8]], access: Access) -> Option<Event> {
         Id::Sort => "sortstore",
         _ => id.spec().name,
     };
-    let class = match id.spec().group {
-        _ if id == Id::Sort => EventClasses::LIST,
-        _ if id == Id::GetEx => EventClasses::GENERIC,
-        Group::String | Group::Bitmap | Group::HyperLogLog => EventClasses::STRING,
-        Group::Hash => EventClasses::HASH,
-        Group::List => EventClasses::LIST,
-        Group::Set => EventClasses::SET,
-        Group::Zset | Group::Geo => EventClasses::ZSET,
-        Group::Stream => EventClasses::STREAM,
-        _ => EventClasses::GENERIC,
+    let class = match id {
+        Id::Sort => EventClasses::LIST,
+        Id::GetEx => EventClasses::GENERIC,
+        _ => tandem_execute::kind_of(id.spec().group)
+            .map_or(EventClasses::GENERIC, super::event::class_of),
     };
     Some(Event::new(class, name))
 }

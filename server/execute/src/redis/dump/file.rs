@@ -4,7 +4,7 @@ use super::footer::is_known;
 use super::libraries::LIBRARY;
 use super::piece::Piece;
 use super::value;
-use crate::rdb::reader::{RdbError, Reader};
+use crate::redis::rdb::reader::{RdbError, Reader};
 use std::io::Read;
 
 const SLOT_INFO: u8 = 244;

@@ -1,12 +1,13 @@
 //! Libraries of functions in the format of Redis' RDB files: FUNCTION DUMP and RESTORE.
 
 use super::footer;
-use crate::rdb::length::put_string;
-use crate::rdb::reader::Reader;
+use crate::redis::rdb::length::put_string;
+use crate::redis::rdb::reader::Reader;
+use crate::redis::rdb::value::VERSION;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
 /// Opcode that precedes the code of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).
-pub(super) const LIBRARY: u8 = 245;
+pub(crate) const LIBRARY: u8 = 245;
 
 /// Serializes the code of libraries as FUNCTION DUMP does.
 pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> {
@@ -15,7 +16,7 @@ pub fn dump_libraries<'c>(codes: impl IntoIterator<Item = &'c [u8]>) -> Vec<u8> 
         out.push(LIBRARY);
         put_string(code, &mut out);
     }
-    footer::put(footer::VERSION, &mut out);
+    footer::put(VERSION, &mut out);
     out
 }
 

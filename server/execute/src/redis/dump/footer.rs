@@ -1,9 +1,7 @@
 //! The footer of a dump: the version of its format, and a checksum of everything before.
 
-use crate::rdb::checksum::crc64;
+use crate::redis::rdb::checksum::crc64;
 
-/// The version of Redis 4.0, which is written unless a value needs a later one.
-pub(super) const VERSION: u16 = 8;
 /// Size of version and checksum.
 const BYTES: usize = 10;
 

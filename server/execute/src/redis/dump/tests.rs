@@ -1,7 +1,8 @@
 //! Tests of DUMP and RESTORE.
 
 use super::{check_payload, footer};
-use crate::rdb::length::put_length;
+use crate::redis::rdb::length::put_length;
+use crate::redis::rdb::value::VERSION;
 use crate::refusal::Refusal;
 use crate::testing::{Site, run_cases, shown, split};
 use crate::{RdbError, RdbFile, RdbItem};
@@ -9,7 +10,7 @@ use tandem_proto::value::decode;
 
 #[test]
 fn dumps_of_redis_are_restored() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/dump.txt"));
+    let (commands, _) = run_cases(include_str!("../../../tests/cases/dump.txt"));
     assert!(commands > 100, "{commands} commands");
 }
 
@@ -53,7 +54,7 @@ fn every_type_survives_a_round_trip() {
 fn damaged_content_is_refused_or_read() {
     let mut seed = 5;
     let mut read = 0;
-    for line in include_str!("../../tests/cases/dump.txt").lines() {
+    for line in include_str!("../../../tests/cases/dump.txt").lines() {
         let command = line.split(" => ").next().unwrap_or_default();
         let Some(payload) = command
             .starts_with("RESTORE")
@@ -71,7 +72,7 @@ fn damaged_content_is_refused_or_read() {
             let random = crate::testing::next_random(&mut seed) as usize;
             damaged[random / 256 % content] = random as u8;
             damaged.truncate(content);
-            footer::put(footer::VERSION, &mut damaged);
+            footer::put(VERSION, &mut damaged);
             read += usize::from(check_payload(&damaged).is_ok());
         }
     }
@@ -81,7 +82,7 @@ fn damaged_content_is_refused_or_read() {
 /// Returns a DUMP payload with this type and content.
 fn payload(number: u8, content: &[u8]) -> Vec<u8> {
     let mut payload = [&[number][..], content].concat();
-    footer::put(footer::VERSION, &mut payload);
+    footer::put(VERSION, &mut payload);
     payload
 }
 
@@ -152,7 +153,7 @@ fn a_file_that_is_cut_or_damaged_anywhere_is_refused() {
     let payload = dump(&mut site, "s");
     let value = &footer::split(&payload).expect("a footer")[1..];
     let mut file = [b"REDIS0010\xfe\x00\x13\x01s", value, b"\xff"].concat();
-    file.extend(crate::rdb::checksum::crc64(0, &file).to_le_bytes());
+    file.extend(crate::redis::rdb::checksum::crc64(0, &file).to_le_bytes());
     assert_eq!(read_file(&file).expect("a valid file"), 7);
     for at in 0..file.len() {
         assert!(read_file(&file[..at]).is_err(), "cut at {at}");

@@ -9,8 +9,8 @@
 //! producers = duration, size, (name, (idempotent id, id)...)..., added, duplicates
 //! ```
 
-use crate::rdb::packed::{Encoding, Packed};
-use crate::rdb::reader::{RdbError, Reader};
+use crate::redis::rdb::packed::{Encoding, Packed};
+use crate::redis::rdb::reader::{RdbError, Reader};
 use crate::stream::{Limit, StreamId, StreamPiece};
 use std::collections::BTreeMap;
 use std::io::Read;

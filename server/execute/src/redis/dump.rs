@@ -17,80 +17,51 @@ mod value;
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::expiry::{Present, TimeForm, is_due};
-use crate::rdb::length::{put_length, put_number, put_string};
-use crate::rdb::reader::{RdbError, Reader};
+use crate::redis::rdb::reader::{RdbError, Reader};
+use crate::redis::rdb::value::{Dialect, Value};
 use crate::refusal::{Done, Refusal};
-use crate::stream::dump::Format;
 use piece::Piece;
 use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};
-use tandem_merge::stamp::{deadline_of_ms, ms_of};
-use tandem_merge::{Draft, Kind};
+use tandem_merge::stamp::deadline_of_ms;
+use tandem_merge::{Draft, NEVER};
 use tandem_proto::Reply;
 
 /// `DUMP key`
+#[expect(clippy::unnecessary_wraps, reason = "all commands have this result")]
 pub(crate) fn dump(
     args: &[&[u8]],
     draft: &Draft<'_>,
     present: Present,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let Some(kind) = draft.kind(args[1]) else {
-        reply.null();
-        return Ok(());
-    };
-    let unix_ms = |deadline| present.unix_ms(ms_of(deadline));
-    let field_deadlines = draft.field_deadlines(args[1]).into_iter();
-    let earliest_ms = field_deadlines.map(|(_, at)| unix_ms(at)).min();
-    let format = (kind == Kind::Stream).then(|| Format::of(draft, args[1], present.wall_ms));
-    let format = format.transpose()?;
-    let (number, version) = match kind {
-        Kind::String => (0, footer::VERSION),
-        Kind::List => (1, footer::VERSION),
-        Kind::Set => (2, footer::VERSION),
-        Kind::Hash if earliest_ms.is_some() => (24, 12),
-        Kind::Hash | Kind::FieldExpiry => (4, footer::VERSION),
-        Kind::Zset => (5, footer::VERSION),
-        Kind::Stream if format == Some(Format::Extended) => (27, 14),
-        Kind::Stream => (19, 10),
-    };
-    let mut out = vec![number];
-    if kind == Kind::String {
-        put_string(&draft.string(args[1]).unwrap_or_default(), &mut out);
-    } else if let Some(format) = format {
-        crate::stream::dump::dump(draft, args[1], format, present.wall_ms, &mut out);
-    } else {
-        out.extend(earliest_ms.into_iter().flat_map(u64::to_le_bytes));
-        put_length(draft.element_count(args[1], kind), &mut out);
-        for (name, value) in draft.by_insertion(args[1], kind) {
-            if let Some(earliest_ms) = earliest_ms {
-                let deadline = draft.field_deadline(args[1], name);
-                put_number(
-                    deadline.map_or(0, |at| unix_ms(at) - earliest_ms + 1),
-                    &mut out,
-                );
-            }
-            if kind != Kind::List {
-                put_string(name, &mut out);
-            }
-            match kind {
-                Kind::List | Kind::Hash => put_string(&value, &mut out),
-                // Scores are stored in the same eight bytes as in RDB.
-                Kind::Zset => out.extend_from_slice(&value),
-                Kind::Set | Kind::String | Kind::Stream | Kind::FieldExpiry => {}
-            }
-        }
+    match payload(draft, args[1], present, Dialect::Latest) {
+        Some(payload) => reply.bulk(&payload),
+        None => reply.null(),
     }
-    footer::put(version, &mut out);
-    reply.bulk(&out);
     Ok(())
 }
 
-/// Returns the dump of a stream in the format of Redis 7.0.
-pub(crate) fn basic_stream(draft: &Draft<'_>, key: &[u8]) -> Vec<u8> {
-    let mut out = vec![19];
-    crate::stream::dump::dump(draft, key, Format::Basic, 0, &mut out);
-    footer::put(10, &mut out);
-    out
+/// Returns the dump of a key, if it exists.
+pub(crate) fn payload(
+    draft: &Draft<'_>,
+    key: &[u8],
+    present: Present,
+    dialect: Dialect,
+) -> Option<Vec<u8>> {
+    let deadlines = draft.field_deadlines(key).into_iter().map(|(_, at)| at);
+    let value = Value {
+        draft,
+        key,
+        kind: draft.kind(key)?,
+        earliest: deadlines.min().unwrap_or(NEVER),
+        present,
+        dialect,
+    };
+    let (number, version) = value.encoding();
+    let mut out = vec![number];
+    value.write(&mut out);
+    footer::put(version, &mut out);
+    Some(out)
 }
 
 /// Options of RESTORE.

@@ -1,7 +1,7 @@
 //! Reads the commands of an append-only file, without its annotations.
 
-use crate::resp::{Args, Limits, Parsed, parse_command};
 use std::io::{self, Read};
+use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 
 const READ_BYTES: usize = 256 << 10;
 /// The remedy for a damaged file.

@@ -2,8 +2,8 @@
 
 use super::piece::Piece;
 use super::stream;
-use crate::rdb::packed::{Encoding, Packed};
-use crate::rdb::reader::{RdbError, Reader, parse_score};
+use crate::redis::rdb::packed::{Encoding, Packed};
+use crate::redis::rdb::reader::{RdbError, Reader, parse_score};
 use std::io::Read;
 
 /// Reads a value of the RDB type `number`, and passes its pieces to `take`.

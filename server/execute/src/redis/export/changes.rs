@@ -4,15 +4,16 @@
 //! merged. Effects only tell which elements to look at. Where no command expresses a difference, the key is written
 //! again as a whole.
 
-use super::key::{KeyState, ORDERED_FIELDS_MAX};
+use super::commands::{KeyCommand, addition};
+use super::key::KeyState;
 use super::list;
-use crate::command_buffer::{Commands, word};
-use crate::dump::basic_stream;
+use crate::redis::dump::payload;
+use crate::redis::export::buffer::{Commands, word};
+use crate::redis::rdb::value::Dialect;
 use crate::stream;
 use std::collections::BTreeSet;
 use tandem_merge::patch::LONG_BYTES;
-use tandem_merge::{CellId, Dot, Effect, Kind, Object, located, score};
-use tandem_proto::number;
+use tandem_merge::{CellId, Dot, Effect, Kind, Object, located};
 
 /// Appends the commands that turn `before` into `after`, which the effects of the record `dot` have led to. `marker` is
 /// a value that no list contains.
@@ -141,9 +142,7 @@ fn change_string(before: &KeyState<'_>, after: &KeyState<'_>, out: &mut Commands
 /// Describes some elements of a hash, set or sorted set.
 fn change_elements(after: &KeyState<'_>, kind: Kind, names: &BTreeSet<&[u8]>, out: &mut Commands) {
     let (draft, key) = (after.draft(), after.key);
-    let has_order = kind == Kind::Hash
-        && names.len() > 1
-        && draft.element_count(key, kind) <= ORDERED_FIELDS_MAX;
+    let has_order = names.len() > 1 && draft.has_insertion_order(key, kind);
     // Additions come first, so that the key never becomes empty and loses its expiry.
     add_elements(after, kind, out, |add| {
         if has_order {
@@ -180,24 +179,13 @@ fn add_elements(
     out: &mut Commands,
     fill: impl Fn(&mut dyn FnMut(&[u8], &[u8])),
 ) {
-    let command: &[u8] = match kind {
-        Kind::Hash => b"HSET",
-        Kind::Set => b"SADD",
-        Kind::Zset => b"ZADD",
-        _ => b"RPUSH",
-    };
-    out.push_many((command, state.key), |add| {
-        fill(&mut |name, value| match kind {
-            Kind::Hash => add(&[name, value]),
-            Kind::Set => add(&[name]),
-            Kind::Zset => add(&[number::shortest(score(value)).as_bytes(), name]),
-            _ => add(&[value]),
-        });
+    out.push_many((KeyCommand::adding(kind).as_bytes(), state.key), |add| {
+        fill(&mut |name, value| addition(kind, name, value, add));
     });
     if kind == Kind::Hash && state.object.is_some_and(Object::has_field_expiry) {
         fill(&mut |field, _| {
-            if let Some(at) = state.field_expiry_ms(field).map(word) {
-                out.push_optional(&[b"HPEXPIREAT", state.key, &at, b"FIELDS", b"1", field]);
+            if let Some(unix_ms) = state.field_expiry_ms(field) {
+                out.push_optional(&KeyCommand::expire_field(field, unix_ms).words(state.key));
             }
         });
     }
@@ -218,7 +206,8 @@ fn write_whole(state: &KeyState<'_>, kind: Kind, out: &mut Commands) {
             let mut bytes = 0;
             state.visit(kind, |_, value| bytes += value.len());
             if out.admit(bytes) && !stream::changes::create(&draft, key, out) {
-                out.push(&[b"RESTORE", key, b"0", &basic_stream(&draft, key)]);
+                let dump = payload(&draft, key, state.present(), Dialect::Redis);
+                out.push(&[b"RESTORE", key, b"0", &dump.unwrap_or_default()]);
             }
         }
         _ => add_elements(state, kind, out, |add| state.visit(kind, add)),

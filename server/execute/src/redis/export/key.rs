@@ -4,9 +4,6 @@ use crate::expiry::Present;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Draft, Kind, NEVER, Object, Objects, Origins, Stamp};
 
-/// Most fields of a hash that has an order of insertion.
-pub(super) const ORDERED_FIELDS_MAX: usize = 512;
-
 /// An object, or its absence, at one moment.
 #[derive(Debug, Clone, Copy)]
 pub struct KeyState<'a> {
@@ -42,9 +39,13 @@ impl KeyState<'_> {
         self.object.is_some_and(|it| it.hidden_upto(self.now) != 0)
     }
 
-    pub(super) fn unix_ms(&self, deadline: Stamp) -> u64 {
+    pub(super) fn present(&self) -> Present {
         let (now_ms, wall_ms) = (ms_of(self.now), self.wall_ms);
-        Present { now_ms, wall_ms }.unix_ms(ms_of(deadline))
+        Present { now_ms, wall_ms }
+    }
+
+    fn unix_ms(&self, deadline: Stamp) -> u64 {
+        self.present().unix_ms(ms_of(deadline))
     }
 
     /// Returns the expiry of the key in Unix milliseconds.
@@ -59,14 +60,7 @@ impl KeyState<'_> {
     }
 
     /// Calls `each` with the names and values of the elements, without keeping a large collection in memory.
-    pub(super) fn visit(&self, kind: Kind, mut each: impl FnMut(&[u8], &[u8])) {
-        let draft = self.draft();
-        if kind == Kind::Hash && draft.element_count(self.key, kind) <= ORDERED_FIELDS_MAX {
-            for (name, value) in draft.by_insertion(self.key, kind) {
-                each(name, &value);
-            }
-        } else if let Some(object) = self.object {
-            object.for_each_element(kind, self.now, self.origins, each);
-        }
+    pub(super) fn visit(&self, kind: Kind, each: impl FnMut(&[u8], &[u8])) {
+        self.draft().for_each_element(self.key, kind, each);
     }
 }

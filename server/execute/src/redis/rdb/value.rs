@@ -1,0 +1,136 @@
+//! Writes a value in the oldest RDB encoding that can hold it.
+
+use super::length::{put_length, put_number};
+use crate::expiry::Present;
+use crate::stream::{self, dump::Format};
+use tandem_merge::stamp::ms_of;
+use tandem_merge::{Draft, Kind, NEVER, Stamp};
+
+/// Size from which output is passed on.
+const PART_BYTES: usize = 64 << 10;
+
+/// The version of Redis 4.0, which is enough for most values.
+pub(crate) const VERSION: u16 = 8;
+
+/// The kind of server that is to load RDB data.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Dialect {
+    /// Redis 7.0 and later, and Valkey. Expiring fields need Redis 7.4.
+    #[default]
+    Redis,
+    /// Valkey 9 and later.
+    Valkey,
+    /// Redis 8.8 and Tandem, which also have the state of `XADD IDMP` and `XNACK`.
+    Latest,
+}
+
+/// A destination of RDB data.
+pub(crate) trait Output {
+    fn buffer(&mut self) -> &mut Vec<u8>;
+
+    /// May empty the buffer, if it has at least this many bytes.
+    fn pass_on(&mut self, _bytes_min: usize) {}
+
+    /// Keeps the buffer small.
+    fn relieve(&mut self) {
+        self.pass_on(PART_BYTES);
+    }
+
+    fn string(&mut self, text: &[u8]) {
+        put_length(text.len(), self.buffer());
+        for part in text.chunks(PART_BYTES) {
+            self.buffer().extend_from_slice(part);
+            self.relieve();
+        }
+    }
+}
+
+impl Output for Vec<u8> {
+    fn buffer(&mut self) -> &mut Vec<u8> {
+        self
+    }
+}
+
+/// The value of an existing key.
+pub(crate) struct Value<'a> {
+    pub(crate) draft: &'a Draft<'a>,
+    pub(crate) key: &'a [u8],
+    pub(crate) kind: Kind,
+    /// No field of a hash expires before this time. `NEVER` if none expires.
+    pub(crate) earliest: Stamp,
+    pub(crate) present: Present,
+    pub(crate) dialect: Dialect,
+}
+
+impl Value<'_> {
+    /// Whether it has state that only [`Dialect::Latest`] can hold.
+    pub(crate) fn needs_latest(&self) -> bool {
+        self.kind == Kind::Stream
+            && Format::of(self.draft, self.key, self.present.wall_ms) == Format::Extended
+    }
+
+    /// Returns the number of its encoding, and the first version of the format that has it.
+    pub(crate) fn encoding(&self) -> (u8, u16) {
+        match self.kind {
+            Kind::String => (0, VERSION),
+            Kind::List => (1, VERSION),
+            Kind::Set => (2, VERSION),
+            Kind::Hash | Kind::FieldExpiry => match self.dialect {
+                _ if self.earliest == NEVER => (4, VERSION),
+                Dialect::Valkey => (22, 80),
+                Dialect::Redis | Dialect::Latest => (24, 12),
+            },
+            Kind::Zset => (5, VERSION),
+            Kind::Stream if self.dialect == Dialect::Latest && self.needs_latest() => (27, 14),
+            Kind::Stream => (19, 10),
+        }
+    }
+
+    /// Writes the content, which follows the number of the encoding.
+    pub(crate) fn write(&self, out: &mut impl Output) {
+        let Self {
+            draft, key, kind, ..
+        } = *self;
+        let unix_ms = |deadline| self.present.unix_ms(ms_of(deadline));
+        let expiry_ms = |field: &[u8]| {
+            draft
+                .field_deadline(key, field)
+                .filter(|at| *at != NEVER)
+                .map(unix_ms)
+        };
+        let (number, _) = self.encoding();
+        match number {
+            0 => return out.string(&draft.string(key).unwrap_or_default()),
+            19 => return stream::dump::write(draft, key, Format::Basic, self.present.wall_ms, out),
+            27 => {
+                return stream::dump::write(
+                    draft,
+                    key,
+                    Format::Extended,
+                    self.present.wall_ms,
+                    out,
+                );
+            }
+            24 => out.buffer().extend(unix_ms(self.earliest).to_le_bytes()),
+            _ => {}
+        }
+        put_length(draft.element_count(key, kind), out.buffer());
+        draft.for_each_element(key, kind, |name, value| {
+            if number == 24 {
+                let distance = |at: u64| at.saturating_sub(unix_ms(self.earliest)) + 1;
+                put_number(expiry_ms(name).map_or(0, distance), out.buffer());
+            }
+            out.string(if kind == Kind::List { value } else { name });
+            match kind {
+                Kind::Hash => out.string(value),
+                // Scores are stored in the same eight bytes as in RDB.
+                Kind::Zset => out.buffer().extend_from_slice(value),
+                _ => {}
+            }
+            if number == 22 {
+                out.buffer()
+                    .extend(expiry_ms(name).unwrap_or(u64::MAX).to_le_bytes());
+            }
+        });
+    }
+}
