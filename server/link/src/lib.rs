@@ -35,7 +35,7 @@
 //! ```text
 //! backup/         the frames of a full resync, written to and read from storage
 //! duplication/    decisions about replication between clusters
-//! shards          decisions about the partitions of a sharded cluster
+//! shards/         the map of a sharded cluster, and the moves of its partitions
 //! session/        handshake, source and receiver of one link
 //! quorum/         promises, votes and the commit point of quorum mode
 //! message/        the wire format
@@ -53,6 +53,7 @@ pub mod routing;
 pub mod shards;
 pub mod tenure;
 
+mod rules;
 mod session;
 
 pub use session::{
@@ -63,6 +64,7 @@ pub use session::{
 pub use clock::Now;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
+pub use rules::Rule;
 pub use session::backoff::Backoff;
 pub use session::endpoint::Endpoint;
 pub use session::handshake::{Decision, Local, Verdict};

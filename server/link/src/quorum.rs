@@ -12,6 +12,8 @@
 //!   Tally ◀──────────────────────────────── Vote, Ack grants a lease
 //!     └─▶ commit point, lease ─▶ Barrier ─▶ replies
 //!   Committed ──────────────────────────────────────▶ its own commit point
+//!
+//! leader ─ StepDown: close the clients, stop writing, wait for the commit, answer ─▶ Quorum::resign
 //! ```
 //!
 //! All times are milliseconds of a monotonic clock that also runs while the machine is suspended.
@@ -20,14 +22,14 @@ mod barrier;
 mod campaign;
 mod candidacy;
 mod leader;
-mod rules;
 mod standing;
 mod state;
+mod step_down;
 mod tally;
 
 pub use barrier::{Barrier, Passage};
 pub use candidacy::{Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination};
-pub use rules::Rule;
 pub use standing::StandingFile;
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
+pub use step_down::{Departure, STEP_DOWN_MS, StepDown};
 pub(crate) use tally::Vote;

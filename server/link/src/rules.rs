@@ -1,4 +1,4 @@
-//! Switches that leave out one rule of quorum mode, so that tests can show that they would notice.
+//! Switches that leave out one rule of quorum mode or of moves, so that tests can show that they would notice.
 
 /// A rule that tests can leave out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,4 +11,14 @@ pub enum Rule {
     Seal,
     /// Records that the new leader lacks are discarded, not merged.
     Discard,
+    /// An instance that has the mark `Leave` refuses writes, whatever its map says.
+    Leave,
+    /// A master writes `Closed` only once no instance that could replace it can lack `Leave`.
+    Agree,
+    /// The new shard waits for `Closed` of every master.
+    Closed,
+    /// A move is complete only once all instances of the new shard have the partition on disk.
+    Complete,
+    /// A partition comes back only after its old copy was removed.
+    Leftover,
 }

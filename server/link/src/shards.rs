@@ -1,4 +1,4 @@
-//! Decides which shard serves a partition. The server moves the bytes.
+//! Decides which shard serves a partition, and takes the steps of a move. The server or the simulator moves the bytes.
 //!
 //! The map orders a move, but the partition's own log carries it out. The old shard writes *marks* there, which reach
 //! its replicas and the new shard in order with the data:
@@ -11,211 +11,45 @@
 //! ```
 //!
 //! So two shards never serve a partition together, and neither the operator nor a timeout takes part in the switch.
-//! Like a [numbering](tandem_store::numbering), a mark is a closed origin that no writer can have, which survives
-//! flushes, checkpoints and full resyncs:
+//!
+//! A move has no state of its own. Each step follows from the [`Place`](tandem_store::Place) of the partition, which
+//! follows from the stored map and marks, so any instance can continue after a crash or a failover:
 //!
 //! ```text
-//! server id 2^32 - 2 | epoch: cluster (32 bits), move (32) | incarnation  Leave:  masters (32), new shard (32)
-//!                                                                         Closed: 0 (32), server id (32)
+//! old shard   Here ─ leave::give ─▶ Leaving ─ leave::close ─▶ Left ─ map ─▶ Absent ─ discard::run
+//! new shard   Absent ─ map ─▶ Arriving ─ arrive::obstacle ─ Leave ─▶ Due ─ Closed ─▶ Here ─ arrive::report
 //! ```
-//!
-//! Marks of other clusters, which a restored backup can contain, are ignored.
 
-use crate::reservations::Frontier;
-use sha2::{Digest as _, Sha256};
-use std::collections::BTreeSet;
-use tandem_merge::{Dot, History, Origin};
-use tandem_proto::shards::Partition;
-use tandem_store::database::{Residence, Tenancy};
+pub mod arrive;
+pub mod discard;
+mod group;
+mod layout;
+pub mod leave;
+pub mod map;
+mod marks;
+mod state;
 
-const MARK_SERVER_ID: u32 = u32::MAX - 1;
+pub use group::{Group, Member};
+pub use layout::Layout;
+pub use marks::{Handoff, Marks, place_of};
+pub use state::{OnChange, Shards, Stored};
 
-/// The marks of one cluster.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Marks {
-    cluster: u32,
+use tandem_store::StoreError;
+
+/// Reason why a step of a move is not taken now.
+#[derive(Debug, thiserror::Error)]
+pub enum MoveError {
+    /// A condition does not hold.
+    #[error("{0}")]
+    Refused(String),
+    /// The store has failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
 }
 
-/// The marks of the last move that a copy of a partition has.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Handoff {
-    /// Number of the move.
-    pub number: u32,
-    /// The new shard.
-    pub to: u32,
-    /// Number of masters in the old shard.
-    masters: usize,
-    /// Server ids of those that have written their last record.
-    closed: BTreeSet<u32>,
-    /// The records of all marks.
-    pub records: Frontier,
-}
-
-/// The state of a partition on one instance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the variants describe their fields")]
-pub enum Place {
-    /// It is served here, after this number of moves.
-    Here { moves: u32 },
-    /// The move with this number has begun, and the local master still has to write `Closed`.
-    Leaving { number: u32, to: u32 },
-    /// It has left, and the new shard may still need the local copy.
-    Left { to: u32 },
-    /// It is being copied here, while another shard serves it.
-    Arriving { from: u32 },
-    /// The old shard has stopped serving it, and its last writes are on their way here.
-    Due { from: u32 },
-    /// Another shard has it.
-    Absent { owner: u32 },
-}
-
-impl Marks {
-    /// Returns the marks of the cluster with this id.
-    pub fn of(id: &str) -> Self {
-        let digest = Sha256::digest(id);
-        let cluster = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
-        Self { cluster }
-    }
-
-    fn mark(self, number: u32, high: u32, low: u32) -> Origin {
-        Origin {
-            server_id: MARK_SERVER_ID,
-            epoch: u64::from(self.cluster) << 32 | u64::from(number),
-            incarnation: u64::from(high) << 32 | u64::from(low),
-        }
-    }
-
-    /// Returns the mark that begins a move from a shard with this number of masters.
-    pub fn leave(self, number: u32, to: u32, masters: usize) -> Origin {
-        self.mark(number, masters.max(1) as u32, to)
-    }
-
-    /// Returns the mark with which a master ends its writes.
-    pub fn closed(self, number: u32, server_id: u32) -> Origin {
-        self.mark(number, 0, server_id)
-    }
-
-    /// Iterates over the marks in a history, oldest first: the move, both halves of the incarnation, and the record.
-    fn all(self, history: &History) -> impl DoubleEndedIterator<Item = (u32, u32, u32, Dot)> {
-        let range = self.mark(0, 0, 0)..=self.mark(u32::MAX, u32::MAX, u32::MAX);
-        history.ends.range(range).map(|(mark, dot)| {
-            let (high, low) = ((mark.incarnation >> 32) as u32, mark.incarnation as u32);
-            (mark.epoch as u32, high, low, *dot)
-        })
-    }
-
-    /// Returns the last move in a history.
-    pub fn last_handoff(self, history: &History) -> Option<Handoff> {
-        let (number, ..) = self.all(history).next_back()?;
-        let mut handoff = Handoff {
-            number,
-            ..Handoff::default()
-        };
-        for (_, high, low, dot) in self.all(history).rev().take_while(|it| it.0 == number) {
-            match high {
-                0 => drop(handoff.closed.insert(low)),
-                masters => (handoff.masters, handoff.to) = (masters as usize, low),
-            }
-            let writer = history.origins.origin(dot.origin)?;
-            handoff.records.join(&Frontier::up_to(writer, dot.sequence));
-        }
-        Some(handoff)
-    }
-
-    /// Returns the server ids of the masters that a partition has left. No record of their origins can follow.
-    pub fn former_masters(self, history: &History) -> BTreeSet<u32> {
-        let closed = self.all(history).filter(|(_, high, ..)| *high == 0);
-        closed.map(|(_, _, server_id, _)| server_id).collect()
-    }
-
-    /// Returns what the store does with a partition in this state.
-    pub fn residence(self, place: Place) -> Residence {
-        let (tenancy, moves) = match place {
-            Place::Here { moves } => (Tenancy::Open, moves),
-            Place::Leaving { number, .. } => (Tenancy::Closing, number - 1),
-            Place::Left { .. } | Place::Arriving { .. } | Place::Due { .. } => {
-                (Tenancy::Visiting, 0)
-            }
-            Place::Absent { .. } => (Tenancy::Absent, 0),
-        };
-        // Even the first stay differs from the instance's origin, whose records a link would never send back to it.
-        let stay = u64::from(moves) + 1;
-        Residence { tenancy, stay }
-    }
-}
-
-impl Place {
-    /// Returns the state of a partition on an instance with this shard and server id. Marks that are newer than the map
-    /// take precedence.
-    pub fn of(entry: &Partition, handoff: Option<&Handoff>, (own, server_id): (u32, u32)) -> Self {
-        let from = entry.shard;
-        match handoff.filter(|it| it.number > entry.moves) {
-            None if from == own => Self::Here { moves: entry.moves },
-            None if entry.to == Some(own) => Self::Arriving { from },
-            None => Self::Absent { owner: from },
-            Some(it) if it.to == own && it.closed.len() >= it.masters => {
-                Self::Here { moves: it.number }
-            }
-            Some(it) if it.to == own => Self::Due { from },
-            Some(it) if it.closed.contains(&server_id) => Self::Left { to: it.to },
-            Some(&Handoff { number, to, .. }) => Self::Leaving { number, to },
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn history(marks: &[Origin]) -> History {
-        let mut history = History::new();
-        let origin = history.origins.intern(Origin {
-            server_id: 1,
-            epoch: 1,
-            incarnation: 1,
-        });
-        let dots = (1..).map(|sequence| Dot { origin, sequence });
-        history.ends.extend(marks.iter().copied().zip(dots));
-        history
-    }
-
-    #[test]
-    fn no_prefix_of_the_marks_lets_two_shards_serve_whatever_their_maps_say() {
-        let marks = Marks::of("cluster");
-        let log = [marks.leave(1, 7, 2), marks.closed(1, 1), marks.closed(1, 2)];
-        let entries = [None, Some(7)].map(|to| Partition {
-            shard: 3,
-            moves: 0,
-            to,
-        });
-        for length in 0..=log.len() {
-            let handoff = marks.last_handoff(&history(&log[..length]));
-            for entry in &entries {
-                let serves =
-                    |ids| matches!(Place::of(entry, handoff.as_ref(), ids), Place::Here { .. });
-                assert_eq!(serves((3, 1)), length == 0);
-                assert_eq!(serves((3, 2)), length == 0);
-                assert_eq!(serves((7, 9)), length == log.len());
-            }
-        }
-    }
-
-    #[test]
-    fn marks_of_completed_moves_and_of_other_clusters_are_ignored() {
-        let (marks, others) = (Marks::of("cluster"), Marks::of("other"));
-        let log = [
-            marks.leave(1, 7, 1),
-            marks.closed(1, 1),
-            others.leave(5, 7, 1),
-        ];
-        let handoff = marks.last_handoff(&history(&log));
-        let entry = Partition {
-            shard: 3,
-            moves: 2,
-            to: None,
-        };
-        let place = Place::of(&entry, handoff.as_ref(), (3, 1));
-        assert_eq!(place, Place::Here { moves: 2 });
-        assert_eq!(marks.former_masters(&history(&log)), BTreeSet::from([1]));
-    }
+/// Refuses a step unless a condition holds.
+pub fn require(holds: bool, reason: impl Into<String>) -> Result<(), MoveError> {
+    holds
+        .then_some(())
+        .ok_or_else(|| MoveError::Refused(reason.into()))
 }

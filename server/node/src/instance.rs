@@ -17,7 +17,6 @@ pub mod log_progress;
 mod quorum;
 mod role;
 pub mod routing;
-pub(crate) mod shards;
 pub mod socket;
 mod state;
 pub mod syncer;

@@ -1,4 +1,4 @@
-//! Moves partitions between shards. `tandem_link::shards` describes the steps and why they are safe.
+//! Moves partitions between shards. `tandem_link::shards` has the steps; this module times them and carries the bytes.
 //!
 //! ```text
 //! new shard                                                 old shard
@@ -10,19 +10,22 @@
 
 mod arrive;
 pub(crate) mod definitions;
-mod discard;
-mod group;
 pub(crate) mod leave;
 
+use crate::base::machine::now;
+use crate::base::random::random_u64;
 use crate::base::tasks::Tasks;
-use crate::instance::shards::{Layout, OnChange, Shards, Stored};
 use crate::replication::shared::Shared;
+use crate::state::pause::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
-use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_link::shards::Place;
-use tandem_proto::shards::{Assignment, Partition, ShardStatus};
+use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
+use tandem_link::{Endpoint, Now};
+use tandem_merge::Stamp;
+use tandem_proto::shards::{ArrivalPhase, ShardStatus};
+use tandem_proto::status::LinkKind;
+use tandem_store::{Place, Store, StoreError};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -31,6 +34,62 @@ const SWITCH_PERIOD: Duration = Duration::from_millis(1);
 const COPY_PERIOD: Duration = Duration::from_millis(10);
 /// The same if the map orders no move.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
+/// Average interval at which copies of partitions that have left are removed. It varies, because a replica reconnects
+/// afterwards, and a quorum would pause if all did so at once.
+const DISCARD_PERIOD_MS: u64 = 500;
+
+impl Member for Shared {
+    fn shards(&self) -> &Shards {
+        &self.instance.shards
+    }
+
+    fn store(&self) -> &Store {
+        &self.instance.store
+    }
+
+    fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
+    }
+
+    fn is_master(&self) -> bool {
+        self.instance.is_writable()
+    }
+
+    fn group(&self) -> Group {
+        let linked = [LinkKind::Replica, LinkKind::Peer].map(|kind| self.present(kind));
+        let meta = self.instance.meta();
+        let replicas = meta.siblings.iter().map(|it| {
+            let address = it.target.as_ref().map(ToString::to_string);
+            (
+                it.instance_id.clone(),
+                address.unwrap_or_else(|| it.instance_id.clone()),
+            )
+        });
+        Group {
+            server_id: meta.server_id,
+            masters: meta.groups(),
+            replicas: replicas.collect(),
+            linked: linked.concat(),
+        }
+    }
+
+    fn now(&self) -> Now {
+        now()
+    }
+
+    fn stamp(&self) -> Stamp {
+        self.instance.clock.now()
+    }
+
+    fn announce(&self) {
+        self.instance.announce_log();
+        self.instance.logs.announce_durable();
+    }
+
+    fn refresh(&self) -> Result<(), StoreError> {
+        self.instance.refresh_shards()
+    }
+}
 
 /// Carries out the moves of the map until the runtime stops.
 pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
@@ -38,6 +97,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         let held = Arc::downgrade(server);
         let tell_clients = move |has_left| {
             if let Some(server) = held.upgrade() {
+                server.arrivals.changed.notify_one();
                 server.instance.catalog.changed.notify_one();
                 server.relocated(has_left);
             }
@@ -45,7 +105,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         let on_change = &server.instance.shards.on_change;
         on_change.get_or_init(|| OnChange(Box::new(tell_clients)));
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
-        server.spawn(discard::run(Arc::clone(server), Arc::clone(shared)));
+        server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));
     }
 }
 
@@ -55,7 +115,7 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
         let round = || {
             // A partition that arrives may be open or closed by a duplication, depending on its contents.
             instance.refresh_catalog()?;
-            leave::close_partitions(&shared)
+            shards::leave::close(&*shared)
         };
         if let Err(error) = block_in_place(round) {
             // Failures of the disk are reported elsewhere.
@@ -64,13 +124,15 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
         let layout = instance.shards.layout();
         // A handshake is valid for one origin of this instance.
         let origin = shared.own().filter(|_| instance.is_entrance());
-        let wanted = layout.iter().flat_map(|it| arrive::wanted(it));
-        pulls.follow(
-            wanted.filter_map(|(id, source)| Some((id, source, origin?))),
-            |(id, source, _)| arrive::run(Arc::clone(&server), Arc::clone(&shared), id, source),
-        );
+        let wanted = layout.iter().flat_map(|layout| {
+            let moves = shards::arrive::wanted(layout);
+            moves.filter_map(|(id, from)| Some((id, layout.shard(from)?.primary.clone(), origin?)))
+        });
+        pulls.follow(wanted, |(id, source, _)| {
+            arrive::run(Arc::clone(&server), Arc::clone(&shared), id, source)
+        });
         let period = layout.map_or(IDLE_PERIOD, |it| period(&server, &it));
-        drop(tokio::time::timeout(period, instance.shards.changed.notified()).await);
+        drop(tokio::time::timeout(period, server.arrivals.changed.notified()).await);
     }
 }
 
@@ -84,84 +146,39 @@ fn period(server: &Server, layout: &Layout) -> Duration {
             let is_leaving = entry.to.is_some() && entry.moves == moves;
             if is_leaving { COPY_PERIOD } else { IDLE_PERIOD }
         }
-        Place::Left { .. } | Place::Absent { .. } => IDLE_PERIOD,
+        Place::Unsharded | Place::Left { .. } | Place::Absent { .. } => IDLE_PERIOD,
     };
     let periods = layout.numbered().map(of_partition);
     periods.min().unwrap_or(IDLE_PERIOD)
 }
 
+async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
+    let round = || {
+        let due = discard::due(&*shared)?;
+        if due.is_empty() {
+            return Ok(());
+        }
+        server.await_commands(COMMANDS_TIMEOUT);
+        let discarded = discard::run(&due);
+        shared.restart_links();
+        discarded
+    };
+    loop {
+        let wait_ms = DISCARD_PERIOD_MS / 2 + random_u64() % DISCARD_PERIOD_MS;
+        tokio::time::sleep(Duration::from_millis(wait_ms)).await;
+        if let Err(error) = block_in_place(round) {
+            tracing::warn!(%error, "failed to remove a partition that has left, retrying");
+        }
+    }
+}
+
 /// Returns the reply to `TANDEM SHARDS STATUS`.
 pub(crate) fn status(server: &Server, shared: &Shared) -> ShardStatus {
-    let Some(layout) = shared.instance.shards.layout() else {
-        return ShardStatus::default();
-    };
-    ShardStatus {
-        assignment: Some(Assignment::clone(&layout.assignment)),
-        arrivals: arrive::report(server, shared, &layout),
-        leftovers: discard::leftovers(shared, &layout, true),
-        directory_version: Some(
-            shared
-                .instance
-                .shards
-                .directory()
-                .map_or(0, |it| it.version),
-        ),
-    }
-}
-
-/// Whether an entry of the map can follow another. One that goes back would make a shard discard the only copy.
-fn continues(new: &Partition, old: &Partition) -> bool {
-    let is_same_stay = (new.moves, new.shard) == (old.moves, old.shard);
-    new.moves > old.moves || (is_same_stay && old.to.is_none_or(|to| new.to == Some(to)))
-}
-
-/// Stores a map and puts it into effect, unless a newer one is stored. Blocks.
-pub(crate) fn assign(shared: &Shared, new: &Assignment) -> Result<()> {
-    let (instance, map) = (&shared.instance, &new.map);
-    let store = &instance.store;
-    ensure!(
-        map.is_valid() && map.shards.contains_key(&new.shard),
-        "the map needs an id, and the address of this shard and of each one that a partition names"
-    );
-    ensure!(
-        map.partitions.len() == store.count() as usize,
-        "the map has {} partitions; set `databases` to that number",
-        map.partitions.len()
-    );
-    if let Some(layout) = instance.shards.layout() {
-        let old = &layout.assignment;
-        ensure!(
-            (&old.map.id, old.shard) == (&map.id, new.shard),
-            "this is shard {} of the cluster {}; start with empty volumes to make it another one",
-            old.shard,
-            old.map.id
-        );
-        let mut entries = map.partitions.iter().zip(&old.map.partitions);
-        ensure!(
-            map.epoch <= old.map.epoch || entries.all(|(new, old)| continues(new, old)),
-            "the map takes back a move that this shard knows of; delete the stored map, and the operator recovers it"
-        );
-        for number in discard::leftovers(shared, &layout, false) {
-            ensure!(
-                map.epoch <= old.map.epoch || !map.partitions[number as usize].involves(new.shard),
-                "the previous copy of partition {number} is not removed yet; try again"
-            );
+    let mut status = shards::map::status(shared);
+    for (number, arrival) in &mut status.arrivals {
+        if arrival.phase == ArrivalPhase::Copying {
+            arrival.reason = server.arrivals.reason(*number);
         }
-    } else {
-        let is_unused = store.selectable().all(|it| it.last_record() == 0);
-        ensure!(
-            is_unused && !store.numberings().current().has_swapped(),
-            "this instance has data from before it became a shard; start with empty volumes, and use `tandem copy`"
-        );
     }
-    keep(shared, new)
-}
-
-/// Stores a map or a directory and puts it into effect, unless a newer one is stored. Blocks.
-pub(crate) fn keep(shared: &Shared, new: &impl Stored) -> Result<()> {
-    let instance = &shared.instance;
-    Shards::store(&instance.store, instance.clock.now(), new)
-        .context("it was not stored; send it to the primary")?;
-    instance.announce_log();
-    Ok(instance.refresh_shards()?)
+    status
 }

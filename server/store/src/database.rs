@@ -15,10 +15,10 @@ mod key;
 mod keyspace;
 mod locked;
 mod open;
+mod partition;
 mod purge;
 mod remove_in_batches;
 mod renumber;
-mod residence;
 mod rewind;
 mod scrub;
 mod sending;
@@ -31,7 +31,6 @@ mod upkeep;
 mod view;
 mod waiting;
 
-pub use crate::residence::{Residence, Tenancy};
 pub use apply::{Applied, OriginMap};
 pub(crate) use apply::{is_at_writer_state, lock_effects};
 pub use begin::Repair;
@@ -52,10 +51,12 @@ use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
 use crate::numbering::{Numberings, is_entry};
+use crate::place::Place;
 use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
+use crossbeam_utils::atomic::AtomicCell;
 use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -217,7 +218,8 @@ pub struct Database {
     own: AtomicU32,
     /// Whether local records with effects are refused. Changes under the commit lock.
     pub(crate) closed: AtomicBool,
-    residence: crate::residence::SharedResidence,
+    /// Changes under the commit lock.
+    place: AtomicCell<Place>,
 }
 
 impl std::fmt::Debug for Database {

@@ -1,35 +1,54 @@
-//! The states of a database that is a partition of a sharded cluster.
+//! The state of a database that is a partition of a sharded cluster.
 
-use std::sync::atomic::{AtomicU8, AtomicU64};
-
-/// The role of a database on an instance.
+/// The state of a partition on one instance. `shards.rs` in `link` derives it from the map and the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Residence {
-    /// The use of the database.
-    pub tenancy: Tenancy,
-    /// Changes the incarnation of the local origin in this database. Each stay of a partition has another value, so a
-    /// writer never continues an origin whose records it has discarded (merge-model.md, rule 8).
-    pub stay: u64,
-}
-
-/// The uses of a database. Each allows less than the one before it.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-#[repr(u8)]
-pub enum Tenancy {
-    /// A primary writes to it.
+#[expect(missing_docs, reason = "the variants describe their fields")]
+pub enum Place {
+    /// It is an ordinary database.
     #[default]
-    Open,
-    /// A primary writes only heartbeats.
-    Closing,
-    /// It receives and sends records, and no client sees it.
-    Visiting,
-    /// The store does not list it, and its data is garbage.
-    Absent,
+    Unsharded,
+    /// It is served here, after this number of moves.
+    Here { moves: u32 },
+    /// The move with this number has begun, and the local master writes only its last mark.
+    Leaving { number: u32, to: u32 },
+    /// It has left, and the new shard may still need the local copy.
+    Left { to: u32 },
+    /// It is being copied here, while another shard serves it.
+    Arriving { from: u32 },
+    /// The old shard has stopped serving it, and its last writes are on their way here.
+    Due { from: u32 },
+    /// Another shard has it. The store does not list it, and its data is garbage.
+    Absent { owner: u32 },
 }
 
-/// The residence of an open database. It changes under the commit lock.
-#[derive(Debug, Default)]
-pub(crate) struct SharedResidence {
-    pub(crate) tenancy: AtomicU8,
-    pub(crate) stay: AtomicU64,
+impl Place {
+    /// Whether clients can use it.
+    #[inline]
+    pub fn is_served(self) -> bool {
+        matches!(self, Self::Unsharded | Self::Here { .. })
+    }
+
+    /// Whether the local master can write records to it, if only heartbeats.
+    #[inline]
+    pub fn is_written(self) -> bool {
+        self.is_served() || matches!(self, Self::Leaving { .. })
+    }
+
+    /// Whether it belongs to another shard, which needs nothing from here.
+    #[inline]
+    pub fn is_absent(self) -> bool {
+        matches!(self, Self::Absent { .. })
+    }
+
+    /// Returns a number that differs for each time that a partition is here, and changes the incarnation of the local
+    /// origin in it. So a writer never continues an origin whose records it has discarded (merge-model.md, rule 8).
+    /// It is never 0 for a partition, because links do not return the records of an instance's own origin to it.
+    pub fn stay(self) -> u64 {
+        match self {
+            Self::Unsharded => 0,
+            Self::Here { moves } => u64::from(moves) + 1,
+            Self::Leaving { number, .. } => number.into(),
+            _ => 1,
+        }
+    }
 }

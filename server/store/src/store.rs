@@ -1,11 +1,12 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
-use crate::database::{Database, OpenReport, Options, Receipt, Residence, Tenancy};
+use crate::database::{Database, OpenReport, Options, Receipt};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
 use crate::listener::Listener;
 use crate::numbering::Numberings;
 use crate::observer::Observer;
+use crate::place::Place;
 use crate::tree::Engine;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,8 +30,8 @@ pub struct Store {
     opening: Mutex<Option<Origin>>,
     /// Numbers of the databases that refuse local writes.
     closed: Mutex<BTreeSet<u32>>,
-    /// The residences that were set, by number. They change under `opening`.
-    residences: Mutex<BTreeMap<u32, Residence>>,
+    /// The states of the partitions, by number. They change under `opening`.
+    places: Mutex<BTreeMap<u32, Place>>,
     listener: Mutex<Option<Arc<dyn Listener>>>,
     /// Set under `opening`.
     observer: OnceLock<Arc<dyn Observer>>,
@@ -69,7 +70,7 @@ impl Store {
             system: OnceLock::new(),
             opening,
             closed: Mutex::default(),
-            residences: Mutex::default(),
+            places: Mutex::default(),
             listener: Mutex::new(None),
             observer: OnceLock::new(),
             tracks_commits: AtomicBool::new(false),
@@ -182,7 +183,7 @@ impl Store {
         let writer = self.opening.lock();
         if entry.get().is_none() {
             let (database, _) = self.open_one(number)?;
-            database.reside(self.residence(number));
+            database.set_place(self.place(number));
             if let Some(origin) = *writer {
                 database.write_for(origin);
             }
@@ -237,7 +238,7 @@ impl Store {
     /// Iterates over the open databases that clients can select, in order.
     pub fn selectable(&self) -> impl Iterator<Item = &Arc<Database>> {
         let open = self.databases.iter().filter_map(OnceLock::get);
-        open.filter(|it| it.tenancy() != Tenancy::Absent)
+        open.filter(|it| !it.place().is_absent())
     }
 
     /// Iterates over the absent databases that were not [discarded](Database::discard) yet.
@@ -245,26 +246,26 @@ impl Store {
         self.all().filter(|it| it.is_leftover())
     }
 
-    /// Returns the residence of a database, whether or not it is open.
-    pub fn residence(&self, number: u32) -> Residence {
-        let residences = self.residences.lock();
-        residences.get(&number).copied().unwrap_or_default()
+    /// Returns the state of a partition, whether or not it is open.
+    pub fn place(&self, number: u32) -> Place {
+        let places = self.places.lock();
+        places.get(&number).copied().unwrap_or_default()
     }
 
     /// Whether the databases are the partitions of a shard.
     pub fn is_partitioned(&self) -> bool {
-        !self.residences.lock().is_empty()
+        !self.places.lock().is_empty()
     }
 
-    /// Sets the residence of a database, also if it is opened later.
-    pub fn set_residence(&self, number: u32, residence: Residence) {
-        if self.residence(number) == residence {
+    /// Sets the state of a partition, also if it is opened later.
+    pub fn set_place(&self, number: u32, place: Place) {
+        if self.place(number) == place {
             return;
         }
         let writer = self.opening.lock();
-        self.residences.lock().insert(number, residence);
+        self.places.lock().insert(number, place);
         if let Some(database) = self.get(number) {
-            database.reside(residence);
+            database.set_place(place);
             if let Some(origin) = *writer {
                 database.write_for(origin);
             }

@@ -1,7 +1,7 @@
 //! The map of a sharded cluster, as `TANDEM SHARDS SET` receives it. It must survive a round trip, and a valid one must
 //! let exactly one of its shards serve each partition.
 
-use tandem_link::shards::Place;
+use tandem_link::shards::place_of;
 use tandem_proto::Address;
 use tandem_proto::shards::{Assignment, Map, Partition, Shard};
 
@@ -19,8 +19,7 @@ pub(super) fn check(input: &[u8]) -> bool {
         return false;
     }
     for (number, entry) in map.numbered() {
-        let serves =
-            |shard: &&u32| matches!(Place::of(entry, None, (**shard, 1)), Place::Here { .. });
+        let serves = |shard: &&u32| place_of(entry, None, **shard, 1).is_served();
         assert!(map.shards.keys().filter(serves).eq([&entry.shard]));
         assert!(map.owned_by(entry.shard).any(|owned| owned == number));
         // A move and the origin of a partition's writes are numbered after the completed moves.

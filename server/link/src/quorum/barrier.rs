@@ -1,9 +1,8 @@
 //! The condition for sending replies that show data.
 
-use super::rules::Rule;
 use super::state::Quorum;
+use crate::Rule;
 use tandem_store::Store;
-use tandem_store::database::Tenancy;
 
 /// Everything that commands may have seen up to one moment.
 #[derive(Debug, Clone)]
@@ -29,7 +28,7 @@ impl Barrier {
     /// Sets a barrier after commands have run. `generation` is that of the quorum before the first of them began.
     pub fn new(store: &Store, generation: u64, now_ms: u64) -> Self {
         // No client has seen a partition that is arriving, and the writes to one that has left are committed.
-        let seen = store.opened().filter(|it| it.tenancy() <= Tenancy::Closing);
+        let seen = store.opened().filter(|it| it.place().is_written());
         let all = seen.map(|it| (it, it.last_record()));
         let uncommitted = all.filter(|(database, lsn)| database.committed() < *lsn);
         Self {

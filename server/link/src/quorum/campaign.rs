@@ -1,7 +1,7 @@
 //! The count of ballots during a promotion.
 
-use super::rules::Rule;
 use super::state::Quorum;
+use crate::Rule;
 use tandem_proto::status::quorum::{Ballot, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.

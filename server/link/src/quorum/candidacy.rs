@@ -8,8 +8,8 @@
 //! ```
 
 use super::campaign::Campaign;
-use super::rules::Rule;
 use super::state::{Quorum, QuorumError};
+use crate::Rule;
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
 
 /// Timeout for the ballot of another instance.

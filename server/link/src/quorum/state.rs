@@ -1,8 +1,8 @@
 //! The quorum state of one instance, which its links, its workers and its commands share.
 
-use super::rules::Rule;
 use super::standing::{Standing, StandingFile};
 use super::tally::Tally;
+use crate::Rule;
 use crate::message::{Lead, Welcome};
 use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::io;

@@ -1,57 +1,116 @@
-//! The state of the other instances of a shard, as its master sees it.
+//! An instance of a shard, and the other instances as it sees them.
 
-use crate::replication::shared::Shared;
-use std::collections::BTreeMap;
-use tandem_link::source::Receiver;
+use super::state::Shards;
+use crate::source::Receiver;
+use crate::{Endpoint, Now, Rule};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use tandem_merge::Stamp;
 use tandem_proto::status::LinkKind;
-use tandem_store::Database;
+use tandem_store::{Database, Store, StoreError};
 
-/// Returns the instance id and the name of each replica. One that has just attached is not stored as a sibling yet.
-fn replicas(shared: &Shared) -> BTreeMap<String, String> {
-    let linked = shared.present(LinkKind::Replica).into_iter();
-    let linked = linked.map(|it| (it.instance_id.clone(), format!("{}:{}", it.host, it.port)));
-    let known = shared.instance.meta().siblings.into_iter().map(|it| {
-        let address = it.target.as_ref().map(ToString::to_string);
-        (it.instance_id.clone(), address.unwrap_or(it.instance_id))
-    });
-    known.chain(linked).collect()
+/// The instance that takes a step of a move.
+pub trait Member {
+    /// Returns its map and partitions.
+    fn shards(&self) -> &Shards;
+
+    /// Returns its databases.
+    fn store(&self) -> &Store;
+
+    /// Returns its end of all links.
+    fn endpoint(&self) -> &Endpoint;
+
+    /// Whether it accepts writes.
+    fn is_master(&self) -> bool;
+
+    /// Returns the current state of the other instances.
+    fn group(&self) -> Group;
+
+    /// Returns the time of its machine.
+    fn now(&self) -> Now;
+
+    /// Returns the time for a record.
+    fn stamp(&self) -> Stamp;
+
+    /// Tells its links that logs have grown or were synced.
+    fn announce(&self);
+
+    /// Applies the stored map and marks.
+    fn refresh(&self) -> Result<(), StoreError>;
 }
 
-/// Names a replica or another master that is not linked, or whose link does not satisfy a condition.
-pub(super) fn find_lacking(shared: &Shared, holds: impl Fn(&Receiver) -> bool) -> Option<String> {
-    let [near, peers] = [LinkKind::Replica, LinkKind::Peer].map(|kind| {
-        let mut all = shared.present(kind);
-        all.retain(|one| holds(one));
-        all
-    });
-    let mut replicas = replicas(shared).into_iter();
-    if let Some((_, name)) = replicas.find(|(id, _)| near.iter().all(|it| it.instance_id != *id)) {
-        return Some(format!("the replica {name}"));
+/// The instances of a shard.
+#[derive(Debug)]
+pub struct Group {
+    /// The local server id.
+    pub server_id: u32,
+    /// The server ids of all masters, including the local one.
+    pub masters: BTreeSet<u32>,
+    /// The name of each known replica, by instance id.
+    pub replicas: BTreeMap<String, String>,
+    /// The replicas and other masters that have answered lately.
+    pub linked: Vec<Arc<Receiver>>,
+}
+
+impl Group {
+    pub(super) fn of_kind(&self, kind: LinkKind) -> impl Iterator<Item = &Arc<Receiver>> {
+        self.linked.iter().filter(move |it| it.kind == kind)
     }
-    let meta = shared.instance.meta();
-    let mut others = meta.groups().into_iter().filter(|id| *id != meta.server_id);
-    let missing = others.find(|id| peers.iter().all(|it| it.server_id != *id))?;
-    Some(format!("the master with server id {missing}"))
-}
 
-/// Names a replica or another master that is missing, or too far behind in a database for a short switch.
-pub(super) fn straggler(shared: &Shared, database: &Database) -> Option<String> {
-    find_lacking(shared, |it| it.is_near(database))
+    /// Names a replica that is not linked, or whose link does not satisfy a condition.
+    fn lacking_replica(&self, holds: &impl Fn(&Receiver) -> bool) -> Option<String> {
+        let linked = || self.of_kind(LinkKind::Replica);
+        // One that has just attached is not stored as a replica yet.
+        let mut all = self.replicas.clone();
+        all.extend(linked().map(|it| (it.instance_id.clone(), format!("{}:{}", it.host, it.port))));
+        let is_lacking = |id: &str| !linked().any(|it| it.instance_id == id && holds(it));
+        all.into_iter()
+            .find(|(id, _)| is_lacking(id))
+            .map(|(_, name)| format!("the replica {name}"))
+    }
+
+    /// Names a replica or another master that is not linked, or whose link does not satisfy a condition.
+    pub fn find_lacking(&self, holds: impl Fn(&Receiver) -> bool) -> Option<String> {
+        self.lacking_replica(&holds).or_else(|| {
+            let is_held = |id| {
+                self.of_kind(LinkKind::Peer)
+                    .any(|it| it.server_id == id && holds(it))
+            };
+            let missing = self
+                .masters
+                .iter()
+                .find(|id| **id != self.server_id && !is_held(**id))?;
+            Some(format!("the master with server id {missing}"))
+        })
+    }
+
+    /// Names a replica or another master that is missing, or too far behind in a database for a short switch.
+    pub(super) fn straggler(&self, database: &Database) -> Option<String> {
+        self.find_lacking(|it| it.is_near(database))
+    }
 }
 
 /// Whether every instance that can become the primary will have exactly the local records of a database, even after a
 /// power failure. The local log must be synced.
-pub(super) fn agrees_on(shared: &Shared, database: &Database) -> bool {
-    let (all, end) = (replicas(shared), database.last_record());
-    let mut agreeing = shared.present(LinkKind::Replica);
-    agreeing.retain(|one| {
+pub(super) fn agrees_on(member: &dyn Member, database: &Database) -> bool {
+    let (group, end, quorum) = (
+        member.group(),
+        database.last_record(),
+        &member.endpoint().quorum,
+    );
+    let agrees = |one: &Receiver| {
         one.reaches(database) && one.is_within(database) && one.durable_lsn(database.number) >= end
-    });
-    let agrees = |id: &&String| agreeing.iter().any(|one| one.instance_id == **id);
-    let count = all.keys().filter(agrees).count();
-    if shared.instance.quorum.is_member() {
-        database.committed() >= end && count >= all.len().div_ceil(2)
+    };
+    if member.shards().omits(Rule::Agree) {
+        true
+    } else if quorum.is_member() {
+        let agreeing: Vec<_> = group
+            .of_kind(LinkKind::Replica)
+            .filter(|it| agrees(it))
+            .collect();
+        database.committed() >= end
+            && quorum.has_majority(|id| agreeing.iter().any(|it| it.instance_id == id))
     } else {
-        count == all.len()
+        group.lacking_replica(&agrees).is_none()
     }
 }

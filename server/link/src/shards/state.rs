@@ -3,26 +3,27 @@
 //!
 //! Each version has its own field, so that a late write of an older one cannot replace a newer one.
 
+use super::layout::Layout;
+use super::marks::{Marks, place_of};
+use crate::Rule;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use tandem_config::{Config, deployment};
-use tandem_link::duplication::Stay;
-use tandem_link::shards::{Handoff, Marks, Place};
-use tandem_merge::{Kind, Stamp, VersionVector};
-use tandem_proto::shards::{Assignment, Directory, Move, Shard, partition_of};
-use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
-use tokio::sync::Notify;
+use tandem_merge::{Kind, Origin, Stamp, VersionVector};
+use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
+use tandem_store::{Locked, Place, SYSTEM, Store, StoreError};
 
 /// A host name that never resolves (RFC 6761).
 const NOWHERE: &str = "copy.invalid";
 
 /// A versioned value that the operator stores in every shard: the map or the directory.
-pub(crate) trait Stored: Serialize + DeserializeOwned {
+pub trait Stored: Serialize + DeserializeOwned {
+    /// Its key in the system database.
     const KEY: &[u8];
 
+    /// Returns a number that rises with every change.
     fn version(&self) -> u64;
 
     /// Removes the addresses of the instances.
@@ -55,66 +56,8 @@ impl Stored for Directory {
     }
 }
 
-/// The map and the state of each partition at one moment.
-#[derive(Debug)]
-pub(crate) struct Layout {
-    pub(crate) assignment: Arc<Assignment>,
-    pub(crate) marks: Marks,
-    /// By number of the partition.
-    pub(crate) places: Vec<Place>,
-}
-
-impl Layout {
-    /// Iterates over the states of the partitions, with their numbers.
-    pub(crate) fn numbered(&self) -> impl Iterator<Item = (u32, Place)> {
-        (0..).zip(self.places.iter().copied())
-    }
-
-    /// Returns the shard to which clients are sent for a partition. That can be ahead of the map.
-    pub(crate) fn owner(&self, partition: u32) -> u32 {
-        match self.places[partition as usize] {
-            Place::Here { .. } | Place::Due { .. } => self.assignment.shard,
-            Place::Leaving { to, .. } | Place::Left { to } => to,
-            Place::Arriving { from: owner } | Place::Absent { owner } => owner,
-        }
-    }
-
-    /// Returns the addresses of a shard; `None` if it is newer than the map.
-    pub(crate) fn shard(&self, number: u32) -> Option<&Shard> {
-        self.assignment.map.shards.get(&number)
-    }
-
-    /// Returns the move of a partition that the map orders.
-    pub(crate) fn move_of(&self, partition: u32) -> Option<Move> {
-        let map = &self.assignment.map;
-        let entry = map.partitions.get(partition as usize)?;
-        entry.to.map(|_| Move {
-            cluster: map.id.clone(),
-            partition,
-            number: entry.moves + 1,
-        })
-    }
-
-    /// Returns the relation of this shard to a partition.
-    pub(crate) fn stay(&self, partition: u32) -> Option<Stay> {
-        let (moves, is_served) = match *self.places.get(partition as usize)? {
-            Place::Here { moves } => (moves, true),
-            _ => (
-                self.assignment.map.partitions[partition as usize].moves,
-                false,
-            ),
-        };
-        Some(Stay { moves, is_served })
-    }
-
-    /// Returns the last move in the local copy of a partition.
-    pub(crate) fn handoff(&self, database: &Database) -> Option<Handoff> {
-        self.marks.last_handoff(&database.commit().history)
-    }
-}
-
 /// Called with each new layout, and with whether a partition has stopped being served. It must not block.
-pub(crate) struct OnChange(pub(crate) Box<dyn Fn(bool) + Send + Sync>);
+pub struct OnChange(pub Box<dyn Fn(bool) + Send + Sync>);
 
 impl std::fmt::Debug for OnChange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
@@ -123,66 +66,95 @@ impl std::fmt::Debug for OnChange {
 }
 
 /// The part of an instance in a sharded cluster.
-#[derive(Debug)]
-pub(crate) struct Shards {
+#[derive(Debug, Default)]
+pub struct Shards {
     /// Whether each partition is [`Place::Here`]. Empty without `cluster-enabled`.
     is_served: Box<[AtomicBool]>,
     layout: RwLock<Option<Arc<Layout>>>,
     directory: RwLock<Option<Arc<Directory>>>,
     /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
     read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
-    /// Signalled when the layout has changed.
-    pub(crate) changed: Notify,
-    pub(crate) on_change: OnceLock<OnChange>,
+    /// Name of the resource that owns the data.
+    deployment: Option<String>,
+    omitted: Option<Rule>,
+    /// The observer of the layout.
+    pub on_change: OnceLock<OnChange>,
 }
 
 impl Shards {
-    pub(super) fn new(config: &Config) -> Self {
-        let count = config.databases * u32::from(config.cluster_enabled);
+    /// Creates the state of an instance with this number of partitions, which is 0 outside of a shard.
+    pub fn new(count: u32, deployment: Option<String>) -> Self {
         Self {
             is_served: (0..count).map(|_| AtomicBool::new(false)).collect(),
-            layout: RwLock::default(),
-            directory: RwLock::default(),
-            read: Mutex::default(),
-            changed: Notify::new(),
-            on_change: OnceLock::new(),
+            deployment,
+            ..Self::default()
         }
+    }
+
+    /// Leaves out a rule. Has no effect without debug assertions.
+    #[must_use]
+    pub fn without(self, omitted: Option<Rule>) -> Self {
+        Self { omitted, ..self }
+    }
+
+    pub(super) fn omits(&self, rule: Rule) -> bool {
+        cfg!(debug_assertions) && self.omitted == Some(rule)
     }
 
     /// Whether the instance belongs to a shard.
     #[inline]
-    pub(crate) fn is_enabled(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         !self.is_served.is_empty()
     }
 
+    /// Returns the partition of a hash slot.
     #[inline]
-    pub(crate) fn partition_of(&self, slot: u16) -> u32 {
+    pub fn partition_of(&self, slot: u16) -> u32 {
         partition_of(slot, self.is_served.len() as u32)
     }
 
     /// Whether commands on a partition run here.
     #[inline]
-    pub(crate) fn serves(&self, partition: u32) -> bool {
+    pub fn serves(&self, partition: u32) -> bool {
         let flag = self.is_served.get(partition as usize);
         flag.is_some_and(|it| it.load(Ordering::Acquire))
     }
 
+    /// Whether clients see a stored database.
+    #[inline]
+    pub fn shows(&self, number: u32) -> bool {
+        !self.is_enabled() || self.serves(number)
+    }
+
+    /// Returns the stored database of a key, for a client that has selected the stored database `selected`.
+    #[inline]
+    pub fn database_of(&self, key: &[u8], selected: u32) -> u32 {
+        if self.is_enabled() {
+            self.partition_of(slot_of(key))
+        } else {
+            selected
+        }
+    }
+
+    /// Returns the run of a partition that is served here by the writer `own`. Unlike the run of the endpoint, it lasts
+    /// while other partitions are discarded.
+    pub fn run_of(&self, store: &Store, partition: u32, own: Option<Origin>) -> Option<u64> {
+        let database = store.get(partition).filter(|_| self.serves(partition))?;
+        Some(database.origin_for(own?).incarnation)
+    }
+
     /// Returns the layout as of the last refresh; `None` before the first map.
-    pub(crate) fn layout(&self) -> Option<Arc<Layout>> {
+    pub fn layout(&self) -> Option<Arc<Layout>> {
         self.layout.read().clone()
     }
 
     /// Returns the directory as of the last refresh.
-    pub(crate) fn directory(&self) -> Option<Arc<Directory>> {
+    pub fn directory(&self) -> Option<Arc<Directory>> {
         self.directory.read().clone()
     }
 
     /// Reads the map and the marks. A partition that has left accepts no write after this call.
-    pub(super) fn refresh(
-        &self,
-        store: &Store,
-        (server_id, now): (u32, Stamp),
-    ) -> Result<(), StoreError> {
+    pub fn refresh(&self, store: &Store, server_id: u32, now: Stamp) -> Result<(), StoreError> {
         let Some(system) = store.get(SYSTEM) else {
             return Ok(());
         };
@@ -190,8 +162,10 @@ impl Shards {
         if system.commit().history.vv != read.0 {
             // Read first, so that a write in between causes another reading.
             let vv = system.commit().history.vv.clone();
-            let assignment: Option<Assignment> = stored(&system.lock_one(Assignment::KEY, now)?)?;
-            let mut directory: Option<Directory> = stored(&system.lock_one(Directory::KEY, now)?)?;
+            let assignment: Option<Assignment> =
+                self.stored(&system.lock_one(Assignment::KEY, now)?)?;
+            let mut directory: Option<Directory> =
+                self.stored(&system.lock_one(Directory::KEY, now)?)?;
             if let Some(directory) = &mut directory
                 && assignment
                     .as_ref()
@@ -214,7 +188,13 @@ impl Shards {
         let place = |(number, entry)| {
             let database = store.get(number);
             let handoff = database.and_then(|it| marks.last_handoff(&it.commit().history));
-            Place::of(entry, handoff.as_ref(), (assignment.shard, server_id))
+            match place_of(entry, handoff.as_ref(), assignment.shard, server_id) {
+                Place::Due { .. } if self.omits(Rule::Closed) => Place::Here {
+                    moves: entry.moves + 1,
+                },
+                Place::Left { .. } if self.omits(Rule::Leave) => Place::Here { moves: entry.moves },
+                place => place,
+            }
         };
         let places: Vec<Place> = assignment.map.numbered().map(place).collect();
         let is_same = |old: Arc<Layout>| old.places == places && old.assignment == assignment;
@@ -227,20 +207,16 @@ impl Shards {
             places,
         });
         // Clients are sent to a database only while it is open.
-        let reside = |is_served: bool| {
-            for (number, place) in layout.numbered() {
-                if matches!(place, Place::Here { .. }) == is_served {
-                    store.set_residence(number, marks.residence(place));
-                }
+        let apply = |is_served: bool| {
+            for (number, place) in layout.numbered().filter(|it| it.1.is_served() == is_served) {
+                store.set_place(number, place);
             }
         };
-        let has_left =
-            |(number, place)| self.serves(number) && !matches!(place, Place::Here { .. });
+        let has_left = |(number, place): (u32, Place)| self.serves(number) && !place.is_served();
         let has_left = layout.numbered().any(has_left);
-        reside(true);
+        apply(true);
         self.publish(Some(&layout));
-        reside(false);
-        self.changed.notify_one();
+        apply(false);
         if let Some(OnChange(call)) = self.on_change.get() {
             call(has_left);
         }
@@ -250,18 +226,26 @@ impl Shards {
     fn publish(&self, layout: Option<&Arc<Layout>>) {
         *self.layout.write() = layout.cloned();
         for (number, flag) in self.is_served.iter().enumerate() {
-            let is_here = layout.is_some_and(|it| matches!(it.places[number], Place::Here { .. }));
+            let is_here = layout.is_some_and(|it| it.places[number].is_served());
             flag.store(is_here, Ordering::Release);
         }
     }
 
     /// Stores a map or a directory durably, unless a newer one is stored. It takes effect with the next refresh.
-    pub(crate) fn store<T: Stored>(store: &Store, now: Stamp, new: &T) -> Result<(), StoreError> {
+    pub(super) fn store<T: Stored>(
+        &self,
+        store: &Store,
+        now: Stamp,
+        new: &T,
+    ) -> Result<(), StoreError> {
         let system = store.open_stored(SYSTEM)?;
         let mut locked = system.lock_one(T::KEY, now)?;
         locked.own().ok_or(StoreError::NotWriter)?;
-        if stored::<T>(&locked)?.is_none_or(|old| old.version() < new.version()) {
-            let value = serde_json::to_vec(&(deployment::name(), new)).unwrap_or_default();
+        if self
+            .stored::<T>(&locked)?
+            .is_none_or(|old| old.version() < new.version())
+        {
+            let value = serde_json::to_vec(&(&self.deployment, new)).unwrap_or_default();
             let ((), effects) = locked.draft(|draft| {
                 draft.delete(T::KEY);
                 draft.put(T::KEY, Kind::Hash, &new.version().to_be_bytes(), &value);
@@ -272,15 +256,15 @@ impl Shards {
         system.flush_all()?;
         system.sync().map(drop)
     }
-}
 
-fn stored<T: Stored>(locked: &Locked<'_>) -> Result<Option<T>, StoreError> {
-    locked.read(|view| {
-        let draft = view.draft();
-        let values = draft.elements(T::KEY, Kind::Hash);
-        let all = values.filter_map(|(_, value)| decode(&value, deployment::name().as_deref()));
-        all.max_by_key(T::version)
-    })
+    fn stored<T: Stored>(&self, locked: &Locked<'_>) -> Result<Option<T>, StoreError> {
+        locked.read(|view| {
+            let draft = view.draft();
+            let values = draft.elements(T::KEY, Kind::Hash);
+            let all = values.filter_map(|(_, value)| decode(&value, self.deployment.as_deref()));
+            all.max_by_key(T::version)
+        })
+    }
 }
 
 /// Decodes a value, which is stored with the name of its deployment. In a copy of the volumes, its addresses would lead

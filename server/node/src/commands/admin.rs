@@ -222,7 +222,7 @@ fn debug(
             } else {
                 session.database
             };
-            if !server.shows(number) {
+            if !server.instance.shards.shows(number) {
                 reply.error("ERR no such key");
                 return Ok(Flow::Next);
             }

@@ -177,7 +177,8 @@ pub(super) fn run(
 fn is_changed(server: &Server, watched: &Watches, views: &[LockedView<'_, '_>]) -> bool {
     watched.iter().any(|((database, key), watch)| {
         let differs = |view: &LockedView<'_, '_>| view.is_shown(key) != watch.was_shown;
-        let has_left = !server.shows(*database) || server.stay_of(*database) != watch.stay;
+        let has_left =
+            !server.instance.shards.shows(*database) || server.stay_of(*database) != watch.stay;
         has_left
             || view_of(views, *database).is_some_and(differs)
             || watch.changed.load(Ordering::Relaxed)

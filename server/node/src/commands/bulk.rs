@@ -4,7 +4,7 @@ use super::flow::Flow;
 use crate::instance::Instance;
 use crate::notify::unblock::serve_received;
 use crate::replication::archive::{Piece, Reading};
-use crate::replication::backup::{Stay, Transfer, Transient, database};
+use crate::replication::backup::{Served, Transfer, Transient, database};
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -98,7 +98,7 @@ fn answer(
         }
         BulkCommand::Archive(command) => archive(server, &mut transfer.lock(), command, reply)?,
         BulkCommand::Digest { database: db } => {
-            let stay = Stay::of(instance, db)?;
+            let stay = Served::of(instance, db)?;
             let found = instance.store.get(db);
             let digest = found
                 .map(|one| one.digest(instance.clock.now()))
@@ -181,7 +181,7 @@ fn archive(
         ArchiveCommand::End => None,
     };
     ensure!(
-        instance.is_writable() && !server.failover.is_pausing(),
+        instance.is_writable() && !server.failover.is_running(),
         "this instance is not a master; use its primary"
     );
     server.upkeep.archived.set(instance, progress.as_ref())?;
@@ -235,7 +235,7 @@ fn digest_slice(
     slice: usize,
     each: impl FnMut(&[u8], u128),
 ) -> Result<()> {
-    let stay = Stay::of(instance, db)?;
+    let stay = Served::of(instance, db)?;
     if let Some(found) = instance.store.get(db) {
         found.digest_slice(slice, instance.clock.now(), each)?;
     }

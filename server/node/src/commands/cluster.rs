@@ -96,7 +96,9 @@ fn keys_in_slot(
     let (instance, mut found, mut count) = (&server.instance, FoundKeys::for_reply(reply), 0);
     let partition = instance.shards.partition_of(slot);
     let database = instance.store.get(partition);
-    if let Some(database) = database.filter(|_| server.shows(partition) && wanted != Some(0)) {
+    if let Some(database) =
+        database.filter(|_| server.instance.shards.shows(partition) && wanted != Some(0))
+    {
         let origins = database.commit().history.origins.clone();
         database.cells.visit_all(|_, object| {
             if slot_of(object.key()) == slot && object.kind(now, &origins).is_some() {

@@ -10,6 +10,7 @@
 
 use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::{Meta, Peer, Target};
+use crate::state::pause::{PauseGuard, Paused};
 use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -47,6 +48,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
     let named = server
         .failover
         .begin(|| choose_named(server, request.target.as_ref()))?;
+    let paused = PauseGuard::new(Arc::clone(server), Paused::Writes);
     let (task, request) = (Arc::clone(server), request.clone());
     server.spawn(async move {
         let deadline = request.timeout.map(|timeout| Instant::now() + timeout);
@@ -59,7 +61,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
             Err(reason) => tracing::warn!(reason, "failover aborted, accepting writes again"),
         }
         task.failover.end();
-        task.wake_workers();
+        drop(paused);
     });
     Ok(())
 }

@@ -28,7 +28,7 @@ fn stats(server: &Server, reply: &mut Reply<'_>) {
     let databases = instance
         .store
         .selectable()
-        .filter(|one| server.shows(one.number));
+        .filter(|one| server.instance.shards.shows(one.number));
     let keys: i64 = databases.map(|one| one.cells.reported_counts().keys).sum();
     let figures = [
         ("peak.allocated", instance.pressure.peak() as i64),

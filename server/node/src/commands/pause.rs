@@ -1,6 +1,6 @@
-//! Decides which commands `CLIENT PAUSE` delays.
+//! Decides which commands a pause delays.
 
-use super::{acl, eval};
+use super::{acl, eval, quorum};
 use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -20,7 +20,9 @@ pub(super) fn has_to_wait(
     use CommandId::{Auth, Client, Exec, Hello};
     let is_ordinary =
         !spec.flags.contains(Flags::ADMIN) && !matches!(spec.id, Auth | Client | Hello);
-    if paused == Paused::All && is_ordinary {
+    if (paused == Paused::All && is_ordinary)
+        || (paused == Paused::Data && quorum::shows_data(spec, args))
+    {
         return true;
     }
     match &session.transaction {

@@ -74,7 +74,7 @@ pub(super) fn publish(
             return server.frontend.pubsub.reached(topic, message.0);
         }
     }
-    let database = if server.shows(database) {
+    let database = if server.instance.shards.shows(database) {
         database
     } else {
         SYSTEM

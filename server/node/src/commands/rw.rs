@@ -4,7 +4,7 @@ use super::flow::Flow;
 use crate::base::machine::uptime_ms;
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tandem_link::routing::{DRAIN_MS, Routing};
 use tandem_proto::admin::{ParseError, RwCommand};
 use tandem_proto::reply::Reply;
@@ -53,9 +53,7 @@ fn release(server: &Arc<Server>) -> Flow {
         std::thread::sleep(Duration::from_millis(DRAIN_MS));
         server.instance.routing.with(Routing::drained);
         server.rerouted();
-        let deadline = Instant::now() + RELEASE_TIMEOUT;
-        server.await_workers(|| Instant::now() >= deadline);
-        Instant::now() < deadline && !server.scripts.is_busy()
+        server.await_commands(RELEASE_TIMEOUT) && !server.scripts.is_busy()
     });
     Flow::Spawn(Box::pin(async move {
         match released.await {

@@ -12,6 +12,7 @@ use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
 use parking_lot::Mutex;
 use std::sync::Arc;
+use tandem_link::shards::map;
 use tandem_proto::admin::ShardsCommand;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::SYSTEM;
@@ -63,20 +64,20 @@ async fn answer(
             reply.bulk(&serde_json::to_vec(&status)?);
         }
         ShardsCommand::Set(new) => {
-            block_in_place(|| moves::assign(shared, &new))?;
+            block_in_place(|| map::assign(&**shared, &new))?;
             reply.ok();
         }
         ShardsCommand::Directory(new) => {
-            block_in_place(|| moves::keep(shared, &new))?;
+            block_in_place(|| map::keep(&**shared, &new))?;
             reply.ok();
         }
-        ShardsCommand::Size(id) => match block_in_place(|| leave::size(&server.instance, &id))? {
+        ShardsCommand::Size(id) => match block_in_place(|| leave::size(shared, &id))? {
             Some(bytes) => reply.integer(bytes as i64),
             None => reply.null(),
         },
-        ShardsCommand::Definitions(id) => block_in_place(|| {
-            definitions::list(&server.instance, transfer.lock().tunnel(), &id, reply)
-        })?,
+        ShardsCommand::Definitions(id) => {
+            block_in_place(|| definitions::list(shared, transfer.lock().tunnel(), &id, reply))?
+        }
         ShardsCommand::Pull(id, received) => {
             let begun = match std::mem::take(&mut *transfer.lock()) {
                 Transfer::Partition(tunnel) => Some(*tunnel),

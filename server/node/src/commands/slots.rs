@@ -11,11 +11,11 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use std::time::Duration;
 use tandem_execute::is_data_command;
-use tandem_link::shards::Place;
 use tandem_proto::command::{CommandId, CommandSpec, Group};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Shard, slot_of};
 use tandem_proto::{Address, Side};
+use tandem_store::Place;
 use tandem_store::StoreError;
 
 /// Interval at which a command that waits for its partition is tried again.

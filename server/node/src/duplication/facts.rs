@@ -3,11 +3,11 @@
 use super::gateway::{Gateway, ShardReport};
 use crate::base::machine::now;
 use crate::base::random::random_u64;
-use crate::instance::shards::Layout;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_link::Frontier;
 use tandem_link::duplication::{Command, CommandError, Facts, Holding, Holdings, Pace, Sharding};
+use tandem_link::shards::Layout;
 use tandem_store::{Database, SYSTEM, StoreError};
 
 /// Age of the last report above which commands treat a cluster as disconnected.

@@ -7,7 +7,6 @@ use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, GroupReport};
 use tandem_link::source::Receiver;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::database::Tenancy;
 use tandem_store::{SYSTEM, Store, StoreError};
 
 /// Returns the current report. `catalog` must be in force on this instance.
@@ -49,11 +48,7 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
     if is_current || absent.is_some() || !is_catalog_durable(store, &replicas)? {
         return Ok(report);
     }
-    let held = |number| {
-        store
-            .get(number)
-            .filter(|it| it.tenancy() != Tenancy::Absent)
-    };
+    let held = |number| store.get(number).filter(|it| !it.place().is_absent());
     if !promise
         .closed()
         .filter_map(held)

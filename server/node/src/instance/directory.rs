@@ -1,8 +1,8 @@
 //! The addresses that clients are given: those of this instance, and those of the nodes of a sharded cluster.
 
-use super::shards::Layout;
 use super::state::Instance;
 use tandem_config::deployment;
+use tandem_link::shards::Layout;
 use tandem_proto::shards::{Health, Roster};
 use tandem_proto::{Address, Contact, Contacts, Side};
 

@@ -58,9 +58,7 @@ impl Instance {
     /// Returns whether new commands on data run.
     #[inline]
     pub(crate) fn gate(&self) -> Gate {
-        if self.routing.holds_commands() {
-            Gate::Waiting
-        } else if self.quorum.is_member() && self.is_primary.load(Ordering::SeqCst) {
+        if self.quorum.is_member() && self.is_primary.load(Ordering::SeqCst) {
             self.quorum
                 .gate(self.is_writable(), uptime_ms(), self.quorum_timeout_ms())
         } else {

@@ -39,8 +39,6 @@ pub struct SharedRouting {
     pub(crate) port: OnceLock<Option<u16>>,
     /// Whether commands of connected clients run.
     serves: AtomicBool,
-    /// Whether commands on data wait, on all ports, because the primary steps down.
-    holds_commands: AtomicBool,
     destination: watch::Sender<Destination>,
 }
 
@@ -55,7 +53,6 @@ impl SharedRouting {
             }),
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
-            holds_commands: AtomicBool::new(false),
             destination: watch::Sender::new(Destination::Undecided),
         }
     }
@@ -82,19 +79,7 @@ impl SharedRouting {
         state.leaving = state
             .leaving
             .saturating_add_signed(if is_leaving { 1 } else { -1 });
-        self.holds_commands
-            .fetch_and(state.leaving > 0, Ordering::AcqRel);
         self.publish(&mut state);
-    }
-
-    /// Makes commands on data wait until the departure ends.
-    pub(crate) fn hold_commands(&self) {
-        self.holds_commands.store(true, Ordering::Release);
-    }
-
-    #[inline]
-    pub(crate) fn holds_commands(&self) -> bool {
-        self.holds_commands.load(Ordering::Acquire)
     }
 
     fn publish(&self, state: &mut RoutingState) {

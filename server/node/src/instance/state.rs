@@ -6,7 +6,6 @@ use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
 use super::routing::SharedRouting;
-use super::shards::Shards;
 use super::syncer::Syncer;
 use super::tenure::SharedTenure;
 use crate::base::machine::{Machine, uptime_ms};
@@ -25,6 +24,7 @@ use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
 use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::routing::Routing;
+use tandem_link::shards::Shards;
 use tandem_merge::stamp::ms_of;
 use tandem_proto::status::quorum::Term;
 use tandem_store::reserve::Reserve;
@@ -164,7 +164,10 @@ impl Instance {
             writing: Mutex::default(),
             is_primary: AtomicBool::default(),
             store,
-            shards: Shards::new(&config),
+            shards: Shards::new(
+                config.databases * u32::from(config.cluster_enabled),
+                tandem_config::deployment::name(),
+            ),
             config: RwLock::new(config),
             started: Instant::now(),
             import: Import::default(),
@@ -277,7 +280,7 @@ impl Instance {
     pub(crate) fn refresh_shards(&self) -> Result<(), StoreError> {
         let server_id = self.meta.read().server_id;
         self.shards
-            .refresh(&self.store, (server_id, self.clock.now()))
+            .refresh(&self.store, server_id, self.clock.now())
     }
 
     /// Reads the catalog of duplications and the map of shards, and closes the databases that others write.
@@ -434,8 +437,8 @@ pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
 
 /// Returns the rule of quorum mode that a test has left out. Release builds do not read the variable.
 #[cfg(debug_assertions)]
-fn omitted_rule() -> Option<tandem_link::quorum::Rule> {
-    use tandem_link::quorum::Rule;
+fn omitted_rule() -> Option<tandem_link::Rule> {
+    use tandem_link::Rule;
     let rule = match std::env::var("TANDEM_WITHOUT_RULE").ok()?.as_str() {
         "commit" => Rule::Commit,
         "lease" => Rule::Lease,

@@ -150,7 +150,7 @@ impl Scheduler<'_> {
         }
         let awaited = std::mem::take(&mut self.awaited).awaited;
         if let Some(links) = server.links()
-            && !server.failover.is_pausing()
+            && !server.failover.is_running()
             && heartbeats::write(instance, links, &awaited, &server.upkeep.counts)
         {
             server.log_grew();

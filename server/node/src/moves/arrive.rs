@@ -1,21 +1,18 @@
-//! The new shard's part in a move: it follows the old one, and asks for the partition when it has caught up.
+//! The new shard's connection to the old one.
 
+use super::definitions;
 use super::leave::PIECE_BYTES;
-use super::{definitions, group};
-use crate::base::machine::now;
 use crate::instance::caller::{CallError, Caller};
-use crate::instance::shards::Layout;
 use crate::replication::shared::Shared;
 use crate::replication::single;
 use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
-use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tandem_link::shards::Place;
+use tandem_link::shards::{Member as _, arrive};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
+use tandem_proto::shards::Move;
 use tandem_proto::status::LinkState;
 use tandem_proto::{Address, Value};
 use tandem_store::resync::SPARE_BYTES;
@@ -33,16 +30,6 @@ const REPLY_BYTES_MAX: usize = 1 << 30;
 const SPREAD_WAIT: Duration = Duration::from_millis(50);
 /// Delay after a failed session.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-
-/// Iterates over the moves whose data has to be fetched, each with the address of its old shard.
-pub(super) fn wanted(layout: &Layout) -> impl Iterator<Item = (Move, Address)> {
-    layout.numbered().filter_map(|(number, place)| {
-        let (Place::Arriving { from } | Place::Due { from }) = place else {
-            return None;
-        };
-        Some((layout.move_of(number)?, layout.shard(from)?.primary.clone()))
-    })
-}
 
 /// Fetches a partition until the task is aborted.
 pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, source: Address) {
@@ -111,18 +98,14 @@ impl Carrier<'_> {
         }
     }
 
-    /// Whether the old shard has stopped serving the partition.
-    fn is_due(&self) -> bool {
-        let place = |it: Arc<Layout>| it.places[self.id.partition as usize];
-        let place = self.shared.instance.shards.layout().map(place);
-        matches!(place, Some(Place::Due { .. }))
-    }
-
     /// Fails if the copy would fill the volume, which would stop the writes of all partitions here.
     async fn check_room(&mut self) -> Result<()> {
         let reply = self.call(ShardsCommand::Size(self.id.clone())).await?;
         // Without a size, the old shard has stopped serving it, and clients wait for the rest.
-        let Some(size) = reply.as_integer().filter(|_| !self.is_due()) else {
+        let Some(size) = reply
+            .as_integer()
+            .filter(|_| !arrive::has_stopped(self.shared, self.id.partition))
+        else {
             return Ok(());
         };
         let store = &self.shared.instance.store;
@@ -149,12 +132,12 @@ impl Carrier<'_> {
         }
         let system = instance.store.open_stored(SYSTEM)?;
         // Another master may have mirrored earlier ones, which only go away if they are known here.
-        if let Some(name) = group::find_lacking(self.shared, |it| it.is_within(system)) {
+        if let Some(name) = self.shared.group().find_lacking(|it| it.is_within(system)) {
             return Ok(Some(name));
         }
         let command = ShardsCommand::Definitions(self.id.clone());
         let reply = self.call(command).await?;
-        let lacking = || group::find_lacking(self.shared, |it| it.reaches(system));
+        let lacking = || self.shared.group().find_lacking(|it| it.reaches(system));
         if reply != Value::Null {
             block_in_place(|| definitions::mirror(self.server, &reply))?;
             let begun = Instant::now();
@@ -173,8 +156,7 @@ impl Carrier<'_> {
         else {
             return Ok(false);
         };
-        // Even if it is due, this asks, because the old shard may have lost its mark in a failover.
-        if !self.is_due()
+        if !arrive::has_stopped(self.shared, self.id.partition)
             && let Some(reason) = self.obstacle(upstream, database).await?
         {
             arrivals.explain(number, &reason);
@@ -184,7 +166,7 @@ impl Carrier<'_> {
         let version = catalog.promised_version(&instance.meta().groups());
         // The old shard sends its clients here before its mark arrives.
         arrivals.set_asked(number, true);
-        instance.shards.changed.notify_one();
+        arrivals.changed.notify_one();
         let answer = self
             .call(ShardsCommand::Give(self.id.clone(), version))
             .await;
@@ -208,7 +190,7 @@ impl Carrier<'_> {
         if link.state != LinkState::Streaming {
             return Ok(Some(link.reason));
         }
-        let lacking = match group::straggler(self.shared, database) {
+        let lacking = match arrive::obstacle(self.shared, database) {
             None => self.inherit().await?,
             straggler => straggler,
         };
@@ -220,41 +202,4 @@ impl Carrier<'_> {
         let instance = &self.shared.instance;
         self.caller.call(instance, &args, CALL_TIMEOUT).await
     }
-}
-
-/// Describes the moves to this shard.
-pub(super) fn report(server: &Server, shared: &Shared, layout: &Layout) -> BTreeMap<u32, Arrival> {
-    let (instance, assignment) = (&shared.instance, &layout.assignment);
-    let is_durable = |number: u32| {
-        let database = instance.store.get(number)?;
-        let marks = layout.handoff(database)?.records;
-        let own = shared
-            .endpoint
-            .reservations
-            .held_by_group(database, true, now());
-        let lacking = group::find_lacking(shared, |it| it.group_holds(number, &marks));
-        Some(own.lacks(&marks) == 0 && lacking.is_none())
-    };
-    let describe = |number: u32| {
-        let (phase, reason) = match layout.places[number as usize] {
-            Place::Here { .. } if is_durable(number) == Some(true) => (ArrivalPhase::Complete, ""),
-            Place::Here { .. } => (
-                ArrivalPhase::Serving,
-                "waiting until all instances of the new shard have it on disk",
-            ),
-            Place::Due { .. } => (
-                ArrivalPhase::Switching,
-                "waiting for the instances of the old shard to stop writing",
-            ),
-            _ => (ArrivalPhase::Copying, ""),
-        };
-        let reason = match phase {
-            ArrivalPhase::Copying => server.arrivals.reason(number),
-            _ => reason.to_owned(),
-        };
-        (number, Arrival { phase, reason })
-    };
-    let moves = assignment.map.numbered();
-    let here = moves.filter(|(_, it)| it.to == Some(assignment.shard) && instance.is_writable());
-    here.map(|(number, _)| describe(number)).collect()
 }

@@ -4,14 +4,14 @@
 //! copies, removals included: a volume that is used again must not bring back a deleted user. The old shard refuses
 //! the switch if they have changed since it listed them.
 
-use super::leave;
 use crate::auth::users;
-use crate::instance::Instance;
+use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
 use crate::state::functions;
 use crate::state::server::Server;
 use anyhow::{Context as _, Result};
 use std::collections::BTreeMap;
+use tandem_link::shards::leave;
 use tandem_merge::Kind;
 use tandem_proto::Value;
 use tandem_proto::reply::Reply;
@@ -35,12 +35,13 @@ fn read(locked: &Locked<'_>, key: &[u8]) -> Result<Fields, StoreError> {
 
 /// Writes the reply to `TANDEM SHARDS DEFINITIONS`. Blocks.
 pub(crate) fn list(
-    instance: &Instance,
+    shared: &Shared,
     tunnel: Option<&mut Tunnel>,
     id: &Move,
     reply: &mut Reply<'_>,
 ) -> Result<()> {
-    leave::ordered(instance, id)?;
+    leave::ordered(shared, id)?;
+    let instance = &shared.instance;
     let tunnel = tunnel.context("no session has begun on this connection")?;
     if !tunnel.take_change() && !tunnel.watches.is_empty() {
         reply.null();

@@ -1,20 +1,14 @@
-//! The old shard's part in a move: it sends the partition, and writes the marks that give it away.
+//! The old shard's answers to the commands of the new one.
 
-use super::group;
-use crate::instance::Instance;
-use crate::instance::shards::Layout;
 use crate::replication::shared::Shared;
 use crate::replication::single::{self, Tunnel};
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_link::Hello;
-use tandem_link::shards::Place;
-use tandem_link::source::{Receiver, answer_database};
-use tandem_merge::Origin;
+use tandem_link::shards::{leave, require};
+use tandem_link::source::Receiver;
 use tandem_proto::shards::Move;
-use tandem_store::database::Tenancy;
-use tandem_store::{Database, StoreError};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -24,24 +18,10 @@ pub(super) const PIECE_BYTES: usize = 1 << 20;
 /// Longest wait for something to send. The receiver cannot acknowledge or ask for the partition meanwhile.
 const PIECE_WAIT: Duration = Duration::from_millis(20);
 
-/// Returns the layout and the new shard, if this is a master whose map orders the move.
-pub(super) fn ordered(instance: &Instance, id: &Move) -> Result<(Arc<Layout>, u32)> {
-    ensure!(instance.is_writable(), "this instance is not a master");
-    let layout = instance.shards.layout();
-    let layout = layout.filter(|it| it.move_of(id.partition).as_ref() == Some(id));
-    let found = layout.and_then(|layout| {
-        let entry = layout.assignment.map.partitions[id.partition as usize];
-        let to = entry
-            .to
-            .filter(|_| entry.shard == layout.assignment.shard)?;
-        Some((layout, to))
-    });
-    found.context("the map of this shard does not order the move yet")
-}
-
 /// Returns the size of a partition that is still served here.
-pub(crate) fn size(instance: &Instance, id: &Move) -> Result<Option<u64>> {
-    ordered(instance, id)?;
+pub(crate) fn size(shared: &Shared, id: &Move) -> Result<Option<u64>> {
+    leave::ordered(shared, id)?;
+    let instance = &shared.instance;
     let bytes = instance
         .store
         .get(id.partition)
@@ -56,7 +36,7 @@ pub(crate) async fn pull(
     id: &Move,
     received: &[u8],
 ) -> Result<(Tunnel, Vec<u8>)> {
-    let (_, to) = ordered(&shared.instance, id)?;
+    let (_, to) = leave::ordered(&**shared, id)?;
     let tunnel = tunnel.filter(|it| it.database == id.partition);
     let mut tunnel = tunnel.unwrap_or_else(|| begin(Arc::clone(shared), id.partition, to));
     ensure!(received.len() <= PIECE_BYTES, "the piece is too large");
@@ -75,12 +55,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
     let receiver = Arc::new(OnceLock::new());
     let known = Arc::clone(&receiver);
     let session = async move {
-        let answer = |hello: &Hello| {
-            let theirs = hello.databases.first();
-            let theirs = theirs.context("the hello names no database")?;
-            let store = &shared.instance.store;
-            Ok(answer_database(store, hello, database, theirs, false)?)
-        };
+        let answer = |hello: &Hello| Ok(leave::answer(&shared.instance.store, hello, database)?);
         let attached = |receiver: &Arc<Receiver>| {
             shared
                 .tunnels
@@ -102,83 +77,22 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
     }
 }
 
-/// Stops serving a partition, unless its clients would have to wait long for the new shard. `version` is that of the
-/// catalog of duplications in the new shard. Blocks.
+/// Answers the request for a partition. `version` is that of the catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
     shared: &Shared,
     tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
 ) -> Result<()> {
-    let instance = &shared.instance;
-    let (layout, to) = ordered(instance, id)?;
-    if !matches!(layout.places[id.partition as usize], Place::Here { .. }) {
-        return Ok(());
-    }
-    let database = instance.store.open_stored(id.partition)?;
-    let receiver = tunnel.as_ref().and_then(|it| it.receiver.get());
-    ensure!(
-        receiver.is_some_and(|it| it.is_near(database)),
-        "the copy has not caught up with the writes"
-    );
-    ensure!(
-        version >= instance.refresh_catalog()?.version(),
-        "waiting until all instances of the new shard have the duplications of shard 0"
-    );
-    ensure!(
-        !database.is_resyncing(),
-        "waiting for a copy from another cluster"
-    );
-    if let Some(name) = group::straggler(shared, database) {
-        bail!("waiting for {name}");
-    }
-    // This leaves less to sync while clients wait.
-    database.sync()?;
-    ensure!(
-        !tunnel.is_some_and(Tunnel::take_change),
-        "users or functions have just changed"
-    );
-    let masters = instance.meta().groups().len();
-    mark(
-        instance,
-        database,
-        layout.marks.leave(id.number, to, masters),
-    )?;
-    tracing::info!(partition = id.partition, to, "partition leaves");
-    Ok(())
-}
-
-/// Syncs the partitions that are leaving. A master then writes its last record, once its group has the others.
-pub(super) fn close_partitions(shared: &Shared) -> Result<(), StoreError> {
-    let instance = &shared.instance;
-    let Some(layout) = instance.shards.layout() else {
-        return Ok(());
-    };
-    for (partition, place) in layout.numbered() {
-        let (Place::Leaving { number, .. }, Some(database)) =
-            (place, instance.store.get(partition))
-        else {
-            continue;
-        };
-        // Another thread may have published the layout, and not closed the database yet.
-        if database.tenancy() != Tenancy::Closing {
-            continue;
-        }
-        let durable = database.log.durable();
-        if database.sync()? > durable {
-            instance.logs.announce_durable();
-        }
-        if instance.is_writable() && group::agrees_on(shared, database) {
-            let closed = layout.marks.closed(number, instance.meta().server_id);
-            mark(instance, database, closed)?;
-        }
-    }
-    Ok(())
-}
-
-fn mark(instance: &Instance, database: &Database, mark: Origin) -> Result<(), StoreError> {
-    let receipt = database.append_heartbeat(instance.clock.now(), false, &[mark])?;
-    database.flush(receipt.lsn)?;
-    instance.announce_log();
-    instance.refresh_shards()
+    let receiver = tunnel.as_ref().and_then(|it| it.receiver.get().cloned());
+    Ok(leave::give(shared, id, receiver.as_deref(), || {
+        require(
+            version >= shared.instance.refresh_catalog()?.version(),
+            "waiting until all instances of the new shard have the duplications of shard 0",
+        )?;
+        require(
+            !tunnel.is_some_and(Tunnel::take_change),
+            "users or functions have just changed",
+        )
+    })?)
 }

@@ -230,7 +230,7 @@ impl Batch {
                     let begin = || {
                         store
                             .get(number)
-                            .filter(|_| server.shows(number))?
+                            .filter(|_| server.instance.shards.shows(number))?
                             .cells
                             .read_ahead()
                     };

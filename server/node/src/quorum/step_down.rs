@@ -1,21 +1,18 @@
-//! Ends the writes of a healthy primary without leaving a client in doubt.
+//! Carries out the actions of a [`StepDown`].
 
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
+use crate::state::pause::{PauseGuard, Paused};
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
-use tandem_link::quorum::{Barrier, Passage};
-use tandem_link::routing::DRAIN_MS;
+use std::time::Duration;
+use tandem_link::quorum::{Departure, STEP_DOWN_MS, StepDown};
 use tokio::task::block_in_place;
-use tokio::time::{sleep, timeout};
-
-/// Longest wait for the workers, and for a majority to have the last writes.
-const STAGE_TIMEOUT: Duration = Duration::from_millis(150);
+use tokio::time::timeout;
 
 /// New commands and new clients of the `rw-port` wait until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Leaving(Arc<Server>);
+pub(crate) struct Leaving(Arc<Server>, Option<PauseGuard<Arc<Server>>>);
 
 impl Drop for Leaving {
     fn drop(&mut self) {
@@ -24,39 +21,38 @@ impl Drop for Leaving {
     }
 }
 
-/// Closes the clients of the `rw-port` between their commands, waits until the last writes are committed and
-/// answered, and stops leading. The stored role does not change.
+/// Stops writing and leading. The stored role does not change.
 pub(crate) async fn step_down(server: &Arc<Server>) -> Leaving {
-    let (instance, quorum) = (&server.instance, &server.instance.quorum);
-    let had_clients = instance.routing.is_open() && instance.is_writable();
+    let instance = &server.instance;
+    let (quorum, store) = (&instance.quorum, &instance.store);
+    let mut progress = StepDown::begin(instance.routing.is_open() && instance.is_writable());
     instance.routing.set_leaving(true);
-    let leaving = Leaving(Arc::clone(server));
-    if had_clients {
-        server.send_all(&|| Message::Rerouted);
-        sleep(Duration::from_millis(DRAIN_MS)).await;
+    let mut leaving = Leaving(Arc::clone(server), None);
+    loop {
+        match block_in_place(|| progress.step(quorum, store, instance.is_writable(), uptime_ms())) {
+            Departure::CloseClients => server.send_all(&|| Message::Rerouted),
+            Departure::Wait(until_ms) => {
+                server.log_grew();
+                let left = Duration::from_millis(until_ms.saturating_sub(uptime_ms()));
+                let is_decided = || progress.is_decided(quorum, store);
+                drop(timeout(left, instance.logs.readable.until(is_decided)).await);
+            }
+            Departure::StopWriting => {
+                leaving.1 = Some(PauseGuard::new(Arc::clone(server), Paused::Data));
+                finish_turns(server);
+                block_in_place(|| instance.end_origin());
+            }
+            Departure::Answer => finish_turns(server),
+            Departure::Resign => {
+                block_in_place(|| instance.suspend());
+                return leaving;
+            }
+        }
     }
-    if instance.is_writable() {
-        instance.routing.hold_commands();
-        finish_turns(server);
-        block_in_place(|| {
-            instance.end_origin();
-            // A failed log never commits, and the wait below ends by its timeout.
-            instance.store.opened().for_each(|it| drop(it.flush_all()));
-        });
-        server.log_grew();
-        let barrier = Barrier::new(&instance.store, quorum.generation(), uptime_ms());
-        let is_decided = || barrier.passage(quorum, &instance.store) != Passage::Pending;
-        drop(timeout(STAGE_TIMEOUT, instance.logs.readable.until(is_decided)).await);
-        finish_turns(server);
-    }
-    block_in_place(|| instance.suspend());
-    leaving
 }
 
-/// Waits until each worker has run a whole turn.
+/// Waits until each worker has run a whole turn, which is the one after its current one.
 fn finish_turns(server: &Server) {
-    let deadline = Instant::now() + STAGE_TIMEOUT;
-    for _ in 0..2 {
-        block_in_place(|| server.await_workers(|| Instant::now() >= deadline));
-    }
+    let await_turn = || server.await_commands(Duration::from_millis(STEP_DOWN_MS));
+    block_in_place(|| await_turn() && await_turn());
 }

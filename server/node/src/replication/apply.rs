@@ -52,8 +52,7 @@ impl Host for Applier {
     }
 
     fn applied(&self, database: u32, record: &[u8]) {
-        let shards = &self.shared.instance.shards;
-        if !shards.is_enabled() || shards.serves(database) {
+        if self.shared.instance.shards.shows(database) {
             self.shared.frontend.notifier.received(database, record);
         }
     }

@@ -7,9 +7,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use bytes::Bytes;
 use std::sync::Arc;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
-use tandem_link::shards::Place;
 use tandem_proto::shards::NOT_SERVED;
 use tandem_store::Database;
+use tandem_store::Place;
 
 /// Largest size of a reply.
 const PIECE_BYTES: usize = 1 << 20;
@@ -21,7 +21,7 @@ pub(crate) struct Transient(pub(crate) &'static str);
 
 /// A database that is served here. For a partition, this lasts until it leaves, even if it comes back.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Stay {
+pub(crate) struct Served {
     number: u32,
     /// Number of the moves that have brought a partition here.
     moves: u32,
@@ -29,7 +29,7 @@ pub(crate) struct Stay {
     is_ending: bool,
 }
 
-impl Stay {
+impl Served {
     /// Fails for a partition that is not served here, because the local copy is missing, incomplete or outdated.
     pub(crate) fn of(instance: &Instance, number: u32) -> Result<Self> {
         let mut stay = Self {
@@ -78,11 +78,11 @@ pub(crate) enum Transfer {
     #[default]
     Idle,
     /// The database, its backup, and frames that the client has not read yet.
-    Backup(Stay, Box<Export>, Bytes),
+    Backup(Served, Box<Export>, Bytes),
     /// The moment of the backup that has just ended.
-    Saved(Stay, Mark),
-    Digest(Stay, Box<Digesting>),
-    Restore(Stay, Box<Restore>),
+    Saved(Served, Mark),
+    Digest(Served, Box<Digesting>),
+    Restore(Served, Box<Restore>),
     Archive(Box<Reading>),
     /// A partition that moves to the client, which is another shard.
     Partition(Box<Tunnel>),
@@ -114,7 +114,7 @@ impl Transfer {
                 (stay.confirm(instance)?, export, unread)
             }
             _ => (
-                Stay::of(instance, number)?,
+                Served::of(instance, number)?,
                 Export::begin(database(instance, number)?, &mut frames)?.into(),
                 Bytes::new(),
             ),
@@ -149,7 +149,7 @@ impl Transfer {
                 Digesting::begin(database(instance, number)?, mark)?.into(),
             ),
             _ => {
-                let (stay, database) = (Stay::of(instance, number)?, database(instance, number)?);
+                let (stay, database) = (Served::of(instance, number)?, database(instance, number)?);
                 (stay, Digesting::begin(database, Mark::of(database))?.into())
             }
         };
@@ -172,7 +172,7 @@ impl Transfer {
         let (stay, mut restore) = match std::mem::take(self) {
             Self::Restore(stay, restore) if stay.number == number => (stay, restore),
             _ => {
-                let stay = Stay::of(instance, number)?;
+                let stay = Served::of(instance, number)?;
                 ensure!(
                     instance.catalog.known().may_restore(saved, number),
                     "database {number} is not duplicated with a database {saved}; keep the number, or add the \

@@ -52,17 +52,11 @@ pub(crate) fn settings(shared: &Shared) -> Settings {
     }
 }
 
-/// Returns the run of a database's data. That of a partition lasts for its stay, even if others are discarded.
+/// Returns the run of a database's data.
 fn run_of(shared: &Shared, number: Option<u32>) -> u64 {
     let instance = &shared.instance;
-    let served = number.filter(|it| instance.shards.serves(*it));
-    match served
-        .and_then(|it| instance.store.get(it))
-        .zip(shared.own())
-    {
-        Some((database, own)) => database.origin_for(own).incarnation,
-        None => shared.endpoint.run(),
-    }
+    let served = number.and_then(|it| instance.shards.run_of(&instance.store, it, shared.own()));
+    served.unwrap_or_else(|| shared.endpoint.run())
 }
 
 /// Sends the database that `answer` decides about to the receiver called `name`, until the session fails.

@@ -2,7 +2,7 @@
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
 struct Fetch {
@@ -12,40 +12,47 @@ struct Fetch {
     reason: String,
 }
 
-/// The progress of each partition, by number.
-#[derive(Debug, Default, Clone)]
-pub(crate) struct Arrivals(Arc<Mutex<BTreeMap<u32, Fetch>>>);
+/// The progress of the partitions.
+#[derive(Debug, Default)]
+pub(crate) struct Arrivals {
+    by_number: Mutex<BTreeMap<u32, Fetch>>,
+    /// Signalled when the layout has changed, or a partition was asked for.
+    pub(crate) changed: Notify,
+}
 
 /// Keeps the progress of a partition until it is dropped.
 #[derive(Debug)]
-pub(crate) struct Fetching(Arrivals, u32);
+pub(crate) struct Fetching<'a>(&'a Arrivals, u32);
 
 impl Arrivals {
-    pub(crate) fn begin(&self, partition: u32) -> Fetching {
-        Fetching(self.clone(), partition)
+    pub(crate) fn begin(&self, partition: u32) -> Fetching<'_> {
+        Fetching(self, partition)
     }
 
     pub(crate) fn set_asked(&self, partition: u32, is_asked: bool) {
-        self.0.lock().entry(partition).or_default().is_asked = is_asked;
+        self.by_number.lock().entry(partition).or_default().is_asked = is_asked;
     }
 
     pub(crate) fn is_asked(&self, partition: u32) -> bool {
-        self.0.lock().get(&partition).is_some_and(|it| it.is_asked)
+        self.by_number
+            .lock()
+            .get(&partition)
+            .is_some_and(|it| it.is_asked)
     }
 
     pub(crate) fn explain(&self, partition: u32, reason: &str) {
-        reason.clone_into(&mut self.0.lock().entry(partition).or_default().reason);
+        reason.clone_into(&mut self.by_number.lock().entry(partition).or_default().reason);
     }
 
     pub(crate) fn reason(&self, partition: u32) -> String {
-        let all = self.0.lock();
+        let all = self.by_number.lock();
         let fetch = all.get(&partition);
         fetch.map(|it| it.reason.clone()).unwrap_or_default()
     }
 }
 
-impl Drop for Fetching {
+impl Drop for Fetching<'_> {
     fn drop(&mut self) {
-        self.0.0.lock().remove(&self.1);
+        self.0.by_number.lock().remove(&self.1);
     }
 }

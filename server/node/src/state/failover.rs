@@ -30,7 +30,6 @@ impl FailoverPhase {
 #[derive(Debug, Default)]
 pub struct Failover {
     phase: Mutex<FailoverPhase>,
-    paused: AtomicBool,
     aborted: AtomicBool,
 }
 
@@ -39,7 +38,7 @@ impl Failover {
         *self.phase.lock()
     }
 
-    /// Starts a failover and pauses writes. `choose` can reject it.
+    /// Starts a failover. `choose` can reject it.
     pub(crate) fn begin<T>(
         &self,
         choose: impl FnOnce() -> Result<T, &'static str>,
@@ -51,7 +50,6 @@ impl Failover {
         let chosen = choose()?;
         *phase = FailoverPhase::WaitingForSync;
         self.aborted.store(false, Ordering::Release);
-        self.paused.store(true, Ordering::Release);
         Ok(chosen)
     }
 
@@ -60,10 +58,9 @@ impl Failover {
         *self.phase.lock() = FailoverPhase::InProgress;
     }
 
-    /// Ends the failover and the pause.
+    /// Ends the failover.
     pub(crate) fn end(&self) {
         *self.phase.lock() = FailoverPhase::None;
-        self.paused.store(false, Ordering::Release);
     }
 
     /// Whether the failover was aborted.
@@ -71,10 +68,9 @@ impl Failover {
         self.aborted.load(Ordering::Acquire)
     }
 
-    /// Whether writes are paused.
-    #[inline]
-    pub fn is_pausing(&self) -> bool {
-        self.paused.load(Ordering::Acquire)
+    /// Whether a failover is in progress.
+    pub fn is_running(&self) -> bool {
+        self.phase() != FailoverPhase::None
     }
 
     /// Aborts the failover unless the promotion has begun.

@@ -5,18 +5,9 @@ use crate::base::inbox::Message;
 use crate::instance::Instance;
 use crate::notify::tracking::Tracker;
 use std::sync::{Arc, Weak};
-use tandem_proto::shards::slot_of;
 use tandem_store::Listener;
-use tandem_store::database::Tenancy;
 
 impl Server {
-    /// Whether clients see a stored database.
-    #[inline]
-    pub(crate) fn shows(&self, number: u32) -> bool {
-        let shards = &self.instance.shards;
-        !shards.is_enabled() || shards.serves(number)
-    }
-
     /// Iterates over the stored databases that a client sees as one while it has selected `selected`.
     pub(crate) fn parts_of(&self, selected: u32) -> impl Iterator<Item = u32> {
         let numbers = if self.instance.shards.is_enabled() {
@@ -24,7 +15,7 @@ impl Server {
         } else {
             selected..selected + 1
         };
-        numbers.filter(|number| self.shows(*number))
+        numbers.filter(|number| self.instance.shards.shows(*number))
     }
 
     /// Returns the mode that `INFO` and `HELLO` report.
@@ -38,18 +29,13 @@ impl Server {
 
     /// Returns a number that changes when a partition leaves and comes back.
     pub(crate) fn stay_of(&self, number: u32) -> u64 {
-        let instance = &self.instance;
-        if instance.shards.is_enabled() {
-            instance.store.residence(number).stay
-        } else {
-            0
-        }
+        self.instance.store.place(number).stay()
     }
 
     /// Whether a partition belongs to another shard. If it was here, all instances of that shard have it on disk.
     pub(crate) fn is_elsewhere(&self, number: u32) -> bool {
         let database = self.instance.store.get(number);
-        database.is_some_and(|it| it.tenancy() == Tenancy::Absent)
+        database.is_some_and(|it| it.place().is_absent())
     }
 
     /// Tells clients of a new layout. `has_left` says whether it lacks a partition that was served before.
@@ -78,7 +64,7 @@ struct ServedChanges(Weak<Instance>, Arc<Tracker>);
 
 impl Listener for ServedChanges {
     fn changed(&self, hash: u64, key: &[u8]) {
-        let serves = |it: Arc<Instance>| it.shards.serves(it.shards.partition_of(slot_of(key)));
+        let serves = |it: Arc<Instance>| it.shards.shows(it.shards.database_of(key, 0));
         if self.1.has_clients() && self.0.upgrade().is_some_and(serves) {
             self.1.changed(hash, key);
         }

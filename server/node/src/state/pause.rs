@@ -1,46 +1,58 @@
-//! `CLIENT PAUSE`: delays commands of clients.
+//! Delays the commands of clients: for `CLIENT PAUSE`, and while a failover, a swap or a step-down needs them stopped.
 
+use super::server::Server;
 use parking_lot::Mutex;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+
+/// Usual limit of a wait for the commands that are under way. Workers that have stopped never answer.
+pub(crate) const COMMANDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commands that a pause delays. The greater value includes the smaller one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Paused {
     /// Commands that write or publish.
     Writes,
+    /// Also those whose replies depend on the data.
+    Data,
     /// All commands except administrative ones and those about the connection.
     All,
 }
 
-/// The current pause.
+/// The current pauses.
 #[derive(Debug, Default)]
 pub struct Pause {
-    /// Delayed commands and end of the pause.
-    present: Mutex<Option<(Paused, Instant)>>,
+    reasons: Mutex<Reasons>,
     /// Whether there may be a pause. Every command reads this.
     is_active: AtomicBool,
 }
 
+#[derive(Debug, Default)]
+struct Reasons {
+    /// `CLIENT PAUSE`, and its end.
+    timed: Option<(Paused, Instant)>,
+    /// One for each [`PauseGuard`].
+    guarded: Vec<Paused>,
+}
+
 impl Pause {
-    /// Starts a pause. If there is one already, the later end and the greater value apply, as in
-    /// Redis.
+    /// Starts a `CLIENT PAUSE`. If there is one already, the later end and the greater value apply, as in Redis.
     pub fn begin(&self, paused: Paused, duration: Duration) {
         let now = Instant::now();
         let asked = (paused, now + duration);
-        let mut present = self.present.lock();
-        let before = present.filter(|(_, end)| *end > now).unwrap_or(asked);
-        *present = Some((asked.0.max(before.0), asked.1.max(before.1)));
+        let mut reasons = self.reasons.lock();
+        let before = reasons.timed.filter(|(_, end)| *end > now).unwrap_or(asked);
+        reasons.timed = Some((asked.0.max(before.0), asked.1.max(before.1)));
         self.is_active.store(true, Ordering::Release);
     }
 
-    /// Ends the pause.
+    /// Ends a `CLIENT PAUSE`.
     pub fn end(&self) {
-        *self.present.lock() = None;
-        self.is_active.store(false, Ordering::Release);
+        self.reasons.lock().timed = None;
     }
 
-    /// Returns which commands are delayed, and the remaining time.
+    /// Returns which commands are delayed, and the remaining time of a `CLIENT PAUSE` if there is one.
     #[inline]
     pub fn present(&self) -> Option<(Paused, Duration)> {
         if self.is_active.load(Ordering::Acquire) {
@@ -52,14 +64,53 @@ impl Pause {
 
     #[cold]
     fn read_slow(&self) -> Option<(Paused, Duration)> {
-        let mut present = self.present.lock();
-        let left = present.map(|(paused, end)| (paused, end.duration_since(Instant::now())));
-        let left = left.filter(|(_, left)| !left.is_zero());
-        if left.is_none() {
-            *present = None;
-            self.is_active.store(false, Ordering::Release);
+        let (mut reasons, now) = (self.reasons.lock(), Instant::now());
+        reasons.timed.take_if(|(_, end)| *end <= now);
+        let timed = reasons.timed.map(|(paused, _)| paused);
+        let paused = reasons.guarded.iter().copied().max().max(timed);
+        self.is_active.store(paused.is_some(), Ordering::Release);
+        Some((
+            paused?,
+            reasons.timed.map_or(Duration::MAX, |(_, end)| end - now),
+        ))
+    }
+}
+
+/// Delays commands until it is dropped.
+#[derive(Debug)]
+pub(crate) struct PauseGuard<S: Deref<Target = Server>>(S, Paused);
+
+impl<S: Deref<Target = Server>> PauseGuard<S> {
+    /// Delays new commands. Those that are under way [end later](Server::await_commands).
+    pub(crate) fn new(server: S, paused: Paused) -> Self {
+        server.pause.reasons.lock().guarded.push(paused);
+        server.pause.is_active.store(true, Ordering::Release);
+        Self(server, paused)
+    }
+}
+
+impl<S: Deref<Target = Server>> Drop for PauseGuard<S> {
+    fn drop(&mut self) {
+        let guarded = &mut self.0.pause.reasons.lock().guarded;
+        if let Some(at) = guarded.iter().position(|it| *it == self.1) {
+            guarded.swap_remove(at);
         }
-        left
+        self.0.wake_workers();
+    }
+}
+
+impl Server {
+    /// Returns which commands are delayed.
+    #[inline]
+    pub fn paused(&self) -> Option<Paused> {
+        self.pause.present().map(|(paused, _)| paused)
+    }
+
+    /// Blocks until the commands that are under way have ended. Returns false after the timeout.
+    pub(crate) fn await_commands(&self, timeout: Duration) -> bool {
+        let deadline = Instant::now() + timeout;
+        self.await_workers(|| Instant::now() >= deadline);
+        Instant::now() < deadline
     }
 }
 

@@ -5,7 +5,7 @@ use super::arrivals::Arrivals;
 use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
-use super::pause::{Pause, Paused};
+use super::pause::Pause;
 use super::rate_limits::RateLimits;
 use super::scripts::Scripts;
 use super::tuning::Tuning;
@@ -71,7 +71,7 @@ pub struct Server {
     pub(crate) feed: Arc<Feed>,
     pub(crate) arrivals: Arrivals,
     pub(crate) relay: Relay,
-    /// State of `CLIENT PAUSE`.
+    /// The reasons for which commands wait.
     pub pause: Pause,
     pub(crate) rate_limits: RateLimits,
     pub(crate) eviction: EvictionState,
@@ -79,8 +79,6 @@ pub struct Server {
     pub failover: Failover,
     /// Whether expired keys are removed (`DEBUG SET-ACTIVE-EXPIRE`).
     pub sweeping: AtomicBool,
-    /// Whether commands wait for a swap of databases.
-    pub(super) is_swapping: AtomicBool,
     links: OnceLock<Arc<Links>>,
     gateway: OnceLock<Arc<Gateway>>,
     pub(crate) runtime: tokio::runtime::Handle,
@@ -122,7 +120,6 @@ impl Server {
             eviction: EvictionState::default(),
             failover: Failover::default(),
             sweeping: AtomicBool::new(true),
-            is_swapping: AtomicBool::new(false),
             links: OnceLock::new(),
             gateway: OnceLock::new(),
             runtime,
@@ -168,16 +165,6 @@ impl Server {
         } else {
             Durability::Written
         }
-    }
-
-    /// Returns which commands are delayed by `CLIENT PAUSE`, by a failover or by a swap.
-    #[inline]
-    pub fn paused(&self) -> Option<Paused> {
-        if self.is_swapping.load(Ordering::Acquire) {
-            return Some(Paused::All);
-        }
-        let asked = self.pause.present().map(|(paused, _)| paused);
-        asked.or_else(|| self.failover.is_pausing().then_some(Paused::Writes))
     }
 
     /// Ends a `CLIENT PAUSE`. Keys that have expired meanwhile are removed at once.

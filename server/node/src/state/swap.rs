@@ -1,16 +1,14 @@
 //! Swaps the numbers of two databases, and tells clients and links of a new numbering.
 
+use super::pause::{COMMANDS_TIMEOUT, PauseGuard, Paused};
 use super::server::Server;
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::base::writes::Write;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 use tandem_store::{Listener as _, StoreError};
 
-/// Longest wait for the commands that are under way. Workers that have stopped never answer.
-const WORKERS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Longest wait for replicas before a swap.
 const REPLICAS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a swap checks the replicas, and whether a pause of writes has ended.
@@ -42,11 +40,10 @@ impl Server {
             std::thread::sleep(POLL_PERIOD);
         }
         self.check_swap()?;
-        self.is_swapping.store(true, Ordering::Release);
-        self.await_commands();
+        let paused = PauseGuard::new(self, Paused::All);
+        self.await_commands(COMMANDS_TIMEOUT);
         let swapped = store.swap(numbers, instance.clock.now());
-        self.is_swapping.store(false, Ordering::Release);
-        self.wake_workers();
+        drop(paused);
         self.log_grew();
         let writes = swapped?.map(|(stored, receipt)| Write::new(stored, &receipt));
         Ok(writes.into())
@@ -120,13 +117,7 @@ impl Server {
             links.close_receivers_without_swaps();
         }
         self.send_all(&|| Message::Renumbered);
-        self.await_commands();
+        self.await_commands(COMMANDS_TIMEOUT);
         self.tracker.replaced();
-    }
-
-    /// Blocks until the commands that are under way have ended.
-    pub(crate) fn await_commands(&self) {
-        let deadline = Instant::now() + WORKERS_TIMEOUT;
-        self.await_workers(|| Instant::now() > deadline);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use tandem_link::FullMode;
+use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 
@@ -45,6 +46,11 @@ pub(crate) enum Command {
     },
     /// `RESYNC` of all links whose log position is lost.
     Mend,
+    /// `SHARDS STATUS`, after `SHARDS SET` if the shard has an older map, or has none and is new.
+    Shards {
+        map: Option<Assignment>,
+        is_newcomer: bool,
+    },
     Disconnect,
     SetRw(Route),
     ReleaseRw(Route),
@@ -53,13 +59,13 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn is_question(&self) -> bool {
-        matches!(self, Self::Status | Self::Probe(_))
+        matches!(self, Self::Status | Self::Probe(_) | Self::Shards { .. })
     }
 
     /// Whether its reply waits for the disk.
     pub(crate) fn stores(&self) -> bool {
         let is_rw = matches!(self, Self::SetRw(_) | Self::ReleaseRw(_) | Self::OpenRw(_));
-        !(self.is_question() || is_rw || *self == Self::Disconnect)
+        !is_rw && !matches!(self, Self::Status | Self::Probe(_) | Self::Disconnect)
     }
 }
 
@@ -69,6 +75,7 @@ pub(crate) enum Reply {
     Done,
     Status(Box<InstanceStatus>),
     Ballot(Ballot),
+    Shard(ShardStatus),
 }
 
 /// The reply to the last command of a call, or the first error.

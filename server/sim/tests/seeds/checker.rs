@@ -3,6 +3,7 @@
 use crate::dial::Dial;
 use crate::failure::Failure;
 use crate::hub::Hub;
+use crate::instance::Instance;
 use crate::ledger::key_of;
 use crate::resource::Resource;
 use crate::world::World;
@@ -38,7 +39,10 @@ impl World {
                     return one.store.is_none();
                 }
                 let is_well = one.obstacle().is_none() && one.pause.is_none();
-                is_well && one.dials.values().all(is_streaming) && one.held() == first
+                is_well
+                    && one.store().leftovers().next().is_none()
+                    && one.dials.values().all(is_streaming)
+                    && one.held() == first
             })
     }
 
@@ -81,15 +85,15 @@ impl World {
         })
     }
 
-    /// Compares all instances with each other, with the ledger, and with themselves after power
-    /// loss.
-    pub(crate) fn check(&mut self) -> Result<(), Failure> {
+    /// Compares all instances with each other.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
         self.check_chronicles()?;
         self.check_equal()?;
-        self.check_ledger()?;
-        for at in 0..self.instances.len() {
-            self.check_log(at)?;
-        }
+        (0..self.instances.len()).try_for_each(|at| self.check_log(at))
+    }
+
+    /// Compares all instances with themselves after a power loss.
+    pub(crate) fn check_restarts(&mut self) -> Result<(), Failure> {
         for at in 0..self.instances.len() {
             if self.instances[at].has_hidden_damage {
                 continue;
@@ -104,8 +108,7 @@ impl World {
             self.expected.insert(at, before);
             self.start(at)?;
         }
-        self.check_equal()?;
-        self.check_ledger()
+        self.check_equal()
     }
 
     fn check_equal(&self) -> Result<(), Failure> {
@@ -176,21 +179,16 @@ impl World {
         Ok(wrong.join("; "))
     }
 
-    fn check_ledger(&mut self) -> Result<(), Failure> {
-        self.ledger.close();
-        if self.settings.flushes {
-            return Ok(());
-        }
-        for instance in &self.instances {
-            for life in self.ledger.lives() {
-                let mut found = BTreeSet::new();
-                for database in instance.databases() {
-                    found.append(&mut elements(database, life)?);
-                }
-                if let Some(text) = self.ledger.compare(life, &found) {
-                    let text = format!("{}: {text}", instance.name);
-                    return Err(Failure::new("answered write", text));
-                }
+    /// Checks that these instances together have the acknowledged writes of this world.
+    pub(crate) fn check_ledger(&self, holders: &[&Instance]) -> Result<(), Failure> {
+        for life in self.ledger.lives().filter(|_| !self.settings.flushes) {
+            let mut found = BTreeSet::new();
+            for database in holders.iter().flat_map(|it| it.databases()) {
+                found.append(&mut elements(database, life)?);
+            }
+            if let Some(text) = self.ledger.compare(life, &found) {
+                let text = format!("{}: {text}", holders[0].name);
+                return Err(Failure::new("answered write", text));
             }
         }
         Ok(())

@@ -109,8 +109,10 @@ impl World {
                 done = set.map_err(|error| error.to_string());
             }
             Command::Demote { epoch } => {
-                ready!(instance.step_down(self.now_ms - since_ms));
-                instance.give_up_role(*epoch, Role::Waiting);
+                if instance.quorum().leading().is_some() {
+                    ready!(self.step_down(at, since_ms));
+                }
+                self.instances[at].give_up_role(*epoch, Role::Waiting);
             }
             Command::Follow { epoch, primary } => done = self.follow(at, *epoch, *primary),
             Command::Peers(peers) => {
@@ -142,6 +144,13 @@ impl World {
                 let lost: Vec<usize> = lost.map(|(source, _)| *source).collect();
                 let mut lost = lost.into_iter();
                 done = lost.try_for_each(|source| self.request_resync(at, source, FullMode::Merge));
+            }
+            Command::Shards { map, is_newcomer } => {
+                return Poll::Ready(Ok(Reply::Shard(self.exchange_map(
+                    at,
+                    map.as_ref(),
+                    *is_newcomer,
+                ))));
             }
             Command::Disconnect => self.disconnect(at),
             Command::SetRw(route) => {
@@ -220,10 +229,9 @@ impl World {
         if self.is_collecting(at, from, since_ms) || self.instances[at].candidacy.is_some() {
             return Poll::Pending;
         }
-        let instance = &mut self.instances[at];
-        let led = instance.quorum().leading();
+        let led = self.instances[at].quorum().leading();
         if led.is_some_and(|term| term.epoch < epoch) {
-            ready!(instance.step_down(self.now_ms - since_ms));
+            ready!(self.step_down(at, since_ms));
         }
         Poll::Ready(self.become_writer(at, epoch))
     }

@@ -88,7 +88,7 @@ impl World {
             let waits = self.backoff.get(&key).is_some_and(|ms| self.now_ms < *ms);
             if !(is_down || waits || self.is_cut(at, source)) {
                 let (instances, mut context) = self.link_context();
-                let link = Link::dial(kind, at, source, &instances[at], &mut context);
+                let link = Link::dial(kind, at, source, None, &instances[at], &mut context);
                 self.links.extend(link);
             }
         }
@@ -105,7 +105,9 @@ impl World {
                 link.close();
             }
             let (instances, mut context) = self.link_context();
-            let stepped = link.step(instances, &mut context);
+            let ends = instances.get_disjoint_mut([link.source, link.receiver]);
+            let [source, receiver] = ends.expect("a link has two ends");
+            let stepped = link.step(source, receiver, &mut context);
             let progress = std::mem::take(&mut link.progress);
             self.report.applied += progress.applied;
             self.report.parts += progress.parts;

@@ -5,11 +5,10 @@
 //! change what a seed does. The test then searches, and prints the seed to name instead.
 
 use super::attempt;
+use crate::run::{FIRST_SHARDED, settings};
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
-use crate::world::settings;
 use std::io::Write as _;
-use tandem_link::quorum;
 use tandem_merge::rules::{Rule, without};
 
 /// Seeds within which each fault has to be found.
@@ -110,7 +109,7 @@ fn each_of_these_rules_is_needed() {
 /// Asserts that a quorum without a rule breaks this guarantee. Only single groups are tried, in runs that are long
 /// enough for a primary to be replaced while it is cut off.
 #[track_caller]
-fn assert_needed(rule: quorum::Rule, class: &str, known: u64) {
+fn assert_needed(rule: tandem_link::Rule, class: &str, known: u64) {
     let fits = |it: Settings| {
         it.quorum
             .is_some_and(|quorum| quorum.has_lulls && quorum.change_mode == 0)
@@ -129,22 +128,42 @@ fn assert_needed(rule: quorum::Rule, class: &str, known: u64) {
 
 #[test]
 fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
-    assert_needed(quorum::Rule::Commit, "shown record lost", 1195);
+    assert_needed(tandem_link::Rule::Commit, "shown record lost", 1195);
 }
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(quorum::Rule::Lease, "stale reply", 8427);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", 8427);
 }
 
 #[test]
 fn a_quorum_that_promotes_without_ballots_loses_what_it_has_shown() {
-    assert_needed(quorum::Rule::Seal, "shown record lost", 4511);
+    assert_needed(tandem_link::Rule::Seal, "shown record lost", 4511);
 }
 
 #[test]
 fn a_quorum_that_merges_tails_has_concurrent_records() {
-    assert_needed(quorum::Rule::Discard, "concurrent records", 11_643);
+    assert_needed(tandem_link::Rule::Discard, "concurrent records", 11_643);
+}
+
+#[test]
+fn each_rule_of_a_move_is_needed() {
+    use tandem_link::Rule::{Agree, Closed, Complete, Leave, Leftover};
+    let seeds: Vec<u64> = (FIRST_SHARDED..).take(QUORUM_SEEDS).collect();
+    for (rule, class, known) in [
+        (Leave, "two shards", 1),
+        (Agree, "two shards", 1),
+        (Closed, "answered write", 1),
+        (Complete, "answered write", 1),
+        (Leftover, "returned to its copy", 1),
+    ] {
+        assert_fails(
+            Sabotage::Without(rule),
+            &seeds,
+            FIRST_SHARDED + known,
+            |found| found == class,
+        );
+    }
 }
 
 #[test]

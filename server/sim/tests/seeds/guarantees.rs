@@ -15,7 +15,7 @@ use tandem_proto::status::quorum::Term;
 
 impl World {
     fn records(&self, at: usize) -> Records {
-        Records::of(&self.instances[at].held())
+        Records::of(&self.instances[at].held()).shown_by(&self.instances[at])
     }
 
     /// Notes that a leader is established.
@@ -72,7 +72,8 @@ impl World {
         };
         let reply = Withheld {
             barrier: barrier.clone(),
-            missed: missed.and_then(|chronicle| chronicle.shown.beyond(&shown)),
+            missed: missed
+                .and_then(|chronicle| chronicle.shown.clone().shown_by(instance).beyond(&shown)),
             shown: shown.only(is_logged),
             writes: self.ledger.take_waiting(at),
             id,
@@ -143,6 +144,16 @@ impl World {
         Ok(())
     }
 
+    /// Whether an instance writes, and in quorum mode, no later leader has replaced it.
+    pub(crate) fn is_latest_writer(&self, at: usize) -> bool {
+        let instance = &self.instances[at];
+        let chronicle = self.witness.groups.get(&instance.group);
+        let latest = chronicle.and_then(|it| it.reigns.values().next_back());
+        instance
+            .own()
+            .is_some_and(|own| latest.map_or(!instance.is_voter(), |it| it.origin == own))
+    }
+
     /// Checks the final state against the history of all groups.
     pub(crate) fn check_chronicles(&self) -> Result<(), Failure> {
         let (records, mut groups) = (self.records(0), self.witness.groups.keys());
@@ -151,7 +162,12 @@ impl World {
 
     fn check_chronicle(&self, at: usize, group: usize, records: &Records) -> Result<(), Failure> {
         let (chronicle, name) = (&self.witness.groups[&group], &self.instances[at].name);
-        if let Some(lost) = chronicle.shown.beyond(records) {
+        if let Some(lost) = chronicle
+            .shown
+            .clone()
+            .shown_by(&self.instances[at])
+            .beyond(records)
+        {
             let text = format!("{name} lacks {lost}");
             return Err(Failure::new("shown record lost", text));
         }

@@ -5,7 +5,9 @@ use crate::instance::{Instance, Running};
 use crate::sabotage::Sabotage;
 use crate::tampering;
 use tandem_link::handshake::decide;
+use tandem_link::message::Lead;
 use tandem_link::receiver::ReceiveError;
+use tandem_link::shards::leave;
 use tandem_link::source::{FeedError, answer_databases, check_not_cloned, check_server_ids};
 use tandem_link::{Hello, Local, Refusal, Welcome};
 use tandem_store::StoreError;
@@ -29,7 +31,7 @@ impl LinkEnd {
         Self::Broken(Failure::new(class, error.to_string()))
     }
 
-    fn at_store(error: &StoreError) -> Self {
+    pub(crate) fn at_store(error: &StoreError) -> Self {
         match error {
             StoreError::Log(_) | StoreError::Resync(_) | StoreError::Io { .. } => {
                 Self::Transient(error.to_string())
@@ -73,13 +75,37 @@ pub(crate) fn running(instance: &Instance) -> Result<Running<'_>, LinkEnd> {
     instance.running().ok_or_else(down)
 }
 
-/// The source's answer to a hello.
+/// The source's answer to a hello. `partition` is set if that comes from another shard.
 pub(crate) fn answer(
     source: &Instance,
     hello: &Hello,
+    partition: Option<u32>,
     sabotage: Sabotage,
 ) -> Result<Result<Welcome, Refusal>, LinkEnd> {
     let store = running(source)?.store;
+    let welcome = Welcome {
+        cluster_id: String::new(),
+        server_id: source.identity.server_id,
+        instance_id: source.name.clone(),
+        run: source.endpoint.run(),
+        epoch: source.identity.epoch,
+        port: 0,
+        databases: Vec::new(),
+        lead: source.quorum().lead_of(source.own().map(|own| own.epoch)),
+    };
+    if let Some(number) = partition {
+        let answer = leave::answer(store, hello, number)
+            .map_err(|error| LinkEnd::Transient(error.to_string()))?;
+        return Ok(Ok(Welcome {
+            run: source
+                .shards
+                .run_of(store, number, source.own())
+                .unwrap_or(welcome.run),
+            databases: vec![answer],
+            lead: Lead::Unknown,
+            ..welcome
+        }));
+    }
     let peers = source.identity.peer_ids();
     let local = Local {
         cluster_id: "world",
@@ -115,12 +141,7 @@ pub(crate) fn answer(
     tampering::answers(&mut databases, sabotage);
     Ok(Ok(Welcome {
         cluster_id: decision.cluster_id,
-        server_id: local.server_id,
-        instance_id: source.name.clone(),
-        run: source.endpoint.run(),
-        epoch: local.epoch,
-        port: 0,
         databases,
-        lead: source.quorum().lead_of(source.own().map(|own| own.epoch)),
+        ..welcome
     }))
 }

@@ -52,3 +52,8 @@ impl Identity {
         }
     }
 }
+
+/// Returns the server id of a group. Those of all shards differ.
+pub(crate) fn server_id(shard: Option<u32>, group: usize) -> u32 {
+    10 * shard.unwrap_or(0) + group as u32 + 1
+}

@@ -4,15 +4,15 @@ use crate::candidacy::Promotion;
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::front::Front;
-use crate::identity::{Identity, Role};
+use crate::identity::{Identity, Role, server_id};
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use std::task::Poll;
-use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, Rule, StandingFile};
-use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable};
+use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, StandingFile, StepDown};
+use tandem_link::shards::Shards;
+use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable, Rule};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
@@ -22,7 +22,7 @@ use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
 use tandem_store::disk::Disk;
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options, Store};
+use tandem_store::{Database, Options, Store, StoreError};
 
 /// Attempts of a handover in the background.
 const PULL_TRIES: u32 = 5;
@@ -69,7 +69,9 @@ pub(crate) struct Layout {
     pub(crate) full_resyncs_max: usize,
     /// Whether `appendfsync` is `always`.
     pub(crate) is_durable: bool,
-    /// A rule of quorum mode that is left out.
+    /// Number of its shard, if it is in one.
+    pub(crate) shard: Option<u32>,
+    /// A rule that is left out.
     pub(crate) omitted: Option<Rule>,
 }
 
@@ -84,6 +86,7 @@ pub(crate) struct Instance {
     pub(crate) store: Option<Arc<Store>>,
     /// The running process's end of all its links.
     pub(crate) endpoint: Arc<Endpoint>,
+    pub(crate) shards: Shards,
     pub(crate) front: Front,
     is_writing: Cell<bool>,
     /// The reservations on disk.
@@ -102,6 +105,8 @@ pub(crate) struct Instance {
     pub(crate) collected: BTreeSet<(String, u64)>,
     /// Its running promotion in quorum mode.
     pub(crate) candidacy: Option<Promotion>,
+    /// Its step-downs, by the time at which they began.
+    pub(crate) step_downs: BTreeMap<u64, StepDown>,
     /// The term that it leads, until a majority follows it.
     pub(crate) awaited_term: Option<Term>,
     /// Time of its next attempt to resume as a leader.
@@ -135,8 +140,6 @@ const UNFINISHED: &str = "data/unfinished";
 const IDENTITY: &str = "data/identity";
 /// The default of `quorum-timeout`.
 pub(crate) const QUORUM_TIMEOUT_MS: u64 = 3_000;
-/// Longest wait of a leader that steps down for a majority to have its last records.
-const STEP_DOWN_MS: u64 = 150;
 
 impl Instance {
     pub(crate) fn new(name: String, group: usize, layout: Layout, skew_ms: i64) -> Self {
@@ -145,7 +148,7 @@ impl Instance {
             name,
             group,
             identity: Identity {
-                server_id: group as u32 + 1,
+                server_id: server_id(layout.shard, group),
                 ..Identity::default()
             },
             disk: SimDisk::default(),
@@ -161,6 +164,8 @@ impl Instance {
             pulls: BTreeMap::new(),
             ahead: BTreeSet::new(),
             collected: BTreeSet::new(),
+            shards: Shards::default(),
+            step_downs: BTreeMap::new(),
             candidacy: None,
             awaited_term: None,
             resumes_ms: 0,
@@ -275,6 +280,9 @@ impl Instance {
         self.endpoint =
             Arc::new(Endpoint::new(run, reservations, permits).with_quorum(quorum.into()));
         self.store = Some(Arc::new(store));
+        let partitions = self.layout.shard.map_or(0, |_| count);
+        self.shards = Shards::new(partitions, None).without(self.layout.omitted);
+        self.refresh()?;
         self.has_hidden_damage = false;
         self.started_ms = self.clocks(now_ms).uptime_ms;
         self.synced_ms = self.started_ms;
@@ -288,6 +296,7 @@ impl Instance {
         self.dials.clear();
         self.pulls.clear();
         self.ahead.clear();
+        self.step_downs.clear();
         (self.candidacy, self.awaited_term) = (None, None);
         self.stop_writing();
         if how != Crash::Process {
@@ -335,6 +344,7 @@ impl Instance {
         if let Some(obstacle) = self.obstacle() {
             return Err(format!("NOTELIGIBLE {obstacle:?}"));
         }
+        self.refresh().map_err(|error| error.to_string())?;
         if epoch < identity.epoch || (epoch == identity.epoch && identity.writer_epoch != epoch) {
             return Err(format!("STALE epoch {epoch}"));
         }
@@ -382,19 +392,11 @@ impl Instance {
         Ok(())
     }
 
-    /// Stops writing. A leader that has not waited too long yet lets a majority get its last records first.
-    pub(crate) fn step_down(&mut self, waited_ms: u64) -> Poll<()> {
-        self.awaited_term = None;
-        self.end_origin();
-        let is_behind = |one: &Arc<Database>| one.committed() < one.last_record();
-        if self.quorum().is_established()
-            && waited_ms < STEP_DOWN_MS
-            && self.databases().any(is_behind)
-        {
-            return Poll::Pending;
-        }
-        self.stop_writing();
-        Poll::Ready(())
+    /// Applies the stored map and marks of a shard.
+    pub(crate) fn refresh(&self) -> Result<(), StoreError> {
+        // The map does not expire, so the time does not matter.
+        self.shards
+            .refresh(self.store(), self.identity.server_id, 0)
     }
 
     pub(crate) fn quorum(&self) -> &Quorum {
@@ -444,7 +446,7 @@ impl Instance {
         self.end_origin();
     }
 
-    fn end_origin(&self) {
+    pub(crate) fn end_origin(&self) {
         self.is_writing.set(false);
         if let Some(store) = &self.store {
             store.end_origin();

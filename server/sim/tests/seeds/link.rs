@@ -18,10 +18,10 @@ use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_not_clo
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
 };
-use tandem_proto::status::LinkKind;
+use tandem_proto::status::{LinkKind, LinkState};
 use tandem_sim::random::Random;
-use tandem_store::StoreError;
 use tandem_store::resync::Source;
+use tandem_store::{SYSTEM, StoreError};
 
 /// Delay before a link reconnects after some of its databases were refused.
 const REFUSED_RETRY_DELAY_MS: u64 = 300;
@@ -64,6 +64,10 @@ pub(crate) struct Link {
     pub(crate) kind: LinkKind,
     pub(crate) receiver: usize,
     pub(crate) source: usize,
+    /// Set if it leads to another shard, and carries this partition.
+    partition: Option<u32>,
+    /// The state that the receiver shows.
+    pub(crate) state: LinkState,
     hello: Arc<Hello>,
     /// Instance id and run in the welcome.
     pub(crate) met: Option<(String, u64)>,
@@ -88,7 +92,7 @@ pub(crate) struct LinkContext<'w> {
 }
 
 impl LinkContext<'_> {
-    fn due(&mut self) -> u64 {
+    pub(crate) fn due(&mut self) -> u64 {
         self.now_ms + self.random.below(self.settings.delay_ms_max as usize + 1) as u64
     }
 }
@@ -139,7 +143,8 @@ fn decode(payload: &[u8]) -> Result<Message<'_>, LinkEnd> {
 
 /// Returns the sum of the highest sequences of all origins on an instance.
 fn sequences(instance: &Instance) -> u64 {
-    let passed = instance.databases().map(|database| {
+    let all = instance.databases().chain(instance.store().leftovers());
+    let passed = all.map(|database| {
         let commit = database.commit();
         let rows = commit.history.vv.rows();
         rows.map(|(_, row)| row.high).sum::<u64>()
@@ -153,6 +158,7 @@ impl Link {
         kind: LinkKind,
         receiver: usize,
         source: usize,
+        partition: Option<u32>,
         instance: &Instance,
         context: &mut LinkContext<'_>,
     ) -> Option<Self> {
@@ -164,7 +170,7 @@ impl Link {
         // The relay runs with `binlog-offset-absolute-consistency no`, which makes the hub merge by itself.
         let settings = context.settings;
         let merges = settings.merges_lost_place || (settings.has_relay && instance.group == 0);
-        let hello = Hello {
+        let mut hello = Hello {
             format: FORMAT,
             kind,
             cluster_id: "world".to_owned(),
@@ -183,8 +189,14 @@ impl Link {
             can_vote: true,
             knows_swaps: true,
         };
+        if let Some(number) = partition {
+            hello.merges_lost_place = true;
+            hello.databases.retain(|held| held.number == number);
+        }
         let mut link = Self {
             kind,
+            partition,
+            state: LinkState::Connecting,
             receiver,
             source,
             hello: Arc::new(hello.clone()),
@@ -216,8 +228,8 @@ impl Link {
     }
 
     /// Returns the source's state of the receiver, after the handshake.
-    pub(crate) fn attached(&self) -> Option<&Receiver> {
-        self.sending.as_ref().map(|(receiver, _)| &**receiver)
+    pub(crate) fn attached(&self) -> Option<&Arc<Receiver>> {
+        self.sending.as_ref().map(|(receiver, _)| receiver)
     }
 
     /// Closes the receiver's end, because it reconnects, has changed its role or has died.
@@ -233,14 +245,15 @@ impl Link {
     /// Delivers the frames that have arrived, and sends new ones.
     pub(crate) fn step(
         &mut self,
-        instances: &mut [Instance],
+        source: &mut Instance,
+        receiver: &mut Instance,
         context: &mut LinkContext<'_>,
     ) -> Result<(), LinkEnd> {
-        let is_source_halted = instances[self.source].is_halted();
+        let is_source_halted = source.is_halted();
         while !is_source_halted && let Some(bytes) = self.to_source.receive(context.now_ms) {
             let mut rest = &*bytes;
             while let Some((payload, more)) = split_frame(rest)? {
-                self.at_source(payload, &mut instances[self.source], context)?;
+                self.at_source(payload, source, context)?;
                 rest = more;
             }
         }
@@ -250,23 +263,23 @@ impl Link {
             return if is_drained { Err(drained()) } else { Ok(()) };
         }
         if !is_source_halted {
-            self.ship(&instances[self.source], context)?;
+            self.ship(source, context)?;
         }
-        if instances[self.receiver].pause.is_some() {
+        if receiver.pause.is_some() {
             return Ok(());
         }
         while let Some(bytes) = self.to_receiver.receive(context.now_ms) {
             let mut rest = &*bytes;
             while let Some((payload, more)) = split_frame(rest)? {
-                self.at_receiver(payload, &mut instances[self.receiver], context)?;
+                self.at_receiver(payload, receiver, context)?;
                 // A leader wants nothing from another member, and does not read beyond the welcome.
-                if instances[self.receiver].is_voter() && self.has_handed_over() {
+                if receiver.is_voter() && self.has_handed_over() {
                     return Err(LinkEnd::Complete);
                 }
                 rest = more;
             }
         }
-        self.acknowledge(&instances[self.receiver], context)
+        self.acknowledge(receiver, context)
     }
 
     fn at_source(
@@ -286,7 +299,7 @@ impl Link {
             return Err(LinkEnd::Broken(Failure::new("confused", "no hello")));
         };
         let mut out = Vec::new();
-        match answer(source, &hello, context.sabotage)? {
+        match answer(source, &hello, self.partition, context.sabotage)? {
             Err(refusal) => {
                 if refusal.code == RefuseCode::Superseded {
                     source.identity.epoch = source.identity.epoch.max(hello.epoch);
@@ -298,9 +311,15 @@ impl Link {
                 if context.sabotage == Sabotage::BlindView {
                     hello.own = None;
                 }
-                self.note_receiver(source, &hello, &welcome);
+                let mut owner = None;
+                if self.partition.is_none() {
+                    self.note_receiver(source, &hello, &welcome);
+                    owner = source
+                        .endpoint
+                        .reservations
+                        .attach(source.store(), &hello, &welcome);
+                }
                 let (endpoint, store) = (&source.endpoint, running(source)?.store);
-                let owner = endpoint.reservations.attach(store, &hello, &welcome);
                 let receiver = Arc::new(Receiver::new(&hello, hello.host.clone(), owner, now));
                 let hello = Arc::new(*hello);
                 let settings = SourceSettings {
@@ -309,8 +328,11 @@ impl Link {
                     begin_scan,
                 };
                 let handshake = (&hello, &welcome);
-                let session =
+                let mut session =
                     SourceSession::begin(store, endpoint, &receiver, handshake, settings, now)?;
+                if self.partition.is_some() {
+                    session.exclude_other_databases();
+                }
                 tampering::view(source, &hello, context.sabotage);
                 self.sending = Some((receiver, session));
             }
@@ -413,6 +435,13 @@ impl Link {
             taken.map_err(LinkEnd::from)
         };
         let progress = session.take_progress();
+        self.state = progress.status.as_ref().map_or(self.state, |it| it.0);
+        let switched = progress.switched.iter().map(|it| it.database);
+        if switched.chain(progress.appended).any(|it| it == SYSTEM) {
+            receiver
+                .refresh()
+                .map_err(|error| LinkEnd::at_store(&error))?;
+        }
         let dial = receiver.dials.get_mut(&self.source);
         if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
             dial.heard_ms = Some(now.uptime_ms);
@@ -448,12 +477,51 @@ impl Link {
                 return Err(LinkEnd::Broken(Failure::new("confused", text)));
             }
         };
+        if self.partition.is_none() {
+            self.check_source(receiver, &welcome)?;
+        }
+        let now = receiver.clocks(context.now_ms);
+        let endpoint = tampering::endpoint(receiver, context.sabotage);
+        let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
+        let mut begun = ReceiverSession::begin(&host, &endpoint, handshake, now);
+        if let Err(ReceiveError::Diverged { needs_resync }) = begun {
+            self.progress.diverged = Some(needs_resync);
+            receiver
+                .refresh()
+                .map_err(|error| LinkEnd::at_store(&error))?;
+        }
+        let status = begun.as_mut().ok().and_then(|it| it.take_progress().status);
+        self.state = status.as_ref().map_or(self.state, |it| it.0);
+        let dial = receiver.dials.get_mut(&self.source);
+        if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
+            if self.progress.diverged == Some(true) {
+                // The server keeps the link, and with it the request, although a new run has begun.
+                dial.under.1 = endpoint.run();
+                dial.requested_resync = Some(FullMode::Overwrite);
+            }
+            if begun.is_ok() {
+                (dial.heard_ms, dial.source_id) =
+                    (Some(now.uptime_ms), welcome.instance_id.clone());
+                if let Some(status) = status {
+                    (dial.state, dial.reason) = status;
+                }
+            }
+        }
+        self.receiving = Some(begun?);
+        self.met = Some((welcome.instance_id.clone(), welcome.run));
+        let redial_ms = context.now_ms + REFUSED_RETRY_DELAY_MS;
+        self.refused = reason_to_redial(&self.hello, &welcome).map(|reason| (reason, redial_ms));
+        Ok(())
+    }
+
+    /// Checks and notes a source in the same data set.
+    fn check_source(&self, receiver: &mut Instance, welcome: &Welcome) -> Result<(), LinkEnd> {
         let reservations = &receiver.endpoint.reservations;
         let held = welcome.databases.iter();
         let held = held.map(|answer| (answer.number, &answer.origins, &answer.vv));
         let checked = reservations.check_removed(welcome.server_id, held.clone());
         checked.map_err(LinkEnd::Refused)?;
-        check_welcome(&self.hello, &welcome, None).map_err(LinkEnd::Refused)?;
+        check_welcome(&self.hello, welcome, None).map_err(LinkEnd::Refused)?;
         check_not_cloned(running(receiver)?.store, receiver.own(), held)
             .map_err(|refusal| LinkEnd::broken("cloned", &refusal))?;
         let identity = &mut receiver.identity;
@@ -463,32 +531,6 @@ impl Link {
             identity.epoch = identity.epoch.max(welcome.epoch);
             identity.siblings.insert(welcome.instance_id.clone());
         }
-        let now = receiver.clocks(context.now_ms);
-        let endpoint = tampering::endpoint(receiver, context.sabotage);
-        let (host, handshake) = (running(receiver)?, (&*self.hello, &*welcome));
-        let mut begun = ReceiverSession::begin(&host, &endpoint, handshake, now);
-        if let Err(ReceiveError::Diverged { needs_resync }) = begun {
-            self.progress.diverged = Some(needs_resync);
-        }
-        let dial = receiver.dials.get_mut(&self.source);
-        if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
-            if self.progress.diverged == Some(true) {
-                // The server keeps the link, and with it the request, although a new run has begun.
-                dial.under.1 = endpoint.run();
-                dial.requested_resync = Some(FullMode::Overwrite);
-            }
-            if let Ok(session) = &mut begun {
-                (dial.heard_ms, dial.source_id) =
-                    (Some(now.uptime_ms), welcome.instance_id.clone());
-                if let Some(status) = session.take_progress().status {
-                    (dial.state, dial.reason) = status;
-                }
-            }
-        }
-        self.receiving = Some(begun?);
-        self.met = Some((welcome.instance_id.clone(), welcome.run));
-        let redial_ms = context.now_ms + REFUSED_RETRY_DELAY_MS;
-        self.refused = reason_to_redial(&self.hello, &welcome).map(|reason| (reason, redial_ms));
         Ok(())
     }
 

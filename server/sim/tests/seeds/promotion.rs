@@ -1,4 +1,4 @@
-//! Carries out the actions of a [`Candidacy`]. Each takes at least one step of the world, so that faults fall between
+//! Carries out the actions of a [`Candidacy`] or a [`StepDown`]. Each takes at least one step of the world, so that faults fall between
 //! them.
 
 use crate::call::{Command, Nomination, Reply};
@@ -8,7 +8,8 @@ use crate::dial::Pull;
 use crate::identity::Role;
 use crate::world::World;
 use std::task::{Poll, ready};
-use tandem_link::quorum::{Action, BALLOT_TIMEOUT_MS, Candidacy, Event};
+use tandem_link::quorum::{Action, BALLOT_TIMEOUT_MS, Candidacy, Departure, Event, StepDown};
+use tandem_link::routing::Phase;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::{Ballot, Term};
 
@@ -48,18 +49,19 @@ impl World {
         since_ms: u64,
     ) -> Poll<Result<Ballot, String>> {
         let uptime_ms = self.uptime_ms(at);
-        let instance = &mut self.instances[at];
+        let instance = &self.instances[at];
         if term.epoch < instance.identity.epoch {
             return Poll::Ready(Err(format!("STALE epoch {}", term.epoch)));
         }
         let checked = instance.quorum().check_seal(term, candidate);
         checked.map_err(|error| error.to_string())?;
         if instance.identity.is_writer() {
-            ready!(instance.step_down(self.now_ms - since_ms));
-            if candidate != instance.name {
-                instance.give_up_role(0, Role::Waiting);
+            ready!(self.step_down(at, since_ms));
+            if candidate != self.instances[at].name {
+                self.instances[at].give_up_role(0, Role::Waiting);
             }
         }
+        let instance = &self.instances[at];
         let (store, is_complete) = (instance.store(), instance.obstacle().is_none());
         let quorum = instance.quorum();
         let ballot = quorum.seal(store, (term, candidate), is_complete, uptime_ms);
@@ -68,6 +70,29 @@ impl World {
             instance.endpoint.run(),
         );
         Poll::Ready(Ok(Ballot { run, ..ballot }))
+    }
+
+    /// Carries out the next actions of the step-down that began at `since_ms`.
+    pub(crate) fn step_down(&mut self, at: usize, since_ms: u64) -> Poll<()> {
+        let uptime_ms = self.uptime_ms(at);
+        let instance = &mut self.instances[at];
+        let is_writable = instance.own().is_some();
+        let has_clients = is_writable && instance.front.routing.phase() == Phase::Open;
+        let begun = instance.step_downs.remove(&since_ms);
+        let mut progress = begun.unwrap_or_else(|| StepDown::begin(has_clients));
+        instance.awaited_term = None;
+        match progress.step(instance.quorum(), instance.store(), is_writable, uptime_ms) {
+            Departure::CloseClients => self.disconnect(at),
+            Departure::StopWriting => instance.end_origin(),
+            // Each step of the world sends the replies that are ready.
+            Departure::Wait(_) | Departure::Answer => {}
+            Departure::Resign => {
+                instance.stop_writing();
+                return Poll::Ready(());
+            }
+        }
+        self.instances[at].step_downs.insert(since_ms, progress);
+        Poll::Pending
     }
 
     /// Begins a promotion.

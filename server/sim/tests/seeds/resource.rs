@@ -2,6 +2,7 @@
 
 use crate::dial::address;
 use crate::failure::Failure;
+use crate::identity::server_id;
 use crate::settings::Settings;
 use crate::tracker::Tracker;
 use std::collections::BTreeMap;
@@ -70,7 +71,7 @@ impl Resource {
             let is_hub = settings.has_hub && index == 0;
             let group = GroupSpec {
                 name: name.expect("it is a name"),
-                server_id: index as u32 + 1,
+                server_id: server_id(settings.shard, index),
                 is_id_generated: false,
                 replicas: *count as u8 - 1,
                 is_quorum: settings.quorum.is_some() && !is_hub,

@@ -1,6 +1,6 @@
 //! Deliberate bugs in the simulated shell, which show that the checkers find them.
 
-use tandem_link::quorum::Rule;
+use tandem_link::Rule;
 
 /// A deliberate bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -27,6 +27,6 @@ pub(crate) enum Sabotage {
     NoRwPort,
     /// An instance runs requests that may have waited while it was unreachable.
     NoDoubt,
-    /// Quorum mode lacks one of its rules.
+    /// Quorum mode or the moves of partitions lack one of their rules.
     Without(Rule),
 }

@@ -4,6 +4,8 @@ use tandem_link::reservations::Bounds;
 use tandem_link::source::BatchSizes;
 use tandem_sim::random::Random;
 
+use crate::run::FIRST_SHARDED;
+
 /// Topology of the links between writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Shape {
@@ -46,6 +48,8 @@ pub(crate) struct Settings {
     /// Number of instances in each group.
     pub(crate) groups: Vec<usize>,
     pub(crate) shape: Shape,
+    /// Set if the world is the shard with this number.
+    pub(crate) shard: Option<u32>,
     pub(crate) quorum: Option<QuorumSettings>,
     /// Whether the first group, in the centre of a star, is a hub: clients write nothing there.
     pub(crate) has_hub: bool,
@@ -105,6 +109,9 @@ pub(crate) struct Settings {
 impl Settings {
     /// Most worlds are about storage and replication. The others are about what an application sees, or about quorums.
     pub(crate) fn draw(seed: u64, random: &mut Random) -> Self {
+        if seed >= FIRST_SHARDED {
+            return Self::for_shards(random);
+        }
         let rough = Self::rough(random);
         if seed % 4 == 3 {
             return rough.for_quorum(random);
@@ -114,6 +121,33 @@ impl Settings {
             0 if is_supported && !rough.has_relay => rough.for_application().calm(),
             1 | 2 if is_supported => rough.for_application(),
             _ => rough,
+        }
+    }
+
+    /// Draws the settings that all shards of a cluster have: a quorum, a master with replicas, or two masters.
+    fn for_shards(random: &mut Random) -> Self {
+        let quorum = Self::rough(random).for_quorum(random);
+        let (groups, is_quorum) = match random.below(8) {
+            0 => (vec![1 + random.below(2); 2], false),
+            1 => (vec![2, 2], random.below(2) == 0),
+            2 | 3 => (vec![2 + random.below(2)], false),
+            _ => (vec![random.pick(&[3, 3, 3, 5])], true),
+        };
+        Self {
+            groups,
+            shape: Shape::Mesh,
+            shard: Some(0),
+            quorum: quorum.quorum.filter(|_| is_quorum),
+            has_hub: false,
+            forms_first: true,
+            steps: 300,
+            step_ms_max: 60,
+            databases: random.pick(&[2, 3]),
+            delay_ms_max: random.pick(&[1, 20, 60]),
+            batches_max: random.pick(&[40, 400]),
+            flushes: false,
+            clients: 0,
+            ..quorum
         }
     }
 
@@ -223,6 +257,7 @@ impl Settings {
         Self {
             groups,
             shape,
+            shard: None,
             quorum: None,
             has_hub,
             has_relay: has_hub && random.below(2) == 0,

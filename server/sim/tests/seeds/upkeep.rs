@@ -73,7 +73,11 @@ impl World {
                     .evict_slice(index / 64, index % 64, usize::MAX);
             }
         }
-        if self.settings.sweeps && is_open && self.now_ms.is_multiple_of(8) {
+        if self.settings.sweeps
+            && is_open
+            && database.place().is_served()
+            && self.now_ms.is_multiple_of(8)
+        {
             self.sweep(at, database)?;
         }
         if self.random.below(20) == 0 {

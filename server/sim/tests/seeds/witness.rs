@@ -1,6 +1,6 @@
 //! What groups in quorum mode have shown to the outside, and who has led them. Only the checkers see it.
 
-use crate::instance::Held;
+use crate::instance::{Held, Instance};
 use crate::ledger::Write;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tandem_link::quorum::Barrier;
@@ -19,6 +19,13 @@ impl Records {
     /// Keeps the records of some origins.
     pub(crate) fn only(mut self, is_kept: impl Fn(Origin) -> bool) -> Self {
         self.0.retain(|(_, origin), _| is_kept(*origin));
+        self
+    }
+
+    /// Keeps the records of the databases that an instance shows. The others are partitions of another shard.
+    pub(crate) fn shown_by(mut self, instance: &Instance) -> Self {
+        self.0
+            .retain(|(database, _), _| instance.store().place(*database).is_written());
         self
     }
 

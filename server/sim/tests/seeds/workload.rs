@@ -88,7 +88,10 @@ pub(crate) fn request(
         .store
         .as_ref()
         .and_then(|store| store.database(0).ok()?);
-    let Some((database, life)) = database.zip(instance.own()) else {
+    let Some((database, life)) = database
+        .zip(instance.own())
+        .filter(|_| instance.shards.shows(0))
+    else {
         return Ok(None);
     };
     let words = line.split(' ').map(Vec::from).collect();
@@ -110,7 +113,7 @@ pub(crate) fn answered(
     result: Result<Option<Receipt>, StoreError>,
 ) -> Result<Option<Receipt>, Failure> {
     match result {
-        Err(StoreError::Log(_) | StoreError::NotWriter) => Ok(None),
+        Err(StoreError::Log(_) | StoreError::NotWriter | StoreError::Moved(_)) => Ok(None),
         other => Ok(other?),
     }
 }
@@ -144,6 +147,9 @@ pub(crate) fn act(
         return Ok(false);
     };
     let number = random.below(store.count() as usize) as u32;
+    if !instance.shards.shows(number) {
+        return Ok(false);
+    }
     // Creating a database may fail on a full disk.
     let Ok(Some(database)) = store.database(number) else {
         return Ok(false);

@@ -1,16 +1,17 @@
-//! A run of the simulator: the instances take their roles, faults occur for a random number of steps, the world heals,
-//! and the checkers examine the result.
+//! The instances of one resource, with their operator, links and clients, and one step of all of them.
 
 use crate::call::{Calls, OPERATOR};
 use crate::client::Client;
 use crate::failure::Failure;
 use crate::history::History;
 use crate::hub::Hub;
+use crate::identity::server_id;
 use crate::instance::{Held, Instance, Layout};
 use crate::leaver::Leaver;
 use crate::ledger::Ledger;
 use crate::link::{Link, LinkContext};
 use crate::network::Network;
+use crate::report::Report;
 use crate::resource::Resource;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
@@ -22,83 +23,8 @@ use std::ops::Range;
 use tandem_link::quorum::Gate;
 use tandem_sim::random::Random;
 
-/// Time within which a world without faults has to converge. With the smallest batches, a full resync takes
-/// 15 s, and each one can cause the next along a line of groups.
-const HEALING_MS_MAX: u64 = 300_000;
-/// Interval at which the simulated administrator repairs a world that does not converge.
-const PATIENCE_MS: u64 = 4_000;
-
 /// Time for which an instance gets writes, and then only reads.
 const LULL_MS: u64 = 2_500;
-
-/// Statistics of a run.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(crate) struct Report {
-    /// Instances in the world.
-    pub(crate) instances: usize,
-    /// Commands that became records.
-    pub(crate) records: u64,
-    /// Writes that were acknowledged and found at the end.
-    pub(crate) answered: usize,
-    /// Records applied over links.
-    pub(crate) applied: u64,
-    /// Full resyncs that reached their switch.
-    pub(crate) switched: u64,
-    /// Links that needed log which was purged or damaged.
-    pub(crate) lost_places: u64,
-    /// Processes started.
-    pub(crate) starts: u64,
-    /// Starts that found holes.
-    pub(crate) holes: u64,
-    /// Bytes flipped in logs.
-    pub(crate) damages: u64,
-    /// Processes that died between two writes.
-    pub(crate) deaths: u64,
-    /// Groups that were removed.
-    pub(crate) removals: u64,
-    /// Instances that had to discard all their data.
-    pub(crate) overwrites: u64,
-    /// Parts of chunks received.
-    pub(crate) parts: u64,
-    /// Volumes that the administrator had to replace.
-    pub(crate) rebuilds: u64,
-    /// Instances that were stalled.
-    pub(crate) pauses: u64,
-    /// Requests of the application that were acknowledged.
-    pub(crate) acknowledged: u64,
-    /// Requests that a client abandoned.
-    pub(crate) given_up: u64,
-    /// Requests that an instance discarded as stale.
-    pub(crate) discarded: u64,
-    /// Moves of `-rw`.
-    pub(crate) moves: u64,
-    /// Expired keys that were removed.
-    pub(crate) swept: u64,
-    /// Instances promoted.
-    pub(crate) promotions: u64,
-    /// Leaders of a quorum that have followed another instance.
-    pub(crate) failovers: u64,
-    /// Leaders that have resumed their epoch after a restart.
-    pub(crate) resumptions: u64,
-    /// Instances that have discarded records without a full resync.
-    pub(crate) rewinds: u64,
-    /// Claims with other voters.
-    pub(crate) voter_changes: u64,
-    /// Changes between quorum mode and Async mode.
-    pub(crate) mode_changes: u64,
-    /// Disks of voters that were wiped.
-    pub(crate) wipes: u64,
-    /// Replies whose barriers have opened.
-    pub(crate) released: u64,
-    /// Replies whose barriers have become void.
-    pub(crate) uncertain: u64,
-    /// Checkpoints written.
-    pub(crate) checkpoints: u64,
-    /// Segments purged.
-    pub(crate) purged: u64,
-    /// Steps until everything was equal again.
-    pub(crate) healing_steps: u32,
-}
 
 /// All instances, links, clients and checkers of a run.
 pub(crate) struct World {
@@ -129,32 +55,13 @@ pub(crate) struct World {
     pub(crate) witness: Witness,
     pub(crate) report: Report,
     pub(crate) is_healing: bool,
-    trace: Option<String>,
-}
-
-/// Runs a seed.
-pub(crate) fn run(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
-    World::new(seed, sabotage).run()
-}
-
-/// Runs a seed, and returns its trace with its result.
-pub(crate) fn trace(seed: u64, sabotage: Sabotage) -> (String, Result<Report, Failure>) {
-    let mut world = World::new(seed, sabotage);
-    world.trace = Some(format!("{:?}\n", world.settings));
-    let ended = world.run();
-    (world.trace.unwrap_or_default(), ended)
-}
-
-/// Returns the settings of a seed without running it.
-pub(crate) fn settings(seed: u64) -> Settings {
-    Settings::draw(seed, &mut Random::new(seed))
+    pub(crate) trace: Option<String>,
 }
 
 impl World {
-    fn new(seed: u64, sabotage: Sabotage) -> Self {
-        let mut random = Random::new(seed);
-        let settings = Settings::draw(seed, &mut random);
+    pub(crate) fn new(settings: Settings, mut random: Random, sabotage: Sabotage) -> Self {
         let layout = Layout {
+            shard: settings.shard,
             databases: settings.databases,
             segment_bytes: settings.segment_bytes,
             large_bytes: settings.large_bytes,
@@ -169,7 +76,11 @@ impl World {
         for (group, count) in settings.groups.iter().enumerate() {
             for number in 0..*count {
                 let skew_ms = random.below(2_000) as i64 - 1_000;
-                let name = format!("{}{}", group + 1, char::from(b'a' + number as u8));
+                let name = format!(
+                    "{}{}",
+                    server_id(settings.shard, group),
+                    char::from(b'a' + number as u8)
+                );
                 let instance = Instance::new(name, group, layout, skew_ms);
                 instance.disk.lie(sabotage == Sabotage::SyncThatLies);
                 instances.push(instance);
@@ -177,7 +88,7 @@ impl World {
         }
         let now_ms = 1_000_000;
         let report = Report {
-            instances: instances.len(),
+            instances: instances.len() as u64,
             ..Report::default()
         };
         let clients = (0..settings.clients).map(|_| Client::draw(&mut random, settings.is_calm));
@@ -266,36 +177,9 @@ impl World {
         (&mut self.instances, context)
     }
 
-    fn run(&mut self) -> Result<Report, Failure> {
-        if self.settings.forms_first {
-            self.converge()?;
-        }
-        for _ in 0..self.settings.steps {
-            self.fault()?;
-            self.step()?;
-        }
-        self.say(|| "healing".to_owned());
-        for instance in &self.instances {
-            instance.disk.fail_syncs(0);
-            instance.disk.die_after(None);
-        }
-        self.report.healing_steps = self.converge()?;
-        if !(0..self.instances.len()).all(|at| self.is_desired(at)) {
-            for (group, count) in self.settings.groups.clone().into_iter().enumerate() {
-                self.scale(group, count);
-            }
-            self.converge()?;
-        }
-        self.check_promises()?;
-        self.check()?;
-        self.report.moves = self.history.routes.len().saturating_sub(1) as u64;
-        self.report.answered = self.ledger.answered();
-        Ok(self.report.clone())
-    }
-
-    fn step(&mut self) -> Result<(), Failure> {
-        let ms = 1 + self.random.below(self.settings.step_ms_max);
-        self.pass(ms as u64);
+    /// Lets this much time pass, in which every task takes a step.
+    pub(crate) fn step(&mut self, ms: u64) -> Result<(), Failure> {
+        self.pass(ms);
         if !self.is_healing && (!self.settings.is_for_application || self.random.below(8) == 0) {
             let commands_max = if self.settings.quorum.is_some() { 7 } else { 4 };
             for _ in 0..self.random.below(commands_max) {
@@ -314,6 +198,7 @@ impl World {
         for at in 0..self.instances.len() {
             if self.can_reach(at, at) {
                 self.tend_quorum(at);
+                self.tend_partitions(at)?;
                 self.release(at)?;
                 self.confirm(at);
                 let served = self.serve(at);
@@ -387,27 +272,7 @@ impl World {
         Ok(())
     }
 
-    /// Runs without faults until everything is equal. Returns the number of steps.
-    fn converge(&mut self) -> Result<u32, Failure> {
-        self.is_healing = true;
-        let (end_ms, mut repair_ms) = (self.now_ms + HEALING_MS_MAX, self.now_ms + PATIENCE_MS);
-        let mut steps = 0;
-        while self.now_ms < end_ms {
-            self.step()?;
-            steps += 1;
-            if self.has_converged() {
-                self.is_healing = false;
-                return Ok(steps);
-            }
-            if self.now_ms >= repair_ms {
-                self.repair();
-                repair_ms += PATIENCE_MS;
-            }
-        }
-        Err(Failure::new("no convergence", self.describe()))
-    }
-
-    fn describe(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let mut text = format!("{:?}\n", self.leaver);
         for one in &self.instances {
             let (name, obstacle, identity) = (&one.name, one.obstacle(), &one.identity);

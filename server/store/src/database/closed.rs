@@ -1,6 +1,6 @@
 //! A closed database accepts records of other instances and local heartbeats, but no local writes.
 
-use super::{Database, Tenancy};
+use super::Database;
 use crate::error::StoreError;
 use std::sync::atomic::Ordering;
 
@@ -8,7 +8,7 @@ impl Database {
     /// Fails if the database is closed.
     #[inline]
     pub fn check_open(&self) -> Result<(), StoreError> {
-        if self.tenancy() != Tenancy::Open {
+        if !self.place().is_served() {
             return Err(StoreError::Moved(self.number));
         }
         if self.closed.load(Ordering::Relaxed) {

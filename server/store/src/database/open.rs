@@ -371,7 +371,7 @@ impl Database {
             next_tree,
             sharing: Mutex::new(()),
             closed: AtomicBool::new(false),
-            residence: crate::residence::SharedResidence::default(),
+            place: crate::Place::Unsharded.into(),
             own: AtomicU32::new(u32::MAX),
         };
         if misses_damage {

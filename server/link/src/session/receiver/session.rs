@@ -18,7 +18,7 @@ use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
-use tandem_store::database::{Applied, OriginMap, Tenancy};
+use tandem_store::database::{Applied, OriginMap};
 use tandem_store::resync::{Chunk, FullResync};
 
 /// Changes since the last call of [`ReceiverSession::take_progress`].
@@ -246,7 +246,7 @@ impl ReceiverSession {
         // A voter that is in step has all that earlier terms committed, and its acks of a database count only after the
         // full resync. So a partition that is arriving need not stop the others.
         let is_in_step = self.endpoint.quorum.is_in_step();
-        let is_unseen = |it: &Incoming| it.database.tenancy() >= Tenancy::Visiting;
+        let is_unseen = |it: &Incoming| !it.database.place().is_written();
         let is_ready = |it: &Incoming| it.is_complete() || (is_in_step && is_unseen(it));
         self.refused.is_empty()
             && self.databases.values().all(is_ready)

@@ -1,9 +1,10 @@
 //! The receiver's part in quorum mode: which sources it accepts, the records that it discards, and its votes.
 
 use super::error::ReceiveError;
+use crate::Rule;
 use crate::clock::Now;
 use crate::message::{FullMode, Hello, Lead, Message, Refusal, RefuseCode, Verdict, Welcome};
-use crate::quorum::{Quorum, Rule};
+use crate::quorum::Quorum;
 use crate::session::endpoint::Endpoint;
 use crate::session::handshake::Held;
 use std::collections::{BTreeMap, VecDeque};

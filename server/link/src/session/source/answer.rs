@@ -9,7 +9,6 @@ use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::database::Tenancy;
 use tandem_store::{Store, StoreError};
 
 /// Decides about each database that either side has. No database stays locked between two
@@ -54,7 +53,7 @@ pub fn answer_databases(
     let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
-        if store.residence(number).tenancy == Tenancy::Absent {
+        if store.place(number).is_absent() {
             // The receiver drops its copy when it has the map. Until then, it is neither behind nor ahead.
             return Ok(WelcomeDatabase {
                 number,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
-use tandem_store::database::{Sending, Tenancy};
+use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader, ReadError};
 use tandem_store::resync::Source;
 use tandem_store::{Database, StoreError};
@@ -189,7 +189,8 @@ impl Feed {
     }
 
     fn needs_turn(&self) -> bool {
-        self.audience == Audience::Follower && self.database.tenancy() == Tenancy::Visiting
+        let place = self.database.place();
+        self.audience == Audience::Follower && !place.is_written() && !place.is_absent()
     }
 
     /// Whether data can be sent now.

@@ -15,7 +15,7 @@ use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::database::{Sending, Tenancy};
+use tandem_store::database::Sending;
 use tandem_store::{Database, Store};
 
 /// Whether an answer only repeats what the receiver holds, because the database was absent. If it has come back
@@ -27,7 +27,7 @@ fn is_mirror(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
     let can_continue = |database: &Arc<Database>| {
         let (commit, answered) = (database.commit(), &answer.origins);
         let known = commit.history.origins.iter().take(answered.len());
-        database.tenancy() != Tenancy::Absent && known.eq(answered.iter())
+        !database.place().is_absent() && known.eq(answered.iter())
     };
     answer.verdict == Verdict::Partial
         && hello.databases.iter().any(is_repeated)

@@ -84,7 +84,7 @@ impl<'k> Needs<'k> {
             .0
             .iter()
             .filter(|(_, need)| need.whole || !need.keys.is_empty());
-        used.find_map(|(number, _)| (!server.shows(*number)).then_some(*number))
+        used.find_map(|(number, _)| (!server.instance.shards.shows(*number)).then_some(*number))
     }
 
     /// Whether these locks include all of `others`.

@@ -143,7 +143,7 @@ impl Worker {
         let moved = self.connections.iter().filter_map(|(_, one)| {
             let (wait, session) = (one.wait.as_ref()?, &one.session);
             let has_moved = if self.server.instance.shards.is_enabled() {
-                !self.server.shows(wait.database)
+                !self.server.instance.shards.shows(wait.database)
             } else {
                 numbering.stored(session.selected()) != wait.database
             };

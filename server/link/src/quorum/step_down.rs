@@ -1,0 +1,90 @@
+//! Ends the writes of a healthy leader without leaving a client in doubt. The server or the simulator carries out the
+//! actions.
+
+use super::barrier::{Barrier, Passage};
+use super::state::Quorum;
+use crate::routing::DRAIN_MS;
+use tandem_store::Store;
+
+/// Longest wait for the commands that are under way, and for a majority to have the last writes.
+pub const STEP_DOWN_MS: u64 = 150;
+
+/// The next action of a leader that steps down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Departure {
+    /// Close the clients of the `rw-port`, each between two commands.
+    CloseClients,
+    /// Wait until this time, or until the [last writes are decided](StepDown::is_decided).
+    Wait(u64),
+    /// Hold new commands, let the others end, and end the origin.
+    StopWriting,
+    /// Send the replies that have passed their barriers.
+    Answer,
+    /// Stop leading. This is the last action.
+    Resign,
+}
+
+/// The progress of a leader that steps down.
+#[derive(Debug)]
+pub struct StepDown(Stage);
+
+#[derive(Debug)]
+enum Stage {
+    Serving,
+    Draining { until_ms: u64 },
+    Stopped,
+    Committing { barrier: Barrier, until_ms: u64 },
+    Answered,
+}
+
+impl StepDown {
+    /// Begins to step down. `has_clients` says whether the instance serves the `rw-port`.
+    pub fn begin(has_clients: bool) -> Self {
+        Self(if has_clients {
+            Stage::Serving
+        } else {
+            Stage::Draining { until_ms: 0 }
+        })
+    }
+
+    /// Returns the next action. To be called when the previous one has ended.
+    pub fn step(
+        &mut self,
+        quorum: &Quorum,
+        store: &Store,
+        is_writable: bool,
+        now_ms: u64,
+    ) -> Departure {
+        let (next, action) = match self.0 {
+            Stage::Serving => {
+                let until_ms = now_ms + DRAIN_MS;
+                (Stage::Draining { until_ms }, Departure::CloseClients)
+            }
+            Stage::Draining { until_ms } | Stage::Committing { until_ms, .. }
+                if now_ms < until_ms && !self.is_decided(quorum, store) =>
+            {
+                return Departure::Wait(until_ms);
+            }
+            Stage::Draining { .. } if is_writable => (Stage::Stopped, Departure::StopWriting),
+            Stage::Stopped => {
+                // A failed log never commits, and the wait ends by its timeout.
+                store.opened().for_each(|it| drop(it.flush_all()));
+                let barrier = Barrier::new(store, quorum.generation(), now_ms);
+                let until_ms = now_ms + STEP_DOWN_MS;
+                (
+                    Stage::Committing { barrier, until_ms },
+                    Departure::Wait(until_ms),
+                )
+            }
+            Stage::Committing { .. } => (Stage::Answered, Departure::Answer),
+            Stage::Draining { .. } | Stage::Answered => return Departure::Resign,
+        };
+        self.0 = next;
+        action
+    }
+
+    /// Whether the last writes are committed, or never can be.
+    pub fn is_decided(&self, quorum: &Quorum, store: &Store) -> bool {
+        matches!(&self.0, Stage::Committing { barrier, .. } if barrier.passage(quorum, store) != Passage::Pending)
+    }
+}

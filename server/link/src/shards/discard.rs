@@ -1,0 +1,57 @@
+//! Removes the copies of partitions that have left. Replicas go first, so that a master knows when a partition can
+//! come back.
+
+use super::group::Member;
+use super::layout::Layout;
+use crate::Rule;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tandem_proto::status::LinkKind;
+use tandem_store::{Database, SYSTEM, StoreError};
+
+/// Returns the copies that may be removed now. Blocks.
+pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
+    let (store, group) = (member.store(), member.group());
+    let is_due = |number| {
+        !group
+            .of_kind(LinkKind::Replica)
+            .any(|one| one.has_copy(number))
+    };
+    let leftovers = store.leftovers().filter(|it| !it.is_resyncing());
+    let due: Vec<_> = leftovers.filter(|it| is_due(it.number)).collect();
+    let Some(system) = store.get(SYSTEM).filter(|_| !due.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    // The marks go with the data. From then on, only the map says that the partition has left, so it must last.
+    let end = system.last_record();
+    if system.sync()? < end || system.committed() < end {
+        return Ok(Vec::new());
+    }
+    member.refresh()?;
+    Ok(due)
+}
+
+/// Removes the copies that are [`due`], once no command uses them. Afterwards, even after an error, the links have to
+/// repeat their handshakes. Blocks.
+pub fn run(due: &[&Arc<Database>]) -> Result<(), StoreError> {
+    due.iter().filter(|it| it.is_leftover()).try_for_each(|it| {
+        tracing::info!(partition = it.number, "removing a partition that has left");
+        it.discard()
+    })
+}
+
+/// Returns the absent partitions of which this instance, a replica or another master has a copy. With `is_cautious`,
+/// an instance that is not linked counts as having all that were ever here.
+pub(super) fn leftovers(member: &dyn Member, layout: &Layout, is_cautious: bool) -> BTreeSet<u32> {
+    let group = member.group();
+    let is_unknown = is_cautious && group.find_lacking(|_| true).is_some();
+    let has_copy = |number: &u32| {
+        let own = member.store().get(*number);
+        own.is_some_and(|it| is_unknown || it.is_leftover())
+            || group.linked.iter().any(|it| it.has_copy(*number))
+    };
+    let absent = layout
+        .numbered()
+        .filter(|(_, place)| place.is_absent() && !member.shards().omits(Rule::Leftover));
+    absent.map(|(number, _)| number).filter(has_copy).collect()
+}

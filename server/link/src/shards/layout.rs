@@ -1,0 +1,62 @@
+//! A snapshot of the partitions of a shard.
+
+use super::marks::Marks;
+use crate::duplication::Stay;
+use std::sync::Arc;
+use tandem_proto::shards::{Assignment, Move, Shard};
+use tandem_store::Place;
+
+/// The map and the state of each partition at one moment.
+#[derive(Debug)]
+pub struct Layout {
+    /// The map.
+    pub assignment: Arc<Assignment>,
+    /// The marks of its cluster.
+    pub marks: Marks,
+    /// By number of the partition.
+    pub places: Vec<Place>,
+}
+
+impl Layout {
+    /// Iterates over the states of the partitions, with their numbers.
+    pub fn numbered(&self) -> impl Iterator<Item = (u32, Place)> {
+        (0..).zip(self.places.iter().copied())
+    }
+
+    /// Returns the shard to which clients are sent for a partition. That can be ahead of the map.
+    pub fn owner(&self, partition: u32) -> u32 {
+        match self.places[partition as usize] {
+            Place::Unsharded | Place::Here { .. } | Place::Due { .. } => self.assignment.shard,
+            Place::Leaving { to, .. } | Place::Left { to } => to,
+            Place::Arriving { from: owner } | Place::Absent { owner } => owner,
+        }
+    }
+
+    /// Returns the addresses of a shard; `None` if it is newer than the map.
+    pub fn shard(&self, number: u32) -> Option<&Shard> {
+        self.assignment.map.shards.get(&number)
+    }
+
+    /// Returns the move of a partition that the map orders.
+    pub fn move_of(&self, partition: u32) -> Option<Move> {
+        let map = &self.assignment.map;
+        let entry = map.partitions.get(partition as usize)?;
+        entry.to.map(|_| Move {
+            cluster: map.id.clone(),
+            partition,
+            number: entry.moves + 1,
+        })
+    }
+
+    /// Returns the relation of this shard to a partition.
+    pub fn stay(&self, partition: u32) -> Option<Stay> {
+        let (moves, is_served) = match *self.places.get(partition as usize)? {
+            Place::Here { moves } => (moves, true),
+            _ => (
+                self.assignment.map.partitions[partition as usize].moves,
+                false,
+            ),
+        };
+        Some(Stay { moves, is_served })
+    }
+}

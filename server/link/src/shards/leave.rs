@@ -1,0 +1,105 @@
+//! The old shard's steps: it sends the partition, and writes the marks that give it away.
+
+use super::group::{Member, agrees_on};
+use super::layout::Layout;
+use super::{MoveError, require};
+use crate::Hello;
+use crate::message::WelcomeDatabase;
+use crate::source::{Receiver, answer_database};
+use std::sync::Arc;
+use tandem_merge::Origin;
+use tandem_proto::shards::Move;
+use tandem_store::{Database, Place, Store, StoreError};
+
+/// Returns the layout and the new shard, if this is a master whose map orders the move.
+pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), MoveError> {
+    require(member.is_master(), "this instance is not a master")?;
+    let layout = member.shards().layout();
+    let layout = layout.filter(|it| it.move_of(id.partition).as_ref() == Some(id));
+    let found = layout.and_then(|layout| {
+        let entry = layout.assignment.map.partitions[id.partition as usize];
+        let to = entry
+            .to
+            .filter(|_| entry.shard == layout.assignment.shard)?;
+        Some((layout, to))
+    });
+    found.ok_or_else(|| {
+        MoveError::Refused("the map of this shard does not order the move yet".into())
+    })
+}
+
+/// Answers the new shard's hello.
+pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDatabase, MoveError> {
+    let [theirs, ..] = &hello.databases[..] else {
+        return Err(MoveError::Refused("the hello names no database".into()));
+    };
+    Ok(answer_database(store, hello, partition, theirs, false)?)
+}
+
+/// Stops serving a partition, unless its clients would have to wait long for the new shard, which is `receiver`.
+/// `confirm` can object at the last moment. Blocks.
+pub fn give(
+    member: &dyn Member,
+    id: &Move,
+    receiver: Option<&Receiver>,
+    confirm: impl FnOnce() -> Result<(), MoveError>,
+) -> Result<(), MoveError> {
+    let ((layout, to), group) = (ordered(member, id)?, member.group());
+    if !layout.places[id.partition as usize].is_served() {
+        return Ok(());
+    }
+    let database = member.store().open_stored(id.partition)?;
+    require(
+        receiver.is_some_and(|it| it.is_near(database)),
+        "the copy has not caught up with the writes",
+    )?;
+    require(
+        !database.is_resyncing(),
+        "waiting for a copy from another cluster",
+    )?;
+    if let Some(name) = group.straggler(database) {
+        return Err(MoveError::Refused(format!("waiting for {name}")));
+    }
+    // This leaves less to sync while clients wait.
+    database.sync()?;
+    confirm()?;
+    mark(
+        member,
+        database,
+        layout.marks.leave(id.number, to, group.masters.len()),
+    )?;
+    tracing::info!(partition = id.partition, to, "partition leaves");
+    Ok(())
+}
+
+/// Syncs the partitions that are leaving. A master then writes its last record, once its group has the others. Blocks.
+pub fn close(member: &dyn Member) -> Result<(), StoreError> {
+    let Some(layout) = member.shards().layout() else {
+        return Ok(());
+    };
+    for database in member.store().selectable() {
+        // Unlike the layout, the database's own state shows that its writes have stopped.
+        let Place::Leaving { number, .. } = database.place() else {
+            continue;
+        };
+        let durable = database.log.durable();
+        if database.sync()? > durable {
+            member.announce();
+        }
+        if member.is_master() && agrees_on(member, database) {
+            mark(
+                member,
+                database,
+                layout.marks.closed(number, member.group().server_id),
+            )?;
+        }
+    }
+    Ok(())
+}
+
+fn mark(member: &dyn Member, database: &Database, mark: Origin) -> Result<(), StoreError> {
+    let receipt = database.append_heartbeat(member.stamp(), false, &[mark])?;
+    database.flush(receipt.lsn)?;
+    member.announce();
+    member.refresh()
+}

@@ -1,0 +1,79 @@
+//! The shard's side of its exchange with the operator: it takes the map, and reports the progress of its moves.
+
+use super::group::Member;
+use super::state::Stored;
+use super::{MoveError, arrive, discard, require};
+use tandem_proto::shards::{Assignment, Partition, ShardStatus};
+
+/// Returns the reply to `TANDEM SHARDS STATUS`.
+pub fn status(member: &dyn Member) -> ShardStatus {
+    let Some(layout) = member.shards().layout() else {
+        return ShardStatus::default();
+    };
+    ShardStatus {
+        assignment: Some(Assignment::clone(&layout.assignment)),
+        arrivals: arrive::report(member, &layout),
+        leftovers: discard::leftovers(member, &layout, true),
+        directory_version: Some(member.shards().directory().map_or(0, |it| it.version)),
+    }
+}
+
+/// Whether an entry of the map can follow another. One that goes back would make a shard discard the only copy.
+fn continues(new: &Partition, old: &Partition) -> bool {
+    let is_same_stay = (new.moves, new.shard) == (old.moves, old.shard);
+    new.moves > old.moves || (is_same_stay && old.to.is_none_or(|to| new.to == Some(to)))
+}
+
+/// Stores a map and puts it into effect, unless a newer one is stored. Blocks.
+pub fn assign(member: &dyn Member, new: &Assignment) -> Result<(), MoveError> {
+    let (store, map) = (member.store(), &new.map);
+    require(
+        map.is_valid() && map.shards.contains_key(&new.shard),
+        "the map needs an id, and the address of this shard and of each one that a partition names",
+    )?;
+    let count = map.partitions.len();
+    require(
+        count == store.count() as usize,
+        format!("the map has {count} partitions; set `databases` to that number"),
+    )?;
+    if let Some(layout) = member.shards().layout() {
+        let Assignment { shard, map: old } = &*layout.assignment;
+        require(
+            (&old.id, *shard) == (&map.id, new.shard),
+            format!(
+                "this is shard {shard} of the cluster {}; start with empty volumes to make it another one",
+                old.id
+            ),
+        )?;
+        let mut entries = map.partitions.iter().zip(&old.partitions);
+        require(
+            map.epoch <= old.epoch || entries.all(|(new, old)| continues(new, old)),
+            "the map takes back a move that this shard knows of; delete the stored map, and the operator recovers it",
+        )?;
+        for number in discard::leftovers(member, &layout, false) {
+            require(
+                map.epoch <= old.epoch || !map.partitions[number as usize].involves(new.shard),
+                format!("the previous copy of partition {number} is not removed yet; try again"),
+            )?;
+        }
+    } else {
+        let is_unused = store.selectable().all(|it| it.last_record() == 0);
+        require(
+            is_unused && !store.numberings().current().has_swapped(),
+            "this instance has data from before it became a shard; start with empty volumes, and use `tandem copy`",
+        )?;
+    }
+    keep(member, new)
+}
+
+/// Stores a map or a directory and puts it into effect, unless a newer one is stored. Blocks.
+pub fn keep(member: &dyn Member, new: &impl Stored) -> Result<(), MoveError> {
+    let stored = member.shards().store(member.store(), member.stamp(), new);
+    stored.map_err(|error| {
+        MoveError::Refused(format!(
+            "it was not stored; send it to the primary: {error}"
+        ))
+    })?;
+    member.announce();
+    Ok(member.refresh()?)
+}

@@ -1,0 +1,224 @@
+//! A sharded cluster: the operator's loop around the real planner of the map, the tunnels between the shards, and the
+//! check that no two of them serve a partition.
+
+use crate::call::{CallId, Command, OPERATOR, Reply};
+use crate::dial::address;
+use crate::failure::Failure;
+use crate::handshake::LinkEnd;
+use crate::tunnel::Tunnel;
+use crate::world::World;
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_api::ShardedCluster;
+use tandem_link::routing::Phase;
+use tandem_link::shards::arrive;
+use tandem_merge::Origin;
+use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
+use tandem_proto::shards::{Assignment, Map, Move};
+use tandem_sim::random::Random;
+use tandem_store::Place;
+
+/// Timeout of a command to a shard.
+const TIMEOUT_MS: u64 = 1_000;
+
+pub(crate) struct Cluster {
+    random: Random,
+    wanted: Sharding,
+    stored: Option<Map>,
+    /// All maps that were ever stored.
+    history: Vec<Map>,
+    /// The shards whose resources exist. The others keep their volumes.
+    shards: BTreeSet<u32>,
+    newcomers: BTreeSet<u32>,
+    /// The answers of the current round, and the calls that it still waits for.
+    seen: SeenShards,
+    calls: BTreeMap<u32, CallId>,
+    /// What the last round has left to do.
+    backlog: Option<String>,
+    /// By move, and by the origin of the instance that fetches the partition.
+    tunnels: BTreeMap<(Move, Origin), Tunnel>,
+    /// For each partition, the highest number of moves after which an instance has served it.
+    served: BTreeMap<u32, u32>,
+}
+
+impl Cluster {
+    pub(crate) fn new(partitions: u32, mut random: Random) -> Self {
+        let spec = serde_json::json!({"shards": 1 + random.below(2), "partitions": partitions});
+        let mut object = ShardedCluster::new(
+            "sim",
+            serde_json::from_value(spec).expect("it is a specification"),
+        );
+        object.metadata.uid = Some("sim".into());
+        Self {
+            random,
+            wanted: Sharding::of(&object).expect("it is valid"),
+            stored: None,
+            history: Vec::new(),
+            shards: BTreeSet::new(),
+            newcomers: BTreeSet::new(),
+            seen: SeenShards::new(),
+            calls: BTreeMap::new(),
+            backlog: Some(String::new()),
+            tunnels: BTreeMap::new(),
+            served: BTreeMap::new(),
+        }
+    }
+
+    /// Changes the number of shards, loses the stored map, or restores an earlier one.
+    pub(crate) fn fault(&mut self, worlds: &mut [World]) {
+        let is_idle = self
+            .stored
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .all(|it| it.to.is_none());
+        if self.random.in_thousand(if is_idle { 100 } else { 5 }) {
+            self.wanted.shards = 1 + self.random.below(worlds.len()) as u32;
+            worlds[0].say(|| format!("the cluster is scaled to {}", self.wanted.shards));
+        } else if self.random.in_thousand(5) {
+            self.stored = self
+                .history
+                .get(self.random.below(2 * self.history.len()))
+                .cloned();
+            worlds[0].say(|| {
+                format!(
+                    "the stored map becomes {:?}",
+                    self.stored.as_ref().map(|it| it.epoch)
+                )
+            });
+        } else {
+            return;
+        }
+        self.backlog = Some(String::new());
+    }
+
+    pub(crate) fn step(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
+        self.reconcile(worlds);
+        self.move_tunnels(worlds)?;
+        worlds.iter().try_for_each(|it| self.check(it))
+    }
+
+    /// Takes the answers of the shards. Once it has all, it plans, and asks them again.
+    fn reconcile(&mut self, worlds: &mut [World]) {
+        self.calls.retain(|number, call| {
+            let world = &mut worlds[*number as usize];
+            let outcome = world.calls.poll(*call, world.now_ms);
+            if let Some(Ok(Reply::Shard(status))) = &outcome {
+                self.seen.entry(*number).or_default().status = Some(status.clone());
+            }
+            outcome.is_none()
+        });
+        if !self.calls.is_empty() {
+            return;
+        }
+        let seen = std::mem::take(&mut self.seen);
+        let plan = sharding::plan(&self.wanted, self.stored.as_ref(), &seen);
+        let status = sharding::status(&self.wanted, &plan, &seen, (&[], 0));
+        let mut awaited = status
+            .conditions
+            .iter()
+            .filter(|it| ["Ready", "Balanced"].contains(&&*it.kind));
+        let unmet = awaited.find(|it| it.status.as_str() != "True" || status.map_epoch < 2);
+        self.backlog = unmet.map(|it| format!("{it:?}\n"));
+        if let Some(map) = plan.map.as_ref().filter(|_| plan.map != self.stored) {
+            worlds[0].say(|| {
+                format!(
+                    "map {}: {:?} {:?}",
+                    map.epoch,
+                    map.shards.keys(),
+                    map.partitions
+                )
+            });
+            self.history.push(map.clone());
+            self.stored = Some(map.clone());
+        }
+        self.newcomers = sharding::newcomers(&self.wanted, &plan, &seen);
+        self.shards = plan.shards;
+        for &shard in &self.shards {
+            let world = &mut worlds[shard as usize];
+            let writer = world.operator.as_ref().and_then(|it| it.rw_target());
+            let seen: &mut SeenShard = self.seen.entry(shard).or_default();
+            (seen.addresses.primary, seen.is_ready) = (address(shard as usize), writer.is_some());
+            let map = self
+                .stored
+                .clone()
+                .filter(|it| it.shards.contains_key(&shard));
+            let command = Command::Shards {
+                map: map.map(|map| Assignment { shard, map }),
+                is_newcomer: self.newcomers.contains(&shard),
+            };
+            let call = writer.map(|at| world.call((OPERATOR, at), vec![command], TIMEOUT_MS));
+            self.calls.extend(call.map(|it| (shard, it)));
+        }
+    }
+
+    /// Lets the instance that takes the writes of each shard fetch the partitions that move there.
+    fn move_tunnels(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
+        let mut before = std::mem::take(&mut self.tunnels);
+        for (shard, at) in (0..worlds.len())
+            .flat_map(|shard| std::iter::repeat(shard).zip(0..worlds[0].instances.len()))
+            .collect::<Vec<_>>()
+        {
+            let instance = &worlds[shard].instances[at];
+            let own = instance
+                .own()
+                .filter(|_| instance.front.routing.phase() == Phase::Open);
+            let Some((own, layout)) = own.zip(instance.shards.layout()) else {
+                continue;
+            };
+            for (id, from) in arrive::wanted(&layout) {
+                let [old, new] = worlds
+                    .get_disjoint_mut([from as usize, shard])
+                    .expect("a move has two shards");
+                let key = (id.clone(), own);
+                let Some(mut tunnel) = before
+                    .remove(&key)
+                    .or_else(|| Tunnel::open(old, new, at, &id))
+                else {
+                    continue;
+                };
+                match tunnel.step(old, new, &id) {
+                    Ok(()) => drop(self.tunnels.insert(key, tunnel)),
+                    Err(LinkEnd::Broken(failure)) => {
+                        old.unless_dead(new.unless_dead(Err(failure)))?
+                    }
+                    Err(_) => {}
+                }
+            }
+        }
+        worlds.iter_mut().for_each(World::end_dead);
+        Ok(())
+    }
+
+    /// Checks that no shard serves a partition that another one has served since.
+    fn check(&mut self, world: &World) -> Result<(), Failure> {
+        for at in (0..world.instances.len()).filter(|at| world.is_latest_writer(*at)) {
+            let layout = world.instances[at].shards.layout();
+            for (partition, place) in layout.iter().flat_map(|it| it.numbered()) {
+                let Place::Here { moves } = place else {
+                    continue;
+                };
+                let latest = self.served.entry(partition).or_default();
+                if moves < std::mem::replace(latest, moves) {
+                    let text = format!(
+                        "{} serves partition {partition} after only {moves} moves",
+                        world.name(at)
+                    );
+                    return Err(Failure::new("two shards", text));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn is_settled(&self) -> bool {
+        self.backlog.is_none()
+    }
+
+    pub(crate) fn describe(&self) -> String {
+        self.backlog.clone().unwrap_or_default()
+    }
+
+    /// Returns the number of completed moves.
+    pub(crate) fn moves(&self) -> u64 {
+        self.served.values().copied().map(u64::from).sum()
+    }
+}
