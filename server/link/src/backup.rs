@@ -8,7 +8,7 @@
 //! includes the version vector. A restored database can therefore be merged with a later state of the
 //! original, and keys that were deleted in between stay deleted (rule 6).
 //!
-//! An archive continues a backup with the log. A restore to a moment is a longer backup, which begins with its goal:
+//! An archive continues a backup with the log. A point-in-time restore sends its target, the backup, and then records:
 //!
 //! ```text
 //! Tail ─▶ Origins, Records ... ─▶ any storage ─▶ Replay ─▶ Held, the backup, Records ... ─▶ Restore

@@ -31,7 +31,7 @@ use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
 
-/// Marks a `Pong` that answers nothing, and says that a long frame is still arriving.
+/// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
 pub const RECEIVING: u64 = 0;
 
 /// Marks a `Pong` of the source that asks the receiver to sync the records before it. Earlier releases ignore it.

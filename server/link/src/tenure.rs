@@ -51,7 +51,7 @@ pub enum WriteVerdict {
 ///
 /// # Invariants
 ///
-/// - A confirmation never shortens the tenure, even if its check began before the latest contact.
+/// - A confirmation never lowers `current_until_ms`, even if its check began before the latest contact.
 /// - A check that finds a successor revokes all earlier evidence. The instance is not current again until another check
 ///   confirms it, or new contacts have lasted for a timeout.
 #[derive(Debug, Clone)]

@@ -16,7 +16,7 @@ use tandem_store::resync::digest_keys;
 
 /// Number of keys after which a range ends.
 const RANGE_KEYS: u64 = 16_384;
-/// Number of changed keys at which the digest gives up the highest hashes.
+/// Largest number of changed keys that a digest lists. Beyond it, the digest stops covering the highest hashes.
 const CHANGED_MAX: usize = 250_000;
 
 /// The end of a database's log at some time.
@@ -46,7 +46,7 @@ impl Mark {
 /// A digest, or a piece of one. Its JSON form is stored in backups.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Digest {
-    /// The records whose result it describes.
+    /// The records that the database had at the mark.
     pub held: Frontier,
     /// Adjacent ranges of hashes, from 0 on.
     ranges: Vec<Range>,
@@ -124,7 +124,7 @@ pub struct Digesting {
     reader: LogReader,
     /// The first and the last hash that remain; `None` at the end.
     rest: Option<(u64, u64)>,
-    /// Those among them whose keys have changed since the mark.
+    /// The hashes in `rest` whose keys have changed since the mark.
     changed: BTreeSet<u64>,
     /// Number of changed keys in earlier ranges.
     listed: usize,
@@ -184,7 +184,7 @@ impl Digesting {
         }))
     }
 
-    /// Notes the keys of all records so far.
+    /// Reads the log to its end, and adds the keys that it changes to `changed`.
     fn read_log(&mut self) -> Result<(), BackupError> {
         let commit = self.database.commit();
         let (head, is_kept) = (commit.head(), self.mark.vv.within(&commit.history.vv));

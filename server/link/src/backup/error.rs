@@ -23,7 +23,7 @@ pub enum BackupError {
     /// The database lacks records until it is repaired (rule 7).
     #[error("database {0} has a hole; repair it")]
     Hole(u32),
-    /// A reference cannot be applied after the archived records before it (rule 19).
+    /// A record renames or copies a large collection, but its writer lacked some of the archived records (rule 19).
     #[error(
         "a large collection was renamed or copied by a primary that lacked some archived writes; restore to a time \
          before that, or after the next backup"

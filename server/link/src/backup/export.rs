@@ -1,5 +1,5 @@
-//! Reads a database as frames while clients keep writing. The frames have no numbering, so that a restore under any
-//! number leaves the other databases in place.
+//! Reads a database as frames while clients keep writing. The frames omit the `Numbering` that `SWAPDB` has left, so a
+//! restore into any database does not renumber the others.
 
 use super::digest::Mark;
 use super::error::BackupError;

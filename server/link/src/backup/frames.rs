@@ -53,7 +53,7 @@ impl Scanned {
     }
 }
 
-/// Returns a record without the numbering of the databases that it may carry.
+/// Returns a record without the `Numbering` entries that `SWAPDB` may have added to its header.
 pub(super) fn without_numbering<'r>(
     mut header: RecordHeader,
     effects: &[u8],
@@ -87,8 +87,8 @@ pub struct Logged<'a> {
 impl Logged<'_> {
     /// Returns the time that a restore compares with its limit.
     ///
-    /// Each database counts the stamps within a millisecond by itself. A flush counts as the last record of its
-    /// millisecond, so that all records of a `FLUSHALL` have one time, which no earlier write reaches.
+    /// Each database has its own counter within a millisecond. A flush gets the last timestamp of its millisecond, so
+    /// that all records of a `FLUSHALL` have the same time, which is later than that of any earlier write.
     pub fn time(&self) -> Stamp {
         let last = stamp_of_ms(1) - 1;
         self.header.stamp | if is_flush(self.effects) { last } else { 0 }

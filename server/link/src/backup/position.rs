@@ -24,7 +24,7 @@ impl Position {
         self.databases.get(&database).unwrap_or(Frontier::nothing())
     }
 
-    /// Whether the position counts databases by this numbering.
+    /// Whether the position was taken while this numbering was in effect.
     pub fn has_numbering(&self, numbering: &Numbering) -> bool {
         self.numbering == id_of(numbering)
     }

@@ -22,7 +22,7 @@ use tandem_store::resync::Chunk;
 pub struct Replay {
     history: History,
     frames: Frames,
-    /// Writers whose next record is early enough, but depends on a record that is not chosen; with its time.
+    /// Writers whose next record is before the target time, but depends on one that is not chosen; with its time.
     held_back: BTreeMap<Origin, Stamp>,
     /// The only records that may be chosen.
     limit: Option<Frontier>,
@@ -156,12 +156,12 @@ impl Replay {
         Ok(Some(header))
     }
 
-    /// Iterates over the writers whose records from some time on are early enough, but depend on later ones.
+    /// Iterates over the writers that stop early because they depend on a record that is not chosen, with the time.
     pub fn held_back(&self) -> impl Iterator<Item = (Origin, Stamp)> {
         self.held_back.iter().map(|(writer, time)| (*writer, *time))
     }
 
-    /// Returns the frame that precedes the backup, so that the restore goes on to the records chosen so far.
+    /// Returns the `Held` frame that precedes the backup. It makes the restore wait for all records chosen so far.
     pub fn goal(&self, database: u32) -> Vec<u8> {
         let held = Frontier::new(&self.history.vv, &self.history.origins);
         let mut out = Vec::new();

@@ -155,7 +155,7 @@ impl Restore {
             return Err(BackupError::ServerId(id));
         }
         let origins: Vec<Origin> = history.origins.iter().map(|(_, origin)| origin).collect();
-        // The goal needs an index for each origin before the frames announce it.
+        // `goal` is a version vector, so the archived origins need indexes before any frame announces them.
         let later: Vec<Origin> = self.archived.rows().map(|(origin, _)| origin).collect();
         self.announce(&later)?;
         self.map = OriginMap::default();

@@ -39,8 +39,8 @@ pub struct Batch {
     pub complete_ms: u64,
     /// Whether more records can be read at once.
     pub has_more: bool,
-    /// Whether the archive has a record before a reference that this log has after it (rule 19). That is so if a new
-    /// primary wrote the reference before it fetched the last records of the old one.
+    /// Whether this log has a rename or copy of a large collection before a record that is already archived (rule 19).
+    /// That happens if a new primary ran the command before it fetched the last records of the old one.
     #[serde(default)]
     pub is_reordered: bool,
 }
@@ -49,14 +49,14 @@ pub struct Batch {
 #[derive(Debug)]
 pub struct Tail {
     position: Position,
-    /// Readers by stored number.
+    /// Log readers, by the stored number of their database.
     readers: BTreeMap<u32, LogReader>,
-    /// The time that becomes complete next, and the LSN that each reader has to reach for that.
+    /// The next value of `complete_ms`, and the LSN that each reader has to reach first.
     mark: Option<(u64, BTreeMap<u32, u64>)>,
     complete_ms: u64,
     /// Number of steps so far. Each begins with another database, so that none starves.
     steps: usize,
-    /// Stored numbers of the databases from which a reference was read.
+    /// Stored numbers of the databases in which a rename or copy of a large collection was read.
     referring: BTreeSet<u32>,
     is_reordered: bool,
 }
@@ -138,7 +138,7 @@ impl Tail {
             return Err(BackupError::Hole(number));
         }
         database.flush_all()?;
-        // In this order, the table and the check of the position apply to all records up to the limit.
+        // `limit` is read first, so that `origins` and the check for purged log cover all records up to it.
         let limit = database.committed_log();
         let origins = database.commit().history.origins.clone();
         let mut held = self.position.frontier(number).vector(&origins);

@@ -122,14 +122,14 @@ impl Catalog {
         self.summarise(facts);
     }
 
-    /// Notes keys that were written while a duplication waited for its other side.
+    /// Sets `had_data` if a database gets keys while its duplication waits for the other side.
     fn note_data(&mut self, facts: &Facts) {
         let waiting = self.active().filter(|one| {
             let has_keys = facts
                 .own
                 .get(&one.terms.database)
                 .is_some_and(|own| own.has_keys);
-            // Until all groups have promised, a read-only copy may still be open somewhere.
+            // Until all groups have stored the catalog, some instance may still accept writes to a read-only copy.
             let is_closing =
                 one.terms.direction == Direction::In && self.phase(one.id) == Phase::Init;
             has_keys && (is_closing || self.mirror(&self.name, &one.terms).is_none())
@@ -144,8 +144,8 @@ impl Catalog {
         }
     }
 
-    /// Lets data in one partition count for all that have not started. Clients see them as one database, and would
-    /// flush the other cluster through those that have.
+    /// Sets `had_data` for all partitions that have not started, if one of them has it. Otherwise the empty ones would
+    /// start, and a client's flush of this cluster would delete their keys in the other cluster.
     fn spread_data(&mut self) {
         let unstarted = self.active().filter(|one| self.partner(one.id).is_none());
         let (filled, empty): (Vec<_>, Vec<_>) = unstarted.partition(|one| one.had_data);

@@ -15,7 +15,7 @@ pub struct Backlog {
     missing: u64,
     /// Number of consecutive sessions that have ended without delivering a record.
     failures: u32,
-    /// Whether the last session has replaced the log by a copy.
+    /// Whether the last session has sent a full copy instead of the log.
     is_skipping: bool,
 }
 
@@ -26,12 +26,12 @@ impl Backlog {
         (self.goal, self.missing, self.is_skipping) = (here.clone(), there.lacks(here), false);
     }
 
-    /// Notes that this session replaces the log by a copy.
+    /// Notes that this session sends a full copy instead of the log.
     pub fn skip(&mut self) {
         self.is_skipping = true;
     }
 
-    /// Records the contents of the other database. Returns the number of records that a copy has just replaced.
+    /// Records the contents of the other database. Returns the number of records that a full copy has just skipped.
     pub fn observe(&mut self, there: &Frontier) -> u64 {
         if there.lacks(&self.goal) >= self.missing {
             return 0;

@@ -24,7 +24,7 @@ pub type Holdings = BTreeMap<u32, Holding>;
 /// The shards of a cluster, as far as an instance knows them.
 #[derive(Debug, Clone, Default)]
 pub struct Sharding {
-    /// Id of the map.
+    /// Id of the shard map.
     pub id: String,
     /// The shard that serves each partition. A partition is missing while that is unknown.
     pub owners: BTreeMap<u32, u32>,

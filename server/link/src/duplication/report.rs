@@ -12,14 +12,14 @@ pub struct GroupReport {
     pub promise: Promise,
     /// Contents of the databases that the promise lists as closed.
     pub closed_at: BTreeMap<u32, Frontier>,
-    /// In a shard, its relation to each of those databases.
+    /// In a shard: for each of those databases, its number of moves and whether the shard serves it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub stays: BTreeMap<u32, Stay>,
     /// Name of an instance or peer that has no link to the primary.
     pub missing: Option<String>,
 }
 
-/// Parts of the catalog that other clusters rely on.
+/// The parts of the catalog that other clusters rely on, once every instance of a group has them on disk.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Promise {
     /// Duplications for which log is kept.
@@ -37,11 +37,11 @@ impl Promise {
     }
 }
 
-/// The relation of a shard to a partition. Of two stays, the later one is greater.
+/// A partition as one shard sees it. Values are ordered by time, so the greatest one is the most recent.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Stay {
     /// Number of moves that the shard knows to be complete.
     pub moves: u32,
-    /// Whether it serves the partition, and so has the writes of all earlier stays.
+    /// Whether the shard serves the partition, and so has the writes of all shards that served it before.
     pub is_served: bool,
 }

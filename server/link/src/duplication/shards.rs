@@ -7,10 +7,10 @@
 //!
 //! Three rules keep moves from undermining what the other cluster relies on:
 //!
-//! - A promise needs every shard, because any of them may get the partition.
+//! - Every shard has to store a `Promise` before it counts, because the partition may move to any of them.
 //! - A partition moves only to a shard that has [promised](Catalog::promised_version) a catalog as new as that of the
 //!   old shard. This covers shards that are added after a promise.
-//! - The last writes before a switchover need a report from the partition's latest [`Stay`](super::Stay).
+//! - A switchover waits for a report from the shard that now serves the partition, which has its last writes.
 //!
 //! The members of a partition (merge model, rules 9 to 11) are the masters of one shard that has served it. It need not
 //! be the current one: a later shard has observed all that an earlier one had, and an earlier one writes nothing more.
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::duplication::Direction;
 
-/// The part of a catalog that all shards store. It contains no keys.
+/// The part of the gateway's catalog that the other shards store. It omits the address book with its secret keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Extract {
     name: String,
@@ -47,9 +47,9 @@ impl Catalog {
         }
     }
 
-    /// Stores the extract of the gateway in the catalog of another shard. A gateway can have lost changes in a
-    /// failover, or have been replaced, so nothing that was promised is taken back. Returns whether the gateway lacks
-    /// something, and has to [`recover`](Self::recover) it.
+    /// Merges the gateway's catalog into that of another shard. The gateway may have lost changes in a failover, or
+    /// have been replaced, so the shard keeps the definitions, removals and appointments that only it has. Returns
+    /// whether the gateway lacks something, and has to [`recover`](Self::recover) it.
     pub fn follow(&mut self, theirs: &Extract) -> bool {
         self.name.clone_from(&theirs.name);
         (self.identity, self.gateway) = (theirs.identity, theirs.gateway);
@@ -68,7 +68,7 @@ impl Catalog {
             || self.summaries.get(&self.name) != theirs.summaries.get(&self.name)
     }
 
-    /// Takes back the changes that the gateway has lost from the extract of another shard.
+    /// Restores changes that the gateway has lost, from the catalog of another shard.
     pub fn recover(&mut self, theirs: &Extract) {
         self.merge(theirs, false);
         if let Some(summary) = theirs.summaries.get(&self.name) {

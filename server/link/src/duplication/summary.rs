@@ -35,7 +35,7 @@ pub struct Summary {
     /// Rate limits for the data that it receives.
     #[serde(default)]
     pub pace: Pace,
-    /// The id of its map and the number of its partitions, if it is sharded.
+    /// The id of its shard map and the number of its partitions, if it is sharded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) partitions: Option<(String, u32)>,
     /// Describes an instance that is not connected.
@@ -108,7 +108,7 @@ pub(super) enum State {
     Removed,
 }
 
-/// Identifies and orders appointments. The fields are compared in order.
+/// Identifies and orders the changes of a database's writer. The fields are compared in order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) struct Ticket {
     /// Unix milliseconds of the last forced appointment up to this one. An isolated cluster may have
@@ -119,7 +119,7 @@ pub(super) struct Ticket {
     pub(super) nonce: u64,
 }
 
-/// Names the cluster that accepts writes to a database.
+/// The decision on which cluster accepts writes to a database.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Appointment {
     pub(super) ticket: Ticket,

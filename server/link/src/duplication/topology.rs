@@ -163,7 +163,7 @@ impl Catalog {
         Ok(mirror)
     }
 
-    /// Refuses a cluster that would look for a key in another database.
+    /// Refuses a cluster with another number of partitions, which would map the same key to another database.
     fn check_partitions(&self, remote: &str) -> Result<(), String> {
         let partitions = |name| Some(self.summaries.get(name)?.partitions.as_ref());
         let Some((own, theirs)) = partitions(&*self.name).zip(partitions(remote)) else {
@@ -179,7 +179,7 @@ impl Catalog {
                 describe(own),
                 describe(theirs)
             )),
-            // Each would take the moves of the other for its own.
+            // Moves are logged under the map id, so each cluster would mistake those of the other for its own.
             Some((own, theirs)) if own.0 == theirs.0 => Err(format!(
                 "{remote} has the same map id as this cluster, as a copy of its volumes has; create one of them \
                  again, empty or from a backup"

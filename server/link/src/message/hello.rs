@@ -206,7 +206,7 @@ pub struct WelcomeDatabase {
 /// The role of a source, as far as quorum mode depends on it.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Lead {
-    /// None of the others, or one side has no quorum mode.
+    /// The source has none of the roles below, or one side has no quorum mode.
     #[default]
     Unknown,
     /// It is in quorum mode, and does not lead.

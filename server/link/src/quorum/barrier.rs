@@ -4,12 +4,12 @@ use super::state::Quorum;
 use crate::Rule;
 use tandem_store::Store;
 
-/// Everything that commands may have seen up to one moment.
+/// The log positions and the time that pending replies depend on.
 #[derive(Debug, Clone)]
 pub struct Barrier {
     generation: u64,
     at_ms: u64,
-    /// Number and last record of each database with records that were not committed.
+    /// Each database with uncommitted records: its number, and the LSN of its last record.
     uncommitted: Vec<(u32, u64)>,
 }
 

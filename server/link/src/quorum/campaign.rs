@@ -10,9 +10,9 @@ pub(super) struct Campaign<A> {
     voters: Voters,
     own: Ballot,
     others: Vec<(A, Ballot)>,
-    /// Holder and end of each lease in a ballot.
+    /// For each ballot: the leader to which the voter has granted a lease, and when that lease ends.
     leases: Vec<(String, u64)>,
-    /// Ids of all instances that have answered, and so no longer use a lease.
+    /// Ids of all instances that have answered. A former leader among them has resigned, so its lease is void.
     sealed: Vec<String>,
     skips_voters: bool,
 }

@@ -85,7 +85,7 @@ pub struct Candidacy<A> {
     term: Term,
     nomination: Nomination<A>,
     phase: Phase<A>,
-    /// Number of instances that owe an answer.
+    /// Number of instances that were asked and have not answered yet.
     awaited: usize,
     /// The ballots that are not counted yet.
     ballots: Vec<(A, Ballot)>,
@@ -125,7 +125,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
         self.term
     }
 
-    /// Returns the next action, given the outcome of the last one. The time is that of the leases.
+    /// Returns the next action, given the outcome of the last one. `now_ms` is on the clock that leases use.
     pub fn step(
         &mut self,
         quorum: &Quorum,
@@ -165,7 +165,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
             Phase::Won { .. } => return Ok(Action::Lead(self.nomination.voters.clone())),
             Phase::Counting(campaign) => campaign,
         };
-        // All ballots are used even if fewer suffice, because they may end a lease.
+        // All ballots are added even if fewer suffice: that of a former leader saves the wait for its lease.
         for (voter, ballot) in self.ballots.drain(..) {
             campaign.add(voter, ballot, now_ms);
         }

@@ -83,7 +83,7 @@ impl Quorum {
         })?;
         if let Some(tally) = self.tally.lock().as_mut() {
             tally.set_voters(voters, store);
-            // Votes of instances that have lost their seats no longer count. The leader stays established.
+            // Votes of removed voters no longer count. A lease end of at least 1 keeps `is_established` true.
             let is_established = self.is_established();
             let until_ms = self.lease_end_ms(tally).max(u64::from(is_established));
             self.lease_until_ms.store(until_ms, SeqCst);
@@ -91,7 +91,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Stores that the earlier voters are no longer needed. To be called regularly.
+    /// Removes `Voters::earlier` from `quorum.json` once the tally no longer needs it. To be called regularly.
     pub fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
         let Some(current) = self.tally.lock().as_ref().map(|it| it.voters().clone()) else {
             return Ok(());
@@ -127,7 +127,7 @@ impl Quorum {
         })
     }
 
-    /// Counts the leader's own syncs. Returns whether a commit point has moved.
+    /// Recomputes the commit points after the leader has synced its own logs. Returns whether one has moved.
     pub fn count_synced(&self, store: &Store) -> bool {
         let tally = self.tally.lock();
         let tally = tally.as_ref().filter(|it| it.is_durable);
@@ -181,7 +181,7 @@ impl Quorum {
         has_moved
     }
 
-    /// Notes that a voter is receiving a long record, behind which the beacons wait.
+    /// Notes that a voter is receiving a long record, which delays the beacons that it would answer.
     pub(crate) fn count_receiving(&self, (term, id): (Term, &str), now_ms: u64) {
         if let Some(tally) = self.tally.lock().as_mut().filter(|it| it.term == term) {
             self.note_progress(tally.receiving(id, now_ms));
@@ -193,7 +193,7 @@ impl Quorum {
         self.progress_ms.fetch_max(at_ms, SeqCst);
     }
 
-    /// Stores that a majority has the records from Async mode, if it has. Until then, the leader gets no lease.
+    /// Clears `is_founding` once a majority has the records from Async mode. Until then, the leader gets no lease.
     fn finish_founding(&self, term: Term, id: &str, vote: Vote) {
         match self.tally.lock().as_mut().filter(|it| it.term == term) {
             None => return,

@@ -1,6 +1,6 @@
-//! What an instance has to remember across a crash: the file `quorum.json` in its data directory.
+//! The quorum state that survives a crash: the file `quorum.json` in the data directory.
 //!
-//! A voter that forgets a promise is a danger to its group, so the file has a copy. A change counts once both have it.
+//! A voter that forgets a promise could help two leaders, so there are two copies. A change counts once both have it.
 
 use serde::{Deserialize, Serialize};
 use std::io;
@@ -19,10 +19,10 @@ pub(super) struct Standing {
     /// Instance id of the candidate or leader of `promised`.
     pub(super) promised_to: String,
     pub(super) synced: Term,
-    /// Whether the instance has led or followed. From then on, none of its records counts unless it is committed.
+    /// Whether the instance has led or followed a term. From then on, its uncommitted records may be discarded.
     pub(super) is_member: bool,
-    /// Whether the instance became a member by leading, and has not been established yet. All its records are then
-    /// from Async mode: a later leader may lack them, and has to merge them.
+    /// Whether the instance entered quorum mode as the leader, and no majority has voted for it yet. All its records
+    /// are then from Async mode: a later leader may lack them, and has to merge them.
     #[serde(default)]
     pub(super) is_founding: bool,
     pub(super) is_doubtful: bool,
@@ -88,7 +88,7 @@ impl StandingFile {
             .try_for_each(|path| self.disk.replace(path, &bytes))
     }
 
-    /// Writes each copy again that differs from the standing.
+    /// Rewrites each copy that is missing, damaged or different from `standing`.
     pub(super) fn mend(&self, standing: &Standing) -> io::Result<()> {
         let mend = |path: &PathBuf| checked_json::mend(&*self.disk, path, standing).map(drop);
         self.paths.iter().try_for_each(mend)

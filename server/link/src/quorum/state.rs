@@ -12,7 +12,7 @@ use tandem_store::Store;
 
 /// Interval at which the leader asks its voters to renew its lease.
 pub const BEACON_PERIOD_MS: u64 = 50;
-/// Time after a vote for which the voter helps no other leader.
+/// Length of the lease that a vote grants. A new leader waits for its end.
 pub const LEASE_MS: u64 = 300;
 /// Time after its last vote for which a voter is reported as in sync.
 const IN_SYNC_MS: u64 = 1_000;
@@ -33,10 +33,10 @@ pub enum QuorumError {
     /// The instance does not lead this epoch.
     #[error("STALE this instance is not the primary of epoch {0} in quorum mode")]
     NotLeader(u64),
-    /// The instance has used later voters in this epoch.
+    /// The command names an older `Voters::version` than the one that the instance has stored for this epoch.
     #[error("ERR version {0} of the voters is outdated")]
     OldVoters(u64),
-    /// A single seat would commit without any other instance.
+    /// With fewer than two voters, the leader would commit on its own.
     #[error("ERR a quorum needs at least two voters")]
     TooFewVoters,
     /// The state could not be stored.
@@ -44,7 +44,7 @@ pub enum QuorumError {
     Persist(#[from] io::Error),
 }
 
-/// What a primary does with a new command on data.
+/// The decision of a primary about a new command that reads or writes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gate {
     /// It runs the command.
@@ -71,7 +71,7 @@ pub struct Quorum {
     pub(super) fence: RwLock<()>,
     /// Instance id of the leader that has a lease from this instance, and the end of the lease.
     granted: Mutex<(String, u64)>,
-    /// Ids of the voters from which a promotion of this instance collects. Emptied by every change of term.
+    /// Ids of the voters whose records this candidate fetches. Every change of `standing` clears it.
     sources: Mutex<Vec<String>>,
     /// Present on the leader.
     pub(super) tally: Mutex<Option<Tally>>,
@@ -83,7 +83,7 @@ pub struct Quorum {
     pub(super) lease_until_ms: AtomicU64,
     /// When a majority was last heard, or when the instance began to wait for one.
     pub(super) heard_ms: AtomicU64,
-    /// When a majority last took in records without being able to vote yet.
+    /// When a majority last made progress with the leader's records, even if it could not vote meanwhile.
     pub(super) progress_ms: AtomicU64,
     omitted: Option<Rule>,
 }
@@ -119,13 +119,13 @@ impl Quorum {
         })
     }
 
-    /// Leaves out a rule. Has no effect without debug assertions.
+    /// Disables a safety rule, so that a test can show that it is needed. Has no effect without debug assertions.
     #[must_use]
     pub fn without(self, omitted: Option<Rule>) -> Self {
         Self { omitted, ..self }
     }
 
-    /// Whether a test has left out this rule.
+    /// Whether a test has disabled this rule.
     #[inline]
     pub fn omits(&self, rule: Rule) -> bool {
         cfg!(debug_assertions) && self.omitted == Some(rule)
@@ -137,7 +137,7 @@ impl Quorum {
         self.is_member.load(SeqCst)
     }
 
-    /// Whether the instance is a member whose records are all from Async mode.
+    /// Whether the instance entered quorum mode as the leader, and no majority has voted for it yet.
     pub(crate) fn is_founding(&self) -> bool {
         self.standing.lock().is_founding
     }
@@ -358,7 +358,7 @@ impl Quorum {
         (self.promised() == term).then(work)
     }
 
-    /// Returns the state that a link of the group begins in. The link ends when it changes.
+    /// Returns the promised term and the term that this instance leads. A link in the group ends when either changes.
     pub(crate) fn tenure(&self) -> (Term, Option<Term>) {
         (self.promised(), self.leading())
     }
@@ -404,7 +404,7 @@ impl Quorum {
         Ok(())
     }
 
-    /// Whether this voter is synced in the term that it has promised, and still has all that it has acknowledged.
+    /// Whether this voter has caught up in the promised term, and no crash can have lost records that it acknowledged.
     pub(crate) fn is_in_step(&self) -> bool {
         let standing = self.standing.lock();
         standing.synced == standing.promised && !standing.is_doubtful

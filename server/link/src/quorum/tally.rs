@@ -37,7 +37,7 @@ pub(super) struct Tally {
     /// The ids in `voters.current`, each once.
     seated: BTreeSet<String>,
     by_id: BTreeMap<String, Voter>,
-    /// The records at the last change of the voters. The earlier voters are needed until the current ones have them.
+    /// The end of each log when `set_voters` ran. `voters.earlier` is kept until a current majority has reached them.
     inherited: Vec<(Arc<Database>, u64)>,
     /// Whether the leader's own records count only once they are synced.
     pub(super) is_durable: bool,
@@ -100,7 +100,7 @@ impl Tally {
         database.commit_up_to(self.held_by_majority(database))
     }
 
-    /// Returns the times that a majority has reached; 0 until a majority has voted.
+    /// Returns the latest `asked_ms` and `heard_ms` that a majority has reached; 0 until a majority has voted.
     pub(super) fn majority_vote(&self) -> Vote {
         Vote {
             asked_ms: self.reached_by_majority(u64::MAX, |voter| voter.vote.asked_ms),
@@ -140,7 +140,7 @@ impl Tally {
         self.reached_by_majority(own, held)
     }
 
-    /// Returns the largest value that a majority of the seats has reached.
+    /// Returns the largest value that a majority of `voters.current` has reached. `own` is the leader's value.
     fn reached_by_majority(&self, own: u64, value: impl Fn(&Voter) -> u64) -> u64 {
         let value_of = |id: &String| match self.by_id.get(id) {
             _ if *id == self.own_id => own,

@@ -17,8 +17,8 @@ pub struct Endpoint {
     pub reservations: ReservationTable,
     /// Limit of full resyncs that are served at the same time.
     pub full_resyncs: Permits,
-    /// Lets one voter at a time receive a partition that is arriving. Its other records wait behind that data, so the
-    /// remaining voters have to commit them.
+    /// Limits the full resync of an arriving partition to one voter at a time. The resync delays that voter's other
+    /// databases, so the remaining voters have to form the majority.
     pub(crate) voter_turn: Permits,
     /// Number of resyncs served since the process started.
     pub served: Served,

@@ -35,8 +35,8 @@ struct TableState {
     all: Reservations,
     /// Data that this instance holds durably, by database.
     durable: BTreeMap<u32, DurableFrontier>,
-    /// Reservations that the source of this instance announced last, and the lead of the local clock over the source's
-    /// in milliseconds.
+    /// The reservations that the source of this instance announced last, and how many milliseconds the local clock is
+    /// ahead of the source's.
     announced: Option<(Reservations, i64)>,
     /// Reservations as announced to replicas, with a version number.
     outgoing: (u64, Reservations),

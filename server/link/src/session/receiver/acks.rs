@@ -36,7 +36,7 @@ struct DatabaseAcks {
     durable_lsn: u64,
     /// Batches that are not durable yet: local LSN after the batch, the source's LSN after it, and time of arrival.
     pending: VecDeque<(u64, u64, u64)>,
-    /// Whether a full resync is in progress. Its records do not count as held until the switch.
+    /// Whether a full resync is in progress. Until it switches to the new state, no `Held` report is sent.
     is_filling: bool,
     /// Last report of what the local group holds durably.
     reported: Option<Frontier>,

@@ -6,8 +6,8 @@ use crate::message::{
 use tandem_proto::status::LinkKind;
 use tandem_store::Store;
 
-/// Returns the version vector of each database, with a requested full resync. A replica asks for that of a damaged
-/// database by itself.
+/// Returns the version vector of each database, and the full resync to request for it. A replica always requests one
+/// for a damaged database.
 pub fn held_databases(
     store: &Store,
     kind: LinkKind,

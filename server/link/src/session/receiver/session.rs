@@ -52,7 +52,7 @@ pub struct ReceiverSession {
     pub(super) progress: Progress,
     /// Present if the source is a leader.
     voting: Option<Voting>,
-    /// The quorum state in which a link within the group began; see [`Quorum::tenure`](crate::quorum::Quorum).
+    /// For a link within the group: the promised term and the term led at its start. It ends when either changes.
     tenure: Option<(Term, Option<Term>)>,
 }
 
@@ -243,8 +243,8 @@ impl ReceiverSession {
 
     fn has_caught_up(&self, host: &dyn Host) -> bool {
         let is_whole = |it: &Incoming| !it.database.has_holes() && it.database.log.check().is_ok();
-        // A voter that is in step has all that earlier terms committed, and its acks of a database count only after the
-        // full resync. So a partition that is arriving need not stop the others.
+        // A voter that has caught up in this term has all that earlier terms committed, and its acks of a database
+        // count only after its full resync. So it may vote while a partition is still arriving.
         let is_in_step = self.endpoint.quorum.is_in_step();
         let is_unseen = |it: &Incoming| !it.database.place().is_written();
         let is_ready = |it: &Incoming| it.is_complete() || (is_in_step && is_unseen(it));

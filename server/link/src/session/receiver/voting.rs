@@ -59,8 +59,8 @@ impl Voting {
         Ok(())
     }
 
-    /// Notes that all local records are in the leader's log before `source_lsn`, or were there when the link or its
-    /// full resync began. The leader sends no commit point below that.
+    /// Maps `source_lsn` in the leader's log to the current end of the local log, for `committed`. Records that were
+    /// here before the link or its full resync are covered too: the leader sends no commit point that excludes them.
     pub(super) fn received(&mut self, database: &Database, source_lsn: u64) {
         let batches = self.batches.entry(database.number).or_default();
         let local_lsn = database.last_record();

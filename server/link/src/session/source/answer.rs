@@ -46,15 +46,15 @@ pub fn answer_databases(
         .removed()
         .remove(&hello.server_id)
         .unwrap_or_default();
-    // A new replica of a shard must not be promoted with the map but without the marks of a move. A full resync makes
-    // it ineligible until it has all databases.
+    // A new replica of a shard must not be promoted while it has the shard map, but not yet the records of a
+    // partition's move. A full resync makes it ineligible until it has all databases.
     let is_empty = |it: &HelloDatabase| it.vv.is_empty();
     let is_new = hello.kind == LinkKind::Replica && hello.databases.iter().all(is_empty);
     let filling = (is_new && store.is_partitioned()).then_some(FullMode::Replace);
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
         if store.place(number).is_absent() {
-            // The receiver drops its copy when it has the map. Until then, it is neither behind nor ahead.
+            // Another shard has this partition. Echo the receiver's state until the shard map makes it drop its copy.
             return Ok(WelcomeDatabase {
                 number,
                 origins: theirs.origins,

@@ -74,12 +74,12 @@ enum Stage {
     Log,
 }
 
-/// The records that a receiver may get in quorum mode.
+/// The kind of receiver, which decides whether it gets uncommitted records in quorum mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Audience {
     /// A replica of the leader gets all of them.
     Follower,
-    /// So does a candidate.
+    /// A candidate that fetches records by a handover gets all of them, too.
     Candidate,
     /// Others could not discard a record, so they get only committed ones.
     Outsider,
@@ -109,11 +109,11 @@ pub(super) struct Feed {
     survivors: Option<Survivors>,
     sizes: BatchSizes,
     audience: Audience,
-    /// LSN that covers all records which the receiver has got otherwise than from this reader.
+    /// End of the log when the link began or the scan ended. It covers all that the receiver got by other means.
     floor: u64,
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
-    /// Held until a voter has switched to its copy of an arriving partition.
+    /// The permit of `Endpoint::voter_turn`, held until the voter has completed its full resync of a partition.
     turn: Option<Permit>,
 }
 
@@ -178,7 +178,7 @@ impl Feed {
         }
     }
 
-    /// Returns the commit point once it covers the floor, and the end of the records that were sent.
+    /// Returns the commit point, unless it is below `floor` or a full resync runs, and the end of the sent records.
     pub(super) fn commit_point(&self) -> (Option<u64>, u64) {
         let lsn = self.database.committed();
         let is_usable = matches!(self.stage, Stage::Stream) && lsn >= self.floor;

@@ -1,4 +1,4 @@
-//! The leader's messages to a replica besides records: beacons and the commit point.
+//! The messages that a leader sends to a replica besides records: lease renewals (beacons) and commit points.
 
 use crate::clock::Now;
 use crate::message::Message;
@@ -44,7 +44,7 @@ impl Pulse {
             .is_none_or(|at| now.since(at) >= BEACON_PERIOD_MS);
         if is_due {
             self.beacon_ms = Some(now.uptime_ms);
-            // A batch can end before a commit point that was sent ahead of it.
+            // Repeats the commit points, because one may have reached the replica before the records that it covers.
             self.told.clear();
         }
         self.has_backlog = false;

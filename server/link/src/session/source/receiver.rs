@@ -156,12 +156,12 @@ pub struct Receiver {
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, DatabaseProgress>>,
-    /// Databases that it held at the handshake, although they were absent here.
+    /// Partitions that the receiver still had at the handshake, although this instance no longer has them.
     leftovers: Mutex<Vec<u32>>,
     last_received_ms: AtomicU64,
-    /// When it last took in log, or had all of it.
+    /// When the receiver last made progress, or was not behind.
     moved_ms: AtomicU64,
-    /// Term of the link if the source leads, and from the first vote on, whether the receiver was asked to sync.
+    /// If the source is a leader: its term, and once the receiver has voted, the `is_durable` of its last vote.
     pub(super) voting: Mutex<Option<(Term, Option<bool>)>>,
 }
 
@@ -349,7 +349,7 @@ impl Receiver {
     pub(super) fn sample_heads(&self, now: Now) {
         let mut all = self.progress.lock();
         let is_waiting = |it: &DatabaseProgress| it.applied_lsn < it.database.log.written();
-        // A full resync has no acks of this kind.
+        // A full resync does not advance `applied_lsn` during its scan, which must not look like a stall.
         if !all.values().any(is_waiting) || all.values().any(DatabaseProgress::is_filling) {
             self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
         }

@@ -18,8 +18,8 @@ use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::database::Sending;
 use tandem_store::{Database, Store};
 
-/// Whether an answer only repeats what the receiver holds, because the database was absent. If it has come back
-/// since, the answer need not match its table of origins.
+/// Whether an answer only repeats the receiver's own state, because this instance did not have the partition. If the
+/// partition has returned since, the answer may not match its table of origins.
 fn is_mirror(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
     let is_repeated = |it: &HelloDatabase| {
         it.number == answer.number && it.origins == answer.origins && it.vv == answer.vv

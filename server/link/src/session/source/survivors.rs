@@ -1,4 +1,4 @@
-//! The records after a damaged part of a segment that recovery has accepted. The others must not be sent: the damage
+//! Tells which records after a damaged part of a segment recovery has accepted. The others must not be sent: the damage
 //! may have destroyed the announcement of their origin, whose index now belongs to another origin.
 
 use tandem_merge::{Dot, VersionVector};
