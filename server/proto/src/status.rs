@@ -50,7 +50,7 @@ pub struct InstanceStatus {
     pub eligible: bool,
     /// The reason if it may not be promoted.
     pub not_eligible_reason: Option<String>,
-    /// Describes a damaged data file, if that is the only reason. The instance has all records, and still votes.
+    /// Describes a damaged data file, if only that makes it ineligible. The instance has all records, and still votes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
     /// Election priority; lower is preferred, 0 is never (Redis `replica-priority`).
@@ -403,7 +403,7 @@ pub struct ReceiverStatus {
     pub last_durable_ms: u64,
     /// Number of records that were sent back to the origin that wrote them. Must stay 0.
     pub echoes: u64,
-    /// Milliseconds for which log has been waiting without the receiver taking in any of it.
+    /// Milliseconds for which the receiver has been behind without making any progress.
     #[serde(default)]
     pub stalled_ms: u64,
 }

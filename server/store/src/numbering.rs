@@ -34,11 +34,11 @@ fn id_of(entry: &Origin) -> (u64, u64) {
     (entry.epoch, entry.incarnation >> 16)
 }
 
-/// A permutation of the numbers of the databases. The default is that of a data set without any swap.
+/// A permutation of the database numbers. The default is the identity, before any `SWAPDB`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Numbering {
     id: (u64, u64),
-    /// Stored numbers by the numbers of clients. Those that are missing are equal.
+    /// The stored number for each number that clients select. A missing number maps to itself.
     stored: BTreeMap<u32, u32>,
 }
 
@@ -133,14 +133,14 @@ impl Numberings {
         Arc::clone(&self.state.read().current)
     }
 
-    /// Whether every database that has moved has the record of a swap.
+    /// Whether each database that `SWAPDB` has renumbered has a numbering in its own history.
     pub fn is_complete(&self) -> bool {
         let state = self.state.read();
         let mut moved = state.current.moved();
         moved.all(|stored| state.held.contains_key(&stored))
     }
 
-    /// Returns the numbering that is in effect if a database does not have it.
+    /// Returns the current numbering, unless this database's history has it already.
     pub fn missing_in(&self, stored: u32) -> Option<Arc<Numbering>> {
         let state = self.state.read();
         let held = state.held.get(&stored).map_or((0, 0), |held| held.id);
@@ -153,7 +153,7 @@ impl Numberings {
         drop(self.on_change.set(on_change));
     }
 
-    /// Takes note of the history of a database. [`announce`](Self::announce) has to follow.
+    /// Reads the numbering in a database's history, and updates the current one. Call [`Self::announce`] afterwards.
     #[cold]
     pub(crate) fn note(&self, stored: u32, history: &mut History) {
         let mut state = self.state.write();

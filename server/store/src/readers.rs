@@ -1,4 +1,4 @@
-//! Threads that read from the disk in parallel, and the gauge that tells when they are needed.
+//! Threads that read from the disk in parallel, and the latency measurement that decides when they are used.
 //!
 //! The default seccomp profiles of container runtimes forbid `io_uring`, so the depth of the disk's queue comes from
 //! threads. They cost two context switches per read, which is more than a read from the page cache.
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Number of reads that the disk gets at a time.
+/// Largest number of concurrent reads.
 const THREADS_MAX: usize = 32;
 /// Time after which a thread without work ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Time that a lookup in the page cache does not exceed.
+/// Expected duration of a lookup that hits the page cache. Any time beyond it is added to `excess_us`.
 const USUAL_US: u64 = 25;
-/// Excess above which the disk counts as slow: about two reads from a local SSD.
+/// Value of `excess_us` above which the disk counts as slow: about two reads from a local SSD.
 const SLOW_US: u64 = 200;
-/// Largest excess. A thousand fast lookups undo it.
+/// Upper limit of `excess_us`, so that about a thousand fast lookups bring it back to 0.
 const EXCESS_US_MAX: u64 = 1000 * USUAL_US;
 
 thread_local! {
-    /// Longest time that counts for one lookup of this thread.
+    /// Upper limit for the duration of one lookup that this thread reports.
     static NOTED_MAX: Cell<Duration> = const { Cell::new(Duration::MAX) };
 }
 
@@ -33,7 +33,7 @@ pub(crate) type Task = Box<dyn FnOnce() + Send>;
 /// The readers of a process.
 #[derive(Default)]
 pub(crate) struct Readers {
-    /// Microseconds by which the recent lookups together took longer than usual.
+    /// Running total of the microseconds by which lookups exceeded `USUAL_US`. Faster ones reduce it.
     excess_us: AtomicU64,
     state: Mutex<State>,
     signal: Condvar,

@@ -24,7 +24,7 @@ use tokio_rustls::{LazyConfigAcceptor, TlsConnector};
 
 /// Longest delay between two attempts. A connection that has lasted longer is replaced at once.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-/// Number of concurrent handshakes with a cluster. It refuses too many from one address.
+/// Largest number of concurrent handshakes with a cluster, whose listener limits them per address.
 const OPENING_MAX: usize = 16;
 const PURPOSE_BYTES_MAX: usize = 4 << 10;
 

@@ -1,5 +1,5 @@
-//! The session of one database with another cluster, in one direction. The catalog replaces the agreement of two peers
-//! on a data set and its members.
+//! The session of one database with another cluster, in one direction. Unlike peers, the two sides do not agree on a
+//! cluster id or on members in the handshake; the catalog has settled that.
 
 use super::gateway::{Gateway, MOVE_MS, Site};
 use super::relay::{self, Errand};
@@ -21,7 +21,7 @@ use tokio::io::DuplexStream;
 const PIPE_BYTES: usize = 256 << 10;
 /// Size of the pipe on a rate-limited connection. It is small so that pings do not queue behind data.
 const PACED_PIPE_BYTES: usize = 4 << 10;
-/// Time for which the session of a partition collects records. A shard has too many to wake each for every write.
+/// Delay for batching the records of a partition. A shard has too many sessions to wake each one for every write.
 const GATHER_TIME: Duration = Duration::from_millis(20);
 /// Batches per second on a rate-limited connection.
 const PACED_BATCHES: u64 = 10;
@@ -47,7 +47,7 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()
         ended = session => ended,
         () = gateway.until(|plan| plan.site_of(flow) != site) => Ok(()),
     };
-    // A session that keeps failing at once is not excused.
+    // A move may have ended the session, so its failure is hidden for a while, unless it has failed at once.
     if gateway.shared.instance.shards.is_enabled() && uptime_ms() - begun_ms > MOVE_MS {
         gateway.with_sessions(flow.id, |all| all.excused_until_ms = uptime_ms() + MOVE_MS);
     }

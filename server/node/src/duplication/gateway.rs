@@ -20,7 +20,7 @@ use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
 use tandem_store::{Database, StoreError};
 use tokio::sync::watch;
 
-/// Time in which sessions continue after a move. The status shows no interruption for that long.
+/// Time within which sessions resume after a partition has moved. The status hides an interruption for that long.
 pub(super) const MOVE_MS: u64 = 2_000;
 /// Largest number of samples from which the lag of a duplication is computed.
 const SAMPLES_MAX: usize = 256;
@@ -48,11 +48,11 @@ pub(super) struct Plan {
     pub(super) name: String,
     pub(super) remotes: BTreeMap<String, Remote>,
     pub(super) flows: BTreeSet<Flow>,
-    /// The other shard that serves a partition.
+    /// For each partition that another shard serves, the number of that shard.
     pub(super) relays: BTreeMap<u32, u32>,
     /// The other shards, if this is their gateway.
     pub(super) shards: BTreeMap<u32, Address>,
-    /// The origin of this instance and the run of its data. A handshake is valid for one of each.
+    /// The origin of this instance and its run id. If either changes, the sessions have to repeat their handshakes.
     pub(super) life: Option<(Origin, u64)>,
     /// Versions of the summaries, so that a change is reported at once.
     pub(super) versions: Vec<u64>,
@@ -61,7 +61,7 @@ pub(super) struct Plan {
 /// The place at which a session runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Site {
-    /// This instance, during one [life](Plan::life).
+    /// This instance, with the current value of [`Plan::life`].
     Local((Origin, u64)),
     /// The shard with this number.
     Shard(u32),
@@ -84,7 +84,7 @@ pub(super) struct ShardReport {
     pub(super) groups: BTreeMap<u32, GroupReport>,
     /// The partitions that it serves, each with the number of its moves.
     pub(super) partitions: BTreeMap<u32, (u32, Holding)>,
-    /// Their duplications.
+    /// The duplications of those partitions.
     pub(super) duplications: Vec<DuplicationStatus>,
     /// Its catalog, if that has changes which the gateway lacks.
     pub(super) surplus: Option<Extract>,

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 
 const PIECE_BYTES: usize = 64 << 10;
 
-/// First frame of a connection, as JSON.
+/// The purpose of a connection, which its first frame states as JSON.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Errand {
     Control,
@@ -55,7 +55,7 @@ pub(super) async fn pass_on(one: Line, other: Line, limit: Duration) {
 }
 
 impl Gateway {
-    /// Whether this instance answers the gateway for this shard of this cluster.
+    /// Whether this instance is the one that the gateway should talk to for this shard. `cluster` is the map id.
     pub(crate) fn stands_for(&self, cluster: &str, shard: u32) -> bool {
         let instance = &self.shared.instance;
         let is_meant = instance.shards.layout().is_some_and(|it| {

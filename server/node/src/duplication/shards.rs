@@ -21,9 +21,9 @@ use tokio::time::{sleep, timeout};
 
 /// Shortest interval between exchanges, which applies while clients wait for a switchover.
 const PERIOD_MIN: Duration = Duration::from_millis(20);
-/// Time without progress after which a switchover gets no more exchanges than usual.
+/// Time after the last change of the catalog for which a pending switchover keeps the exchanges at `PERIOD_MIN`.
 const HURRY_TIME: Duration = Duration::from_secs(2);
-/// Longest interval between two extracts. They carry the confirmed positions, and undo those of a former gateway.
+/// Longest interval between two copies of the catalog. Each overwrites the shard's confirmed positions.
 const EXTRACT_PERIOD: Duration = Duration::from_secs(1);
 
 /// A message of the gateway.
@@ -31,7 +31,7 @@ const EXTRACT_PERIOD: Duration = Duration::from_secs(1);
 #[serde(default)]
 struct Briefing {
     extract: Option<Extract>,
-    /// The shard's partitions in each connected cluster.
+    /// For each connected cluster, its contents of this shard's partitions.
     remotes: BTreeMap<String, Holdings>,
 }
 

@@ -79,7 +79,7 @@ impl Gateway {
         all
     }
 
-    /// Adds what only the shard that runs the sessions knows. The catalog's part stays, because it is newer here.
+    /// Adds the state of sessions that another shard runs. Fields from the catalog are kept, because it is newer here.
     fn add_relayed(&self, status: &mut DuplicationStatus, report: &ShardReport) {
         let Some(theirs) = report.duplications.iter().find(|it| it.id == status.id) else {
             return;

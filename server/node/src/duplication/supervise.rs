@@ -94,7 +94,7 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
     })?;
     let catalog = instance.catalog.known();
     let shared = &gateway.shared;
-    // A shard begins a run when it discards a partition, which does not concern the others.
+    // A shard's run id changes whenever it discards a partition, which must not restart the sessions of the others.
     let run = facts.sharding.is_none().then(|| shared.endpoint.run());
     let mut plan = Plan {
         name: catalog.name.clone(),

@@ -21,7 +21,7 @@ pub(super) struct Backlog {
     bytes: VecDeque<u8>,
     /// The database that the stream has selected.
     selected: Option<u32>,
-    /// The numbers that the databases have at the end of the stream.
+    /// The mapping of `SELECT` numbers to stored databases that the stream's `SWAPDB` commands have led to.
     pub(super) numbering: Arc<Numbering>,
     pinged_at: Instant,
     pub(super) bytes_max: usize,
@@ -44,7 +44,7 @@ impl Backlog {
         self.start + self.bytes.len() as u64
     }
 
-    /// Returns the offset at which a new follower begins. It has not selected a database there.
+    /// Returns the offset at which a new follower begins, and makes the next command repeat its `SELECT`.
     pub(super) fn join(&mut self) -> u64 {
         self.selected = None;
         self.end()
@@ -63,7 +63,7 @@ impl Backlog {
         self.bytes.extend(bytes);
     }
 
-    /// Appends the commands for a record of the database with this stored number, or of none.
+    /// Appends the commands for a record, after a `SELECT` if needed. `stored` is `None` for the system database.
     pub(super) fn append(&mut self, stored: Option<u32>, commands: &[u8]) {
         if let Some(number) = stored.map(|stored| self.numbering.number_of(stored))
             && self.selected.replace(number) != Some(number)

@@ -15,7 +15,7 @@ use tandem_store::SYSTEM;
 
 /// Interval at which a waiting thread checks its connection and the numbering of the databases.
 const IDLE_PERIOD: Duration = Duration::from_millis(100);
-/// Interval of the line ends that tell a client that its snapshot is still being written.
+/// Interval of the newlines that keep a client waiting while its snapshot is being written.
 const KEEP_ALIVE_PERIOD: Duration = Duration::from_secs(1);
 
 /// The options that a client has set with `REPLCONF`.
@@ -149,7 +149,7 @@ impl Follower {
             if !commands.is_empty() {
                 self.await_commit()?;
                 offset += commands.len() as u64;
-                // Discarding records ends the backlog.
+                // If records were discarded during the wait, the backlog has ended and these commands are invalid.
                 self.feed.check(id, offset)?;
                 self.send(&commands)?;
             }
@@ -167,14 +167,14 @@ impl Follower {
         self.send(mark.as_bytes())
     }
 
-    /// Writes the snapshot to a file without a name first, to learn its length.
+    /// Writes the snapshot to a temporary file first, to learn its length.
     fn send_with_length(&self, start: &Start) -> Result<(), Error> {
         let directory = self.instance.config.read().dir.clone();
         let mut file = tempfile::tempfile_in(directory).map_err(Error::Spool)?;
         let (mut length, mut sent_at) = (0, Instant::now());
         self.write_snapshot(start, |part| {
             length += part.len() as u64;
-            // The server keeps half of its free space.
+            // The file may take at most half of the space that was free.
             if self
                 .instance
                 .store

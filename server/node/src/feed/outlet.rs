@@ -5,7 +5,7 @@ use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Size of waiting output from which the thread waits.
+/// Size of the buffered output at which the follower's thread blocks.
 const BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug, Default)]
@@ -90,13 +90,13 @@ impl Outlet {
         shared.is_finished
     }
 
-    /// Whether [`take`](Self::take) has something to report.
+    /// Whether [`take`](Self::take) would return output, or report its end.
     pub(crate) fn has_news(&self) -> bool {
         let shared = self.shared.lock();
         shared.is_finished || !shared.bytes.is_empty()
     }
 
-    /// Notes that input has arrived. Any input counts, because Redis sends only line ends while it loads a snapshot.
+    /// Notes that input has arrived. Any input counts, because Redis sends only newlines while it loads a snapshot.
     pub(crate) fn note_input(&self) {
         self.shared.lock().heard_at = Some(Instant::now());
     }

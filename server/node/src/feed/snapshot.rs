@@ -46,7 +46,7 @@ impl Snapshot {
         }
     }
 
-    /// Returns the memory that writes have cost.
+    /// Returns the memory used for changed keys and their old states.
     pub(super) fn bytes(&self) -> usize {
         self.changed_bytes + self.saved_bytes
     }
@@ -56,7 +56,7 @@ impl Snapshot {
         database >= self.next.0
     }
 
-    /// Notes that a key changes, which had this object.
+    /// Saves `before`, the old state of a key that changes, unless the scan has passed the key or it was saved already.
     pub(super) fn save(&mut self, database: u32, key: &[u8], before: Option<&Object>) {
         let place = (database, hash_key(key));
         if place >= self.next && self.changed.insert((place, key.to_vec())) {

@@ -91,7 +91,7 @@ pub(crate) struct Feed {
     has_backlog: AtomicBool,
     /// Limit of the backlog, and of the memory of each snapshot.
     bytes_max: AtomicUsize,
-    /// A value that no list contains.
+    /// A random value that no list contains, for `describe_change`.
     marker: String,
     state: Mutex<State>,
     appended: Condvar,
@@ -123,7 +123,7 @@ impl Feed {
     pub(crate) fn status(&self) -> FeedStatus {
         let instance = self.instance.upgrade();
         let mut state = self.state.lock();
-        // The offset must include a swap that no follower has asked for yet.
+        // The offset must include a `SWAPDB` even if no follower has read since.
         if let Some((backlog, instance)) = state.backlog.as_mut().zip(instance) {
             backlog.renumber(
                 instance.store.numberings().current(),
@@ -179,7 +179,7 @@ impl Feed {
     pub(super) fn begin_snapshot(&self, instance: &Instance, client: u64, has_keys: bool) -> Start {
         let (store, time) = (&instance.store, instance.clock.present());
         let id = self.state.lock().backlog.as_ref().map(|it| it.id.clone());
-        // Every record that ends after this has seen the flags, and a later time.
+        // Waits for writes in progress, so that all later ones see `is_on` and `has_backlog`, and a time after `time`.
         for database in store.opened() {
             database.cells.await_records();
         }
@@ -278,7 +278,7 @@ impl Feed {
 }
 
 impl State {
-    /// Discards the backlog. The writes that it lacks count as one byte, so that its followers are seen to be behind.
+    /// Discards the backlog. The offset advances by one, so that its followers appear to be behind.
     fn end_backlog(&mut self) {
         if let Some(backlog) = self.backlog.take() {
             self.next_start = backlog.end() + 1;

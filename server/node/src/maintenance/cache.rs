@@ -32,7 +32,7 @@ const ROUND: Duration = Duration::from_millis(10);
 const BATCH_KEYS: usize = 64;
 /// Bytes of the memory budget per key. The index then takes less than half of the budget.
 const BUDGET_PER_KEY: u64 = 128;
-/// Time for which a master leaves an excess to the first one.
+/// Time for which a master leaves an excess to the first master. Also the shortest pause after a link has connected.
 const PATIENCE: Duration = Duration::from_secs(1);
 /// Longest time for which the backlog of a link delays eviction.
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
@@ -71,7 +71,7 @@ impl Limits {
         matches!(self.eviction.policy, EvictionPolicy::Volatile(_))
     }
 
-    /// Returns the size of the data as a multiple of what is allowed.
+    /// Returns the ratio of the data to its limit, in bytes or in keys, whichever is higher.
     fn fill(&self, totals: Totals) -> f64 {
         self.bytes.map_or(0.0, |bytes| {
             let by_keys = totals.keys as f64 / self.keys as f64;
@@ -111,7 +111,7 @@ pub(super) struct Cache<'s> {
     behind_since: Option<Instant>,
     shared: Instant,
     measured: Instant,
-    /// Whether the log says that the policy is not applied.
+    /// Whether the warning that `maxmemory-policy` is not applied was logged.
     has_warned: bool,
     failures: LogLimiter,
 }
@@ -200,7 +200,7 @@ impl<'s> Cache<'s> {
                      to the size that should be kept"
                 );
             }
-            // Replicas and peers that started empty must not evict this data either.
+            // The empty message tells replicas and peers that started empty not to evict this data either.
             if let Some(links) = self.server.links() {
                 links.publish(0, Topic::ShardChannel, (USES_CHANNEL, &[]));
             }

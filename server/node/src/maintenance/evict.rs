@@ -80,9 +80,9 @@ fn measure(instance: &Instance, stats: &Stats) {
         .store(memory::resident_bytes(), Ordering::Relaxed);
 }
 
-/// Starts a checkpoint of the database with the most dirty objects if there are many in total, or
-/// of all that have their share if the objects are spread over many databases.
-/// Returns the size of all objects in bytes, and while a checkpoint is in progress, of the unsaved ones.
+/// Starts a checkpoint of the database with the most dirty objects if there are many in total. If even that one has
+/// few, all databases with at least half as many get one. Returns the size of all objects in bytes, and while a
+/// checkpoint is in progress, of the unsaved ones.
 fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (usize, usize) {
     let (mut held, mut dirty, mut flushing) = (0, 0, 0);
     let (mut worthy, mut is_writing) = (Vec::new(), small.is_running());
@@ -101,7 +101,7 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
             worthy.push((unsaved.dirty, database));
         }
     }
-    // Data that fits into memory would be changed, and have to be written, again and again.
+    // While the data fits into memory, a checkpoint would only write the same hot objects again and again.
     let is_short = held > budget - budget / DIRTY_PART || dirty > budget / 2;
     if is_short && dirty > budget / DIRTY_PART {
         worthy.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));

@@ -1,5 +1,5 @@
-//! Repairs a damaged master that has no intact replica to hand over to. Once another master is intact, it gives up the damaged
-//! trees. The operator then restarts it, and it merges the state of that master.
+//! Repairs a damaged master that has no intact replica to switch over to. Once another master is intact, this one
+//! abandons its damaged LSM trees. The operator then restarts it, and it merges the state of that master.
 
 use std::sync::Arc;
 use std::time::Duration;

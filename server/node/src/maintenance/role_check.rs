@@ -1,5 +1,5 @@
 //! Asks the replicas and peers whether this primary was replaced or has lost the `rw-port`. The check runs when a write
-//! in doubt waits for it, and periodically while the operator's probes are missing.
+//! that may be stale waits for it (see `Tenure`), and periodically while the operator's probes are missing.
 
 use crate::base::machine::uptime_ms;
 use crate::instance::boot::known_epoch;

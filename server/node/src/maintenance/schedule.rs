@@ -56,7 +56,7 @@ pub(crate) fn run(server: &Arc<Server>) {
 struct Scheduler<'s> {
     server: &'s Arc<Server>,
     sweeper: Sweeper,
-    /// Results of the rounds since the last heartbeats.
+    /// The databases that have needed a heartbeat for expiry since heartbeats were last written.
     awaited: SweepResult,
     second: Instant,
     /// When periodic checkpoints were last due.
@@ -93,7 +93,7 @@ impl Scheduler<'_> {
         server.refresh_link_health();
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);
-        // A successor may have extended the keys that have expired here.
+        // If this primary may have been replaced, the new one may have extended the expiry of these keys.
         let is_held = server.paused().is_some()
             || instance.gate() != Gate::Open
             || instance.tenure.has_lapsed(uptime_ms());

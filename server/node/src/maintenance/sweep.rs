@@ -24,8 +24,8 @@ const BATCH_KEYS: usize = 64;
 const GRACE_MS: u64 = 5_000;
 /// Time after the expiry at which a key that an absent member may need is moved to disk.
 const AWAY_MS: u64 = 10_000;
-/// Intervals at which retained keys are checked again: the first applies after other members have made progress, the
-/// second in any case.
+/// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
+/// have made progress, the second in any case.
 const RECALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Additional interval per remaining key, which limits the checks to a hundredth of a core.
 const RECALL_KEY: Duration = Duration::from_micros(30);
@@ -50,7 +50,7 @@ pub struct Sweeper {
     hand: usize,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
-    /// Origins that wait for another instance of their group, and since when, by database.
+    /// By database: the origins whose group may still have unreplicated writes, and since when that is known.
     unsettled: HashMap<u32, Vec<(Origin, Instant)>>,
 }
 
@@ -111,7 +111,7 @@ impl Sweeper {
         swept
     }
 
-    /// Schedules remaining keys for another check if that may help.
+    /// Schedules the expired keys that could not be removed for another check, if that may help.
     fn recall(&mut self, database: &Arc<Database>, members: &[u32], absence: Duration) {
         let now = Instant::now();
         let latest = RECALL.1.min(absence / 4);

@@ -40,7 +40,7 @@ impl Upkeep {
     }
 }
 
-/// Whether an optional checkpoint may begin. One of records that stay uncommitted would cost a full resync.
+/// Whether an optional checkpoint may begin. If its records were discarded later, a full resync would be needed.
 pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bool {
     let is_adrift = database.committed() < database.last_record()
         && instance.meta().role == StoredRole::Waiting;

@@ -152,7 +152,7 @@ async fn deliver(
     }
 }
 
-/// Waits until it is known whether a majority has what a message may tell of.
+/// Waits until the writes before a message are committed, and returns false if they may never be.
 async fn passes(instance: &Instance, barrier: Option<&Barrier>) -> bool {
     let passage = || {
         barrier.map_or(Passage::Open, |it| {
@@ -160,7 +160,7 @@ async fn passes(instance: &Instance, barrier: Option<&Barrier>) -> bool {
         })
     };
     while passage() == Passage::Pending {
-        // The end of a term has no signal.
+        // Nothing wakes this task when the term ends, so it also polls.
         let decided = instance
             .logs
             .readable

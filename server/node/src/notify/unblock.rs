@@ -129,7 +129,7 @@ fn serve_keys<'d>(
             ready.pop_front();
             position = 0;
         }
-        // A served command may have written content for other clients, in shards that the next lock lacks.
+        // A served command may have made more keys ready. They are taken now, as the next lock may not cover them.
         for key in locked.take_ready() {
             if !ready.contains(&key) {
                 ready.push_back(key);
@@ -247,7 +247,7 @@ fn serve_key(
     Ok(Next::Key)
 }
 
-/// Whether the database of a blocked client was swapped or has left. Its worker is then about to repeat the command.
+/// Whether a blocked client's database was swapped, or moved to another shard. Its worker then repeats the command.
 fn has_moved(instance: &Instance, request: &BlockedRequest, database: u32) -> bool {
     if instance.shards.is_enabled() {
         return !instance.shards.serves(database);
@@ -256,7 +256,7 @@ fn has_moved(instance: &Instance, request: &BlockedRequest, database: u32) -> bo
     numbering.stored(request.selected) != database
 }
 
-/// Tells the worker of a client that keeps waiting when the entries that are pending now can be claimed.
+/// Tells the worker of a blocked `XREADGROUP` when to retry, because pending entries can be claimed by then.
 fn schedule_retry(
     instance: &Instance,
     locked: &mut Locked<'_>,

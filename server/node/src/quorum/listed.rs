@@ -1,8 +1,8 @@
 //! Quorum mode without an operator, where `sync-voters` lists the addresses of the group.
 //!
-//! No claim names the data directories behind these addresses. An instance that has never voted may therefore be one
-//! that has lost its disk, and with it a promise. It gets a seat only when a majority of the others shows that no later
-//! leader exists.
+//! Without an operator, nothing records which data directory belongs to each address. An instance that has never voted
+//! may therefore have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed
+//! instances confirms that no later leader exists.
 
 use super::promotion::{PromotionError, promote};
 use crate::instance::caller::{ask_status, call};
@@ -23,7 +23,7 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for the records of the other voters.
 pub(super) const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The listed instances with their answers, in the order of `sync-voters`.
+/// The addresses in `sync-voters`, in order, each with the status of its instance if that has answered.
 #[derive(Debug)]
 pub(crate) struct Roll(Vec<(Target, Option<InstanceStatus>)>);
 
@@ -83,7 +83,7 @@ impl Roll {
         self.answers().any(|(_, it)| it.epoch > epoch)
     }
 
-    /// Whether this instance is the one to found the group: an existing primary, or else the first without a role.
+    /// Whether this instance should lead a new group: an existing primary does, or else the first without a role.
     pub(super) fn is_founder(&self, instance_id: &str) -> bool {
         let candidates = self.answers().filter(|(_, it)| it.role != Role::Replica);
         let first = candidates.min_by_key(|(_, it)| it.role == Role::Waiting);
@@ -98,7 +98,7 @@ impl Roll {
         known.max().unwrap_or(0).saturating_add(1)
     }
 
-    /// Returns a seat for each address. One that is not `is_seated` is named by the address, and so never votes.
+    /// Returns a voter id for each address: the instance id if `is_seated`, or else the address, which never votes.
     fn seats(&self, is_seated: impl Fn(&InstanceStatus) -> bool) -> Vec<String> {
         let seat = |(target, status): &(Target, Option<InstanceStatus>)| {
             let seated = status.as_ref().filter(|it| is_seated(it));
@@ -183,7 +183,7 @@ impl Roll {
         Ok(records)
     }
 
-    /// Points the instances at this one that do not follow it.
+    /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet.
     pub(super) async fn call_back(&self, server: &Server, epoch: u64) {
         let own_id = server.instance.meta().instance_id;
         let Some((primary, _)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
@@ -220,7 +220,7 @@ impl Roll {
         }
     }
 
-    /// Gives seats to the instances that have none.
+    /// Updates the voters with the instance ids that answer at the listed addresses.
     pub(super) fn seat_newcomers(&self, server: &Server, term: Term, leader: &LeaderStatus) {
         let (instance, voters) = (&server.instance, &leader.voters);
         let is_seated = |status: &InstanceStatus| voters.current.contains(&status.instance_id);

@@ -1,4 +1,4 @@
-//! The task that keeps a primary in office: it resumes after a restart, and without an operator it gathers its voters.
+//! The task that makes a primary the leader again after a restart. Without an operator, it also maintains the voters.
 
 use super::listed::{COLLECT_TIMEOUT, Roll};
 use super::promotion::{PromotionError, promote};
@@ -49,8 +49,8 @@ async fn tend(server: &Server, term: Term) -> Result<(), PromotionError> {
     Ok(())
 }
 
-/// Promotes an instance that was the primary before a restart, or that founds a group. It needs no operator: the next
-/// round of its own epoch loses against any later epoch.
+/// Promotes an instance that was the primary before a restart, or the first leader of a new group. It needs no
+/// operator: it only begins the next round of its own epoch, which any later epoch supersedes.
 async fn resume(
     server: &Arc<Server>,
     links: &Links,
@@ -115,7 +115,7 @@ async fn resume(
     }
 }
 
-/// Waits for a role from now on.
+/// Gives up the stored role of primary, so that the instance waits to be assigned a role.
 fn give_up(server: &Server) -> Result<(), PromotionError> {
     let instance = &server.instance;
     if instance.meta().role == StoredRole::Writer {

@@ -77,7 +77,7 @@ impl Host for Applier {
             remembered.map_err(|error| error.to_string())?;
         }
         let meta = instance.meta();
-        // The leader of a quorum resumes with its voters.
+        // In quorum mode, `quorum::resume` makes the instance writable again, after a promotion.
         if meta.role == StoredRole::Writer && !instance.quorum.is_member() {
             let origin = instance.resume_writer(meta.epoch);
             let epoch = origin.map_err(|error| error.to_string())?.epoch;
@@ -106,7 +106,7 @@ impl Applier {
             };
             let message = Message::decode(&received.payload)?;
             if matches!(message, Message::Records { .. }) {
-                // The report about these records waits behind them.
+                // The `Head` that reports the lag arrives only after these records, so count at least one.
                 self.upstream.lags(session.lag_records().max(1));
             }
             if matches!(message, Message::Pong { .. }) {
@@ -178,7 +178,7 @@ impl Applier {
         }
     }
 
-    /// Shows scripts for how long a replica has been applying a message, in case it waits for their locks.
+    /// Publishes when a replica began to apply a message, so that a script can tell if its locks delay replication.
     fn timed<T>(&self, apply: impl FnOnce(Now) -> T) -> T {
         let (since_ms, now) = (&self.shared.instance.applying_since_ms, now());
         if self.upstream.wanted.kind != LinkKind::Replica {

@@ -14,17 +14,17 @@ use tandem_proto::status::ArchiveStatus;
 use tandem_store::{Database, SYSTEM, StoreError};
 
 const KEY: &[u8] = b"archive";
-/// Start of a field's name, which ends with the id of its archive.
+/// The report of an archive is stored in the hash `KEY`, in the field with this prefix and the archive's id.
 const FIELD: &str = "progress";
 /// Largest size of the frames in a reply.
 const PIECE_BYTES: usize = 4 << 20;
-/// Age of the archive's end at which the server warns.
+/// Lag of the archive at which the server warns.
 const LATE_MS: u64 = 60_000;
 
-/// The reading of the log by one connection.
+/// The state of one connection that reads the log.
 pub(crate) struct Reading {
     tail: Tail,
-    /// The local origin at the start. The log may be rewound or replaced once it has ended.
+    /// The origin of this instance when reading began. Once that changes, the log may be rewound or replaced.
     origin: Option<Origin>,
     /// A batch, and those of its frames that the client has not read yet.
     unread: Option<(Batch, Bytes)>,

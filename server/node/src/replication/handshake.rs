@@ -72,7 +72,7 @@ pub(crate) fn welcome(
     // The run is read before the databases: data of a later run may be announced with an earlier
     // run id, but not the reverse.
     let run = shared.endpoint.run();
-    // So is the role: a leader has the records with which its term began.
+    // The role is also read first, so that the databases include all records with which a leader's term began.
     let lead = shared
         .instance
         .quorum

@@ -69,8 +69,8 @@ pub(crate) fn write(
             let is_awaited = own.is_some_and(|own| history.is_settlement_awaited(own));
             let is_unsettled = own.is_some_and(|own| !history.is_settled(own));
             drop(commit);
-            // No expired key is removed before this origin has settled. It settles ahead of the expiry, because an
-            // instance of the group may be absent by then.
+            // Expired keys are only removed after this origin has written a settled heartbeat. It does so before any
+            // key expires, because an instance of the group may be absent by then.
             let is_alone = meta.siblings.is_empty() && !instance.is_shared();
             let holds_up_expiry = is_unsettled && !is_alone && database.cells.has_expiries();
             (closes, is_awaited || holds_up_expiry)

@@ -74,7 +74,7 @@ impl Links {
         Ok(Arc::new(Self { shared, tasks }))
     }
 
-    /// Simulates a partition from the other instances of the cluster for this many milliseconds.
+    /// Simulates a network partition from the other instances of the cluster for this many milliseconds.
     pub(crate) fn cut(&self, ms: u32) {
         self.shared
             .cut_until_ms
@@ -93,7 +93,7 @@ impl Links {
         replicas.for_each(|it| it.close(reason));
     }
 
-    /// Whether the release of a linked receiver ignores swaps.
+    /// Whether a linked receiver runs a release that does not know `SWAPDB`.
     pub(crate) fn has_receiver_without_swaps(&self) -> bool {
         let receivers = self.shared.receivers.lock();
         receivers.iter().any(|one| !one.knows_swaps)
@@ -237,8 +237,8 @@ impl Links {
         received.max().unwrap_or(0)
     }
 
-    /// Waits until `enough` accepts a count, which is taken after every ack, or until the timeout
-    /// (zero for none). Returns the last count.
+    /// Waits until `count` returns at least `enough`, or for `wait` (zero for no limit). It counts again after every
+    /// ack, and returns the last count.
     pub async fn wait_for(
         &self,
         enough: usize,
@@ -305,7 +305,7 @@ impl Links {
         (load(&served.full), load(&served.partial))
     }
 
-    /// Returns the number of receivers whose log was purged.
+    /// Returns the number of partial resyncs that were refused because the log was purged.
     pub fn refused_places(&self) -> u64 {
         self.shared
             .endpoint

@@ -90,8 +90,8 @@ impl Links {
         Ok(is_peer)
     }
 
-    /// Refuses a group and closes its links. It must not receive the record by which a group that
-    /// joins again later is recognised.
+    /// Refuses a group and closes its links. It must not receive the heartbeat that `remove` writes next, because
+    /// holding that record is how a group proves that it has rejoined.
     async fn end_links_of(&self, server_id: u32) {
         let shared = &self.shared;
         let opened = shared.instance.store.opened();

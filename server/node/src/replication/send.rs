@@ -76,7 +76,7 @@ pub(crate) async fn send_frames(
             };
             // A separate borrow, so that the scan need not be `Sync`.
             let waiting = &mut *session;
-            // A session that gathers takes any signal, so that it does not wake for each write of other databases.
+            // With `gather_time`, any signal ends the wait, or else each write to another database would wake it.
             let (gather_time, mut is_signalled) = (settings.gather_time, false);
             let is_due = move || {
                 std::mem::replace(&mut is_signalled, gather_time.is_some())

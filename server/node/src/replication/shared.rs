@@ -48,9 +48,9 @@ pub(crate) struct Shared {
     pub(crate) seen_messages: Mutex<SeenMessages>,
     /// Number of received records that were present already.
     pub(crate) duplicates: AtomicU64,
-    /// Number of full resyncs that began although there were keys.
+    /// Number of links that began a full resync of a database that had keys.
     pub(crate) refills: AtomicU64,
-    /// Uptime in milliseconds at which a simulated partition ends; 0 if there was none.
+    /// Uptime in milliseconds at which `DEBUG CUT-LINKS` ends; 0 if it was never used.
     pub(crate) cut_until_ms: AtomicU64,
     /// Limits log lines about refused receivers.
     pub(crate) refusals: LogLimiter,
@@ -109,7 +109,7 @@ impl Shared {
         }
     }
 
-    /// Fails during a simulated partition.
+    /// Fails while `DEBUG CUT-LINKS` simulates a network partition.
     pub(crate) fn check_not_cut(&self) -> Result<(), WireError> {
         let until_ms = self.cut_until_ms.load(Ordering::Relaxed);
         if until_ms > 0 && uptime_ms() < until_ms {
@@ -194,7 +194,7 @@ impl Shared {
         self.give_up_role();
     }
 
-    /// Stops accepting writes that would reach no other member. An operator decides that by itself.
+    /// Stops accepting writes after this group was removed from the data set, unless an operator manages the role.
     pub(crate) fn stop_removed(&self, reason: &str) {
         if tandem_config::deployment::name().is_none() && self.instance.is_writable() {
             tracing::error!(reason, "this master was removed, writing stops");

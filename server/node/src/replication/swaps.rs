@@ -8,7 +8,7 @@ use tandem_store::Store;
 const EARLIER_RELEASE: &str = "databases were swapped with SWAPDB, and the release of the receiver would show them \
                                under the wrong numbers; upgrade it";
 
-/// Refuses a receiver whose release ignores swaps, if it needs to know of one.
+/// Refuses a receiver whose release does not know `SWAPDB`, if any database is currently swapped.
 pub(super) fn check_release(store: &Store, knows_swaps: bool) -> Result<(), Refusal> {
     if knows_swaps || store.numberings().current().moved().next().is_none() {
         return Ok(());
@@ -16,8 +16,8 @@ pub(super) fn check_release(store: &Store, knows_swaps: bool) -> Result<(), Refu
     Err(Refusal::new(RefuseCode::Format, EARLIER_RELEASE))
 }
 
-/// Refuses another master that lacks the last swap, which would move the writes that it has accepted. `held` is the
-/// number, the origins and the vector of each of its databases.
+/// Refuses another master that lacks the last `SWAPDB`, which would renumber the databases of its accepted writes.
+/// `held` is the number, the origins and the vector of each of its databases.
 pub(super) fn check_peer<'a>(
     store: &Store,
     mut held: impl Iterator<Item = (u32, &'a Origins, &'a VersionVector)>,

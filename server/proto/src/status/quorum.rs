@@ -23,7 +23,7 @@ impl fmt::Display for Term {
 /// One instance id for each instance of a group, or [`VACANT`].
 pub type Seats = Vec<String>;
 
-/// Stands for an instance that has never answered, and so has acknowledged nothing.
+/// Placeholder for an instance that has never answered, and so has acknowledged nothing.
 pub const VACANT: &str = "-";
 
 /// Returns the size of a majority.
@@ -68,7 +68,7 @@ impl Voters {
 pub struct Ballot {
     /// Instance id of the voter.
     pub id: String,
-    /// Id of the run of its links. Within a run, its data only grows.
+    /// Identifies the voter's process and data: a restart or discarded records give it a new value.
     pub run: u64,
     /// See [`QuorumStatus::synced`].
     pub synced: Term,
@@ -87,7 +87,7 @@ pub struct Ballot {
 /// State of an instance in quorum mode.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
-    /// The instance accepts no records from a primary of an earlier term.
+    /// Latest term that the instance has promised. It accepts no records from a primary of an earlier one.
     pub promised: Term,
     /// Latest term in which the instance has caught up with the primary, as a voter.
     pub synced: Term,
