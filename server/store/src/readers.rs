@@ -17,15 +17,15 @@ const THREADS_MAX: usize = 32;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Expected duration of a lookup that hits the page cache. Any time beyond it is added to `excess_us`.
-const USUAL_US: u64 = 25;
+const CACHED_LOOKUP_US: u64 = 25;
 /// Value of `excess_us` above which the disk counts as slow: about two reads from a local SSD.
 const SLOW_US: u64 = 200;
 /// Upper limit of `excess_us`, so that about a thousand fast lookups bring it back to 0.
-const EXCESS_US_MAX: u64 = 1000 * USUAL_US;
+const EXCESS_US_MAX: u64 = 1000 * CACHED_LOOKUP_US;
 
 thread_local! {
     /// Upper limit for the duration of one lookup that this thread reports.
-    static NOTED_MAX: Cell<Duration> = const { Cell::new(Duration::MAX) };
+    static REPORTED_MAX: Cell<Duration> = const { Cell::new(Duration::MAX) };
 }
 
 pub(crate) type Task = Box<dyn FnOnce() + Send>;
@@ -33,7 +33,7 @@ pub(crate) type Task = Box<dyn FnOnce() + Send>;
 /// The readers of a process.
 #[derive(Default)]
 pub(crate) struct Readers {
-    /// Running total of the microseconds by which lookups exceeded `USUAL_US`. Faster ones reduce it.
+    /// Running total of the microseconds by which lookups exceeded `CACHED_LOOKUP_US`. Faster ones reduce it.
     excess_us: AtomicU64,
     state: Mutex<State>,
     signal: Condvar,
@@ -63,9 +63,9 @@ impl Readers {
 
     /// Notes how long a lookup took.
     pub(crate) fn note(&self, took: Duration) {
-        let took = took.min(NOTED_MAX.get());
+        let took = took.min(REPORTED_MAX.get());
         let update = |old: u64| {
-            let new = (old + took.as_micros() as u64).saturating_sub(USUAL_US);
+            let new = (old + took.as_micros() as u64).saturating_sub(CACHED_LOOKUP_US);
             Some(new.min(EXCESS_US_MAX)).filter(|new| *new != old)
         };
         let excess = &self.excess_us;
@@ -93,7 +93,7 @@ impl Readers {
         // Clients whose keys are in memory come first.
         lower_priority();
         // A reader often waits for a core, which must not look like a slow disk for ever.
-        NOTED_MAX.set(Duration::from_micros(20 * USUAL_US));
+        REPORTED_MAX.set(Duration::from_micros(20 * CACHED_LOOKUP_US));
         let mut state = self.state.lock();
         loop {
             if let Some(mut tasks) = state.queue.pop_front() {

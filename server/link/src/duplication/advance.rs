@@ -103,7 +103,7 @@ impl Catalog {
         let mut exchanged = self.databases();
         exchanged.retain(|database| self.is_exchanged(*database));
         self.drop_needless_appointments();
-        self.note_data(facts);
+        self.note_had_data(facts);
         self.summarise(facts);
         for database in exchanged {
             self.advance_writer(database, facts);
@@ -123,7 +123,7 @@ impl Catalog {
     }
 
     /// Sets `had_data` if a database gets keys while its duplication waits for the other side.
-    fn note_data(&mut self, facts: &Facts) {
+    fn note_had_data(&mut self, facts: &Facts) {
         let waiting = self.active().filter(|one| {
             let has_keys = facts
                 .own
@@ -140,13 +140,13 @@ impl Catalog {
                 .and_modify(|one| one.had_data = true);
         }
         if facts.sharding.is_some() {
-            self.spread_data();
+            self.spread_had_data();
         }
     }
 
     /// Sets `had_data` for all partitions that have not started, if one of them has it. Otherwise the empty ones would
     /// start, and a client's flush of this cluster would delete their keys in the other cluster.
-    fn spread_data(&mut self) {
+    fn spread_had_data(&mut self) {
         let unstarted = self.active().filter(|one| self.partner(one.id).is_none());
         let (filled, empty): (Vec<_>, Vec<_>) = unstarted.partition(|one| one.had_data);
         let remotes: BTreeSet<_> = filled.iter().map(|one| &one.terms.remote).collect();

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 /// Shortest interval between exchanges, which applies while clients wait for a switchover.
 const PERIOD_MIN: Duration = Duration::from_millis(20);
 /// Time after the last change of the catalog for which a pending switchover keeps the exchanges at `PERIOD_MIN`.
-const HURRY_TIME: Duration = Duration::from_secs(2);
+const FAST_POLL_TIME: Duration = Duration::from_secs(2);
 /// Longest interval between two copies of the catalog. Each overwrites the shard's confirmed positions.
 const EXTRACT_PERIOD: Duration = Duration::from_secs(1);
 
@@ -97,7 +97,7 @@ async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
             .note(&report);
         drop(last_report.replace(report));
         sleep(PERIOD_MIN).await;
-        if !catalog.is_switching() || version.1.elapsed() > HURRY_TIME {
+        if !catalog.is_switching() || version.1.elapsed() > FAST_POLL_TIME {
             drop(timeout(REPORT_PERIOD, plan.changed()).await);
         }
     }

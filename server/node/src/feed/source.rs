@@ -18,7 +18,7 @@ use tandem_store::{Changes, Numbering, Observer, SYSTEM, Store, StoreError};
 pub(crate) const LIBRARIES_KEY: &[u8] = b"functions";
 
 /// Time for which the backlog is kept after the last follower has left.
-const BREAK_MAX: Duration = Duration::from_mins(10);
+const BACKLOG_TTL: Duration = Duration::from_mins(10);
 /// Smallest backlog, as in Redis.
 const BACKLOG_BYTES_MIN: usize = 16 << 10;
 /// Most bytes that a follower takes from the backlog at once.
@@ -325,7 +325,7 @@ impl Observer for Feed {
             }
         }
         let is_unused =
-            state.followers == 0 && state.left_at.is_some_and(|at| at.elapsed() > BREAK_MAX);
+            state.followers == 0 && state.left_at.is_some_and(|at| at.elapsed() > BACKLOG_TTL);
         match (&mut state.backlog, commands) {
             (None, _) => return,
             (Some(_), None) => {

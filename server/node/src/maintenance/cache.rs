@@ -33,7 +33,7 @@ const BATCH_KEYS: usize = 64;
 /// Bytes of the memory budget per key. The index then takes less than half of the budget.
 const BUDGET_PER_KEY: u64 = 128;
 /// Time for which a master leaves an excess to the first master. Also the shortest pause after a link has connected.
-const PATIENCE: Duration = Duration::from_secs(1);
+const GRACE_TIME: Duration = Duration::from_secs(1);
 /// Longest time for which the backlog of a link delays eviction.
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 /// Interval at which other instances are told which keys were used.
@@ -274,7 +274,7 @@ impl<'s> Cache<'s> {
             LinkState::Streaming => link.lag_records > 0,
             state => state == LinkState::FullResync,
         });
-        let longest = if is_behind { CATCH_UP_MAX } else { PATIENCE };
+        let longest = if is_behind { CATCH_UP_MAX } else { GRACE_TIME };
         self.behind_since.take_if(|since| since.elapsed() > longest);
     }
 
@@ -304,7 +304,7 @@ impl<'s> Cache<'s> {
             .count() as f64
         {
             0.0 => 1.0,
-            _ if since.elapsed() < PATIENCE => f64::INFINITY,
+            _ if since.elapsed() < GRACE_TIME => f64::INFINITY,
             rank => 1.0 + rank / (rank + 1.0) / 8.0,
         }
     }

@@ -14,7 +14,7 @@ use crate::state::server::Server;
 
 const PERIOD: Duration = Duration::from_secs(1);
 /// Periods for which a master with replicas waits for a switchover, which is faster if one of them is intact.
-const PATIENCE: u32 = 15;
+const WAIT_PERIODS: u32 = 15;
 
 /// Runs until the server stops.
 pub(crate) async fn run(server: Arc<Server>) {
@@ -28,7 +28,7 @@ pub(crate) async fn run(server: Arc<Server>) {
             && instance.damage().is_some()
             && instance.not_eligible().is_none();
         waited = if is_wanted { waited + 1 } else { 0 };
-        let is_due = waited > PATIENCE || (is_wanted && instance.meta().siblings.is_empty());
+        let is_due = waited > WAIT_PERIODS || (is_wanted && instance.meta().siblings.is_empty());
         if is_due && has_intact_peer(instance).await {
             let abandon = || instance.store.opened().try_for_each(|it| it.abandon_tree());
             if let Err(error) = block_in_place(abandon) {

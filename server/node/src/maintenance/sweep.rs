@@ -26,9 +26,9 @@ const GRACE_MS: u64 = 5_000;
 const AWAY_MS: u64 = 10_000;
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
 /// have made progress, the second in any case.
-const RECALL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
+const RECHECK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Additional interval per remaining key, which limits the checks to a hundredth of a core.
-const RECALL_KEY: Duration = Duration::from_micros(30);
+const RECHECK_PER_KEY: Duration = Duration::from_micros(30);
 /// Number of remaining keys above which a checkpoint is written, so that they can be evicted.
 const RETAINED_MAX: usize = 10_000;
 
@@ -114,14 +114,14 @@ impl Sweeper {
     /// Schedules the expired keys that could not be removed for another check, if that may help.
     fn recall(&mut self, database: &Arc<Database>, members: &[u32], absence: Duration) {
         let now = Instant::now();
-        let latest = RECALL.1.min(absence / 4);
+        let latest = RECHECK.1.min(absence / 4);
         let times = self.recalls.entry(database.number);
         let times = times.or_insert((now, now + latest));
         if now < times.0 || (now < times.1 && !database.take_news()) {
             return;
         }
         let stayed = database.recall();
-        let pause = RECALL.0.max(RECALL_KEY * stayed as u32);
+        let pause = RECHECK.0.max(RECHECK_PER_KEY * stayed as u32);
         if now >= times.1 && stayed > RETAINED_MAX {
             checkpoint(database);
         }

@@ -42,9 +42,9 @@ impl Upkeep {
 
 /// Whether an optional checkpoint may begin. If its records were discarded later, a full resync would be needed.
 pub(super) fn is_checkpoint_safe(instance: &Instance, database: &Database) -> bool {
-    let is_adrift = database.committed() < database.last_record()
+    let may_be_discarded = database.committed() < database.last_record()
         && instance.meta().role == StoredRole::Waiting;
-    instance.gate() == Gate::Open && !is_adrift
+    instance.gate() == Gate::Open && !may_be_discarded
 }
 
 /// Starts a checkpoint in a separate thread, unless one is in progress or has just failed.

@@ -179,12 +179,12 @@ impl Roll {
             first,
         };
         let records = promote(server, links, turn, nomination, COLLECT_TIMEOUT).await?;
-        self.call_back(server, epoch).await;
+        self.repoint_others(server, epoch).await;
         Ok(records)
     }
 
     /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet.
-    pub(super) async fn call_back(&self, server: &Server, epoch: u64) {
+    pub(super) async fn repoint_others(&self, server: &Server, epoch: u64) {
         let own_id = server.instance.meta().instance_id;
         let Some((primary, _)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
             return;

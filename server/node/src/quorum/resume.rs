@@ -24,7 +24,7 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
     let (instance, warnings) = (&server.instance, LogLimiter::new());
     loop {
         let outcome = match instance.quorum.leading() {
-            Some(term) => tend(&server, term).await,
+            Some(term) => maintain_voters(&server, term).await,
             None => resume(&server, &links, &instance.promoting.lock().await).await,
         };
         if let Err(error) = outcome
@@ -36,7 +36,7 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
     }
 }
 
-async fn tend(server: &Server, term: Term) -> Result<(), PromotionError> {
+async fn maintain_voters(server: &Server, term: Term) -> Result<(), PromotionError> {
     let instance = &server.instance;
     block_in_place(|| instance.quorum.forget_earlier_voters())?;
     let leader = instance.quorum_status().and_then(|it| it.leader);
@@ -44,7 +44,7 @@ async fn tend(server: &Server, term: Term) -> Result<(), PromotionError> {
     if let Some(leader) = leader.filter(|_| instance.has_listed_voters()) {
         let roll = Roll::call(server).await;
         roll.seat_newcomers(server, term, &leader);
-        roll.call_back(server, term.epoch).await;
+        roll.repoint_others(server, term.epoch).await;
     }
     Ok(())
 }

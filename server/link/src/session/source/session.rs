@@ -20,7 +20,7 @@ use tandem_store::{Database, Store};
 
 /// Whether an answer only repeats the receiver's own state, because this instance did not have the partition. If the
 /// partition has returned since, the answer may not match its table of origins.
-fn is_mirror(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
+fn is_placeholder(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
     let is_repeated = |it: &HelloDatabase| {
         it.number == answer.number && it.origins == answer.origins && it.vv == answer.vv
     };
@@ -107,7 +107,7 @@ impl SourceSession {
             }
             if matches!(answer.verdict, Verdict::Refused(_)) {
                 session.refused.insert(answer.number);
-            } else if is_mirror(store, hello, answer) {
+            } else if is_placeholder(store, hello, answer) {
                 if !answer.vv.is_empty() {
                     receiver.note_leftover(answer.number);
                 }
