@@ -62,8 +62,7 @@ pub struct Reservation {
     away_since_ms: Option<u64>,
     /// Whether the reservation has exceeded a limit and keeps no log any more.
     has_ended: bool,
-    /// Whether the reservation was announced by the source of this instance, which decides about
-    /// it.
+    /// Whether the reservation is a copy from the source of this instance, which alone may end it.
     is_announced: bool,
 }
 

@@ -32,8 +32,7 @@ const BACKGROUND_TIMEOUT: Duration = Duration::from_hours(1);
 const BACKGROUND_TRIES: u32 = 5;
 const BACKGROUND_PAUSE: Duration = Duration::from_secs(2);
 
-/// Number of refused connections in a row after which a waiting promotion considers a process as
-/// ended.
+/// Number of refused connections in a row after which a promotion assumes that the other process is down.
 const REFUSALS_MAX: u32 = 2;
 
 /// Fetches from one instance until everything is here that it had at the handshake, and returns its id and run. Gives

@@ -14,8 +14,7 @@ use tokio::time::timeout;
 
 /// Timeout for a reply of the group.
 const ASK_TIMEOUT: Duration = Duration::from_millis(400);
-/// Timeout for its last records. An operator waits two seconds for the whole command and repeats
-/// it.
+/// Timeout for the group's last records. The operator gives the whole command two seconds, and then retries.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Removes a group. The error is the text of the reply.

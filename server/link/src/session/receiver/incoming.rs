@@ -19,8 +19,7 @@ pub(super) struct Incoming {
     pub(super) view: SharedView,
     /// Version vector of the source, by local origin indexes.
     pub(super) source: VersionVector,
-    /// Version vector of the source at the time of the handshake. A handover is complete when it is
-    /// reached.
+    /// Version vector of the source at the handshake. A handover ends when this instance has reached it.
     pub(super) goal: VersionVector,
     pub(super) state: LinkState,
     /// A full resync that was agreed on, until the switch.

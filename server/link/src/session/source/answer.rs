@@ -54,7 +54,7 @@ pub fn answer_databases(
     let answer = |(number, theirs): (u32, &HelloDatabase)| {
         let mut theirs = theirs.clone();
         if store.place(number).is_absent() {
-            // Another shard has this partition. Echo the receiver's state until the shard map makes it drop its copy.
+            // Another shard has this partition. The receiver gets its own state back, until its shard map says so too.
             return Ok(WelcomeDatabase {
                 number,
                 origins: theirs.origins,

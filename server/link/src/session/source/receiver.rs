@@ -45,8 +45,7 @@ pub(super) struct DatabaseProgress {
     numbering: Vec<Origin>,
     applied_lsn: u64,
     durable_lsn: u64,
-    /// Samples of the end of the log with their times. They determine the age of the data in an
-    /// ack.
+    /// Samples of the log's end LSN and their times. An ack that reaches one advances `durable_ms` to its time.
     head_samples: VecDeque<(u64, u64)>,
     durable_ms: u64,
     /// The last report of what the receiver's group holds durably.
