@@ -1,7 +1,7 @@
 //! No write is acknowledged before it is in the log.
 
 use crate::gate::Gate;
-use crate::support::{Client, Site, until, wait_for_replica};
+use crate::support::{Client, Site, simple, until, wait_for_replica};
 use std::io::{ErrorKind, Read as _};
 use std::time::Instant;
 use tandem_proto::value::{Value, encode_command};
@@ -32,10 +32,6 @@ fn assert_silent(client: &Client, other: &mut Client) {
     client.socket().set_nonblocking(false).expect("blocking");
 }
 
-fn ok() -> Value {
-    Value::Simple("OK".to_owned())
-}
-
 #[test]
 fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_turn() {
     // A sync would take the one write for which there is room.
@@ -55,13 +51,13 @@ fn a_full_disk_holds_back_every_reply_of_a_connection_that_is_served_twice_in_a_
     assert_eq!(burst.len(), 64 << 10);
     client.send(&burst);
     gate.open(Some(1));
-    assert_eq!(other.reply(), ok());
+    assert_eq!(other.reply(), simple("OK"));
 
     until("a full disk", || site.database(0).log.is_full());
     assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..64 {
-        assert_eq!(client.reply(), ok());
+        assert_eq!(client.reply(), simple("OK"));
     }
 }
 
@@ -88,7 +84,7 @@ fn with_always_a_reply_waits_for_all_databases_that_were_written_to() {
     assert_silent(&client, &mut other);
     gate.open(None);
     for _ in 0..4 {
-        assert_eq!(client.reply(), ok());
+        assert_eq!(client.reply(), simple("OK"));
     }
 }
 
@@ -104,7 +100,7 @@ fn an_offloaded_command_does_not_release_earlier_replies() {
     until("a sync", || gate.is_reached());
     assert_silent(&client, &mut other);
     gate.open(None);
-    assert_eq!(client.reply(), ok());
+    assert_eq!(client.reply(), simple("OK"));
     assert_eq!(client.reply(), Value::Integer(0));
 }
 

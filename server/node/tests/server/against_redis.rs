@@ -1,7 +1,7 @@
 //! Runs random commands of several clients on both Redis and this server: transactions, watched keys, databases, and
 //! keyspace-wide commands. Single commands are compared in the execute crate.
 
-use super::support::{Client, Site, primary_with_replica};
+use super::support::{Client, Site, primary_with_replica, simple};
 use std::collections::VecDeque;
 use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
@@ -98,7 +98,7 @@ impl Twin {
         let is_alike = agree_encoded(args, &ours, &theirs);
         let (ours, theirs) = (whole(&ours), whole(&theirs));
         let is = |name: &str| args[0].eq_ignore_ascii_case(name.as_bytes());
-        if ours == Value::Simple("QUEUED".to_owned()) {
+        if ours == simple("QUEUED") {
             self.queued.push(args.to_vec());
         } else if let (true, Value::Array(ours), Value::Array(theirs)) =
             (is("EXEC"), &ours, &theirs)

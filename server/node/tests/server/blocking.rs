@@ -1,18 +1,9 @@
 //! Blocking commands: which client is served, when, and by which write.
 
-use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
+use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, simple, until};
 use std::time::{Duration, Instant};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
-
-fn ask(client: &mut Client, line: &str) {
-    client.ask(&line.split(' ').collect::<Vec<_>>());
-}
-
-fn call(client: &mut Client, line: &str) -> Value {
-    ask(client, line);
-    client.reply()
-}
 
 /// Waits until this many clients of a site are blocked.
 fn blocked(site: &Site, count: usize) {
@@ -31,7 +22,7 @@ fn the_client_that_waits_longest_is_served_first() {
     let site = Site::start(&[]);
     let mut waiting: Vec<Client> = (0..4).map(|_| site.client()).collect();
     for (at, client) in waiting.iter_mut().enumerate() {
-        ask(client, "BZPOPMIN z other 0");
+        client.ask_line("BZPOPMIN z other 0");
         blocked(&site, at + 1);
     }
     let mut writer = site.client();
@@ -48,10 +39,7 @@ fn the_client_that_waits_longest_is_served_first() {
     assert_eq!(writer.integer(&["ZCARD", "z"]), 1);
     blocked(&site, 0);
     // A client that was served can send further commands.
-    assert_eq!(
-        call(&mut waiting[0], "PING"),
-        Value::Simple("PONG".to_owned())
-    );
+    assert_eq!(waiting[0].call_line("PING"), simple("PONG"));
 }
 
 #[test]
@@ -59,24 +47,21 @@ fn existing_content_is_returned_at_once_and_a_transaction_never_blocks() {
     let site = Site::start(&[]);
     let mut client = site.client();
     client.integer(&["ZADD", "z", "1", "a", "2", "b"]);
-    assert_eq!(
-        call(&mut client, "BZPOPMAX none z 0"),
-        popped("z", "b", "2")
-    );
-    let found = call(&mut client, "BZMPOP 0 2 none z MIN COUNT 5");
+    assert_eq!(client.call_line("BZPOPMAX none z 0"), popped("z", "b", "2"));
+    let found = client.call_line("BZMPOP 0 2 none z MIN COUNT 5");
     let members = Value::Array(vec![Value::Array(vec![bulk("a"), bulk("1")])]);
     assert_eq!(found, Value::Array(vec![bulk("z"), members]));
     client.ok(&["MULTI"]);
-    ask(&mut client, "BZPOPMIN z 0");
+    client.ask_line("BZPOPMIN z 0");
     client.reply();
-    assert_eq!(call(&mut client, "EXEC"), Value::Array(vec![Value::Null]));
+    assert_eq!(client.call_line("EXEC"), Value::Array(vec![Value::Null]));
     for (line, refusal) in [
         ("BZPOPMIN z x", "ERR timeout is not a float or out of range"),
         ("BZPOPMIN z -1", "ERR timeout is negative"),
         ("BZMPOP 0 0 z MIN", "ERR numkeys should be greater than 0"),
         ("BZMPOP -1 1 z MIN", "ERR timeout is negative"),
     ] {
-        assert_eq!(call(&mut client, line).as_error(), Some(refusal), "{line}");
+        assert_eq!(client.call_line(line).as_error(), Some(refusal), "{line}");
     }
 }
 
@@ -85,13 +70,13 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (site.client(), site.client());
     let begun = Instant::now();
-    assert_eq!(call(&mut client, "BZPOPMIN z 0.05"), Value::Null);
+    assert_eq!(client.call_line("BZPOPMIN z 0.05"), Value::Null);
     let took = begun.elapsed();
     assert!(took >= Duration::from_millis(50), "{took:?}");
     assert!(took < Duration::from_secs(1), "{took:?}");
     let id = client.integer(&["CLIENT", "ID"]).to_string();
     for (words, is_error) in [(&["TIMEOUT"][..], false), (&["ERROR"], true), (&[], false)] {
-        ask(&mut client, "BZPOPMIN z 0");
+        client.ask_line("BZPOPMIN z 0");
         blocked(&site, 1);
         let command = [&["CLIENT", "UNBLOCK", &id], words].concat();
         assert_eq!(other.integer(&command), 1);
@@ -102,7 +87,7 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
             "the client is no longer blocked"
         );
     }
-    ask(&mut client, "BZPOPMIN z 0");
+    client.ask_line("BZPOPMIN z 0");
     blocked(&site, 1);
     drop(client);
     let begun = Instant::now();
@@ -123,7 +108,7 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
 fn a_transaction_serves_blocked_clients_after_it_ends() {
     let site = Site::start(&[]);
     let (mut waiting, mut writer) = (site.client(), site.client());
-    ask(&mut waiting, "BZPOPMIN z 0");
+    waiting.ask_line("BZPOPMIN z 0");
     blocked(&site, 1);
     writer.ok(&["MULTI"]);
     for line in [
@@ -133,16 +118,16 @@ fn a_transaction_serves_blocked_clients_after_it_ends() {
         "ZADD z 1 c",
         "ZCARD z",
     ] {
-        call(&mut writer, line);
+        writer.call_line(line);
     }
-    let answers = call(&mut writer, "EXEC");
+    let answers = writer.call_line("EXEC");
     assert_eq!(
         answers.as_elements().expect("answers")[4],
         Value::Integer(2)
     );
     assert_eq!(waiting.reply(), popped("z", "c", "1"));
     // A value of another type does not wake the client.
-    ask(&mut waiting, "BZPOPMIN k 0");
+    waiting.ask_line("BZPOPMIN k 0");
     blocked(&site, 1);
     writer.ok(&["SET", "k", "v"]);
     writer.integer(&["DEL", "k"]);
@@ -155,7 +140,7 @@ fn a_transaction_serves_blocked_clients_after_it_ends() {
 fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     let (one, two) = pair(&[]);
     let mut waiting = one.client();
-    ask(&mut waiting, "BZPOPMIN z 0");
+    waiting.ask_line("BZPOPMIN z 0");
     blocked(&one, 1);
     two.client().integer(&["ZADD", "z", "1", "a"]);
     assert_eq!(waiting.reply(), popped("z", "a", "1"));
@@ -164,7 +149,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
 
     let (primary, replica) = primary_with_replica(&[]);
     let mut waiting = primary.client();
-    ask(&mut waiting, "BZPOPMIN z 0");
+    waiting.ask_line("BZPOPMIN z 0");
     blocked(&primary, 1);
     primary
         .client()
@@ -178,7 +163,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
 fn a_move_serves_clients_blocked_on_its_target() {
     let site = Site::start(&[]);
     let mut last = site.client();
-    ask(&mut last, "BLPOP end 0");
+    last.ask_line("BLPOP end 0");
     blocked(&site, 1);
     // Use eight keys, so that several shards are involved.
     let mut movers: Vec<Client> = Vec::new();
@@ -189,7 +174,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
         } else {
             format!("l{}", at + 1)
         };
-        ask(&mut client, &format!("BLMOVE l{at} {target} LEFT RIGHT 0"));
+        client.ask_line(&format!("BLMOVE l{at} {target} LEFT RIGHT 0"));
         blocked(&site, at + 2);
         movers.push(client);
     }
@@ -202,7 +187,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
     assert_eq!(writer.integer(&["LLEN", "l0"]), 1);
     // A move to a target of another type fails, and leaves the element in the source.
     writer.ok(&["SET", "s", "v"]);
-    ask(&mut last, "BRPOPLPUSH l9 s 0");
+    last.ask_line("BRPOPLPUSH l9 s 0");
     blocked(&site, 1);
     assert_eq!(writer.integer(&["RPUSH", "l9", "c"]), 1);
     let reply = last.reply();
@@ -219,9 +204,9 @@ fn a_move_serves_clients_blocked_on_its_target() {
 fn several_elements_are_popped_at_once() {
     let site = Site::start(&[]);
     let (mut first, mut second) = (site.client(), site.client());
-    ask(&mut first, "BLMPOP 0 2 l m RIGHT COUNT 2");
+    first.ask_line("BLMPOP 0 2 l m RIGHT COUNT 2");
     blocked(&site, 1);
-    ask(&mut second, "BRPOP m l 0");
+    second.ask_line("BRPOP m l 0");
     blocked(&site, 2);
     assert_eq!(
         site.client().integer(&["RPUSH", "m", "a", "b", "c", "d"]),
@@ -244,7 +229,7 @@ fn no_wake_up_is_lost() {
             let mut client = Client::connect(port);
             let mut popped = Vec::new();
             loop {
-                let reply = call(&mut client, "BZPOPMIN a b c 10");
+                let reply = client.call_line("BZPOPMIN a b c 10");
                 let parts = reply.as_elements().expect("a member in time").to_vec();
                 let member = parts[1].as_str().expect("text").to_owned();
                 if member == "end" {
@@ -313,11 +298,8 @@ fn a_group_reader_claims_an_entry_when_it_becomes_idle() {
         ("XADD s 1 f v", "1-0"),
     ]);
     admin.line("XREADGROUP GROUP g ann STREAMS s >");
-    ask(
-        &mut reader,
-        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS s >",
-    );
-    ask(&mut reader, "PING");
+    reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS s >");
+    reader.ask_line("PING");
     assert!(claimed_after_ms(&mut reader) >= 200);
     assert_eq!(reader.next_line(), "PONG");
     admin.expect(&[("XPENDING s g", "[1 1-0 1-0 [[bob 1]]]")]);
@@ -338,12 +320,9 @@ fn a_group_reader_claims_an_entry_that_was_delivered_during_its_wait() {
     for key in ["s", "t"] {
         admin.line(&format!("XGROUP CREATE {key} g $ MKSTREAM"));
     }
-    ask(&mut first, "XREADGROUP GROUP g ann BLOCK 0 STREAMS s >");
+    first.ask_line("XREADGROUP GROUP g ann BLOCK 0 STREAMS s >");
     blocked(&site, 1);
-    ask(
-        &mut second,
-        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS t s > >",
-    );
+    second.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS t s > >");
     blocked(&site, 2);
     admin.line("XADD s 1 f v");
     assert_eq!(first.next_line(), "[[s [[1-0 [f v]]]]]");
@@ -359,10 +338,7 @@ fn a_group_reader_claims_an_entry_that_xclaim_has_aged() {
         ("XADD s 1 f v", "1-0"),
     ]);
     admin.line("XREADGROUP GROUP g ann STREAMS s >");
-    ask(
-        &mut reader,
-        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >",
-    );
+    reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
     blocked(&site, 1);
     admin.line("XCLAIM s g ann 0 1 IDLE 3599800 JUSTID");
     assert!(claimed_after_ms(&mut reader) >= 3_600_000);
@@ -375,10 +351,7 @@ fn a_waiting_consumer_exists_and_claims_a_released_entry() {
     admin.line("XGROUP CREATE s g $ MKSTREAM");
     admin.line("XADD s 1 f v");
     admin.line("XREADGROUP GROUP g ann STREAMS s >");
-    ask(
-        &mut reader,
-        "XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >",
-    );
+    reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
     blocked(&site, 1);
     admin.expect(&[
         ("XGROUP CREATECONSUMER s g bob", "0"),
@@ -397,10 +370,7 @@ fn retries_that_claim_nothing_do_not_extend_the_timeout() {
     ]);
     admin.line("XREADGROUP GROUP block ann STREAMS s >");
     let begun = Instant::now();
-    ask(
-        &mut reader,
-        "XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >",
-    );
+    reader.ask_line("XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >");
     blocked(&site, 1);
     // Each round schedules a retry, and renews the entry before that is due.
     until("the reader times out", || {
@@ -408,14 +378,14 @@ fn retries_that_claim_nothing_do_not_extend_the_timeout() {
         admin.info("clients", "blocked_clients").as_deref() == Some("0")
             && begun.elapsed() >= Duration::from_millis(1500)
     });
-    assert_eq!(reader.reply(), call(&mut admin, "XREAD STREAMS nothing 0"));
+    assert_eq!(reader.reply(), admin.call_line("XREAD STREAMS nothing 0"));
 }
 
 #[test]
 fn a_replica_serves_a_blocked_xread() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut reader = replica.client();
-    ask(&mut reader, "XREAD BLOCK 0 STREAMS s $");
+    reader.ask_line("XREAD BLOCK 0 STREAMS s $");
     blocked(&replica, 1);
     primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
     assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
@@ -424,9 +394,9 @@ fn a_replica_serves_a_blocked_xread() {
 fn run_all(client: &mut Client, lines: &[&str]) {
     client.ok(&["MULTI"]);
     for line in lines {
-        call(client, line);
+        client.call_line(line);
     }
-    assert!(call(client, "EXEC").as_elements().is_some());
+    assert!(client.call_line("EXEC").as_elements().is_some());
 }
 
 #[test]
@@ -438,7 +408,7 @@ fn keys_are_served_in_the_order_in_which_they_got_content() {
         (&["RPUSH b v", "RPUSH a v", "RPUSH b v"], "b"),
         (&["DEL a", "LPOP a", "RPUSH b v", "RPUSH a v"], "b"),
     ] {
-        ask(&mut waiting, "BLPOP a b a 0");
+        waiting.ask_line("BLPOP a b a 0");
         blocked(&site, 1);
         run_all(&mut writer, lines);
         let expected = Value::Array(vec![bulk(first), bulk("v")]);
@@ -452,12 +422,9 @@ fn a_write_to_the_target_of_a_move_does_not_let_it_jump_the_queue() {
     let site = Site::start(&[]);
     let [mut first, mut second, mut writer] = [(); 3].map(|()| site.client());
     for (source, target) in [("a", "b"), ("b", "a")] {
-        ask(&mut first, &format!("BLPOP {source} 0"));
+        first.ask_line(&format!("BLPOP {source} 0"));
         blocked(&site, 1);
-        ask(
-            &mut second,
-            &format!("BLMOVE {source} {target} LEFT LEFT 0"),
-        );
+        second.ask_line(&format!("BLMOVE {source} {target} LEFT LEFT 0"));
         blocked(&site, 2);
         let pushes = [format!("RPUSH {target} x"), format!("RPUSH {source} y z")];
         run_all(&mut writer, &[&pushes[0], &pushes[1]]);
@@ -473,11 +440,11 @@ fn a_client_that_cannot_be_served_affects_no_other() {
     let [mut before, mut failing, mut after, mut writer] = [(); 4].map(|()| site.client());
     // The record for a move of the large element to this key exceeds the limit.
     let (large, target) = ("v".repeat(RECORD_BYTES_MAX - 1_000), "t".repeat(2_000));
-    ask(&mut before, "BLPOP l 0");
+    before.ask_line("BLPOP l 0");
     blocked(&site, 1);
-    ask(&mut failing, &format!("BLMOVE l {target} LEFT LEFT 0"));
+    failing.ask_line(&format!("BLMOVE l {target} LEFT LEFT 0"));
     blocked(&site, 2);
-    ask(&mut after, "BRPOP l 0");
+    after.ask_line("BRPOP l 0");
     blocked(&site, 3);
     assert_eq!(writer.integer(&["RPUSH", "l", "a", &large, "z"]), 3);
     assert_eq!(before.reply(), Value::Array(vec![bulk("l"), bulk("a")]));
@@ -498,12 +465,12 @@ fn moves_to_several_targets_wake_the_clients_of_each() {
             format!("BLPOP {target} 0"),
         ] {
             let mut client = site.client();
-            ask(&mut client, &line);
+            client.ask_line(&line);
             clients.push(client);
             blocked(&site, clients.len());
         }
     }
-    call(&mut writer, &format!("RPUSH source {}", targets.join(" ")));
+    writer.call_line(&format!("RPUSH source {}", targets.join(" ")));
     for (pair, target) in clients.chunks_mut(2).zip(&targets) {
         assert_eq!(pair[0].reply(), bulk(target));
         assert_eq!(
@@ -520,7 +487,7 @@ fn input_after_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
     // More than the socket buffers hold.
     let value = "v".repeat(1 << 20);
     for (count, client) in [(1, &mut gone), (2, &mut staying)] {
-        ask(client, "BLPOP q 0");
+        client.ask_line("BLPOP q 0");
         blocked(&site, count);
         for _ in 0..16 {
             client.ask(&["APPEND", "s", &value]);
@@ -539,7 +506,7 @@ fn input_after_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
 fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
     let site = Site::start(&["--client-query-buffer-limit", "1mb"]);
     let [mut eager, mut writer] = [(); 2].map(|()| site.client());
-    ask(&mut eager, "BLPOP q 0");
+    eager.ask_line("BLPOP q 0");
     blocked(&site, 1);
     eager.send(&b"PING\r\n".repeat(1_000));
     until("the input is reported", || {

@@ -1,15 +1,7 @@
 //! Behaviour that Redis tools and client libraries rely on: refusals, descriptions, counts.
 
-use super::support::{Client, Site, bulk, until};
+use super::support::{Site, bulk, simple, until};
 use tandem_proto::value::Value;
-
-fn ask(client: &mut Client, line: &str) -> Value {
-    client.call(&line.split(' ').collect::<Vec<_>>())
-}
-
-fn ok() -> Value {
-    Value::Simple("OK".to_owned())
-}
 
 fn error(text: &str) -> Value {
     Value::Error(text.to_owned())
@@ -25,21 +17,21 @@ fn client_reply_suppresses_its_own_reply_and_the_selected_ones() {
         "WAIT 0 10",
         "CLIENT REPLY ON",
     ] {
-        client.ask(&line.split(' ').collect::<Vec<_>>());
+        client.ask_line(line);
     }
-    assert_eq!(client.reply(), ok());
+    assert_eq!(client.reply(), simple("OK"));
     for line in ["CLIENT REPLY SKIP", "PING two", "PING three"] {
-        client.ask(&line.split(' ').collect::<Vec<_>>());
+        client.ask_line(line);
     }
     assert_eq!(client.reply(), bulk("three"));
     for line in ["CLIENT REPLY SKIP", "WAIT 0 10", "PING four"] {
-        client.ask(&line.split(' ').collect::<Vec<_>>());
+        client.ask_line(line);
     }
     assert_eq!(client.reply(), bulk("four"));
     for line in ["CLIENT REPLY SKIP", "CLIENT REPLY ON"] {
-        client.ask(&line.split(' ').collect::<Vec<_>>());
+        client.ask_line(line);
     }
-    assert_eq!(client.reply(), ok());
+    assert_eq!(client.reply(), simple("OK"));
 }
 
 #[test]
@@ -99,33 +91,33 @@ fn error_texts_match_those_of_redis() {
             "EXECABORT Transaction discarded because of: wrong number of arguments for 'exec' command",
         ),
     ] {
-        assert_eq!(ask(&mut client, line), error(refusal), "{line}");
+        assert_eq!(client.call_line(line), error(refusal), "{line}");
     }
     let refusal = "ERR Client names cannot contain spaces, newlines or special characters.";
     let answer = client.call(&["HELLO", "2", "SETNAME", "two words"]);
     assert_eq!(answer, error(refusal));
-    assert_eq!(ask(&mut client, "CLIENT GETNAME"), Value::Null);
+    assert_eq!(client.call_line("CLIENT GETNAME"), Value::Null);
     // Redis accepts this too.
-    assert_eq!(ask(&mut client, "WAIT -1 10"), Value::Integer(0));
+    assert_eq!(client.call_line("WAIT -1 10"), Value::Integer(0));
     let none = Value::Array(vec![bulk("0"), Value::Array(vec![])]);
-    assert_eq!(ask(&mut client, "SCAN -1"), none);
+    assert_eq!(client.call_line("SCAN -1"), none);
 }
 
 #[test]
 fn a_flush_with_a_wrong_option_removes_nothing_inside_a_transaction_either() {
     let site = Site::start(&[]);
     let mut client = site.client();
-    ask(&mut client, "SET k 1");
+    client.call_line("SET k 1");
     for line in ["FLUSHDB now", "FLUSHALL ASYNC SYNC"] {
-        ask(&mut client, "MULTI");
-        ask(&mut client, line);
-        let answer = ask(&mut client, "EXEC");
+        client.call_line("MULTI");
+        client.call_line(line);
+        let answer = client.call_line("EXEC");
         assert_eq!(
             answer,
             Value::Array(vec![error("ERR syntax error")]),
             "{line}"
         );
-        assert_eq!(ask(&mut client, "GET k"), bulk("1"), "{line}");
+        assert_eq!(client.call_line("GET k"), bulk("1"), "{line}");
     }
 }
 
@@ -149,8 +141,8 @@ fn help_names_the_subcommands() {
 fn a_transaction_runs_all_queued_commands_or_is_refused_up_front() {
     let site = Site::start(&[]);
     let mut client = site.client();
-    assert_eq!(ask(&mut client, "SET k value"), ok());
-    assert_eq!(ask(&mut client, "MULTI"), ok());
+    assert_eq!(client.call_line("SET k value"), simple("OK"));
+    assert_eq!(client.call_line("MULTI"), simple("OK"));
     let queued = [
         "UNWATCH",
         "WAIT 0 0",
@@ -161,44 +153,41 @@ fn a_transaction_runs_all_queued_commands_or_is_refused_up_front() {
         "MEMORY USAGE new",
     ];
     for line in queued {
-        assert_eq!(ask(&mut client, line), Value::Simple("QUEUED".to_owned()));
+        assert_eq!(client.call_line(line), simple("QUEUED"));
     }
-    let answer = ask(&mut client, "EXEC");
+    let answer = client.call_line("EXEC");
     let answers = answer.as_elements().expect("answers");
-    assert_eq!(answers[..2], [ok(), Value::Integer(0)]);
+    assert_eq!(answers[..2], [simple("OK"), Value::Integer(0)]);
     assert!(answers[2].as_elements().is_some(), "{answer:?}");
-    assert_eq!(answers[3], ok());
+    assert_eq!(answers[3], simple("OK"));
     for answer in [&answers[4], &answers[6]] {
         assert!(matches!(answer, Value::Integer(1..)), "{answer:?}");
     }
 
-    assert_eq!(ask(&mut client, "MULTI"), ok());
-    assert_eq!(
-        ask(&mut client, "SET k other"),
-        Value::Simple("QUEUED".to_owned())
-    );
-    let refused = ask(&mut client, "SAVE");
+    assert_eq!(client.call_line("MULTI"), simple("OK"));
+    assert_eq!(client.call_line("SET k other"), simple("QUEUED"));
+    let refused = client.call_line("SAVE");
     assert_eq!(
         refused,
         error("ERR Command not allowed inside a transaction")
     );
-    let aborted = ask(&mut client, "EXEC");
+    let aborted = client.call_line("EXEC");
     assert!(
         aborted
             .as_error()
             .is_some_and(|text| text.starts_with("EXECABORT"))
     );
-    assert_eq!(ask(&mut client, "GET k"), bulk("value"));
+    assert_eq!(client.call_line("GET k"), bulk("value"));
 }
 
 #[test]
 fn a_refused_exec_ends_its_transaction() {
     let site = Site::start(&[]);
     let mut client = site.client();
-    ask(&mut client, "MULTI");
-    ask(&mut client, "SET k 1");
-    ask(&mut client, "EXEC now");
-    assert_eq!(ask(&mut client, "GET k"), Value::Null);
+    client.call_line("MULTI");
+    client.call_line("SET k 1");
+    client.call_line("EXEC now");
+    assert_eq!(client.call_line("GET k"), Value::Null);
 }
 
 #[test]
@@ -210,7 +199,7 @@ fn client_list_has_redis_fields_and_filters() {
     other.call(&["CLIENT", "SETINFO", "LIB-NAME", "lib"]);
     let id = other.integer(&["CLIENT", "ID"]).to_string();
     other.call(&["MULTI"]);
-    let own = ask(&mut client, "CLIENT ID").as_integer().expect("an id");
+    let own = client.call_line("CLIENT ID").as_integer().expect("an id");
     let line = client.text(&["CLIENT", "LIST", "ID", &own.to_string()]);
     for field in [
         format!("id={own} addr=127.0.0.1:"),
@@ -231,16 +220,16 @@ fn client_list_has_redis_fields_and_filters() {
 fn info_counts_calls_failures_and_latency_by_command() {
     let site = Site::start(&[]);
     let mut client = site.client();
-    ask(&mut client, "SET k text");
+    client.call_line("SET k text");
     for _ in 0..3 {
-        ask(&mut client, "GET k");
+        client.call_line("GET k");
     }
-    ask(&mut client, "INCR k");
-    ask(&mut client, "INCR");
-    ask(&mut client, "CONFIG GET port");
-    ask(&mut client, "MULTI");
-    ask(&mut client, "GET k");
-    ask(&mut client, "EXEC");
+    client.call_line("INCR k");
+    client.call_line("INCR");
+    client.call_line("CONFIG GET port");
+    client.call_line("MULTI");
+    client.call_line("GET k");
+    client.call_line("EXEC");
     let text = client.text(&["INFO", "commandstats", "errorstats", "latencystats"]);
     for line in [
         "cmdstat_get:calls=4,usec=",
@@ -257,23 +246,13 @@ fn info_counts_calls_failures_and_latency_by_command() {
     assert_eq!(errors.as_deref(), Some("2"));
     assert!(!client.text(&["INFO"]).contains("cmdstat_"));
     assert!(client.text(&["INFO", "all"]).contains("cmdstat_"));
-    ask(&mut client, "XGROUP CREATE s g $ MKSTREAM");
+    client.call_line("XGROUP CREATE s g $ MKSTREAM");
     let mut blocked = site.client();
-    blocked.ask(&[
-        "XREADGROUP",
-        "GROUP",
-        "g",
-        "c",
-        "BLOCK",
-        "0",
-        "STREAMS",
-        "s",
-        ">",
-    ]);
+    blocked.ask_line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
     until("the client is blocked", || {
         client.info("clients", "blocked_clients").as_deref() == Some("1")
     });
-    ask(&mut client, "XGROUP DESTROY s g");
+    client.call_line("XGROUP DESTROY s g");
     assert!(blocked.reply().as_error().is_some());
     assert_eq!(
         client.info("errorstats", "errorstat_NOGROUP").as_deref(),
@@ -281,7 +260,7 @@ fn info_counts_calls_failures_and_latency_by_command() {
     );
     let calls = client.info("commandstats", "cmdstat_xreadgroup");
     assert!(calls.is_some_and(|calls| calls.ends_with("failed_calls=1")));
-    ask(&mut client, "CONFIG RESETSTAT");
+    client.call_line("CONFIG RESETSTAT");
     let text = client.text(&["INFO", "commandstats"]);
     assert!(!text.contains("cmdstat_get"), "{text}");
 }
@@ -309,13 +288,13 @@ fn a_watched_key_that_was_created_and_deleted_fails_the_transaction() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (site.client(), site.client());
     for written in [true, false] {
-        ask(&mut client, "WATCH k");
+        client.call_line("WATCH k");
         let key = if written { "k" } else { "other" };
         other.call(&["SET", key, "1"]);
         other.call(&["DEL", key]);
-        ask(&mut client, "MULTI");
-        ask(&mut client, "PING");
-        let answer = ask(&mut client, "EXEC");
+        client.call_line("MULTI");
+        client.call_line("PING");
+        let answer = client.call_line("EXEC");
         assert_eq!(answer == Value::Null, written, "{answer:?}");
     }
 }
@@ -325,7 +304,7 @@ fn a_key_too_long_for_the_tree_is_refused_in_any_position() {
     let site = Site::start(&[]);
     let mut client = site.client();
     let long = "k".repeat(70_000);
-    ask(&mut client, "SET a 1");
+    client.call_line("SET a 1");
     for words in [
         &["SET", &long, "1"][..],
         &["COPY", "a", &long, "DB", "1"],
@@ -335,15 +314,15 @@ fn a_key_too_long_for_the_tree_is_refused_in_any_position() {
         let refusal = answer.as_error().expect("a refusal");
         assert!(refusal.contains("70000 bytes long"), "{refusal}");
     }
-    ask(&mut client, "MULTI");
+    client.call_line("MULTI");
     assert!(client.call(&["SET", &long, "1"]).as_error().is_some());
-    let aborted = ask(&mut client, "EXEC");
+    let aborted = client.call_line("EXEC");
     assert!(
         aborted
             .as_error()
             .is_some_and(|text| text.starts_with("EXECABORT"))
     );
-    assert_eq!(ask(&mut client, "DEBUG CHECKPOINT"), ok());
+    assert_eq!(client.call_line("DEBUG CHECKPOINT"), simple("OK"));
 }
 
 #[test]
@@ -354,7 +333,7 @@ fn an_http_request_ends_the_connection_before_its_body() {
         for head in ["POST / HTTP/1.1\r\n", "PUT / HTTP/1.1\r\n", "host: h\r\n"] {
             let mut browser = site.client();
             for line in before {
-                assert_eq!(ask(&mut browser, line), ok());
+                assert_eq!(browser.call_line(line), simple("OK"));
             }
             browser.send([head, body].concat().as_bytes());
             assert_eq!(browser.next_reply(), None, "{head} after {before:?}");

@@ -1,6 +1,6 @@
 //! A TTL lasts for the requested time, however clocks are set.
 
-use crate::support::{Client, Site, converged, pair_on, star_on, until};
+use crate::support::{Client, Site, converged, pair_on, simple, star_on, until};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -200,7 +200,7 @@ fn a_ttl_does_not_begin_before_its_request_was_sent() {
     clocks.time.pass(100_000);
     client.send(b"PX 60000\r\n");
     drop(gate);
-    assert_eq!(client.reply(), Value::Simple("OK".into()));
+    assert_eq!(client.reply(), simple("OK"));
     assert!(exists(&mut client, "lock"));
 }
 

@@ -1,11 +1,7 @@
 //! A tour through the command families, in both protocols, as clients see it.
 
-use super::support::{Client, Site, bulk, until};
+use super::support::{Client, Site, bulk, simple, until};
 use tandem_proto::value::Value;
-
-fn simple(text: &str) -> Value {
-    Value::Simple(text.to_owned())
-}
 
 fn number(value: i64) -> Value {
     Value::Integer(value)
@@ -15,15 +11,10 @@ fn list(texts: &[&str]) -> Value {
     Value::Array(texts.iter().map(|text| bulk(text)).collect())
 }
 
-/// Sends a line of words.
-fn ask(client: &mut Client, line: &str) -> Value {
-    client.call(&line.split(' ').collect::<Vec<_>>())
-}
-
 /// The commands with answers that are the same in RESP2 and RESP3.
 #[expect(clippy::too_many_lines, reason = "one table")]
 fn tour(client: &mut Client) {
-    assert_eq!(ask(client, "FLUSHALL"), simple("OK"));
+    assert_eq!(client.call_line("FLUSHALL"), simple("OK"));
     let table: &[(&str, Value)] = &[
         ("PING", simple("PONG")),
         ("PING hello", bulk("hello")),
@@ -93,7 +84,7 @@ fn tour(client: &mut Client) {
         ("CONFIG SET slowlog-max-len 64", simple("OK")),
     ];
     for (line, expected) in table {
-        assert_eq!(ask(client, line), *expected, "{line}");
+        assert_eq!(client.call_line(line), *expected, "{line}");
     }
     for (line, expected) in [
         ("GET", "ERR wrong number of arguments for 'get' command"),
@@ -105,22 +96,22 @@ fn tour(client: &mut Client) {
         ),
         ("SET s 1 EX 0", "ERR invalid expire time in 'set' command"),
     ] {
-        assert_eq!(ask(client, line).as_error(), Some(expected), "{line}");
+        assert_eq!(client.call_line(line).as_error(), Some(expected), "{line}");
     }
-    assert_eq!(ask(client, "HSET h f v"), number(1));
-    let refusal = ask(client, "INCR h");
+    assert_eq!(client.call_line("HSET h f v"), number(1));
+    let refusal = client.call_line("INCR h");
     assert!(
         refusal
             .as_error()
             .is_some_and(|text| text.starts_with("WRONGTYPE"))
     );
-    let unknown = ask(client, "NOSUCH a");
+    let unknown = client.call_line("NOSUCH a");
     assert!(
         unknown
             .as_error()
             .is_some_and(|text| text.starts_with("ERR unknown command 'NOSUCH'"))
     );
-    assert_eq!(ask(client, "FLUSHALL"), simple("OK"));
+    assert_eq!(client.call_line("FLUSHALL"), simple("OK"));
 }
 
 #[test]
@@ -128,33 +119,33 @@ fn each_family_answers_in_both_protocols() {
     let site = Site::start(&[]);
     let mut client = site.client();
     tour(&mut client);
-    assert_eq!(ask(&mut client, "GET none"), Value::Null);
-    assert_eq!(ask(&mut client, "HSET h f v"), number(1));
-    assert_eq!(ask(&mut client, "HGETALL h"), list(&["f", "v"]));
-    let greeting = ask(&mut client, "HELLO 3");
+    assert_eq!(client.call_line("GET none"), Value::Null);
+    assert_eq!(client.call_line("HSET h f v"), number(1));
+    assert_eq!(client.call_line("HGETALL h"), list(&["f", "v"]));
+    let greeting = client.call_line("HELLO 3");
     let Value::Map(fields) = &greeting else {
         panic!("not a map: {greeting:?}");
     };
     assert!(fields.contains(&(bulk("proto"), number(3))));
     assert!(fields.contains(&(bulk("role"), bulk("master"))));
-    let all = ask(&mut client, "HGETALL h");
+    let all = client.call_line("HGETALL h");
     assert_eq!(all, Value::Map(vec![(bulk("f"), bulk("v"))]));
-    assert!(matches!(ask(&mut client, "CONFIG GET port"), Value::Map(_)));
+    assert!(matches!(client.call_line("CONFIG GET port"), Value::Map(_)));
     assert!(matches!(
-        ask(&mut client, "INFO server"),
+        client.call_line("INFO server"),
         Value::Verbatim { .. }
     ));
     tour(&mut client);
-    let refusal = ask(&mut client, "HELLO 4");
+    let refusal = client.call_line("HELLO 4");
     assert!(
         refusal
             .as_error()
             .is_some_and(|text| text.starts_with("NOPROTO"))
     );
-    assert_eq!(ask(&mut client, "RESET"), simple("RESET"));
-    assert_eq!(ask(&mut client, "HSET h f v"), number(1));
+    assert_eq!(client.call_line("RESET"), simple("RESET"));
+    assert_eq!(client.call_line("HSET h f v"), number(1));
     assert_eq!(
-        ask(&mut client, "HGETALL h"),
+        client.call_line("HGETALL h"),
         list(&["f", "v"]),
         "RESP2 again"
     );
@@ -197,16 +188,16 @@ fn a_transaction_fails_when_a_watched_key_changes() {
     one.ok(&["SET", "k", "1"]);
     one.ok(&["WATCH", "k"]);
     one.ok(&["MULTI"]);
-    assert_eq!(ask(&mut one, "SET k 2"), simple("QUEUED"));
+    assert_eq!(one.call_line("SET k 2"), simple("QUEUED"));
     two.ok(&["SET", "k", "3"]);
-    assert_eq!(ask(&mut one, "EXEC"), Value::Null);
-    assert_eq!(ask(&mut one, "GET k"), bulk("3"));
+    assert_eq!(one.call_line("EXEC"), Value::Null);
+    assert_eq!(one.call_line("GET k"), bulk("3"));
     one.ok(&["WATCH", "k"]);
     one.ok(&["UNWATCH"]);
     two.ok(&["SET", "k", "4"]);
     one.ok(&["MULTI"]);
-    assert_eq!(ask(&mut one, "INCR k"), simple("QUEUED"));
-    assert_eq!(ask(&mut one, "EXEC"), Value::Array(vec![number(5)]));
+    assert_eq!(one.call_line("INCR k"), simple("QUEUED"));
+    assert_eq!(one.call_line("EXEC"), Value::Array(vec![number(5)]));
     one.ok(&["MULTI"]);
     one.ok(&["DISCARD"]);
     assert!(one.error(&["EXEC"]).contains("without MULTI"));
@@ -246,9 +237,9 @@ fn keyspace_wide_commands_work_inside_a_transaction() {
         "KEYS *",
     ];
     for line in lines {
-        assert_eq!(ask(&mut client, line), simple("QUEUED"), "{line}");
+        assert_eq!(client.call_line(line), simple("QUEUED"), "{line}");
     }
-    let answers = ask(&mut client, "EXEC");
+    let answers = client.call_line("EXEC");
     let answers = answers.as_elements().expect("answers");
     assert_eq!(answers.len(), lines.len());
     let of = |line: &str, nth: usize| {
@@ -272,7 +263,7 @@ fn keyspace_wide_commands_work_inside_a_transaction() {
     assert_eq!(*of("RANDOMKEY", 1), bulk("last"));
     assert_eq!((of("DBSIZE", 3), of("KEYS *", 1)), (&number(0), &list(&[])));
     assert_eq!(
-        ask(&mut client, "DBSIZE"),
+        client.call_line("DBSIZE"),
         number(0),
         "database 1 is picked"
     );
@@ -328,11 +319,11 @@ fn a_scan_continues_from_the_48_bit_cursor_of_an_earlier_build() {
     for n in 0..100 {
         client.ok(&["SET", &format!("key:{n}"), "v"]);
     }
-    let first = ask(&mut client, "SCAN 0");
+    let first = client.call_line("SCAN 0");
     let cursor = first.as_elements().expect("a cursor and keys")[0].as_str();
     let cursor: u64 = cursor.expect("a cursor").parse().expect("a number");
-    let rest = ask(&mut client, &format!("SCAN {} COUNT 100", cursor << 17));
-    assert_eq!(rest, ask(&mut client, &format!("SCAN {cursor} COUNT 100")));
+    let rest = client.call_line(&format!("SCAN {} COUNT 100", cursor << 17));
+    assert_eq!(rest, client.call_line(&format!("SCAN {cursor} COUNT 100")));
     let keys = rest.as_elements().expect("a cursor and keys")[1].as_elements();
     assert_eq!(keys.expect("keys").len(), 90);
 }

@@ -1,6 +1,6 @@
 //! FAILOVER: a planned switch without a lost write.
 
-use super::support::{Client, Site, bulk, converged, primary_with_replica, until};
+use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_proto::value::Value;
@@ -217,7 +217,7 @@ fn an_abort_releases_the_waiting_writes() {
         "reads are served while the write waits"
     );
     client.ok(&["FAILOVER", "ABORT"]);
-    assert_eq!(waiting.reply(), Value::Simple("OK".to_owned()));
+    assert_eq!(waiting.reply(), simple("OK"));
     assert_eq!(queued.reply().as_elements().map(<[Value]>::len), Some(1));
     drop(held);
     until("nothing is under way", || phase(&primary) == "no-failover");

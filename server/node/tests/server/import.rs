@@ -361,18 +361,8 @@ fn an_import_reaches_the_other_master() {
     wait_for_state(&one, "interrupted");
     one.client().ok(&import);
     source.wait_for(&one);
-    let read = [
-        "XREADGROUP",
-        "GROUP",
-        "group",
-        "c",
-        "COUNT",
-        "1",
-        "STREAMS",
-        "stream700",
-        ">",
-    ];
-    source.client.call(&read);
+    let read = "XREADGROUP GROUP group c COUNT 1 STREAMS stream700 >";
+    source.client.call_line(read);
     source.wait_for(&one);
     one.client().ok(&["REPLICAOF", "NO", "ONE"]);
     converged(&one, &two);
@@ -380,7 +370,7 @@ fn an_import_reaches_the_other_master() {
         two.client().info("replication", "import_state").is_none()
     });
     source.assert_same(&two);
-    assert_eq!(two.client().call(&read), source.client.call(&read));
+    assert_eq!(two.client().call_line(read), source.client.call_line(read));
     converged(&one, &two);
 }
 

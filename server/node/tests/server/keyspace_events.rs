@@ -108,19 +108,15 @@ const LINES: &[&str] = &[
     "FLUSHALL",
 ];
 
-fn words(line: &str) -> Vec<Vec<u8>> {
-    line.split(' ').map(Into::into).collect()
-}
-
 /// Runs the lines, and returns the sorted events of each. Redis reports the events of several keys in arbitrary order.
 fn events(port: u16) -> Vec<(&'static str, Vec<String>)> {
     let [mut client, mut listener, mut publisher] = [(); 3].map(|()| Client::connect(port));
-    client.call_bytes(&words("CONFIG SET notify-keyspace-events KEAnm"));
-    listener.call_bytes(&words("PSUBSCRIBE *"));
+    client.line("CONFIG SET notify-keyspace-events KEAnm");
+    listener.line("PSUBSCRIBE *");
     let mut all = Vec::new();
     for line in LINES {
-        client.call_bytes(&words(line));
-        publisher.call_bytes(&words("PUBLISH end x"));
+        client.line(line);
+        publisher.line("PUBLISH end x");
         let mut events = Vec::new();
         loop {
             let message = String::from_utf8(listener.reply_bytes()).expect("a text");
@@ -153,7 +149,7 @@ fn events_are_those_of_redis() {
 fn a_replica_publishes_events_for_replicated_writes_and_expired_keys() {
     let (primary, replica) = primary_with_replica(&["--notify-keyspace-events", "EA"]);
     let mut listener = Client::connect(replica.port);
-    listener.call_bytes(&words("PSUBSCRIBE __keyevent*"));
+    listener.line("PSUBSCRIBE __keyevent*");
     let mut client = Client::connect(primary.port);
     for (line, expected) in [
         ("SET s v", "set s"),
@@ -167,7 +163,7 @@ fn a_replica_publishes_events_for_replicated_writes_and_expired_keys() {
         ("SET x v PX 1", "set x"),
         ("PING", "expired x"),
     ] {
-        client.call_bytes(&words(line));
+        client.line(line);
         let message = String::from_utf8(listener.reply_bytes()).expect("a text");
         let parts: Vec<&str> = message.split("\r\n").collect();
         let event = parts[6].trim_start_matches("__keyevent@0__:");

@@ -1,6 +1,6 @@
 //! Writes at and above the size limit of a record. Accepted ones reach the replica, and rejected ones change nothing.
 
-use super::support::{Client, Site, bulk, converged, primary_with_replica, until};
+use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
 
@@ -42,7 +42,7 @@ fn a_write_above_the_limit_is_refused_entirely_and_the_link_survives() {
     client.call(&["SET", "small", "1"]);
     for copy in ["one", "two"] {
         let queued = client.call(&["COPY", "half", copy, "DB", "1"]);
-        assert_eq!(queued, Value::Simple("QUEUED".to_owned()));
+        assert_eq!(queued, simple("QUEUED"));
     }
     refused(&client.call(&["EXEC"]));
     client.ok(&["SELECT", "1"]);

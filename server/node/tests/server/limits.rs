@@ -1,6 +1,6 @@
 //! The connection limit, the exception for administrators, and the cleanup after clients disconnect.
 
-use super::support::{Client, Site, until};
+use super::support::{Client, Site, simple, until};
 use std::net::Shutdown;
 use tandem_proto::value::Value;
 
@@ -48,7 +48,7 @@ fn a_half_closed_client_gets_its_reply() {
         .socket()
         .shutdown(Shutdown::Write)
         .expect("half closes");
-    assert_eq!(client.reply(), Value::Simple("OK".to_owned()));
+    assert_eq!(client.reply(), simple("OK"));
     assert_eq!(client.reply(), Value::Integer(0));
     assert_eq!(client.next_reply(), None);
 }

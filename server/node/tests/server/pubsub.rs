@@ -3,7 +3,6 @@
 use super::support::{Client, Site, pair, until, wait_for_replica};
 use std::time::Duration;
 use tandem_proto::status::LinkState;
-use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
 
 /// One request per line, with the client that sends it. `? n`: n more messages arrive.
@@ -130,23 +129,15 @@ fn listen(site: &Site, channel: &str) -> Client {
     client
 }
 
-fn texts(value: &Value) -> Vec<String> {
-    let parts = value.as_elements().expect("a message").iter();
-    parts
-        .map(|part| part.as_str().unwrap_or_default().to_owned())
-        .collect()
-}
-
 #[test]
 fn messages_arrive_while_replies_are_turned_off() {
     let site = Site::start(&[]);
     let mut client = site.client();
     client.ask(&["CLIENT", "REPLY", "OFF"]);
     client.ask(&["GET", "k"]);
-    let answer = client.call(&["SUBSCRIBE", "c"]);
-    assert_eq!(texts(&answer)[..2], ["subscribe", "c"]);
+    client.expect(&[("SUBSCRIBE c", "[subscribe c 1]")]);
     assert_eq!(site.client().integer(&["PUBLISH", "c", "x"]), 1);
-    assert_eq!(texts(&client.reply()), ["message", "c", "x"]);
+    assert_eq!(client.next_line(), "[message c x]");
 }
 
 #[test]
@@ -165,7 +156,7 @@ fn a_message_reaches_subscribers_at_replicas_and_at_the_other_master() {
         publisher.ok(&["SET", "k", &text]);
         assert_eq!(publisher.integer(&["PUBLISH", "c", &text]), 1);
         for (site, listener) in &mut listeners {
-            assert_eq!(texts(&listener.reply()), ["message", "c", &text]);
+            assert_eq!(listener.next_line(), format!("[message c {text}]"));
             assert_eq!(site.client().text(&["GET", "k"]), text);
         }
     }
@@ -190,7 +181,7 @@ fn a_message_of_a_transaction_follows_its_writes() {
         publisher.call(&["PUBLISH", "c", &text]);
         publisher.call(&["SET", "k", &text]);
         publisher.call(&["EXEC"]);
-        assert_eq!(texts(&listener.reply()), ["message", "c", &text]);
+        assert_eq!(listener.next_line(), format!("[message c {text}]"));
         assert_eq!(two.client().text(&["GET", "k"]), text);
     }
 }
@@ -222,7 +213,7 @@ fn a_message_arrives_once_when_links_form_a_ring() {
         let text = number.to_string();
         publisher.call(&["PUBLISH", "c", &text]);
         for listener in &mut listeners {
-            assert_eq!(texts(&listener.reply()), ["message", "c", &text]);
+            assert_eq!(listener.next_line(), format!("[message c {text}]"));
         }
     }
 }

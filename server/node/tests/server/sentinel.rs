@@ -76,7 +76,7 @@ fn entries(client: &mut Client, question: &str) -> Vec<BTreeMap<String, String>>
         let pairs = entry.as_elements().expect("fields").chunks(2);
         pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
     };
-    let list = client.call(&question.split(' ').collect::<Vec<_>>());
+    let list = client.call_line(question);
     let list = list.as_elements().expect("a list");
     list.iter().map(fields).collect()
 }

@@ -283,13 +283,23 @@ impl Client {
 
     #[track_caller]
     pub(crate) fn ok<A: AsRef<[u8]>>(&mut self, args: &[A]) {
-        assert_eq!(self.call(args), Value::Simple("OK".to_owned()));
+        assert_eq!(self.call(args), simple("OK"));
+    }
+
+    /// Sends a command whose words are separated by spaces, without waiting.
+    pub(crate) fn ask_line(&mut self, line: &str) {
+        self.ask(&line.split_whitespace().collect::<Vec<_>>());
+    }
+
+    /// Returns the reply to a command whose words are separated by spaces.
+    pub(crate) fn call_line(&mut self, line: &str) -> Value {
+        self.ask_line(line);
+        self.reply()
     }
 
     /// Runs a command whose words are separated by spaces, and returns the next message as text.
     pub(crate) fn line(&mut self, line: &str) -> String {
-        self.ask(&line.split_whitespace().collect::<Vec<_>>());
-        self.next_line()
+        flatten(&self.call_line(line))
     }
 
     /// Returns the next message as text, such as `[invalidate [k]]`.
@@ -332,6 +342,11 @@ fn flatten(value: &Value) -> String {
         }
     };
     format!("[{}]", parts.join(" "))
+}
+
+/// A status as a reply.
+pub(crate) fn simple(text: &str) -> Value {
+    Value::Simple(text.to_owned())
 }
 
 /// A byte string as a reply.

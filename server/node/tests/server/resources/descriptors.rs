@@ -1,9 +1,8 @@
 //! A process without free file descriptors.
 
-use crate::support::{Site, bulk, until};
+use crate::support::{Site, bulk, simple, until};
 use rustix::process::{Resource, Rlimit, setrlimit};
 use std::fs::File;
-use tandem_proto::value::Value;
 use tandem_support::child::isolated;
 
 fn set_soft_limit(count: u64) {
@@ -24,7 +23,7 @@ fn the_log_resumes_when_descriptors_are_free_and_loses_nothing() {
         other.ok(&["SET", "k", "v"]);
         // Each value fills a segment, and only one file is created in advance.
         let (keys, value) = (["a", "b", "c", "d"], "x".repeat(1 << 20));
-        let ok = Value::Simple("OK".to_owned());
+        let ok = simple("OK");
 
         set_soft_limit(3);
         std::thread::scope(|scope| {
@@ -77,6 +76,6 @@ fn connections_are_accepted_again_when_descriptors_are_free() {
         late.ask(&["SET", "late", "1"]);
         other.ok(&["SET", "k", "v"]);
         drop(taken);
-        assert_eq!(late.reply(), Value::Simple("OK".to_owned()));
+        assert_eq!(late.reply(), simple("OK"));
     });
 }

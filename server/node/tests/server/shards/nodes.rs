@@ -175,7 +175,7 @@ fn a_former_master_forwards_at_first_and_then_redirects() {
     let mut stray = Client::connect(rw_port(&own));
     until("a client is redirected", || {
         stray = Client::connect(rw_port(&own));
-        stray.ask(&command.split(' ').collect::<Vec<_>>());
+        stray.ask_line(&command);
         stray
             .next_reply()
             .is_some_and(|it| it.as_error() == Some(&redirection))
