@@ -97,10 +97,7 @@ fn transactions_and_scripts_are_checked_and_denials_are_logged() {
     admin.ok(&["ACL", "SETUSER", "app", "resetkeys", "~a"]);
     let aborted = format!("EXECABORT Transaction discarded because of: {NO_KEY}");
     app.expect(&[("EXEC", &aborted), ("GET a", "1")]);
-    assert!(
-        app.error(&["AUTH", "app", "secret2"])
-            .starts_with("WRONGPASS")
-    );
+    app.fails_with(&["AUTH", "app", "secret2"], "WRONGPASS");
     let log = admin.line("ACL LOG");
     for entry in [
         "count 2 reason key context toplevel object b username app",

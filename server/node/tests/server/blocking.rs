@@ -1,6 +1,8 @@
 //! Blocking commands: which client is served, when, and by which write.
 
-use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, simple, until};
+use super::support::{
+    Client, Site, assert_error, bulk, converged, pair, primary_with_replica, simple, until,
+};
 use std::time::{Duration, Instant};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
@@ -154,9 +156,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     primary
         .client()
         .ok(&["REPLICAOF", "127.0.0.1", &replica.port_text()]);
-    let reply = waiting.reply();
-    let text = reply.as_error().expect("a refusal");
-    assert!(text.starts_with("UNBLOCKED"), "{text}");
+    assert_error(&waiting.reply(), "UNBLOCKED");
 }
 
 #[test]
@@ -190,13 +190,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
     last.ask_line("BRPOPLPUSH l9 s 0");
     blocked(&site, 1);
     assert_eq!(writer.integer(&["RPUSH", "l9", "c"]), 1);
-    let reply = last.reply();
-    assert!(
-        reply
-            .as_error()
-            .is_some_and(|text| text.starts_with("WRONGTYPE")),
-        "{reply:?}"
-    );
+    assert_error(&last.reply(), "WRONGTYPE");
     assert_eq!(writer.integer(&["LLEN", "l9"]), 1);
 }
 

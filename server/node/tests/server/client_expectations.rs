@@ -1,6 +1,6 @@
 //! Behaviour that Redis tools and client libraries rely on: refusals, descriptions, counts.
 
-use super::support::{Site, bulk, simple, until};
+use super::support::{Site, assert_error, bulk, simple, until};
 use tandem_proto::value::Value;
 
 fn error(text: &str) -> Value {
@@ -171,12 +171,7 @@ fn a_transaction_runs_all_queued_commands_or_is_refused_up_front() {
         refused,
         error("ERR Command not allowed inside a transaction")
     );
-    let aborted = client.call_line("EXEC");
-    assert!(
-        aborted
-            .as_error()
-            .is_some_and(|text| text.starts_with("EXECABORT"))
-    );
+    assert_error(&client.call_line("EXEC"), "EXECABORT");
     assert_eq!(client.call_line("GET k"), bulk("value"));
 }
 
@@ -310,18 +305,11 @@ fn a_key_too_long_for_the_tree_is_refused_in_any_position() {
         &["COPY", "a", &long, "DB", "1"],
         &["WATCH", &long],
     ] {
-        let answer = client.call(words);
-        let refusal = answer.as_error().expect("a refusal");
-        assert!(refusal.contains("70000 bytes long"), "{refusal}");
+        client.fails_saying(words, "70000 bytes long");
     }
     client.call_line("MULTI");
     assert!(client.call(&["SET", &long, "1"]).as_error().is_some());
-    let aborted = client.call_line("EXEC");
-    assert!(
-        aborted
-            .as_error()
-            .is_some_and(|text| text.starts_with("EXECABORT"))
-    );
+    assert_error(&client.call_line("EXEC"), "EXECABORT");
     assert_eq!(client.call_line("DEBUG CHECKPOINT"), simple("OK"));
 }
 

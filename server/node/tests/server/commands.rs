@@ -1,6 +1,6 @@
 //! A tour through the command families, in both protocols, as clients see it.
 
-use super::support::{Client, Site, bulk, simple, until};
+use super::support::{Client, Site, assert_error, bulk, simple, until};
 use tandem_proto::value::Value;
 
 fn number(value: i64) -> Value {
@@ -99,17 +99,10 @@ fn tour(client: &mut Client) {
         assert_eq!(client.call_line(line).as_error(), Some(expected), "{line}");
     }
     assert_eq!(client.call_line("HSET h f v"), number(1));
-    let refusal = client.call_line("INCR h");
-    assert!(
-        refusal
-            .as_error()
-            .is_some_and(|text| text.starts_with("WRONGTYPE"))
-    );
-    let unknown = client.call_line("NOSUCH a");
-    assert!(
-        unknown
-            .as_error()
-            .is_some_and(|text| text.starts_with("ERR unknown command 'NOSUCH'"))
+    assert_error(&client.call_line("INCR h"), "WRONGTYPE");
+    assert_error(
+        &client.call_line("NOSUCH a"),
+        "ERR unknown command 'NOSUCH'",
     );
     assert_eq!(client.call_line("FLUSHALL"), simple("OK"));
 }
@@ -136,12 +129,7 @@ fn each_family_answers_in_both_protocols() {
         Value::Verbatim { .. }
     ));
     tour(&mut client);
-    let refusal = client.call_line("HELLO 4");
-    assert!(
-        refusal
-            .as_error()
-            .is_some_and(|text| text.starts_with("NOPROTO"))
-    );
+    assert_error(&client.call_line("HELLO 4"), "NOPROTO");
     assert_eq!(client.call_line("RESET"), simple("RESET"));
     assert_eq!(client.call_line("HSET h f v"), number(1));
     assert_eq!(
@@ -200,10 +188,10 @@ fn a_transaction_fails_when_a_watched_key_changes() {
     assert_eq!(one.call_line("EXEC"), Value::Array(vec![number(5)]));
     one.ok(&["MULTI"]);
     one.ok(&["DISCARD"]);
-    assert!(one.error(&["EXEC"]).contains("without MULTI"));
+    one.fails_saying(&["EXEC"], "without MULTI");
     one.ok(&["MULTI"]);
-    assert!(one.error(&["NOSUCH"]).contains("unknown command"));
-    assert!(one.error(&["EXEC"]).starts_with("EXECABORT"));
+    one.fails_saying(&["NOSUCH"], "unknown command");
+    one.fails_with(&["EXEC"], "EXECABORT");
 }
 
 #[test]
@@ -336,8 +324,8 @@ fn commands_are_refused_before_authentication() {
         client.error(&["GET", "k"]),
         "NOAUTH Authentication required."
     );
-    assert!(client.error(&["HELLO", "3"]).starts_with("NOAUTH"));
-    assert!(client.error(&["AUTH", "wrong"]).starts_with("WRONGPASS"));
+    client.fails_with(&["HELLO", "3"], "NOAUTH");
+    client.fails_with(&["AUTH", "wrong"], "WRONGPASS");
     client.ok(&["AUTH", "secret"]);
     assert_eq!(client.call(&["GET", "k"]), Value::Null);
     let mut client = site.client();
@@ -375,14 +363,8 @@ fn clients_are_listed_named_and_killed() {
         0,
         "not itself"
     );
-    assert!(
-        one.error(&["CLIENT", "KILL", "127.0.0.1:1"])
-            .contains("No such client")
-    );
-    assert!(
-        one.error(&["CLIENT", "SETNAME", "a b"])
-            .contains("cannot contain spaces")
-    );
+    one.fails_saying(&["CLIENT", "KILL", "127.0.0.1:1"], "No such client");
+    one.fails_saying(&["CLIENT", "SETNAME", "a b"], "cannot contain spaces");
 }
 
 #[test]
@@ -410,21 +392,9 @@ fn settings_are_read_changed_and_written_back() {
         text.starts_with("# mine\nmaxclients 400\n") && text.contains("timeout 100"),
         "{text}"
     );
-    assert!(
-        client
-            .error(&["CONFIG", "SET", "port", "1"])
-            .contains("restart")
-    );
-    assert!(
-        client
-            .error(&["CONFIG", "SET", "nonsense", "1"])
-            .contains("nonsense")
-    );
-    assert!(
-        client
-            .error(&["CONFIG", "SET", "maxclients", "x"])
-            .contains("maxclients")
-    );
+    client.fails_saying(&["CONFIG", "SET", "port", "1"], "restart");
+    client.fails_saying(&["CONFIG", "SET", "nonsense", "1"], "nonsense");
+    client.fails_saying(&["CONFIG", "SET", "maxclients", "x"], "maxclients");
 }
 
 #[test]
@@ -474,11 +444,7 @@ fn a_protocol_error_is_reported_and_closes_the_connection() {
     assert_eq!(client.reply(), bulk("a b"));
     assert_eq!(client.reply(), simple("PONG"));
     let long = "k".repeat(70_000);
-    assert!(
-        client
-            .error(&["SET", &long, "v"])
-            .contains("key is 70000 bytes long")
-    );
+    client.fails_saying(&["SET", &long, "v"], "key is 70000 bytes long");
 }
 
 #[test]
@@ -504,8 +470,7 @@ fn a_host_that_could_forge_a_field_of_info_is_refused() {
         &["TANDEM", "FOLLOW", "9", "h\nx:y", "1"],
         &["TANDEM", "PEER", "h x", "1", "2"],
     ] {
-        let refused = client.error(command);
-        assert!(refused.starts_with("ERR"), "{refused}");
+        client.fails_with(command, "ERR");
     }
     assert_eq!(
         client.info("replication", "role").as_deref(),

@@ -202,12 +202,9 @@ fn certificates_are_replaced_while_the_server_runs() {
     // An invalid setting changes nothing.
     let now = shown();
     std::fs::write(authority.path("wrong"), "no certificate").expect("writes");
-    let refused =
-        site.client()
-            .error(&["CONFIG", "SET", "tls-cert-file", &authority.text("wrong")]);
-    assert!(
-        refused.contains("holds no certificate in PEM format"),
-        "{refused}"
+    site.client().fails_saying(
+        &["CONFIG", "SET", "tls-cert-file", &authority.text("wrong")],
+        "holds no certificate in PEM format",
     );
     assert_eq!(shown(), now);
     let held = site.client().call(&["CONFIG", "GET", "tls-cert-file"]);

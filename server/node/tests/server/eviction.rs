@@ -200,7 +200,7 @@ fn object_shows_uses_but_is_not_one() {
     assert_eq!(client.integer(&["OBJECT", "FREQ", "k"]), 5);
     let script = "redis.call('GET', KEYS[1]) return redis.call('OBJECT', 'FREQ', KEYS[1])";
     assert_eq!(client.integer(&["EVAL", script, "1", "k"]), 6);
-    assert!(client.error(&["OBJECT", "IDLETIME", "k"]).contains("LFU"));
+    client.fails_saying(&["OBJECT", "IDLETIME", "k"], "LFU");
     assert_eq!(client.call(&["OBJECT", "FREQ", "none"]), Value::Null);
 }
 

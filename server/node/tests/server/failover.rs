@@ -174,22 +174,18 @@ fn priority_decides_between_replicas_that_are_up_to_date() {
 fn a_bad_target_or_none_is_refused() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut client = primary.client();
-    assert!(
-        client
-            .error(&["FAILOVER", "ABORT"])
-            .contains("No failover in progress")
+    client.fails_saying(&["FAILOVER", "ABORT"], "No failover in progress");
+    client.fails_saying(&["FAILOVER", "TO", "127.0.0.1", "1"], "is not a replica");
+    client.fails_saying(
+        &["FAILOVER", "TO", "127.0.0.1", "1", "FORCE"],
+        "requires both a timeout",
     );
-    let refusal = client.error(&["FAILOVER", "TO", "127.0.0.1", "1"]);
-    assert!(refusal.contains("is not a replica"), "{refusal}");
-    let refusal = client.error(&["FAILOVER", "TO", "127.0.0.1", "1", "FORCE"]);
-    assert!(refusal.contains("requires both a timeout"), "{refusal}");
-    let refusal = client.error(&["FAILOVER", "TIMEOUT", "0"]);
-    assert!(refusal.contains("greater than 0"), "{refusal}");
-    let refusal = replica.client().error(&["FAILOVER"]);
-    assert!(refusal.contains("is a replica"), "{refusal}");
+    client.fails_saying(&["FAILOVER", "TIMEOUT", "0"], "greater than 0");
+    replica.client().fails_saying(&["FAILOVER"], "is a replica");
     let alone = Site::start(&[]);
-    let refusal = alone.client().error(&["FAILOVER"]);
-    assert!(refusal.contains("requires connected replicas"), "{refusal}");
+    alone
+        .client()
+        .fails_saying(&["FAILOVER"], "requires connected replicas");
 }
 
 #[test]
@@ -204,7 +200,7 @@ fn an_abort_releases_the_waiting_writes() {
     client.ok(&["SET", "k", "1"]);
     client.ok(&["FAILOVER", "TIMEOUT", "60000"]);
     assert_eq!(phase(&primary), "waiting-for-sync");
-    assert!(client.error(&["FAILOVER"]).contains("already in progress"));
+    client.fails_saying(&["FAILOVER"], "already in progress");
     let mut waiting = primary.client();
     waiting.ask(&["SET", "k", "2"]);
     let mut queued = primary.client();

@@ -330,7 +330,7 @@ fn the_feed_has_results_and_expiry_but_no_users() {
     assert_eq!(tap.commands(2), ["SELECT 0", "SET n 5"]);
     while tap.next_command().expect("the removal") != "DEL n" {}
     client.ok(&["AUTH", "app", "secret"]);
-    assert!(client.error(&["PSYNC", "?", "-1"]).starts_with("NOPERM"));
+    client.fails_with(&["PSYNC", "?", "-1"], "NOPERM");
 }
 
 #[test]

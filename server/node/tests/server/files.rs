@@ -242,10 +242,10 @@ fn a_renamed_command_has_only_its_new_name() {
     let site = files.start();
     let mut client = site.client();
     for words in [&["FLUSHALL"][..], &["set", "k", "v"], &[""]] {
-        assert!(client.error(words).starts_with("ERR unknown command"));
+        client.fails_with(words, "ERR unknown command");
     }
     let script = ["EVAL", "return redis.call('flushall')", "0"];
-    assert!(client.error(&script).contains("Unknown Redis command"));
+    client.fails_saying(&script, "Unknown Redis command");
     client.expect(&[
         ("MULTI", "OK"),
         ("PUT-1 k v", "QUEUED"),

@@ -283,7 +283,7 @@ fn replicaof_follows_redis_until_the_cut_over() {
         source.client.ok(&["FUNCTION", "DELETE", "library"]);
         assert_eq!(source.client.integer(&["WAIT", "1", "15000"]), 1);
         source.assert_same(&site);
-        assert!(client.error(&["SET", "new", "1"]).starts_with("READONLY"));
+        client.fails_with(&["SET", "new", "1"], "READONLY");
         client.ok(&["REPLICAOF", "NO", "ONE"]);
         client.ok(&["SET", "new", "1"]);
         converged(&site, &replica);
@@ -337,7 +337,7 @@ fn an_import_reaches_the_other_master() {
         "copier",
         "secret",
     ];
-    assert!(one.client().error(&import[..4]).contains("add REPLACE"));
+    one.client().fails_saying(&import[..4], "add REPLACE");
     one.client().ok(&import[..5]);
     until("the password is missed", || {
         one.client()
@@ -347,16 +347,9 @@ fn an_import_reaches_the_other_master() {
     one.client().ok(&import);
     source.wait_for(&one);
     wait_for_state(&two, "elsewhere");
-    assert!(
-        two.client()
-            .error(&["SET", "k", "v"])
-            .starts_with("READONLY")
-    );
-    assert!(
-        two.client()
-            .error(&["TANDEM", "IMPORT", "STOP"])
-            .contains("another instance")
-    );
+    two.client().fails_with(&["SET", "k", "v"], "READONLY");
+    two.client()
+        .fails_saying(&["TANDEM", "IMPORT", "STOP"], "another instance");
     one.restart();
     wait_for_state(&one, "interrupted");
     one.client().ok(&import);

@@ -70,13 +70,9 @@ fn a_key_stays_unless_the_target_acknowledges_it() {
         let answer = here.error(&migrate(target.port, rest));
         assert!(answer.contains(refusal), "{rest}: {answer}");
     }
-    assert!(
-        here.error(&migrate(free_port(), "a 0 60000"))
-            .starts_with("IOERR")
-    );
+    here.fails_with(&migrate(free_port(), "a 0 60000"), "IOERR");
     there.expect(&[("MGET a b", "[old 2]"), ("CLIENT PAUSE 600000 WRITE", "OK")]);
-    let late = here.error(&migrate(target.port, "a 0 50 AUTH keys"));
-    assert!(late.starts_with("IOERR"), "{late}");
+    here.fails_with(&migrate(target.port, "a 0 50 AUTH keys"), "IOERR");
     here.expect(&[("KEYS *", "[a]")]);
     there.expect(&[("CLIENT UNPAUSE", "OK")]);
     here.ok(&migrate(
@@ -100,8 +96,7 @@ fn a_key_that_changes_during_the_transfer_stays() {
     assert_eq!(mover.next_line(), "0");
     here.expect(&[("MGET a c", "[new 3]")]);
     // The server's own RESTORE is such a change.
-    let answer = here.error(&migrate(source.port, "a 0 60000 REPLACE"));
-    assert!(answer.starts_with("TRYAGAIN"), "{answer}");
+    here.fails_with(&migrate(source.port, "a 0 60000 REPLACE"), "TRYAGAIN");
     here.expect(&[("GET a", "new")]);
 }
 
@@ -148,10 +143,7 @@ fn every_key_needs_permission_and_transactions_are_refused() {
         ("AUTH app pw", "OK"),
     ]);
     for rest in ["b 0 1", "_ 0 1 KEYS a b"] {
-        assert!(
-            here.error(&migrate(target.port, rest))
-                .starts_with("NOPERM")
-        );
+        here.fails_with(&migrate(target.port, rest), "NOPERM");
     }
     assert_eq!(
         here.text(&migrate(target.port, "_ 0 1 AUTH2 keys b KEYS a")),

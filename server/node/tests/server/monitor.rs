@@ -58,8 +58,9 @@ fn probes_report_liveness_and_readiness_by_role() {
     until("the server accepts no writes", || {
         sample(&get(port, "/metrics").1, "tandem_writable") == Some(0.0)
     });
-    let refused = primary.client().error(&["SET", "k", "v"]);
-    assert!(refused.starts_with("NOREPLICAS"), "{refused}");
+    primary
+        .client()
+        .fails_with(&["SET", "k", "v"], "NOREPLICAS");
     let still = get(port, "/readyz");
     assert_eq!(
         still,

@@ -87,8 +87,10 @@ fn slaveof_no_one_dissolves_the_pair_and_both_masters_continue() {
 fn invalid_pair_settings_are_refused() {
     let site = Site::start(&["--server-id", "1"]);
     let mut client = site.client();
-    let refusal = client.error(&["CONFIG", "SET", "double-master-ip", "127.0.0.1"]);
-    assert!(refusal.contains("set all three"), "{refusal}");
+    client.fails_saying(
+        &["CONFIG", "SET", "double-master-ip", "127.0.0.1"],
+        "set all three",
+    );
     let port = site.port_text();
     let own = [
         "CONFIG",
@@ -98,9 +100,9 @@ fn invalid_pair_settings_are_refused() {
         "double-master-port",
     ];
     let to_itself = [own.as_slice(), &[&port, "double-master-server-id", "2"]].concat();
-    assert!(client.error(&to_itself).contains("name this server itself"));
+    client.fails_saying(&to_itself, "name this server itself");
     let same = [own.as_slice(), &["1", "double-master-server-id", "1"]].concat();
-    assert!(client.error(&same).contains("are both 1"));
+    client.fails_saying(&same, "are both 1");
 }
 
 #[test]

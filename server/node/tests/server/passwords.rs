@@ -191,8 +191,7 @@ fn wrong_passwords_are_counted_and_delay_no_other_client() {
     let site = Site::start(&["--requirepass", "right"]);
     let mut guessing = site.client();
     for _ in 0..10 {
-        let refused = guessing.error(&["AUTH", "wrong"]);
-        assert!(refused.starts_with("WRONGPASS"), "{refused}");
+        guessing.fails_with(&["AUTH", "wrong"], "WRONGPASS");
     }
     // Only this reply is delayed.
     guessing.ask(&["HELLO", "3", "AUTH", "default", "wrong"]);

@@ -73,7 +73,7 @@ fn writes_wait_during_a_pause_and_reads_do_not() {
     assert!(admin.text(&["CLIENT", "LIST"]).contains("flags=b"));
     assert_eq!(admin.text(&["GET", "k"]), "v");
     // An invalid command fails immediately.
-    assert!(admin.error(&["SET", "k"]).contains("wrong number"));
+    admin.fails_saying(&["SET", "k"], "wrong number");
     admin.ok(&["CLIENT", "UNPAUSE"]);
     assert!(matches!(writer.reply(), Value::Integer(2 | 3)));
     assert!(matches!(transaction.reply(), Value::Array(_)));

@@ -1,7 +1,7 @@
 //! Quorum mode without an operator.
 
 use crate::feed::Tap;
-use crate::support::{Client, Site, converged, until};
+use crate::support::{Client, Site, assert_error, converged, until};
 use std::sync::Arc;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
@@ -43,14 +43,6 @@ fn cut_links(site: &Site, ms: &str) {
     site.client().ok(&["DEBUG", "CUT-LINKS", ms]);
 }
 
-#[track_caller]
-fn assert_error(reply: &Value, prefix: &str) {
-    assert!(
-        matches!(reply, Value::Error(text) if text.starts_with(prefix)),
-        "{reply:?}"
-    );
-}
-
 /// Leaves a write on the primary that no voter has.
 fn write_alone(primary: &Site, words: &str) {
     let mut client = primary.client();
@@ -83,9 +75,9 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
     assert_error(&subscriber.reply(), "UNCERTAIN");
     assert_error(&blocked.reply(), "UNCERTAIN");
     let mut client = primary.client();
-    assert_error(&client.call(&["SET", "refused", "1"]), "NOREPLICAS");
-    assert_error(&client.call(&["GET", "confirmed"]), "MASTERDOWN");
-    assert_error(&client.call(&["ACL", "SETUSER", "u"]), "NOREPLICAS");
+    client.fails_with(&["SET", "refused", "1"], "NOREPLICAS");
+    client.fails_with(&["GET", "confirmed"], "MASTERDOWN");
+    client.fails_with(&["ACL", "SETUSER", "u"], "NOREPLICAS");
     assert_eq!(client.text(&["PING"]), "PONG");
     assert!(primary.status().leader().unwrap().has_lost_majority);
 
@@ -142,10 +134,8 @@ fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
 fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
     let [mut old, new, _third] = group(&[]);
     set(&old, "kept");
-    assert_error(
-        &old.client().call(&["MOVE", "kept", "1"]),
-        "ERR MOVE is not atomic",
-    );
+    old.client()
+        .fails_with(&["MOVE", "kept", "1"], "ERR MOVE is not atomic");
     let migrate = [
         "MIGRATE",
         "127.0.0.1",
@@ -154,7 +144,7 @@ fn such_writes_in_a_checkpoint_are_discarded_by_a_full_resync() {
         "1",
         "1000",
     ];
-    assert_error(&old.client().call(&migrate), "ERR MIGRATE could send");
+    old.client().fails_with(&migrate, "ERR MIGRATE could send");
     write_alone(&old, "SET lost 1");
     assert!(old.database(0).checkpoint().unwrap());
     old.end();
@@ -193,8 +183,9 @@ fn empty_voters_in_a_full_resync_can_replace_their_primary() {
     until("both voters resync", || {
         second.database(0).is_resyncing() && third.database(0).is_resyncing()
     });
-    let refusal = second.client().error(&["TANDEM", "BACKUP", "0"]);
-    assert!(refusal.contains("has not received all data"), "{refusal}");
+    second
+        .client()
+        .fails_saying(&["TANDEM", "BACKUP", "0"], "has not received all data");
     old.end();
     second.client().ok(&["REPLICAOF", "NO", "ONE"]);
     set(&second, "acknowledged");
@@ -210,10 +201,9 @@ fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
     std::fs::remove_dir_all(wiped.directory()).unwrap();
     wiped.begin();
     lagging.begin();
-    assert_error(
-        &lagging.client().call(&["REPLICAOF", "NO", "ONE"]),
-        "NOREPLICAS",
-    );
+    lagging
+        .client()
+        .fails_with(&["REPLICAOF", "NO", "ONE"], "NOREPLICAS");
 
     old.begin();
     await_voters(&old, 3);
@@ -376,10 +366,9 @@ fn a_group_is_founded_once_by_all_its_instances() {
     let [first, second, third] = &mut sites;
     second.begin();
     third.begin();
-    assert_error(
-        &second.client().call(&["REPLICAOF", "NO", "ONE"]),
-        "NOREPLICAS 2 of the 3",
-    );
+    second
+        .client()
+        .fails_with(&["REPLICAOF", "NO", "ONE"], "NOREPLICAS 2 of the 3");
     first.begin();
     await_voters(first, 3);
 }

@@ -12,16 +12,8 @@ fn waitaof_counts_local_and_replica_syncs() {
     assert_eq!(client.call(&["WAITAOF", "1", "1", "10000"]), both);
     let none = client.call(&["WAITAOF", "0", "5", "50"]);
     assert_eq!(none.as_elements().map(<[Value]>::len), Some(2));
-    assert!(
-        client
-            .error(&["WAITAOF", "2", "0", "0"])
-            .contains("out of range")
-    );
-    assert!(
-        client
-            .error(&["WAITAOF", "1", "0", "-1"])
-            .contains("negative")
-    );
+    client.fails_saying(&["WAITAOF", "2", "0", "0"], "out of range");
+    client.fails_saying(&["WAITAOF", "1", "0", "-1"], "negative");
 }
 
 #[test]
@@ -56,8 +48,8 @@ fn writes_are_refused_while_too_few_replicas_are_current() {
     });
     assert_eq!(client.call(&["GET", "k"]).as_str().map(str::len), Some(1));
     client.ok(&["MULTI"]);
-    assert!(client.error(&["SET", "k", "3"]).starts_with("NOREPLICAS"));
-    assert!(client.error(&["EXEC"]).starts_with("EXECABORT"));
+    client.fails_with(&["SET", "k", "3"], "NOREPLICAS");
+    client.fails_with(&["EXEC"], "EXECABORT");
     replica.begin();
     until("writes are accepted again", || {
         client.call(&["SET", "k", "4"]).as_error().is_none()

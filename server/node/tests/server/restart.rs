@@ -141,7 +141,7 @@ fn a_primary_that_cannot_store_its_role_serves_reads_and_resumes_when_space_is_f
     let status = site.status();
     assert!(!status.writable, "{status:?}");
     let mut client = site.client();
-    assert!(client.error(&["SET", "k", "w"]).starts_with("READONLY"));
+    client.fails_with(&["SET", "k", "w"], "READONLY");
     assert_eq!(client.call(&["GET", "k"]), bulk("v"));
     std::fs::remove_file(&new).expect("space");
     until("it writes again", || site.status().writable);

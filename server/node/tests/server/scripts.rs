@@ -363,7 +363,7 @@ fn a_long_running_script_is_reported_and_can_be_killed() {
             .as_error()
             .is_some_and(|text| text.starts_with("BUSY "))
     });
-    assert!(other.error(&["FUNCTION", "KILL"]).starts_with("BUSY "));
+    other.fails_with(&["FUNCTION", "KILL"], "BUSY ");
     other.ok(&["SCRIPT", "KILL"]);
     let Value::Error(text) = running.reply() else {
         panic!("it was killed");
@@ -408,8 +408,9 @@ fn functions_are_replicated_and_persisted() {
     until("the replica has both", || {
         replica.client().call(&["FCALL", "look", "1", "k"]) == bulk("again")
     });
-    let refusal = replica.client().error(&["FCALL", "put", "1", "k", "v"]);
-    assert!(refusal.starts_with("READONLY "), "{refusal}");
+    replica
+        .client()
+        .fails_with(&["FCALL", "put", "1", "k", "v"], "READONLY ");
     primary.restart();
     assert_eq!(
         primary.client().call(&["FCALL", "look", "1", "k"]),

@@ -281,6 +281,19 @@ impl Client {
         }
     }
 
+    /// Asserts that a command fails with an error that starts with `prefix`.
+    #[track_caller]
+    pub(crate) fn fails_with<A: AsRef<[u8]>>(&mut self, args: &[A], prefix: &str) {
+        assert_error(&self.call(args), prefix);
+    }
+
+    /// Asserts that a command fails with an error that contains `part`.
+    #[track_caller]
+    pub(crate) fn fails_saying<A: AsRef<[u8]>>(&mut self, args: &[A], part: &str) {
+        let error = self.error(args);
+        assert!(error.contains(part), "`{part}` is not in: {error}");
+    }
+
     #[track_caller]
     pub(crate) fn ok<A: AsRef<[u8]>>(&mut self, args: &[A]) {
         assert_eq!(self.call(args), simple("OK"));
@@ -342,6 +355,13 @@ fn flatten(value: &Value) -> String {
         }
     };
     format!("[{}]", parts.join(" "))
+}
+
+/// Asserts that a reply is an error that starts with `prefix`.
+#[track_caller]
+pub(crate) fn assert_error(reply: &Value, prefix: &str) {
+    let is_expected = reply.as_error().is_some_and(|it| it.starts_with(prefix));
+    assert!(is_expected, "not `{prefix}`: {reply:?}");
 }
 
 /// A status as a reply.

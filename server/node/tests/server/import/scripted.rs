@@ -224,21 +224,9 @@ fn a_command_that_cannot_be_applied_stops_the_import() {
                 .unwrap()
                 .contains(reason)
         );
-        assert!(
-            client
-                .error(&["REPLICAOF", "NO", "ONE"])
-                .contains("incomplete")
-        );
-        assert!(
-            client
-                .error(&["TANDEM", "BACKUP", "0"])
-                .contains("incomplete")
-        );
-        assert!(
-            client
-                .error(&["TANDEM", "RESTORE", "0", "0", ""])
-                .contains("IMPORT STOP")
-        );
+        client.fails_saying(&["REPLICAOF", "NO", "ONE"], "incomplete");
+        client.fails_saying(&["TANDEM", "BACKUP", "0"], "incomplete");
+        client.fails_saying(&["TANDEM", "RESTORE", "0", "0", ""], "IMPORT STOP");
         client.ok(&["TANDEM", "IMPORT", "STOP", "FORCE"]);
         assert_eq!(client.integer(&["INCR", "n"]), 2);
     }
@@ -256,13 +244,10 @@ fn half_a_snapshot_is_remembered_across_a_restart() {
             == Some("1")
     });
     source.site.restart();
-    assert!(
-        source
-            .site
-            .client()
-            .error(&["REPLICAOF", "NO", "ONE"])
-            .contains("incomplete")
-    );
+    source
+        .site
+        .client()
+        .fails_saying(&["REPLICAOF", "NO", "ONE"], "incomplete");
 }
 
 #[test]

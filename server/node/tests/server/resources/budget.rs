@@ -117,7 +117,7 @@ fn a_list_beyond_the_budget_is_read_again_searched_and_trimmed_within_it() {
             client.integer(&["LINSERT", "l", "BEFORE", "absent", "v"]),
             -1
         );
-        assert!(client.error(&["MOVE", "l", "1"]).contains("record"));
+        client.fails_saying(&["MOVE", "l", "1"], "record");
         assert!(matches!(
             client.call(&["SORT", "l", "BY", "nosort", "LIMIT", "0", "1"]),
             Value::Array(_)

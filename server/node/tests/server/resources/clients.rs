@@ -93,10 +93,9 @@ fn a_string_too_large_for_a_record_is_refused_before_it_is_built() {
         client.ok(&[b"SET".to_vec(), b"half".to_vec(), vec![b'x'; 40 * MIB]]);
         settled(&site);
         account.begin();
-        let refused = client.error(&["SETRANGE", "k", "536870911", "x"]);
-        assert!(
-            refused.starts_with("ERR this write is a record of 536870912 bytes"),
-            "{refused}"
+        client.fails_with(
+            &["SETRANGE", "k", "536870911", "x"],
+            "ERR this write is a record of 536870912 bytes",
         );
         let peak = account.peak();
         assert!(peak < MIB, "{peak} bytes for a refusal");
@@ -105,11 +104,7 @@ fn a_string_too_large_for_a_record_is_refused_before_it_is_built() {
         for copy in 0..20 {
             client.call(&["COPY", "half", &format!("copy{copy}")]);
         }
-        let refused = client.error(&["EXEC"]);
-        assert!(
-            refused.starts_with("ERR this write is a record of"),
-            "{refused}"
-        );
+        client.fails_with(&["EXEC"], "ERR this write is a record of");
         let peak = account.peak();
         assert!(
             peak < 130 * MIB,

@@ -35,8 +35,7 @@ fn the_log_resumes_when_descriptors_are_free_and_loses_nothing() {
                 }
             });
             until("the log needs a file", || site.database(0).log.is_full());
-            let refused = other.error(&["SET", "k", "refused"]);
-            assert!(refused.contains("no file descriptor is free"), "{refused}");
+            other.fails_saying(&["SET", "k", "refused"], "no file descriptor is free");
             assert_eq!(other.call(&["GET", "k"]), bulk("v"));
             set_soft_limit(400);
         });
@@ -64,8 +63,10 @@ fn connections_are_accepted_again_when_descriptors_are_free() {
             Some("172"),
             "the soft limit was raised, and clients fit"
         );
-        let refused = other.error(&["CONFIG", "SET", "maxclients", "173"]);
-        assert!(refused.contains("limit of open files"), "{refused}");
+        other.fails_saying(
+            &["CONFIG", "SET", "maxclients", "173"],
+            "limit of open files",
+        );
 
         // This write opens the database.
         other.ok(&["SET", "k", "v"]);

@@ -169,11 +169,7 @@ fn commands_on_all_keys_cover_the_served_partitions_only() {
     assert!(all.contains(&new.text(&["RANDOMKEY"])));
     for client in [&mut old, &mut new] {
         assert!(client.line("FLUSHALL").starts_with("TRYAGAIN"));
-        assert!(
-            client
-                .error(&[&script[..], &["FLUSHDB"]].concat())
-                .starts_with("TRYAGAIN")
-        );
+        client.fails_with(&[&script[..], &["FLUSHDB"]].concat(), "TRYAGAIN");
     }
     cluster.complete(2);
     old.expect(&[("FLUSHDB", "OK"), ("DBSIZE", "0"), ("RANDOMKEY", "nil")]);
@@ -282,8 +278,10 @@ fn a_replica_redirects_all_but_the_reads_of_a_readonly_connection() {
         "the primary's address may lead here"
     );
     let mut client = replica.client();
-    let refusal = client.error(&["EVAL", "return redis.call('GET', 'a')", "0"]);
-    assert!(refusal.contains("non local key"), "{refusal}");
+    client.fails_saying(
+        &["EVAL", "return redis.call('GET', 'a')", "0"],
+        "non local key",
+    );
     client.expect(&[("READONLY", "OK"), ("READWRITE", "OK"), ("GET a", &moved)]);
 }
 

@@ -269,8 +269,9 @@ fn a_duplication_continues_after_failovers_of_the_gateway_and_of_another_shard()
         until("the shard is missed", || {
             duplications(gateway)[1].reason.starts_with(reason)
         });
-        let refusal = gateway.client().error(&["DUP", "WRITER", "0", "west"]);
-        assert!(refusal.contains("shard 1 is not connected"), "{refusal}");
+        gateway
+            .client()
+            .fails_saying(&["DUP", "WRITER", "0", "west"], "shard 1 is not connected");
     }
     w0.client().ok(&["SET", &key_of(0), "flows"]);
     w0.client().ok(&["SET", &key_of(1), "waits"]);
@@ -301,7 +302,7 @@ fn clusters_that_would_misplace_keys_are_refused() {
         }
     };
     let (plain, (w0, port)) = (Site::start(&["--server-id", "1"]), dialled("11"));
-    assert!(w0.client().error(&["DUP", "LIST"]).contains("no map yet"));
+    w0.client().fails_saying(&["DUP", "LIST"], "no map yet");
     Cluster::named("west", &[&w0]);
     refusal(&plain, (&w0, &port), "is not sharded");
 

@@ -232,11 +232,7 @@ fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
 fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     let (one, two) = (Site::start(&words("1")), Site::start(&words("2")));
     let key = key_of(0);
-    assert!(
-        one.client()
-            .error(&["GET", &key])
-            .starts_with("CLUSTERDOWN")
-    );
+    one.client().fails_with(&["GET", &key], "CLUSTERDOWN");
     let mut cluster = Cluster::new(&[&one, &two]);
     let first = cluster.map.clone();
     cluster.relocate(0, 1);
