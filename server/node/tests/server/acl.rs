@@ -118,9 +118,7 @@ fn waiting_clients_receive_nothing_after_they_have_lost_a_permission() {
     lost.line("SUBSCRIBE lost");
     kept.line("SUBSCRIBE kept");
     blocked.ask(&["BLPOP", "jobs", "0"]);
-    until("the client is blocked", || {
-        admin.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    site.wait_for_blocked(1);
     admin.send(b"ACL SETUSER app resetkeys resetchannels &kept\r\nRPUSH jobs j\r\n");
     admin.send(b"PUBLISH lost m\r\nPUBLISH kept m\r\n");
     assert_eq!(blocked.next_line(), NO_KEY);

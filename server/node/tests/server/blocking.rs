@@ -7,14 +7,6 @@ use std::time::{Duration, Instant};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
 
-/// Waits until this many clients of a site are blocked.
-fn blocked(site: &Site, count: usize) {
-    let count = count.to_string();
-    until("clients are blocked", || {
-        site.client().info("clients", "blocked_clients").as_deref() == Some(&*count)
-    });
-}
-
 fn popped(key: &str, member: &str, score: &str) -> Value {
     Value::Array(vec![bulk(key), bulk(member), bulk(score)])
 }
@@ -25,7 +17,7 @@ fn the_client_that_waits_longest_is_served_first() {
     let mut waiting: Vec<Client> = (0..4).map(|_| site.client()).collect();
     for (at, client) in waiting.iter_mut().enumerate() {
         client.ask_line("BZPOPMIN z other 0");
-        blocked(&site, at + 1);
+        site.wait_for_blocked(at + 1);
     }
     let mut writer = site.client();
     assert_eq!(writer.integer(&["ZADD", "z", "1", "a"]), 1);
@@ -35,11 +27,11 @@ fn the_client_that_waits_longest_is_served_first() {
     assert_eq!(waiting[1].reply(), popped("other", "b", "2"));
     assert_eq!(waiting[2].reply(), popped("other", "c", "3"));
     assert_eq!(writer.integer(&["EXISTS", "z", "other"]), 0);
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     assert_eq!(writer.integer(&["ZADD", "z", "1", "a", "2", "b"]), 2);
     assert_eq!(waiting[3].reply(), popped("z", "a", "1"));
     assert_eq!(writer.integer(&["ZCARD", "z"]), 1);
-    blocked(&site, 0);
+    site.wait_for_blocked(0);
     // A client that was served can send further commands.
     assert_eq!(waiting[0].call_line("PING"), simple("PONG"));
 }
@@ -79,7 +71,7 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
     let id = client.integer(&["CLIENT", "ID"]).to_string();
     for (words, is_error) in [(&["TIMEOUT"][..], false), (&["ERROR"], true), (&[], false)] {
         client.ask_line("BZPOPMIN z 0");
-        blocked(&site, 1);
+        site.wait_for_blocked(1);
         let command = [&["CLIENT", "UNBLOCK", &id], words].concat();
         assert_eq!(other.integer(&command), 1);
         assert_eq!(client.reply().as_error().is_some(), is_error);
@@ -90,10 +82,10 @@ fn a_wait_ends_by_timeout_unblock_or_disconnection() {
         );
     }
     client.ask_line("BZPOPMIN z 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     drop(client);
     let begun = Instant::now();
-    blocked(&site, 0);
+    site.wait_for_blocked(0);
     assert!(
         begun.elapsed() < Duration::from_millis(500),
         "noticed at once"
@@ -111,7 +103,7 @@ fn a_transaction_serves_blocked_clients_after_it_ends() {
     let site = Site::start(&[]);
     let (mut waiting, mut writer) = (site.client(), site.client());
     waiting.ask_line("BZPOPMIN z 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     writer.ok(&["MULTI"]);
     for line in [
         "ZADD z 5 a",
@@ -130,7 +122,7 @@ fn a_transaction_serves_blocked_clients_after_it_ends() {
     assert_eq!(waiting.reply(), popped("z", "c", "1"));
     // A value of another type does not wake the client.
     waiting.ask_line("BZPOPMIN k 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     writer.ok(&["SET", "k", "v"]);
     writer.integer(&["DEL", "k"]);
     writer.integer(&["ZADD", "y", "1", "a"]);
@@ -143,7 +135,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     let (one, two) = pair(&[]);
     let mut waiting = one.client();
     waiting.ask_line("BZPOPMIN z 0");
-    blocked(&one, 1);
+    one.wait_for_blocked(1);
     two.client().integer(&["ZADD", "z", "1", "a"]);
     assert_eq!(waiting.reply(), popped("z", "a", "1"));
     converged(&one, &two);
@@ -152,7 +144,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut waiting = primary.client();
     waiting.ask_line("BZPOPMIN z 0");
-    blocked(&primary, 1);
+    primary.wait_for_blocked(1);
     primary
         .client()
         .ok(&["REPLICAOF", "127.0.0.1", &replica.port_text()]);
@@ -164,7 +156,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
     let site = Site::start(&[]);
     let mut last = site.client();
     last.ask_line("BLPOP end 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     // Use eight keys, so that several shards are involved.
     let mut movers: Vec<Client> = Vec::new();
     for at in 0..8 {
@@ -175,7 +167,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
             format!("l{}", at + 1)
         };
         client.ask_line(&format!("BLMOVE l{at} {target} LEFT RIGHT 0"));
-        blocked(&site, at + 2);
+        site.wait_for_blocked(at + 2);
         movers.push(client);
     }
     let mut writer = site.client();
@@ -188,7 +180,7 @@ fn a_move_serves_clients_blocked_on_its_target() {
     // A move to a target of another type fails, and leaves the element in the source.
     writer.ok(&["SET", "s", "v"]);
     last.ask_line("BRPOPLPUSH l9 s 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     assert_eq!(writer.integer(&["RPUSH", "l9", "c"]), 1);
     assert_error(&last.reply(), "WRONGTYPE");
     assert_eq!(writer.integer(&["LLEN", "l9"]), 1);
@@ -199,9 +191,9 @@ fn several_elements_are_popped_at_once() {
     let site = Site::start(&[]);
     let (mut first, mut second) = (site.client(), site.client());
     first.ask_line("BLMPOP 0 2 l m RIGHT COUNT 2");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     second.ask_line("BRPOP m l 0");
-    blocked(&site, 2);
+    site.wait_for_blocked(2);
     assert_eq!(
         site.client().integer(&["RPUSH", "m", "a", "b", "c", "d"]),
         4
@@ -275,9 +267,7 @@ fn a_group_reader_gets_an_error_when_its_group_is_gone() {
     ] {
         admin.expect(&[("XGROUP CREATE s g $ MKSTREAM", "OK")]);
         reader.send(b"XREADGROUP GROUP g c BLOCK 0 STREAMS s >\r\n");
-        until("the reader is blocked", || {
-            admin.info("clients", "blocked_clients").as_deref() == Some("1")
-        });
+        site.wait_for_blocked(1);
         admin.line(line);
         assert!(reader.next_line().starts_with(code), "{line}");
     }
@@ -315,9 +305,9 @@ fn a_group_reader_claims_an_entry_that_was_delivered_during_its_wait() {
         admin.line(&format!("XGROUP CREATE {key} g $ MKSTREAM"));
     }
     first.ask_line("XREADGROUP GROUP g ann BLOCK 0 STREAMS s >");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     second.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS t s > >");
-    blocked(&site, 2);
+    site.wait_for_blocked(2);
     admin.line("XADD s 1 f v");
     assert_eq!(first.next_line(), "[[s [[1-0 [f v]]]]]");
     assert!(claimed_after_ms(&mut second) >= 200);
@@ -333,7 +323,7 @@ fn a_group_reader_claims_an_entry_that_xclaim_has_aged() {
     ]);
     admin.line("XREADGROUP GROUP g ann STREAMS s >");
     reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     admin.line("XCLAIM s g ann 0 1 IDLE 3599800 JUSTID");
     assert!(claimed_after_ms(&mut reader) >= 3_600_000);
 }
@@ -346,7 +336,7 @@ fn a_waiting_consumer_exists_and_claims_a_released_entry() {
     admin.line("XADD s 1 f v");
     admin.line("XREADGROUP GROUP g ann STREAMS s >");
     reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     admin.expect(&[
         ("XGROUP CREATECONSUMER s g bob", "0"),
         ("XNACK s g FAIL IDS 1 1", "1"),
@@ -365,7 +355,7 @@ fn retries_that_claim_nothing_do_not_extend_the_timeout() {
     admin.line("XREADGROUP GROUP block ann STREAMS s >");
     let begun = Instant::now();
     reader.ask_line("XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     // Each round schedules a retry, and renews the entry before that is due.
     until("the reader times out", || {
         admin.line("XCLAIM s block ann 0 1 IDLE 3599000 JUSTID");
@@ -380,7 +370,7 @@ fn a_replica_serves_a_blocked_xread() {
     let (primary, replica) = primary_with_replica(&[]);
     let mut reader = replica.client();
     reader.ask_line("XREAD BLOCK 0 STREAMS s $");
-    blocked(&replica, 1);
+    replica.wait_for_blocked(1);
     primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
     assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
 }
@@ -403,7 +393,7 @@ fn keys_are_served_in_the_order_in_which_they_got_content() {
         (&["DEL a", "LPOP a", "RPUSH b v", "RPUSH a v"], "b"),
     ] {
         waiting.ask_line("BLPOP a b a 0");
-        blocked(&site, 1);
+        site.wait_for_blocked(1);
         run_all(&mut writer, lines);
         let expected = Value::Array(vec![bulk(first), bulk("v")]);
         assert_eq!(waiting.reply(), expected, "{lines:?}");
@@ -417,9 +407,9 @@ fn a_write_to_the_target_of_a_move_does_not_let_it_jump_the_queue() {
     let [mut first, mut second, mut writer] = [(); 3].map(|()| site.client());
     for (source, target) in [("a", "b"), ("b", "a")] {
         first.ask_line(&format!("BLPOP {source} 0"));
-        blocked(&site, 1);
+        site.wait_for_blocked(1);
         second.ask_line(&format!("BLMOVE {source} {target} LEFT LEFT 0"));
-        blocked(&site, 2);
+        site.wait_for_blocked(2);
         let pushes = [format!("RPUSH {target} x"), format!("RPUSH {source} y z")];
         run_all(&mut writer, &[&pushes[0], &pushes[1]]);
         assert_eq!(first.reply(), Value::Array(vec![bulk(source), bulk("y")]));
@@ -435,11 +425,11 @@ fn a_client_that_cannot_be_served_affects_no_other() {
     // The record for a move of the large element to this key exceeds the limit.
     let (large, target) = ("v".repeat(RECORD_BYTES_MAX - 1_000), "t".repeat(2_000));
     before.ask_line("BLPOP l 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     failing.ask_line(&format!("BLMOVE l {target} LEFT LEFT 0"));
-    blocked(&site, 2);
+    site.wait_for_blocked(2);
     after.ask_line("BRPOP l 0");
-    blocked(&site, 3);
+    site.wait_for_blocked(3);
     assert_eq!(writer.integer(&["RPUSH", "l", "a", &large, "z"]), 3);
     assert_eq!(before.reply(), Value::Array(vec![bulk("l"), bulk("a")]));
     assert!(failing.reply().as_error().is_some());
@@ -461,7 +451,7 @@ fn moves_to_several_targets_wake_the_clients_of_each() {
             let mut client = site.client();
             client.ask_line(&line);
             clients.push(client);
-            blocked(&site, clients.len());
+            site.wait_for_blocked(clients.len());
         }
     }
     writer.call_line(&format!("RPUSH source {}", targets.join(" ")));
@@ -482,13 +472,13 @@ fn input_after_a_blocked_command_is_kept_and_does_not_hide_a_disconnection() {
     let value = "v".repeat(1 << 20);
     for (count, client) in [(1, &mut gone), (2, &mut staying)] {
         client.ask_line("BLPOP q 0");
-        blocked(&site, count);
+        site.wait_for_blocked(count);
         for _ in 0..16 {
             client.ask(&["APPEND", "s", &value]);
         }
     }
     drop(gone);
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     writer.integer(&["RPUSH", "q", "job"]);
     assert_eq!(staying.reply(), Value::Array(vec![bulk("q"), bulk("job")]));
     for count in 1..=16 {
@@ -501,7 +491,7 @@ fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
     let site = Site::start(&["--client-query-buffer-limit", "1mb"]);
     let [mut eager, mut writer] = [(); 2].map(|()| site.client());
     eager.ask_line("BLPOP q 0");
-    blocked(&site, 1);
+    site.wait_for_blocked(1);
     eager.send(&b"PING\r\n".repeat(1_000));
     until("the input is reported", || {
         writer.text(&["CLIENT", "LIST"]).contains(" qbuf=6000 ")
@@ -511,6 +501,6 @@ fn a_blocked_client_is_disconnected_when_its_input_reaches_the_limit() {
         &mut eager.socket(),
         &b"PING\r\n".repeat(200_000),
     ));
-    blocked(&site, 0);
+    site.wait_for_blocked(0);
     writer.expect(&[("RPUSH q job", "1"), ("LLEN q", "1")]);
 }

@@ -1,6 +1,6 @@
 //! Behaviour that Redis tools and client libraries rely on: refusals, descriptions, counts.
 
-use super::support::{Site, assert_error, bulk, simple, until};
+use super::support::{Site, assert_error, bulk, simple};
 use tandem_proto::value::Value;
 
 fn error(text: &str) -> Value {
@@ -244,9 +244,7 @@ fn info_counts_calls_failures_and_latency_by_command() {
     client.call_line("XGROUP CREATE s g $ MKSTREAM");
     let mut blocked = site.client();
     blocked.ask_line("XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
-    until("the client is blocked", || {
-        client.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    site.wait_for_blocked(1);
     client.call_line("XGROUP DESTROY s g");
     assert!(blocked.reply().as_error().is_some());
     assert_eq!(

@@ -1,7 +1,7 @@
 //! TLS: clients, links, and certificates that are replaced.
 
 use super::support::{
-    Client, Site, TIMEOUT, bulk, converged, free_port, star_on, until, wait_for_replica,
+    Client, Site, TIMEOUT, converged, free_port, star_on, until, wait_for_replica,
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
@@ -164,12 +164,8 @@ fn clients_use_tls_and_present_a_certificate_when_required() {
     assert_eq!(client.call(&[b"PING"]).expect("a reply"), b"+PONG\r\n");
     // A client that disconnects leaves nothing behind.
     drop(client);
-    until("the connections are closed", || {
-        site.client()
-            .info("clients", "connected_clients")
-            .as_deref()
-            == Some("2")
-    });
+    site.client()
+        .wait_for_info("clients", "connected_clients", "2");
 }
 
 #[test]
@@ -225,9 +221,7 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
         let before = sites[1].client().integer(&["INCR", "n"]);
         sites[2].client().integer(&["INCR", "n"]);
         for site in sites {
-            until("both increments arrive", || {
-                site.client().call(&["GET", "n"]) == bulk(&(before + 1).to_string())
-            });
+            site.client().wait_for_value("n", &(before + 1).to_string());
         }
         let links = sites.iter().flat_map(|site| site.status().links);
         links.map(|link| link.partial_resyncs).collect::<Vec<_>>()
@@ -354,9 +348,7 @@ fn traffic_between_clusters_is_encrypted() {
         assert!(!client.text(&["TANDEM", "STATUS"]).contains(&key));
     }
     east.client().ok(&["SET", "k", VALUE]);
-    until("the value arrives", || {
-        west.client().call(&["GET", "k"]) == bulk(VALUE)
-    });
+    west.client().wait_for_value("k", VALUE);
     let passed = String::from_utf8_lossy(&passed.lock().expect("whole")).into_owned();
     assert!(passed.contains("east"), "the test sees the server name");
     assert!(!passed.contains(VALUE) && !passed.contains(&key) && !passed.contains("summaries"));

@@ -12,11 +12,6 @@ fn policy(name: &str) -> [&str; 4] {
     ["--maxmemory-policy", name, "--maxdata", "1mb"]
 }
 
-fn number(site: &Site, section: &str, field: &str) -> u64 {
-    let shown = site.client().info(section, field).expect("a field");
-    shown.parse().expect("a number")
-}
-
 fn fill(client: &mut Client, prefix: &str, range: Range<u32>, options: &[&str]) {
     let value = "v".repeat(1_000);
     for n in range {
@@ -31,14 +26,14 @@ fn kept(client: &mut Client, prefix: &str, range: Range<u32>) -> i64 {
 
 fn wait_for_index(site: &Site, bytes: u64) {
     until("the keys are indexed", || {
-        number(site, "memory", "used_data") >= bytes
+        site.number("memory", "used_data") >= bytes
     });
 }
 
 fn wait_for_bound(site: &Site) {
     until("the data is within its bound", || {
         let keys = site.client().integer(&["DBSIZE"]);
-        keys <= FITTING + 30 && number(site, "memory", "used_data") <= BOUND
+        keys <= FITTING + 30 && site.number("memory", "used_data") <= BOUND
     });
 }
 
@@ -71,10 +66,10 @@ fn keys_in_use_stay_and_a_replica_agrees() {
         let keys = client.integer(&["DBSIZE"]);
         assert!(keys > FITTING - 50, "{name} keeps only {keys} keys");
         until("every eviction is counted", || {
-            let evicted = number(&primary, "stats", "evicted_keys") as i64;
+            let evicted = primary.number("stats", "evicted_keys") as i64;
             evicted == 2_050 - client.integer(&["DBSIZE"])
         });
-        assert_eq!(number(&replica, "stats", "evicted_keys"), 0);
+        assert_eq!(replica.number("stats", "evicted_keys"), 0);
     }
 }
 
@@ -135,9 +130,7 @@ fn keys_on_disk_and_large_collections_are_evicted_after_a_restart() {
     assert!(listener.next_line().contains("large"));
     wait_for_bound(&site);
     site.client().ok(&["FLUSHALL"]);
-    until("nothing counts", || {
-        number(&site, "memory", "used_data") == 0
-    });
+    until("nothing counts", || site.number("memory", "used_data") == 0);
 }
 
 #[test]
@@ -165,7 +158,7 @@ fn two_masters_evict_once_and_keep_what_the_other_reads() {
     converged(&one, &two);
     assert_eq!(kept(&mut reader, "hot", 0..50), 50);
     assert!(reader.integer(&["DBSIZE"]) > FITTING - 50);
-    assert_eq!(number(&two, "stats", "evicted_keys"), 0);
+    assert_eq!(two.number("stats", "evicted_keys"), 0);
 }
 
 #[test]
@@ -301,9 +294,7 @@ fn expired_keys_that_wait_for_a_master_do_not_count() {
     for n in 0..500 {
         client.integer(&["PEXPIRE", &format!("k{n}"), "50"]);
     }
-    until("nothing counts", || {
-        number(&one, "memory", "used_data") == 0
-    });
+    until("nothing counts", || one.number("memory", "used_data") == 0);
 }
 
 #[test]

@@ -16,6 +16,16 @@ fn is_master(site: &Site) -> bool {
     site.client().info("replication", "role").as_deref() == Some("master")
 }
 
+fn wait_for_switch(old: &Site, new: &Site) {
+    until("the roles have changed", || {
+        is_master(new) && !is_master(old)
+    });
+}
+
+fn wait_for_end(site: &Site) {
+    until("no failover is under way", || phase(site) == "no-failover");
+}
+
 #[test]
 fn no_acknowledged_write_is_lost_under_load() {
     let (primary, replica) = primary_with_replica(&[]);
@@ -46,9 +56,7 @@ fn no_acknowledged_write_is_lost_under_load() {
         primary.client().integer(&["DBSIZE"]) > 200
     });
     primary.client().ok(&["FAILOVER"]);
-    until("the roles have changed", || {
-        is_master(&replica) && !is_master(&primary)
-    });
+    wait_for_switch(&primary, &replica);
     stop.store(true, Ordering::Relaxed);
     let acknowledged: u64 = writers
         .into_iter()
@@ -58,9 +66,7 @@ fn no_acknowledged_write_is_lost_under_load() {
     let mut client = replica.client();
     assert_eq!(client.integer(&["DBSIZE"]), acknowledged as i64);
     client.ok(&["SET", "after", "1"]);
-    until("the old primary follows", || {
-        primary.client().call(&["GET", "after"]) == bulk("1")
-    });
+    primary.client().wait_for_value("after", "1");
     converged(&primary, &replica);
     assert_eq!(phase(&primary), "no-failover");
     assert_eq!(replica.status().epoch, 2);
@@ -126,15 +132,11 @@ fn a_named_target_takes_over() {
         "TIMEOUT",
         "10000",
     ]);
-    until("the named one writes", || {
-        is_master(&second) && !is_master(&primary)
-    });
+    wait_for_switch(&primary, &second);
     assert!(!is_master(&replica));
     second.client().ok(&["SET", "k", "w"]);
     for site in [&primary, &replica] {
-        until("the write reaches all", || {
-            site.client().call(&["GET", "k"]) == bulk("w")
-        });
+        site.client().wait_for_value("k", "w");
     }
 }
 
@@ -151,22 +153,16 @@ fn priority_decides_between_replicas_that_are_up_to_date() {
     let mut client = primary.client();
     client.ok(&["SET", "k", "v"]);
     client.ok(&["FAILOVER"]);
-    until("the failover is abandoned", || {
-        phase(&primary) == "no-failover"
-    });
+    wait_for_end(&primary);
     assert!(is_master(&primary), "the only replica has priority 0");
     client.ok(&["SET", "k", "w"]);
     let (late, early) = (follower("90"), follower("20"));
     assert_eq!(client.integer(&["WAIT", "3", "10000"]), 3);
     client.ok(&["FAILOVER", "TIMEOUT", "10000"]);
-    until("the preferred one writes", || {
-        is_master(&early) && !is_master(&primary)
-    });
+    wait_for_switch(&primary, &early);
     assert!(!is_master(&late) && !is_master(&never));
     for site in [&primary, &late, &never] {
-        until("they follow", || {
-            site.client().call(&["GET", "k"]) == bulk("w")
-        });
+        site.client().wait_for_value("k", "w");
     }
 }
 
@@ -216,7 +212,7 @@ fn an_abort_releases_the_waiting_writes() {
     assert_eq!(waiting.reply(), simple("OK"));
     assert_eq!(queued.reply().as_elements().map(<[Value]>::len), Some(1));
     drop(held);
-    until("nothing is under way", || phase(&primary) == "no-failover");
+    wait_for_end(&primary);
     assert!(is_master(&primary));
     converged(&primary, &replica);
 }
@@ -231,9 +227,7 @@ fn a_timeout_gives_up_unless_forced() {
     let held = database.lock_all(0);
     client.ok(&["SET", "k", "1"]);
     client.ok(&["FAILOVER", "TIMEOUT", "50"]);
-    until("the failover is abandoned", || {
-        phase(&primary) == "no-failover"
-    });
+    wait_for_end(&primary);
     assert!(is_master(&primary));
     client.ok(&["SET", "k", "2"]);
     let port = replica.port_text();
@@ -250,9 +244,7 @@ fn a_timeout_gives_up_unless_forced() {
         phase(&primary) == "failover-in-progress" || !is_master(&primary)
     });
     drop(held);
-    until("the replica writes", || {
-        is_master(&replica) && !is_master(&primary)
-    });
+    wait_for_switch(&primary, &replica);
     converged(&primary, &replica);
     assert_eq!(
         replica.client().call(&["GET", "k"]),

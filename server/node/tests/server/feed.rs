@@ -102,11 +102,6 @@ fn write_randomly(site: &Site, seed: u64, omitted: &[&str]) {
     client.call(&["EXEC"]);
 }
 
-fn figure(site: &Site, name: &str) -> u64 {
-    let text = site.client().info("replication", name).expect("a field");
-    text.parse().expect("a number")
-}
-
 fn follow_random_writes(program: fn(&[&str]) -> Redis, has_field_expiry: bool) -> (Site, Follower) {
     let site = Site::start(&[]);
     fill(&site, has_field_expiry);
@@ -134,7 +129,7 @@ fn follow_random_writes(program: fn(&[&str]) -> Redis, has_field_expiry: bool) -
     site.client().ok(&["FUNCTION", "FLUSH"]);
     fill(&site, has_field_expiry);
     follower.assert_same(&site);
-    assert_eq!(figure(&site, "psync_snapshots"), 1);
+    assert_eq!(site.number("replication", "psync_snapshots"), 1);
     (site, follower)
 }
 
@@ -148,9 +143,8 @@ fn redis_follows_writes_of_every_type_and_continues_after_a_break() {
     let delay = ["CONFIG", "SET", "repl-diskless-sync-delay", "0"];
     follower.client.ok(&delay);
     let next = Site::start(&["--replicaof", &format!("127.0.0.1 {}", follower.redis.port)]);
-    until("the import streams", || {
-        next.client().info("replication", "import_state").as_deref() == Some("streaming")
-    });
+    next.client()
+        .wait_for_info("replication", "import_state", "streaming");
     let refusal = Tap::request(&next, "SYNC").line();
     assert!(refusal.starts_with("-NOMASTERLINK"), "{refusal}");
     next.client().ok(&["REPLICAOF", "NO", "ONE"]);
@@ -189,7 +183,7 @@ fn redis_receives_the_merged_writes_of_two_masters() {
         converged(&one, &two);
         follower.assert_same(&one);
     }
-    assert_eq!(figure(&one, "psync_snapshots"), 1);
+    assert_eq!(one.number("replication", "psync_snapshots"), 1);
 }
 
 /// A client that reads the feed itself.
@@ -298,9 +292,8 @@ fn a_follower_that_does_not_read_is_disconnected() {
     let site = Site::start(&["--repl-backlog-size", "1mb", "--repl-timeout", "1"]);
     let _tap = Tap::follow(&site);
     write_much(&site, "a");
-    until("the follower is gone", || {
-        figure(&site, "psync_followers") == 0
-    });
+    site.client()
+        .wait_for_info("replication", "psync_followers", "0");
 }
 
 #[test]
@@ -344,9 +337,9 @@ fn the_offset_stays_ahead_of_a_follower_that_has_missed_a_write() {
     let mut tap = Tap::follow(&site);
     site.client().ok(&["SET", "k", "v"]);
     assert_eq!(tap.commands(2), ["SELECT 0", "SET k v"]);
-    let received = figure(&site, "psync_offset");
+    let received = site.number("replication", "psync_offset");
     site.client().ok(&["SET", "k", &"v".repeat(20_000)]);
-    let offset = figure(&site, "psync_offset");
+    let offset = site.number("replication", "psync_offset");
     assert!(offset > received, "{offset} after {received}");
     let reply = Tap::request(&site, "PSYNC ? -1").line();
     assert!(reply.ends_with(&format!(" {offset}")), "{reply}");
@@ -356,13 +349,15 @@ fn the_offset_stays_ahead_of_a_follower_that_has_missed_a_write() {
 fn the_offset_includes_a_swap_that_no_follower_has_read() {
     let site = Site::start(&[]);
     drop(Tap::follow(&site));
-    until("the follower is gone", || {
-        figure(&site, "psync_followers") == 0
-    });
-    let before = figure(&site, "psync_offset");
+    site.client()
+        .wait_for_info("replication", "psync_followers", "0");
+    let before = site.number("replication", "psync_offset");
     site.client().ok(&["SWAPDB", "0", "1"]);
     let swap = tandem_proto::value::encode_command(["SWAPDB", "0", "1"]);
-    assert_eq!(figure(&site, "psync_offset"), before + swap.len() as u64);
+    assert_eq!(
+        site.number("replication", "psync_offset"),
+        before + swap.len() as u64
+    );
 }
 
 #[test]
@@ -371,9 +366,8 @@ fn a_silent_follower_is_disconnected_unless_it_streams_with_sync() {
     let mut lasting = Tap::follow(&site);
     let (mut streaming, mut loading) = (Tap::psync(&site), Tap::psync(&site));
     streaming.strings();
-    until("two followers are gone", || {
-        figure(&site, "psync_followers") == 1
-    });
+    site.client()
+        .wait_for_info("replication", "psync_followers", "1");
     loading.0.read_to_end(&mut Vec::new()).expect("the end");
     site.client().ok(&["SET", "k", "v"]);
     assert_eq!(lasting.commands(2), ["SELECT 0", "SET k v"]);

@@ -257,9 +257,7 @@ fn a_renamed_command_has_only_its_new_name() {
     assert!(!client.line("SLOWLOG GET").contains("hidden"));
     let mut waiting = site.client();
     waiting.ask(&["take", "list", "0"]);
-    until("the client is blocked", || {
-        client.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    site.wait_for_blocked(1);
     client.expect(&[("RPUSH list a", "1")]);
     assert_eq!(waiting.next_line(), "[list a]");
 }

@@ -224,9 +224,7 @@ fn the_largest_clients_go_when_all_buffers_together_are_too_large() {
     for _ in 0..24 {
         publisher.call(&["PUBLISH", "news", &message]);
     }
-    until("five subscribers are gone", || {
-        publisher.info("stats", "evicted_clients").unwrap() == "5"
-    });
+    publisher.wait_for_info("stats", "evicted_clients", "5");
     for _ in 0..24 {
         assert!(matches!(stalled[0].reply(), Value::Array(_)));
     }
@@ -246,9 +244,7 @@ fn the_names_of_channels_count_towards_the_buffers() {
         )
         .as_bytes(),
     );
-    until("the subscriber is gone", || {
-        site.client().info("stats", "evicted_clients").unwrap() == "1"
-    });
+    site.client().wait_for_info("stats", "evicted_clients", "1");
 }
 
 #[test]

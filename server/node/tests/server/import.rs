@@ -223,10 +223,8 @@ fn import_file(path: &Path, site: &Site) -> Result<u64, String> {
 }
 
 fn wait_for_state(site: &Site, state: &str) {
-    let mut client = site.client();
-    until(state, || {
-        client.info("replication", "import_state").as_deref() == Some(state)
-    });
+    site.client()
+        .wait_for_info("replication", "import_state", state);
 }
 
 #[test]

@@ -146,9 +146,7 @@ fn role_answers_as_redis_does() {
 fn a_pair_shows_the_double_master_section_of_pika() {
     let (one, two) = pair(&[]);
     one.client().ok(&["SET", "k", "v"]);
-    until("the write arrives", || {
-        two.client().call(&["GET", "k"]) == bulk("v")
-    });
+    two.client().wait_for_value("k", "v");
     until("the position is recorded", || {
         let shown = two.client().info("doublemaster", "double_master_recv_info");
         shown.is_some_and(|shown| !shown.ends_with(" 0"))

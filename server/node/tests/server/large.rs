@@ -62,9 +62,7 @@ fn a_record_just_below_the_limit_is_replicated() {
     let value = vec![b'x'; RECORD_BYTES_MAX - 100];
     client.ok(&[b"SET".to_vec(), b"big".to_vec(), value.clone()]);
     client.ok(&["SET", "after", "1"]);
-    until("the replica has the later write", || {
-        replica.client().call(&["GET", "after"]) == bulk("1")
-    });
+    replica.client().wait_for_value("after", "1");
     assert_eq!(
         replica.client().integer(&["STRLEN", "big"]),
         value.len() as i64

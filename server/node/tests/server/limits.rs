@@ -1,12 +1,8 @@
 //! The connection limit, the exception for administrators, and the cleanup after clients disconnect.
 
-use super::support::{Client, Site, simple, until};
+use super::support::{Client, Site, simple};
 use std::net::Shutdown;
 use tandem_proto::value::Value;
-
-fn connected(client: &mut Client) -> Option<String> {
-    client.info("clients", "connected_clients")
-}
 
 #[test]
 fn clients_that_disconnect_while_blocked_are_noticed() {
@@ -21,9 +17,7 @@ fn clients_that_disconnect_while_blocked_are_noticed() {
                 client
             })
             .collect();
-        until("all wait", || {
-            connected(&mut client).as_deref() == Some("21")
-        });
+        client.wait_for_info("clients", "connected_clients", "21");
         for one in &waiting {
             if round == 0 {
                 one.socket().shutdown(Shutdown::Write).expect("half closes");
@@ -31,9 +25,7 @@ fn clients_that_disconnect_while_blocked_are_noticed() {
         }
         // The first 20 clients stay connected, and have only shut down their sending side.
         let kept = (round == 0).then_some(waiting);
-        until("they are gone", || {
-            connected(&mut client).as_deref() == Some("1")
-        });
+        client.wait_for_info("clients", "connected_clients", "1");
         drop(kept);
     }
 }

@@ -164,9 +164,7 @@ fn large_requests_and_replies_are_logged_from_their_thresholds() {
     client.integer(&["EVAL", "return #redis.call('get', 'a')", "0"]);
     let mut waiter = site.client();
     waiter.ask(&["BLPOP", "l", "0"]);
-    until("the client is blocked", || {
-        client.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    site.wait_for_blocked(1);
     client.integer(&["RPUSH", "l", &value]);
     waiter.next_line();
     let expected = ["1007 GET a", "1007 GET bb", "1007 get a", "1018 BLPOP l"];

@@ -84,9 +84,7 @@ fn probes_report_liveness_and_readiness_by_role() {
         get(replica_port, "/readyz") == (200, "replica\n".to_owned())
     });
     primary.client().ok(&["SET", "k", "v"]);
-    until("it has the key", || {
-        replica.client().call(&["GET", "k"]) == bulk("v")
-    });
+    replica.client().wait_for_value("k", "v");
     primary.end();
     until("nobody listens", || {
         ask(port, "GET / HTTP/1.1\r\n\r\n").is_none()
@@ -235,9 +233,7 @@ fn a_merge_of_concurrent_writes_is_counted() {
         site.restart();
     }
     for site in &sites {
-        until("the pair is linked", || {
-            site.client().info("doublemaster", "repl_state").as_deref() == Some("3")
-        });
+        site.wait_for_peer();
     }
     converged(&sites[0], &sites[1]);
     until("a merge is counted", || {

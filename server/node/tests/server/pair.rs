@@ -23,9 +23,8 @@ fn two_servers_become_a_pair_by_config_set() {
     one.client().ok(&["SET", "a", "1"]);
     set_peer(&one, &two, "2", &[]);
     set_peer(&two, &one, "1", &[]);
-    for site in [&one, &two] {
-        until("the link is up", || state(site).as_deref() == Some("3"));
-    }
+    one.wait_for_peer();
+    two.wait_for_peer();
     two.client().ok(&["SET", "b", "2"]);
     until("both have both", || {
         one.client().call(&["GET", "b"]) == bulk("2")
@@ -55,9 +54,8 @@ fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
     three.client().ok(&["REPLICAOF", "NO", "ONE"]);
     set_peer(&three, &one, "1", &["server-id", "3"]);
     set_peer(&one, &three, "3", &[]);
-    for site in [&one, &three] {
-        until("the pair is linked", || state(site).as_deref() == Some("3"));
-    }
+    one.wait_for_peer();
+    three.wait_for_peer();
     one.client().ok(&["SET", "from", "one"]);
     three.client().ok(&["SET", "back", "three"]);
     converged(&one, &three);
@@ -118,18 +116,16 @@ fn a_handover_inside_a_pair_keeps_the_pair() {
     until("the handover begins", || {
         one.client().call(&["FAILOVER"]).as_error().is_none()
     });
-    until("the replica is the master", || {
-        replica.client().info("replication", "role").as_deref() == Some("master")
-    });
+    replica
+        .client()
+        .wait_for_info("replication", "role", "master");
     until("the pair is linked again", || {
         state(&replica).as_deref() == Some("3") && state(&two).as_deref() == Some("3")
     });
     replica.client().ok(&["SET", "b", "2"]);
     two.client().ok(&["SET", "c", "3"]);
     converged(&replica, &two);
-    until("the old master follows", || {
-        one.client().call(&["GET", "c"]) == bulk("3")
-    });
+    one.client().wait_for_value("c", "3");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Password changes at run time, and passwords from files.
 
-use super::support::{Site, bulk, until, wait_for_link};
+use super::support::{Site, wait_for_link};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use tandem_config::{Config, applies_live};
@@ -35,9 +35,7 @@ fn a_password_is_changed_without_breaking_a_link() {
     let wrong = primary.client().call(&["AUTH", "third"]);
     assert!(matches!(wrong, Value::Error(_)), "{wrong:?}");
     master.ok(&["SET", "k", "1"]);
-    until("the link keeps replicating", || {
-        replica.client().call(&["GET", "k"]) == bulk("1")
-    });
+    replica.client().wait_for_value("k", "1");
     assert_eq!(connected(&mut master), before, "the link did not reconnect");
     // A link that reconnects is accepted with the old password as well.
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
@@ -50,9 +48,7 @@ fn a_password_is_changed_without_breaking_a_link() {
     let refused = primary.client().call(&["AUTH", "old"]);
     assert!(matches!(refused, Value::Error(_)), "{refused:?}");
     master.ok(&["SET", "k", "2"]);
-    until("the link keeps replicating", || {
-        replica.client().call(&["GET", "k"]) == bulk("2")
-    });
+    replica.client().wait_for_value("k", "2");
 }
 
 #[test]
@@ -198,7 +194,5 @@ fn wrong_passwords_are_counted_and_delay_no_other_client() {
     let mut client = site.client();
     client.ok(&["AUTH", "right"]);
     client.ok(&["SET", "k", "v"]);
-    until("all are counted", || {
-        client.info("stats", "acl_access_denied_auth").as_deref() == Some("11")
-    });
+    client.wait_for_info("stats", "acl_access_denied_auth", "11");
 }

@@ -48,12 +48,6 @@ fn answers_are_those_of_redis() {
     }
 }
 
-fn wait_for_blocked(client: &mut Client, count: &str) {
-    until("so many clients wait", || {
-        client.info("clients", "blocked_clients").as_deref() == Some(count)
-    });
-}
-
 #[test]
 fn writes_wait_during_a_pause_and_reads_do_not() {
     let site = Site::start(&[]);
@@ -65,11 +59,11 @@ fn writes_wait_during_a_pause_and_reads_do_not() {
     admin.ok(&["CLIENT", "PAUSE", "100000", "WRITE"]);
     let mut writer = site.client();
     writer.ask(&["APPEND", "k", "x"]);
-    wait_for_blocked(&mut admin, "1");
+    site.wait_for_blocked(1);
     transaction.ask(&["EXEC"]);
     let mut publisher = site.client();
     publisher.ask(&["PUBLISH", "c", "m"]);
-    wait_for_blocked(&mut admin, "3");
+    site.wait_for_blocked(3);
     assert!(admin.text(&["CLIENT", "LIST"]).contains("flags=b"));
     assert_eq!(admin.text(&["GET", "k"]), "v");
     // An invalid command fails immediately.
@@ -78,7 +72,7 @@ fn writes_wait_during_a_pause_and_reads_do_not() {
     assert!(matches!(writer.reply(), Value::Integer(2 | 3)));
     assert!(matches!(transaction.reply(), Value::Array(_)));
     assert_eq!(publisher.reply(), Value::Integer(0));
-    wait_for_blocked(&mut admin, "0");
+    site.wait_for_blocked(0);
     assert_eq!(admin.text(&["GET", "k"]), "vxx");
 }
 
@@ -190,5 +184,5 @@ fn a_pause_of_writes_uses_the_current_flags_of_a_function() {
         client.send(format!("{line}\r\n").as_bytes());
         client
     });
-    wait_for_blocked(&mut admin, "4");
+    site.wait_for_blocked(4);
 }

@@ -67,9 +67,7 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
     let (mut subscriber, mut blocked) = (primary.client(), primary.client());
     subscriber.call(&["PSUBSCRIBE", "__keyspace@0__:*"]);
     blocked.ask(&["BLPOP", "jobs", "0"]);
-    until("the client blocks", || {
-        primary.client().info("clients", "blocked_clients").unwrap() == "1"
-    });
+    primary.wait_for_blocked(1);
 
     write_alone(&primary, "RPUSH jobs job");
     assert_error(&subscriber.reply(), "UNCERTAIN");

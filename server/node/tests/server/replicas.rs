@@ -61,9 +61,7 @@ fn a_replica_refuses_writes_and_optionally_stale_reads() {
     let (mut primary, replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
     let mut client = replica.client();
-    until("the write arrives", || {
-        client.call(&["GET", "k"]) == bulk("v")
-    });
+    client.wait_for_value("k", "v");
     assert_eq!(
         client.error(&["SET", "k", "w"]),
         "READONLY You can't write against a read only replica."
@@ -87,9 +85,7 @@ fn a_replica_refuses_writes_and_optionally_stale_reads() {
     client.ok(&["CONFIG", "SET", "replica-serve-stale-data", "no"]);
     primary.begin();
     wait_for_link(&replica);
-    until("reads are answered again", || {
-        client.call(&["GET", "k"]) == bulk("v")
-    });
+    client.wait_for_value("k", "v");
 }
 
 #[test]
@@ -114,10 +110,7 @@ fn saves_answer_as_tools_expect() {
     client.ok(&["SAVE"]);
     assert!(client.integer(&["LASTSAVE"]) >= before);
     assert_eq!(client.text(&["BGSAVE"]), "Background saving started");
-    until("the save ends", || {
-        let running = client.info("persistence", "rdb_bgsave_in_progress");
-        running.as_deref() == Some("0")
-    });
+    client.wait_for_info("persistence", "rdb_bgsave_in_progress", "0");
     assert_eq!(
         client.text(&["BGREWRITEAOF"]),
         "Background append only file rewriting started"

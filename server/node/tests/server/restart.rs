@@ -95,12 +95,7 @@ fn a_killed_master_of_a_pair_resumes_and_is_linked_again() {
 fn a_primary_whose_role_was_claimed_meanwhile_waits() {
     let (mut primary, replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
-    // The known instances are saved once a second.
-    until("the replica is persisted", || {
-        let path = primary.directory().join("instance.json");
-        let text = std::fs::read_to_string(path).expect("an identity");
-        text.contains(&replica.status().instance_id)
-    });
+    primary.wait_for_stored(&replica.status().instance_id);
     primary.end();
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
     primary.begin();
@@ -162,9 +157,7 @@ fn a_primary_resumes_when_no_other_instance_is_reachable() {
 fn a_promotion_collects_from_live_instances_and_skips_dead_ones() {
     let (primary, replica) = primary_with_replica(&[]);
     primary.client().ok(&["SET", "k", "v"]);
-    until("the replica has it", || {
-        replica.client().call(&["GET", "k"]) == bulk("v")
-    });
+    replica.client().wait_for_value("k", "v");
     let mut ended = Site::start(&["--boot-role", "waiting", "--server-id", "1"]);
     ended.end();
     let address = |site: &Site| format!("127.0.0.1:{}", site.port);

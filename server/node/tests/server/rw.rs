@@ -41,9 +41,7 @@ fn a_former_holder_closes_its_clients_and_forwards_new_ones() {
     let mut direct = one.client();
     idle.expect(&[("INCR n", "1")]);
     blocked.ask(&["BLPOP", "jobs", "0"]);
-    until("the client is blocked", || {
-        direct.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    one.wait_for_blocked(1);
 
     two.client().expect(&[(&route("SET", 2, &two), "OK")]);
     let mut early = Client::connect(rw_port(&two));
@@ -100,10 +98,7 @@ fn a_forwarded_client_learns_that_the_holder_has_reset_its_connection() {
 fn the_holder_serves_again_after_a_restart_and_refuses_old_routes() {
     let mut site = Site::start(&WITH_PORT);
     open(&site, 7);
-    until("the route is stored", || {
-        let stored = std::fs::read_to_string(site.directory().join("instance.json"));
-        stored.is_ok_and(|text| text.contains("\"term\""))
-    });
+    site.wait_for_stored("\"term\"");
     site.restart();
     assert_eq!(served_by(&site), Some(site.port_text()));
     let stale = "STALE the route with term 6 is not the latest, which has term 7";

@@ -41,6 +41,20 @@ fn key_of(partition: u32) -> String {
     keys_of(partition).next().expect("a key")
 }
 
+/// Waits until partition 0 has no object left on a site.
+fn await_cleanup(site: &Site) {
+    let database = site.database(0);
+    until("nothing is left of the keys", || {
+        let mut objects = 0;
+        let count = |_, object: &tandem_merge::Object| {
+            objects += u32::from(!object.is_void());
+            true
+        };
+        database.cells.visit_all(count).expect("visits");
+        objects == 0
+    });
+}
+
 fn address(port: u16) -> Address {
     let host = "127.0.0.1".to_owned();
     Address { host, port }

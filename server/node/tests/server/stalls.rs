@@ -160,11 +160,9 @@ fn a_job_that_arrives_during_a_stall_goes_to_a_client_that_is_still_there() {
     let (brake, machine) = Brake::with_machine();
     let (one, two) = pair_on(&["--io-threads", "1"], [machine, Machine::default()]);
     let (mut gone, mut waiting) = (used(&one), used(&one));
-    for (count, client) in [("1", &mut gone), ("2", &mut waiting)] {
+    for (count, client) in [(1, &mut gone), (2, &mut waiting)] {
         client.ask(&["BLPOP", "jobs", "0"]);
-        until("the client is blocked", || {
-            one.client().info("clients", "blocked_clients").as_deref() == Some(count)
-        });
+        one.wait_for_blocked(count);
     }
     brake.stall(|| {
         drop(gone);

@@ -128,6 +128,32 @@ impl Site {
         self.port.to_string()
     }
 
+    /// Returns a numeric field of INFO.
+    pub(crate) fn number(&self, section: &str, field: &str) -> u64 {
+        let shown = self.client().info(section, field).expect("a field");
+        shown.parse().expect("a number")
+    }
+
+    /// Waits until exactly this many clients are blocked.
+    pub(crate) fn wait_for_blocked(&self, count: usize) {
+        self.client()
+            .wait_for_info("clients", "blocked_clients", &count.to_string());
+    }
+
+    /// Waits until its link to the other master is up.
+    pub(crate) fn wait_for_peer(&self) {
+        self.client()
+            .wait_for_info("doublemaster", "repl_state", "3");
+    }
+
+    /// Waits until its identity file contains this text. The file is saved once a second.
+    pub(crate) fn wait_for_stored(&self, part: &str) {
+        let path = self.directory().join("instance.json");
+        until(&format!("{part} is stored"), || {
+            std::fs::read_to_string(&path).is_ok_and(|text| text.contains(part))
+        });
+    }
+
     /// Runs a handover from another server.
     pub(crate) fn collect_from(&self, source: &Self) {
         let links = self
@@ -335,6 +361,20 @@ impl Client {
         text.lines()
             .find_map(|line| line.strip_prefix(&wanted).map(ToOwned::to_owned))
     }
+
+    /// Waits until a field of INFO has this value.
+    pub(crate) fn wait_for_info(&mut self, section: &str, field: &str, value: &str) {
+        until(&format!("{field} is {value}"), || {
+            self.info(section, field).as_deref() == Some(value)
+        });
+    }
+
+    /// Waits until a key has this string.
+    pub(crate) fn wait_for_value(&mut self, key: &str, value: &str) {
+        until(&format!("{key} is {value}"), || {
+            self.call(&["GET", key]) == bulk(value)
+        });
+    }
 }
 
 fn flatten(value: &Value) -> String {
@@ -427,11 +467,8 @@ pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     introduce(&mut two, &one, "1");
     one.begin_on(first);
     two.begin_on(second);
-    for site in [&one, &two] {
-        until("the pair is linked", || {
-            site.client().info("doublemaster", "repl_state").as_deref() == Some("3")
-        });
-    }
+    one.wait_for_peer();
+    two.wait_for_peer();
     (one, two)
 }
 

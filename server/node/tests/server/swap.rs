@@ -117,9 +117,7 @@ fn blocked_clients_wait_in_the_database_that_has_their_number() {
     served.ask(&["BLPOP", "ready", "0"]);
     waiting.ask(&["BLMPOP", "15", "1", "later", "LEFT"]);
     reader.ask(&["XREAD", "BLOCK", "0", "STREAMS", "s", "$"]);
-    until("three clients are blocked", || {
-        one.info("clients", "blocked_clients").as_deref() == Some("3")
-    });
+    site.wait_for_blocked(3);
     timed.ask(&["BLPOP", "never", "0.3"]);
     one.expect(&[
         ("SWAPDB 0 1", "OK"),

@@ -92,9 +92,7 @@ fn noloop_omits_only_the_writes_of_the_client_itself() {
     other.line("INCR k");
     assert_eq!(messages(&mut client), ["[invalidate [k]]"]);
     other.ask(&["BRPOPLPUSH", "source", "target", "0"]);
-    until("the other client is blocked", || {
-        client.info("clients", "blocked_clients").as_deref() == Some("1")
-    });
+    site.wait_for_blocked(1);
     client.line("RPUSH source x");
     assert_eq!(messages(&mut client), ["[invalidate [target]]"]);
 }
@@ -152,9 +150,7 @@ fn invalidations_arrive_before_a_job_that_was_pushed_after_the_change() {
     for _ in 0..50 {
         consumer.line("GET k");
         consumer.ask(&["BLPOP", "jobs", "0"]);
-        until("the consumer is blocked", || {
-            producer.info("clients", "blocked_clients").as_deref() == Some("1")
-        });
+        site.wait_for_blocked(1);
         producer.expect(&[
             ("MULTI", "OK"),
             ("INCR k", "QUEUED"),

@@ -12,14 +12,15 @@ fn keyspace(site: &Site) -> Option<String> {
     site.client().info("keyspace", "db0")
 }
 
-fn number(site: &Site, section: &str, field: &str) -> u64 {
-    let shown = site.client().info(section, field).expect("a field");
-    shown.parse().expect("a number")
-}
-
 /// Whether no state at all remains of a key.
 fn is_forgotten(site: &Site, key: &str) -> bool {
     site.client().call(&["DEBUG", "OBJECT", key]).as_error() == Some("ERR no such key")
+}
+
+fn wait_until_forgotten(sites: &[&Site], key: &str) {
+    until(&format!("nothing is left of {key}"), || {
+        sites.iter().all(|site| is_forgotten(site, key))
+    });
 }
 
 #[test]
@@ -35,7 +36,7 @@ fn a_standalone_primary_sweeps_expired_keys() {
     until("all are swept", || {
         keyspace(&site).as_deref() == Some("keys=1,expires=0,avg_ttl=0")
     });
-    assert_eq!(number(&site, "stats", "expired_keys"), 301);
+    assert_eq!(site.number("stats", "expired_keys"), 301);
     site.restart();
     assert_eq!(site.client().integer(&["DBSIZE"]), 1);
 }
@@ -68,11 +69,8 @@ fn a_replica_hides_expired_keys_and_leaves_sweeping_to_its_primary() {
     until("the key is not counted", || keyspace(&replica).is_none());
     assert!(!is_forgotten(&replica, "k"), "but the key is still stored");
     client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "1"]);
-    until(
-        "the primary sweeps, and the replica applies the sweep",
-        || is_forgotten(&primary, "k") && is_forgotten(&replica, "k"),
-    );
-    assert_eq!(number(&replica, "stats", "expired_keys"), 0);
+    wait_until_forgotten(&[&primary, &replica], "k");
+    assert_eq!(replica.number("stats", "expired_keys"), 0);
 }
 
 #[test]
@@ -81,20 +79,17 @@ fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_s
     one.client().ok(&["SET", "k", "v"]);
     until("the write arrives", || keyspace(&two).is_some());
     assert_eq!(one.client().integer(&["PEXPIRE", "k", "100"]), 1);
-    until("both have swept", || {
-        is_forgotten(&one, "k") && is_forgotten(&two, "k")
-    });
-    assert!(number(&two, "tandem", "heartbeats_written") >= 1);
-    assert_eq!(number(&one, "stats", "expired_keys"), 1);
+    wait_until_forgotten(&[&one, &two], "k");
+    assert!(two.number("tandem", "heartbeats_written") >= 1);
+    assert_eq!(one.number("stats", "expired_keys"), 1);
     assert_eq!(
-        number(&two, "stats", "expired_keys"),
+        two.number("stats", "expired_keys"),
         0,
         "the writer of the end sweeps"
     );
     converged(&one, &two);
-    let heartbeats = || {
-        number(&one, "tandem", "heartbeats_written") + number(&two, "tandem", "heartbeats_written")
-    };
+    let heartbeats =
+        || one.number("tandem", "heartbeats_written") + two.number("tandem", "heartbeats_written");
     // A heartbeat must not cause another one.
     let mut quiet = false;
     for _ in 0..5 {
@@ -153,7 +148,7 @@ fn keys_that_an_absent_master_never_received_are_swept_without_it() {
             .all(|n| is_forgotten(&one, &format!("k{n}")))
     });
     until("the sweep has passed the other keys, too", || {
-        client.integer(&["DBSIZE"]) == 1 && number(&one, "stats", "expired_keys") == 2_000
+        client.integer(&["DBSIZE"]) == 1 && one.number("stats", "expired_keys") == 2_000
     });
     assert_eq!(client.call(&["RANDOMKEY"]), bulk("stays"));
 }
@@ -188,12 +183,8 @@ fn a_key_whose_ttl_is_extended_during_a_partition_is_kept() {
     assert_eq!(client.call(&["GET", "session"]), Value::Null);
     look_for_peer(&one, &two.port_text(), "2");
     look_for_peer(&two, &one.port_text(), "1");
-    until("the longer TTL wins", || {
-        client.call(&["GET", "session"]) == bulk("v")
-    });
-    until("the other one is forgotten", || {
-        is_forgotten(&one, "over") && is_forgotten(&two, "over")
-    });
+    client.wait_for_value("session", "v");
+    wait_until_forgotten(&[&one, &two], "over");
     converged(&one, &two);
     assert_eq!(client.integer(&["DBSIZE"]), 1);
 }
@@ -231,9 +222,7 @@ fn expired_keys_wait_for_the_last_writes_of_a_failed_primary() {
     failed.client().ok(&follow);
     let mut client = successor.client();
     until("the extension holds", || client.line("GET lease") == "x");
-    until("the other key is swept with its late field", || {
-        is_forgotten(&successor, "session") && is_forgotten(&failed, "session")
-    });
+    wait_until_forgotten(&[&successor, &failed], "session");
     assert!(client.integer(&["TTL", "lease"]) > 900);
 }
 
@@ -273,9 +262,7 @@ fn a_flush_of_counters_that_both_masters_increment_completes_and_leaves_nothing(
         })
     });
     count(&mut two.client(), "c7", 1);
-    until("they begin anew", || {
-        one.client().call(&["GET", "c7"]) == bulk("1")
-    });
+    one.client().wait_for_value("c7", "1");
     converged(&one, &two);
 }
 
@@ -289,41 +276,27 @@ fn count(client: &mut Client, key: &str, times: usize) {
 fn dead_contributions_to_counters_are_removed_on_both_masters() {
     let (one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
-    until("the count arrives", || {
-        two.client().call(&["GET", "c"]) == bulk("3")
-    });
+    two.client().wait_for_value("c", "3");
     count(&mut two.client(), "c", 2);
-    until("the count arrives", || {
-        one.client().call(&["GET", "c"]) == bulk("5")
-    });
+    one.client().wait_for_value("c", "5");
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of it", || {
-        is_forgotten(&one, "c") && is_forgotten(&two, "c")
-    });
+    wait_until_forgotten(&[&one, &two], "c");
     count(&mut one.client(), "c", 1);
-    until("it begins anew", || {
-        two.client().call(&["GET", "c"]) == bulk("1")
-    });
+    two.client().wait_for_value("c", "1");
 }
 
 #[test]
 fn earlier_origins_are_closed_and_nothing_waits_for_them() {
     let (mut one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
-    until("the count arrives", || {
-        two.client().call(&["GET", "c"]) == bulk("3")
-    });
+    two.client().wait_for_value("c", "3");
     one.restart();
     until("the old origin is closed", || {
-        number(&one, "tandem", "lives_closed") >= 1
+        one.number("tandem", "lives_closed") >= 1
     });
-    until("the link is back", || {
-        two.client().info("doublemaster", "repl_state").as_deref() == Some("3")
-    });
+    two.wait_for_peer();
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of the old origin's count", || {
-        is_forgotten(&one, "c") && is_forgotten(&two, "c")
-    });
+    wait_until_forgotten(&[&one, &two], "c");
     converged(&one, &two);
 }
 
@@ -336,26 +309,19 @@ fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
         .ok(&["REPLICAOF", "127.0.0.1", &one.port_text()]);
     wait_for_replica(&one, &replica);
     count(&mut one.client(), "c", 3);
-    until("the count arrives", || {
-        two.client().call(&["GET", "c"]) == bulk("3")
-    });
+    two.client().wait_for_value("c", "3");
     one.client()
         .ok(&["CONFIG", "SET", "server-id", "2000000071"]);
     let told = ["CONFIG", "SET", "double-master-server-id", "2000000071"];
     two.client().ok(&told);
-    for site in [&one, &two] {
-        until("the pair is linked again", || {
-            site.client().info("doublemaster", "repl_state").as_deref() == Some("3")
-        });
-    }
+    one.wait_for_peer();
+    two.wait_for_peer();
     until("the replica has the new number", || {
         replica.status().server_id == 2_000_000_071
     });
     assert_eq!(one.status().members, [2_000_000_071, 2]);
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of the old server id's count", || {
-        is_forgotten(&one, "c") && is_forgotten(&two, "c") && is_forgotten(&replica, "c")
-    });
+    wait_until_forgotten(&[&one, &two, &replica], "c");
     count(&mut one.client(), "c", 1);
     count(&mut two.client(), "c", 1);
     until("all count on", || {
@@ -370,9 +336,7 @@ fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
 fn a_new_master_closes_the_origins_of_the_lost_one_and_a_third_one_is_refused() {
     let (mut one, two) = pair(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
-    until("the count arrives", || {
-        two.client().call(&["GET", "c"]) == bulk("3")
-    });
+    two.client().wait_for_value("c", "3");
     let port = two.port_text();
     let as_one = ["--server-id", "1", "--hz", "50", "--double-master-ip"];
     let of_two = ["127.0.0.1", "--double-master-port", &port];
@@ -391,12 +355,10 @@ fn a_new_master_closes_the_origins_of_the_lost_one_and_a_third_one_is_refused() 
     let told = ["CONFIG", "SET", "double-master-port", &new.port_text()];
     two.client().ok(&told);
     until("the lost master's origin is closed", || {
-        number(&new, "tandem", "lives_closed") >= 1
+        new.number("tandem", "lives_closed") >= 1
     });
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
-    until("nothing is left of what it counted", || {
-        is_forgotten(&new, "c") && is_forgotten(&two, "c")
-    });
+    wait_until_forgotten(&[&new, &two], "c");
 }
 
 #[test]
@@ -441,7 +403,7 @@ fn an_origin_from_before_the_server_had_an_id_is_closed() {
     site.configure(&["--server-id", "5"]);
     site.restart();
     until("the earlier origin is closed", || {
-        number(&site, "tandem", "lives_closed") == 1
+        site.number("tandem", "lives_closed") == 1
     });
 }
 
@@ -457,9 +419,9 @@ fn a_clock_far_ahead_raises_an_alarm() {
     database.flush(receipt.lsn).expect("flushes");
     two.client().ok(&["SET", "k", "v"]);
     until("the alarm", || {
-        number(&one, "tandem", "clock_skew_alarm") == 1
+        one.number("tandem", "clock_skew_alarm") == 1
     });
-    let skew = number(&one, "tandem", "clock_skew_ms");
+    let skew = one.number("tandem", "clock_skew_ms");
     assert!((30_000..=61_000).contains(&skew), "{skew}");
     assert!(one.status().clock_skew_ms > 30_000);
     one.client().ok(&["SET", "k", "w"]);
@@ -476,13 +438,13 @@ fn memory_stays_within_its_bound_and_every_key_is_still_there() {
     }
     let budget = (24 << 20) - (8 << 20);
     until("cold keys are only on disk", || {
-        number(&site, "memory", "used_memory") <= budget
+        site.number("memory", "used_memory") <= budget
     });
     assert_eq!(client.integer(&["DBSIZE"]), 4_000);
     for n in (0..4_000).step_by(37) {
         assert_eq!(client.integer(&["STRLEN", &format!("k{n}")]), 10_000);
     }
-    assert_eq!(number(&site, "stats", "evicted_keys"), 0);
+    assert_eq!(site.number("stats", "evicted_keys"), 0);
     let digest = client.text(&["DEBUG", "DIGEST"]);
     site.restart();
     assert_eq!(site.client().text(&["DEBUG", "DIGEST"]), digest);
@@ -492,21 +454,15 @@ fn memory_stays_within_its_bound_and_every_key_is_still_there() {
 fn no_origin_is_closed_while_an_instance_of_the_group_is_absent_unless_it_is_gone_for_good() {
     let (mut primary, mut replica) = primary_with_replica(&["--hz", "50"]);
     primary.client().ok(&["SET", "k", "v"]);
-    let id = replica.status().instance_id;
-    // The known instances are saved once a second.
-    until("the replica is persisted", || {
-        let path = primary.directory().join("instance.json");
-        let text = std::fs::read_to_string(path).expect("an identity");
-        text.contains(&id)
-    });
+    primary.wait_for_stored(&replica.status().instance_id);
     replica.end();
     primary.restart();
     primary.client().ok(&["SET", "k", "w"]);
     std::thread::sleep(Duration::from_millis(2500));
-    assert_eq!(number(&primary, "tandem", "lives_closed"), 0);
+    assert_eq!(primary.number("tandem", "lives_closed"), 0);
     primary.client().ok(&["TANDEM", "INSTANCES"]);
     until("the earlier origin is closed", || {
-        number(&primary, "tandem", "lives_closed") == 1
+        primary.number("tandem", "lives_closed") == 1
     });
 }
 

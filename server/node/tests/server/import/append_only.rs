@@ -2,7 +2,7 @@
 
 use super::scripted::{SNAPSHOT, encode};
 use super::{Source, import_file};
-use crate::support::{Site, until};
+use crate::support::Site;
 use tandem_support::reference::Redis;
 use tempfile::TempDir;
 
@@ -172,10 +172,7 @@ fn assert_directories_are_imported(start: fn(&[&str]) -> Redis) {
         if let Some(preamble) = preamble {
             client.ok(&["CONFIG", "SET", "aof-use-rdb-preamble", preamble]);
             client.text(&["BGREWRITEAOF"]);
-            until("the rewrite has ended", || {
-                let running = client.info("persistence", "aof_rewrite_in_progress");
-                running.as_deref() == Some("0")
-            });
+            client.wait_for_info("persistence", "aof_rewrite_in_progress", "0");
         }
         source.write_randomly(seed);
         source.client.integer(&["EVAL", ACKNOWLEDGE_DELETED, "0"]);

@@ -235,14 +235,10 @@ fn a_command_that_cannot_be_applied_stops_the_import() {
 #[test]
 fn half_a_snapshot_is_remembered_across_a_restart() {
     let mut source = Scripted::start(&SNAPSHOT[..SNAPSHOT.len() - 9]);
-    until("a key is loaded", || {
-        source
-            .site
-            .client()
-            .info("replication", "import_loaded_keys")
-            .as_deref()
-            == Some("1")
-    });
+    source
+        .site
+        .client()
+        .wait_for_info("replication", "import_loaded_keys", "1");
     source.site.restart();
     source
         .site

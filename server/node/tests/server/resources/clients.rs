@@ -2,7 +2,7 @@
 //! or requests.
 
 use super::counting::Account;
-use crate::support::{Client, Site, until};
+use crate::support::{Client, Site};
 use std::io::Read as _;
 use tandem_proto::value::Value;
 use tandem_support::child::isolated;
@@ -170,12 +170,8 @@ fn a_client_that_stays_above_the_soft_limit_is_disconnected() {
         client.ok(&[b"SET".to_vec(), b"big".to_vec(), vec![b'x'; 32 * MIB]]);
         client.ask(&["GET", "big"]);
         // The client reads nothing in the meantime.
-        until("the client is disconnected", || {
-            site.client()
-                .info("clients", "connected_clients")
-                .as_deref()
-                == Some("1")
-        });
+        site.client()
+            .wait_for_info("clients", "connected_clients", "1");
     });
 }
 

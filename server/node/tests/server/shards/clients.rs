@@ -2,7 +2,7 @@
 
 use super::commands::{moved, replica_of, two_shards};
 use super::{key_of, keys_of};
-use crate::support::{Client, Site, until};
+use crate::support::{Client, Site};
 use std::net::TcpListener;
 use tandem_proto::shards::slot_of;
 
@@ -34,9 +34,7 @@ fn blocked_clients_and_subscribers_learn_that_their_partition_has_left() {
     let [mut leaving, mut waiting] = [(); 2].map(|()| one.client());
     leaving.ask(&["BLPOP", &key, "0"]);
     waiting.ask(&["BLPOP", &staying, "0"]);
-    until("both clients are blocked", || {
-        one.client().info("clients", "blocked_clients").as_deref() == Some("2")
-    });
+    one.wait_for_blocked(2);
     let mut subscribers = [&one, &replica].map(Site::client);
     for client in &mut subscribers {
         assert!(

@@ -1,6 +1,6 @@
 //! Two sharded clusters duplicate their partitions, while those move on both sides.
 
-use super::{Cluster, Follower, PARTITIONS, address, key_of, keys_of, words};
+use super::{Cluster, Follower, PARTITIONS, address, await_cleanup, key_of, keys_of, words};
 use crate::support::{Client, Site, converged, free_port, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -163,17 +163,8 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
     await_value(&w2, &expiring, "1");
     assert_eq!(e1.client().integer(&["PEXPIRE", &expiring, "1"]), 1);
     assert_eq!(e1.client().integer(&["DEL", &keys[0]]), 1);
-    for database in [e1.database(0), w2.database(0)] {
-        until("nothing is left of either key", || {
-            let mut objects = 0;
-            let count = |_, object: &tandem_merge::Object| {
-                objects += u32::from(!object.is_void());
-                true
-            };
-            database.cells.visit_all(count).unwrap();
-            objects == 0
-        });
-    }
+    await_cleanup(&e1);
+    await_cleanup(&w2);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Partitions move between shards of each kind, and come back.
 
-use super::{Cluster, Follower, SHARD, address, key_of, keys_of, words};
+use super::{Cluster, Follower, SHARD, address, await_cleanup, key_of, keys_of, words};
 use crate::quorum::group;
 use crate::support::{Site, converged, pair, until, wait_for_replica};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -278,14 +278,5 @@ fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
     }
     assert_eq!(two.client().integer(&["DEL", &counter]), 1);
     assert_eq!(two.client().integer(&["PEXPIRE", &expiring, "1"]), 1);
-    let database = two.database(0);
-    until("nothing is left of either key", || {
-        let mut objects = 0;
-        let count = |_, object: &tandem_merge::Object| {
-            objects += u32::from(!object.is_void());
-            true
-        };
-        database.cells.visit_all(count).unwrap();
-        objects == 0
-    });
+    await_cleanup(&two);
 }
