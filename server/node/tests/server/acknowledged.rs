@@ -11,8 +11,7 @@ use tandem_store::disk::SYNC_STEP_BYTES;
 /// Starts a site on a gated disk. It has one I/O thread, so that a test can observe the thread's turns.
 fn on_gate(words: &[&str]) -> (Site, Gate) {
     let gate = Gate::default();
-    let mut site = Site::prepare(&[&["--io-threads", "1"], words].concat());
-    site.begin_on(gate.machine());
+    let site = Site::start_on(&[&["--io-threads", "1"], words].concat(), gate.machine());
     (site, gate)
 }
 
@@ -133,13 +132,9 @@ fn waitaof_waits_for_all_databases_that_were_written_to() {
 #[test]
 fn a_log_that_grows_quickly_is_synced_more_than_once_a_second() {
     // Syncs of a busy real disk could take too long.
-    let [primary, replica] = [&["--server-id", "1"][..], &[]].map(|words| {
-        let mut site = Site::prepare(words);
-        site.begin_on(Gate::before(SimDisk::default()).machine());
-        site
-    });
-    let follow = ["REPLICAOF", "127.0.0.1", &primary.port_text()];
-    replica.client().ok(&follow);
+    let [primary, replica] = [&["--server-id", "1"][..], &[]]
+        .map(|words| Site::start_on(words, Gate::before(SimDisk::default()).machine()));
+    replica.follow(&primary);
     wait_for_replica(&primary, &replica);
     let (mut client, value) = (primary.client(), vec![b'x'; SYNC_STEP_BYTES as usize]);
     for site in [&primary, &replica] {

@@ -145,9 +145,7 @@ fn a_replicated_write_serves_a_client_and_a_demotion_unblocks_it() {
     let mut waiting = primary.client();
     waiting.ask_line("BZPOPMIN z 0");
     primary.wait_for_blocked(1);
-    primary
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &replica.port_text()]);
+    primary.follow(&replica);
     assert_error(&waiting.reply(), "UNBLOCKED");
 }
 

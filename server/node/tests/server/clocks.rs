@@ -69,8 +69,7 @@ fn assert_lasts_a_minute(client: &mut Client, time: &Time, key: &str) {
 #[test]
 fn a_ttl_lasts_although_the_wall_clock_is_set() {
     let time = Time::default();
-    let mut site = Site::prepare(&[]);
-    site.begin_on(time.machine());
+    let site = Site::start_on(&[], time.machine());
     let mut client = site.client();
     for step in [5_000, -5_000, HOUR_MS, -HOUR_MS, -HOUR_MS] {
         client.ok(&["SET", "before", "1", "PX", "60000"]);
@@ -207,8 +206,7 @@ fn a_ttl_does_not_begin_before_its_request_was_sent() {
 #[test]
 fn absolute_times_follow_the_wall_clock() {
     let time = Time::default();
-    let mut site = Site::prepare(&[]);
-    site.begin_on(time.machine());
+    let site = Site::start_on(&[], time.machine());
     let mut client = site.client();
     time.set_by(HOUR_MS);
     let now_ms = time.read().wall_us / 1000;

@@ -246,9 +246,7 @@ fn data_of_a_release_without_eviction_is_kept_until_maxdata_is_set() {
     site.configure(&["--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"]);
     site.begin();
     let mut replica = Site::start(&["--maxmemory-policy", "allkeys-lru", "--maxmemory", "2mb"]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &site.port_text()]);
+    replica.follow(&site);
     let file = replica
         .directory()
         .join(tandem_config::deployment::IDENTITY_FILE);

@@ -117,11 +117,7 @@ fn clients_that_write_are_disconnected_between_two_commands() {
 #[test]
 fn a_named_target_takes_over() {
     let (primary, replica) = primary_with_replica(&[]);
-    let second = Site::start(&[]);
-    second
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
-    super::support::wait_for_replica(&primary, &second);
+    let second = primary.start_replica(&[]);
     let mut client = primary.client();
     client.ok(&["SET", "k", "v"]);
     client.ok(&[
@@ -143,13 +139,7 @@ fn a_named_target_takes_over() {
 #[test]
 fn priority_decides_between_replicas_that_are_up_to_date() {
     let (primary, never) = primary_with_replica(&["--replica-priority", "0"]);
-    let follower = |priority: &str| {
-        let site = Site::start(&["--replica-priority", priority]);
-        site.client()
-            .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
-        super::support::wait_for_replica(&primary, &site);
-        site
-    };
+    let follower = |priority: &str| primary.start_replica(&["--replica-priority", priority]);
     let mut client = primary.client();
     client.ok(&["SET", "k", "v"]);
     client.ok(&["FAILOVER"]);

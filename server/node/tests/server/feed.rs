@@ -1,6 +1,6 @@
 //! The feed, as real servers follow it and as its bytes arrive.
 
-use crate::import::{DELETE_SHORT_LIVED, FILL, LIBRARY, MORE_PATTERNS, contents};
+use crate::import::{DELETE_SHORT_LIVED, FILL, LIBRARY, MORE_PATTERNS, assert_same_contents};
 use crate::support::{Client, Site, converged, pair, until};
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -72,10 +72,7 @@ impl Follower {
             info("master_link_status").as_deref() == Some("up")
                 && info("slave_repl_offset") == client.info("replication", "psync_offset")
         });
-        let (ours, theirs) = (contents(&mut client), contents(&mut self.client));
-        for key in ours.keys().chain(theirs.keys()) {
-            assert_eq!(theirs.get(key), ours.get(key), "{key}");
-        }
+        assert_same_contents(&mut client, &mut self.client);
         let errors = self.client.info("stats", "unexpected_error_replies");
         assert_eq!(errors.as_deref(), Some("0"));
     }

@@ -83,11 +83,10 @@ fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
         .map(|path| (flip(path), std::fs::read(path).unwrap()).1);
     flip(&directory.join("db0/log/log.0000000001"));
     until("all damage is found", || {
-        let is_mended =
-            |(path, damaged): (&PathBuf, &Vec<u8>)| std::fs::read(path).unwrap() != *damaged;
+        let is_mended = |at: usize| std::fs::read(&small[at]).unwrap() != damaged[at];
         !site.status().eligible
             && site.database(0).serve_from() > 0
-            && small.iter().zip(&damaged).all(is_mended)
+            && (0..small.len()).all(is_mended)
     });
 
     site.restart();

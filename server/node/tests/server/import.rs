@@ -121,10 +121,7 @@ impl Source {
 
     #[track_caller]
     fn assert_same(&mut self, site: &Site) {
-        let (theirs, ours) = (contents(&mut self.client), contents(&mut site.client()));
-        for key in theirs.keys().chain(ours.keys()) {
-            assert_eq!(ours.get(key), theirs.get(key), "{key}");
-        }
+        assert_same_contents(&mut site.client(), &mut self.client);
     }
 }
 
@@ -196,7 +193,7 @@ fn describe(client: &mut Client, key: &[u8]) -> Vec<String> {
     lines
 }
 
-pub(crate) fn contents(client: &mut Client) -> BTreeMap<String, Vec<String>> {
+fn contents(client: &mut Client) -> BTreeMap<String, Vec<String>> {
     let functions = format!("{:?}", client.call(&["FUNCTION", "LIST", "WITHCODE"]));
     let mut all = BTreeMap::from([("functions".to_owned(), vec![functions])]);
     for database in ["1", "0"] {
@@ -210,6 +207,15 @@ pub(crate) fn contents(client: &mut Client) -> BTreeMap<String, Vec<String>> {
         }
     }
     all
+}
+
+/// Asserts that two servers have the same functions and keys.
+#[track_caller]
+pub(crate) fn assert_same_contents(ours: &mut Client, theirs: &mut Client) {
+    let (ours, theirs) = (contents(ours), contents(theirs));
+    for key in ours.keys().chain(theirs.keys()) {
+        assert_eq!(ours.get(key), theirs.get(key), "{key}");
+    }
 }
 
 /// Imports as `tandem import` does. Returns the number of keys, or the message of the error.

@@ -76,9 +76,7 @@ fn probes_report_liveness_and_readiness_by_role() {
     replica.begin();
     let (status, reason) = get(replica_port, "/readyz");
     assert_eq!(status, 503, "{reason}");
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
+    replica.follow(&primary);
     wait_for_link(&replica);
     until("the replica is ready", || {
         get(replica_port, "/readyz") == (200, "replica\n".to_owned())
@@ -220,14 +218,11 @@ fn a_merge_of_concurrent_writes_is_counted() {
         Site::prepare(&["--server-id", "1", "--metrics-port", &ports[0].to_string()]),
         Site::prepare(&["--server-id", "2", "--metrics-port", &ports[1].to_string()]),
     ];
-    for (at, other) in [(0, 1), (1, 0)] {
-        let port = sites[other].port_text();
+    for (at, other, id) in [(0, 1, "2"), (1, 0, "1")] {
+        let port = sites[other].port;
         sites[at].begin();
-        let id = if other == 0 { "1" } else { "2" };
         sites[at].client().ok(&["SET", "k", &format!("of {at}")]);
-        sites[at].configure(&["--double-master-ip", "127.0.0.1"]);
-        sites[at].configure(&["--double-master-port", &port]);
-        sites[at].configure(&["--double-master-server-id", id]);
+        sites[at].configure_peer(port, id);
     }
     for site in &mut sites {
         site.restart();

@@ -7,22 +7,13 @@ fn state(site: &Site) -> Option<String> {
     site.client().info("doublemaster", "repl_state")
 }
 
-fn set_peer(site: &Site, other: &Site, id: &str, more: &[&str]) {
-    let port = other.port_text();
-    let mut words = vec!["CONFIG", "SET"];
-    words.extend_from_slice(more);
-    words.extend_from_slice(&["double-master-ip", "127.0.0.1", "double-master-port"]);
-    words.extend_from_slice(&[&port, "double-master-server-id", id]);
-    site.client().ok(&words);
-}
-
 #[test]
 fn two_servers_become_a_pair_by_config_set() {
     let one = Site::start(&["--server-id", "1"]);
     let two = Site::start(&["--server-id", "2"]);
     one.client().ok(&["SET", "a", "1"]);
-    set_peer(&one, &two, "2", &[]);
-    set_peer(&two, &one, "1", &[]);
+    one.set_peer(two.port, "2", &[]);
+    two.set_peer(one.port, "1", &[]);
     one.wait_for_peer();
     two.wait_for_peer();
     two.client().ok(&["SET", "b", "2"]);
@@ -43,17 +34,15 @@ fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
     converged(&one, &two);
     two.end();
     let three = Site::start(&[]);
-    three
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &one.port_text()]);
+    three.follow(&one);
     wait_for_link(&three);
     for n in 0..100 {
         one.client().ok(&["SET", &format!("k{n}"), "v"]);
     }
     converged(&one, &three);
     three.client().ok(&["REPLICAOF", "NO", "ONE"]);
-    set_peer(&three, &one, "1", &["server-id", "3"]);
-    set_peer(&one, &three, "3", &[]);
+    three.set_peer(one.port, "1", &["server-id", "3"]);
+    one.set_peer(three.port, "3", &[]);
     one.wait_for_peer();
     three.wait_for_peer();
     one.client().ok(&["SET", "from", "one"]);
@@ -107,9 +96,7 @@ fn invalid_pair_settings_are_refused() {
 fn a_handover_inside_a_pair_keeps_the_pair() {
     let (one, two) = pair(&[]);
     let replica = Site::start(&[]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &one.port_text()]);
+    replica.follow(&one);
     wait_for_link(&replica);
     one.client().ok(&["SET", "a", "1"]);
     // The links of replicas reconnect briefly when the pair agrees on its data set.
@@ -132,9 +119,7 @@ fn a_handover_inside_a_pair_keeps_the_pair() {
 fn a_chained_replica_joins_the_group_of_its_primary() {
     let (_primary, replica) = primary_with_replica(&[]);
     let chained = Site::start(&[]);
-    chained
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &replica.port_text()]);
+    chained.follow(&replica);
     wait_for_link(&chained);
     assert_eq!(chained.status().server_id, 1);
 }
@@ -152,8 +137,8 @@ fn a_rename_from_before_the_pair_reaches_the_other_master() {
     client.ok(&["RENAME", "a", "b"]);
     assert!(head() - before < 1_000, "the record refers to the source");
     two.client().integer(&["HSET", "a", "theirs", "v"]);
-    set_peer(&one, &two, "2", &[]);
-    set_peer(&two, &one, "1", &[]);
+    one.set_peer(two.port, "2", &[]);
+    two.set_peer(one.port, "1", &[]);
     converged(&one, &two);
     let lengths = ["a", "b"].map(|key| two.client().integer(&["HLEN", key]));
     assert_eq!(lengths, [1, 100]);

@@ -39,9 +39,7 @@ fn a_password_is_changed_without_breaking_a_link() {
     assert_eq!(connected(&mut master), before, "the link did not reconnect");
     // A link that reconnects is accepted with the old password as well.
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
+    replica.follow(&primary);
     wait_for_link(&replica);
     replica.client().ok(&["CONFIG", "SET", "masterauth", "new"]);
     master.ok(&["CONFIG", "SET", "requirepass-previous", ""]);

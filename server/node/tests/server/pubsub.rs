@@ -1,6 +1,6 @@
 //! Publish and subscribe: compatibility with Redis, and delivery across replicas and masters.
 
-use super::support::{Client, Site, pair, until, wait_for_replica};
+use super::support::{Client, Site, pair, until};
 use std::time::Duration;
 use tandem_proto::status::LinkState;
 use tandem_support::reference::Redis;
@@ -143,11 +143,7 @@ fn messages_arrive_while_replies_are_turned_off() {
 #[test]
 fn a_message_reaches_subscribers_at_replicas_and_at_the_other_master() {
     let (one, two) = pair(&[]);
-    let replica = Site::start(&[]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &two.port_text()]);
-    wait_for_replica(&two, &replica);
+    let replica = two.start_replica(&[]);
     let mut listeners = [&one, &two, &replica].map(|site| (site, listen(site, "c")));
     let mut publisher = one.client();
     for number in 0..200 {

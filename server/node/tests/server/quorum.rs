@@ -210,16 +210,16 @@ fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
     assert_eq!(wiped.client().integer(&["EXISTS", "acknowledged"]), 1);
 }
 
-#[derive(Debug)]
-struct Rebooted;
+/// The real clocks, after this number of power failures.
+pub(crate) struct Boot(pub(crate) u32);
 
-impl Clocks for Rebooted {
+impl Clocks for Boot {
     fn read(&self) -> Reading {
         SystemClocks.read()
     }
 
     fn boot_id(&self) -> String {
-        "another".to_owned()
+        self.0.to_string()
     }
 }
 
@@ -234,7 +234,7 @@ fn a_voter_whose_machine_has_crashed_counts_only_if_it_synced_its_writes() {
         crashed.end();
         std::fs::write(&file, before_shutdown).unwrap();
         crashed.begin_on(Machine {
-            clocks: Arc::new(Rebooted),
+            clocks: Arc::new(Boot(1)),
             ..Machine::default()
         });
         let reply = new.client().call(&["REPLICAOF", "NO", "ONE"]);

@@ -116,9 +116,7 @@ fn a_primary_whose_role_was_claimed_meanwhile_waits() {
         !primary.status().writable,
         "a second restart does not claim the role either"
     );
-    primary
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &replica.port_text()]);
+    primary.follow(&replica);
     super::support::wait_for_link(&primary);
 }
 

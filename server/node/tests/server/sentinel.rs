@@ -34,8 +34,7 @@ impl Watched {
     }
 
     fn follow(&self, primary: &Self) {
-        let port = primary.site.port_text();
-        self.site.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
+        self.site.follow(&primary.site);
         wait_for_replica(&primary.site, &self.site);
     }
 
@@ -192,11 +191,7 @@ fn external_clients_need_the_password_and_get_the_external_addresses() {
         site.begin();
         site
     });
-    let login = |port| {
-        let mut client = Client::connect(port);
-        client.ok(&["AUTH", "secret"]);
-        client
-    };
+    let login = |port| Client::log_in(port, "secret");
     login(all[1].port + 1).ok(&["REPLICAOF", "127.0.0.1", &all[0].port_text()]);
     let refusal = "NOAUTH Authentication required.";
     Client::connect(all[1].port + 3).expect(&[

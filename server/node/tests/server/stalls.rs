@@ -1,7 +1,7 @@
 //! Requests that were buffered while the I/O thread of a primary was stalled, for example by a disk. The links keep
 //! running.
 
-use super::support::{Client, Site, pair_on, until, wait_for_replica};
+use super::support::{Client, Site, pair_on, until};
 use parking_lot::Mutex;
 use socket2::SockRef;
 use std::net::Shutdown;
@@ -60,17 +60,12 @@ impl Brake {
 
 fn primary() -> (Arc<Brake>, Site) {
     let (brake, machine) = Brake::with_machine();
-    let mut site = Site::prepare(&["--server-id", "1", "--io-threads", "1"]);
-    site.begin_on(machine);
+    let site = Site::start_on(&["--server-id", "1", "--io-threads", "1"], machine);
     (brake, site)
 }
 
 fn replica_of(primary: &Site) -> Site {
-    let replica = Site::start(&[]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
-    wait_for_replica(primary, &replica);
+    let replica = primary.start_replica(&[]);
     until("the primary has stored its replica", || {
         !primary.status().siblings.is_empty()
     });

@@ -43,8 +43,13 @@ pub(crate) struct Site {
 impl Site {
     /// Starts a server with these arguments, in the form `--key value`.
     pub(crate) fn start(words: &[&str]) -> Self {
+        Self::start_on(words, Machine::default())
+    }
+
+    /// Like [`Self::start`], on a simulated machine.
+    pub(crate) fn start_on(words: &[&str], machine: Machine) -> Self {
         let mut site = Self::prepare(words);
-        site.begin();
+        site.begin_on(machine);
         site
     }
 
@@ -61,6 +66,13 @@ impl Site {
     /// Adds arguments for the next start.
     pub(crate) fn configure(&mut self, words: &[&str]) {
         self.words.extend(words.iter().map(ToString::to_string));
+    }
+
+    /// Adds the port and the server id of the other master for the next start.
+    pub(crate) fn configure_peer(&mut self, port: u16, id: &str) {
+        self.configure(&["--double-master-ip", "127.0.0.1"]);
+        self.configure(&["--double-master-port", &port.to_string()]);
+        self.configure(&["--double-master-server-id", id]);
     }
 
     pub(crate) fn directory(&self) -> PathBuf {
@@ -154,6 +166,31 @@ impl Site {
         });
     }
 
+    /// Makes it a replica of `primary`, without waiting for the link.
+    #[track_caller]
+    pub(crate) fn follow(&self, primary: &Self) {
+        let port = primary.port_text();
+        self.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
+    }
+
+    /// Starts a replica of this server, and waits until the link is up on both sides.
+    pub(crate) fn start_replica(&self, words: &[&str]) -> Self {
+        let replica = Self::start(words);
+        replica.follow(self);
+        wait_for_replica(self, &replica);
+        replica
+    }
+
+    /// Sets the port and the server id of the other master, in one `CONFIG SET` with the `more` settings.
+    #[track_caller]
+    pub(crate) fn set_peer(&self, port: u16, id: &str, more: &[&str]) {
+        let peer = format!(
+            "double-master-ip 127.0.0.1 double-master-port {port} double-master-server-id {id}"
+        );
+        let line = format!("CONFIG SET {} {peer}", more.join(" "));
+        self.client().expect(&[(&line, "OK")]);
+    }
+
     /// Runs a handover from another server.
     pub(crate) fn collect_from(&self, source: &Self) {
         let links = self
@@ -206,6 +243,13 @@ pub(crate) struct Client(client::Client);
 impl Client {
     pub(crate) fn connect(port: u16) -> Self {
         Self::over(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).expect("connects"))
+    }
+
+    /// Connects, and logs in as the default user.
+    pub(crate) fn log_in(port: u16, password: &str) -> Self {
+        let mut client = Self::connect(port);
+        client.ok(&["AUTH", password]);
+        client
     }
 
     /// Waits for a connection from a server.
@@ -440,11 +484,7 @@ pub(crate) fn wait_for_replica(primary: &Site, replica: &Site) {
 /// A primary with a replica that follows it.
 pub(crate) fn primary_with_replica(words: &[&str]) -> (Site, Site) {
     let primary = Site::start(&[&["--server-id", "1"], words].concat());
-    let replica = Site::start(words);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
-    wait_for_replica(&primary, &replica);
+    let replica = primary.start_replica(words);
     (primary, replica)
 }
 
@@ -458,13 +498,8 @@ pub(crate) fn pair_on(words: &[&str], machines: [Machine; 2]) -> (Site, Site) {
     let [first, second] = machines;
     let mut one = Site::prepare(&[&["--server-id", "1"], words].concat());
     let mut two = Site::prepare(&[&["--server-id", "2"], words].concat());
-    let introduce = |site: &mut Site, other: &Site, id: &str| {
-        site.configure(&["--double-master-ip", "127.0.0.1"]);
-        site.configure(&["--double-master-port", &other.port_text()]);
-        site.configure(&["--double-master-server-id", id]);
-    };
-    introduce(&mut one, &two, "2");
-    introduce(&mut two, &one, "1");
+    one.configure_peer(two.port, "2");
+    two.configure_peer(one.port, "1");
     one.begin_on(first);
     two.begin_on(second);
     one.wait_for_peer();

@@ -256,46 +256,29 @@ fn other_masters_duplications_and_quorums_exclude_a_swap() {
         assert!(client.line(line).contains("SWAPDB has run"));
     }
 
-    let mut sites = [(); 3].map(|()| Site::prepare(&[]));
-    let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
-    for (at, site) in sites.iter_mut().enumerate() {
-        site.configure(&["--sync-voters", &voters.join(" ")]);
-        if at > 0 {
-            site.configure(&["--replicaof", &voters[0]]);
-        }
-        site.begin();
-    }
-    until("the primary accepts writes", || {
-        sites[0].client().line("SET k v") == "OK"
-    });
-    assert!(refusal(&sites[0]).contains("in quorum mode"));
+    let voters = crate::quorum::group(&[]);
+    voters[0].client().ok(&["SET", "k", "v"]);
+    assert!(refusal(&voters[0]).contains("in quorum mode"));
 }
 
 #[test]
 fn another_master_is_linked_only_if_it_has_the_swap() {
-    let introduce = |site: &Site, own: u32, other: &Site, id: u32| {
-        let line = format!(
-            "CONFIG SET server-id {own} double-master-ip 127.0.0.1 double-master-port {} double-master-server-id {id}",
-            other.port
-        );
-        assert_eq!(site.client().line(&line), "OK");
-    };
     let (one, replica) = primary_with_replica(&[]);
     fill(&one);
     one.client().ok(&["SWAPDB", "0", "1"]);
     wait_for_link(&replica);
     converged(&one, &replica);
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
-    introduce(&replica, 2, &one, 1);
-    introduce(&one, 1, &replica, 2);
+    replica.set_peer(one.port, "1", &["server-id", "2"]);
+    one.set_peer(replica.port, "2", &["server-id", "1"]);
     replica.client().ok(&["SET", "k", "d"]);
     until("the write arrives", || values(&one) == ["d", "a", "c"]);
 
     let (swapped, plain) = (Site::start(&[]), Site::start(&[]));
     fill(&plain);
     swapped.client().ok(&["SWAPDB", "0", "1"]);
-    introduce(&swapped, 1, &plain, 2);
-    introduce(&plain, 2, &swapped, 1);
+    swapped.set_peer(plain.port, "2", &["server-id", "1"]);
+    plain.set_peer(swapped.port, "1", &["server-id", "2"]);
     for site in [&swapped, &plain] {
         until("the link is refused", || {
             site.client().line("TANDEM STATUS").contains("SWAPDB")

@@ -1,8 +1,6 @@
 //! Background tasks: sweeping, heartbeats, and closing origins.
 
-use super::support::{
-    Client, Site, bulk, converged, free_port, pair, primary_with_replica, until, wait_for_replica,
-};
+use super::support::{Client, Site, bulk, converged, free_port, pair, primary_with_replica, until};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use tandem_proto::status::InstanceStatus;
@@ -153,27 +151,15 @@ fn keys_that_an_absent_master_never_received_are_swept_without_it() {
     assert_eq!(client.call(&["RANDOMKEY"]), bulk("stays"));
 }
 
-/// Configures the port and the server id of a master's peer.
-fn look_for_peer(site: &Site, port: &str, id: &str) {
-    let peer = ["double-master-ip", "127.0.0.1", "double-master-port", port];
-    let words = [
-        &["CONFIG", "SET"],
-        &peer[..],
-        &["double-master-server-id", id],
-    ]
-    .concat();
-    site.client().ok(&words);
-}
-
 #[test]
 fn a_key_whose_ttl_is_extended_during_a_partition_is_kept() {
     let (one, two) = pair(&["--hz", "50"]);
     let mut client = one.client();
     client.ok(&["MSET", "session", "v", "over", "v"]);
     converged(&one, &two);
-    let nowhere = free_port().to_string();
-    look_for_peer(&one, &nowhere, "2");
-    look_for_peer(&two, &nowhere, "1");
+    let nowhere = free_port();
+    one.set_peer(nowhere, "2", &[]);
+    two.set_peer(nowhere, "1", &[]);
     assert_eq!(client.integer(&["PEXPIRE", "session", "100"]), 1);
     assert_eq!(client.integer(&["PEXPIRE", "over", "100"]), 1);
     assert_eq!(two.client().integer(&["EXPIRE", "session", "60"]), 1);
@@ -181,8 +167,8 @@ fn a_key_whose_ttl_is_extended_during_a_partition_is_kept() {
         client.integer(&["DBSIZE"]) == 0
     });
     assert_eq!(client.call(&["GET", "session"]), Value::Null);
-    look_for_peer(&one, &two.port_text(), "2");
-    look_for_peer(&two, &one.port_text(), "1");
+    one.set_peer(two.port, "2", &[]);
+    two.set_peer(one.port, "1", &[]);
     client.wait_for_value("session", "v");
     wait_until_forgotten(&[&one, &two], "over");
     converged(&one, &two);
@@ -218,8 +204,7 @@ fn expired_keys_wait_for_the_last_writes_of_a_failed_primary() {
     let (mut failed, successor) = failed_with_last_writes(&["--hz", "50"]);
     assert!(!is_forgotten(&successor, "session"));
     failed.begin();
-    let follow = ["REPLICAOF", "127.0.0.1", &successor.port_text()];
-    failed.client().ok(&follow);
+    failed.follow(&successor);
     let mut client = successor.client();
     until("the extension holds", || client.line("GET lease") == "x");
     wait_until_forgotten(&[&successor, &failed], "session");
@@ -303,11 +288,7 @@ fn earlier_origins_are_closed_and_nothing_waits_for_them() {
 #[test]
 fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
     let (one, two) = pair(&["--hz", "50"]);
-    let replica = Site::start(&["--hz", "50"]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &one.port_text()]);
-    wait_for_replica(&one, &replica);
+    let replica = one.start_replica(&["--hz", "50"]);
     count(&mut one.client(), "c", 3);
     two.client().wait_for_value("c", "3");
     one.client()

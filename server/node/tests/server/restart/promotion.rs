@@ -89,8 +89,7 @@ fn the_later_of_command_and_configuration_names_the_primary() {
     let first = Site::start(&["--server-id", "1"]);
     let second = replica_of(first.port, false);
     let mut site = replica_of(first.port, true);
-    let follow_second = ["REPLICAOF", "127.0.0.1", &second.port_text()];
-    site.client().ok(&follow_second);
+    site.follow(&second);
     site.restart();
     assert_eq!(primary_of(&site), Some(second.port));
 

@@ -1,7 +1,7 @@
 //! A shard as one node of Redis Cluster: its description of the cluster, database 0, scripts and refusals.
 
 use super::{Cluster, SHARD, address, key_of, keys_of, words};
-use crate::support::{Client, Site, wait_for_replica};
+use crate::support::{Client, Site};
 use std::collections::BTreeSet;
 use tandem_proto::Address;
 use tandem_proto::shards::slot_of;
@@ -16,10 +16,7 @@ pub(super) fn two_shards() -> (Cluster, [Site; 2]) {
 
 /// Starts a replica of a shard, and waits until it has the map.
 pub(super) fn replica_of(primary: &Site) -> Site {
-    let replica = Site::start(&SHARD);
-    let port = primary.port_text();
-    replica.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
-    wait_for_replica(primary, &replica);
+    let replica = primary.start_replica(&SHARD);
     crate::support::until("the replica has the map", || {
         let info = replica.client().text(&["CLUSTER", "INFO"]);
         info.contains("cluster_state:ok")

@@ -1,7 +1,7 @@
 //! Two sharded clusters duplicate their partitions, while those move on both sides.
 
 use super::{Cluster, Follower, PARTITIONS, address, await_cleanup, key_of, keys_of, words};
-use crate::support::{Client, Site, converged, free_port, pair, until, wait_for_replica};
+use crate::support::{Client, Site, converged, free_port, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tandem_proto::shards::Shard;
@@ -22,22 +22,15 @@ pub(super) fn dialled(server_id: &str) -> (Site, String) {
     (Site::start(&words), port)
 }
 
-/// Names two clusters, and makes `east` dial `west`.
-fn introduce(east: &Site, (west, port): (&Site, &str)) {
+/// Names two clusters, makes `east` dial `west`, and adds the duplications of all partitions.
+fn introduce(east: &Site, west: &Site, port: &str) {
     east.client().ok(&["DUP", "CLUSTER", "east"]);
     west.client().ok(&["DUP", "CLUSTER", "west"]);
-    let dial = [
-        "DUP",
-        "REMOTE",
-        "west",
-        "KEY",
-        KEY,
-        "DIAL",
-        "127.0.0.1",
-        port,
-    ];
-    east.client().ok(&dial);
+    let dial = format!("DUP REMOTE west KEY {KEY} DIAL 127.0.0.1 {port}");
+    east.client().expect(&[(&dial, "OK")]);
     west.client().ok(&["DUP", "REMOTE", "east", "KEY", KEY]);
+    for_all(east, "ADD", &["west"]);
+    for_all(west, "ADD", &["east"]);
 }
 
 /// Repeats one `DUP` command for all partitions until it is accepted.
@@ -65,12 +58,10 @@ fn await_streaming(gateway: &Site) {
     });
 }
 
-fn connect(east: &Site, west: (&Site, &str)) {
-    introduce(east, west);
-    for_all(east, "ADD", &["west"]);
-    for_all(west.0, "ADD", &["east"]);
+fn connect(east: &Site, west: &Site, port: &str) {
+    introduce(east, west, port);
     await_streaming(east);
-    await_streaming(west.0);
+    await_streaming(west);
 }
 
 pub(super) fn await_value(site: &Site, key: &str, value: &str) {
@@ -107,7 +98,7 @@ fn two_and_three_shards_converge_while_partitions_move_on_both_sides() {
     for key in &keys {
         Follower::new(e0.port).call(&["SET", key, "100"]);
     }
-    connect(&e0, (&w0, &port));
+    connect(&e0, &w0, &port);
     let mut clients: Vec<_> = keys
         .iter()
         .flat_map(|key| [e0.port, w0.port].map(|port| (key, Follower::new(port))))
@@ -173,7 +164,7 @@ fn one_cluster_writes_at_a_time_through_switchovers_and_moves() {
     let ([e0, added, w1], (w0, port)) = (sites(["3", "4", "12"]), dialled("11"));
     let mut east = Cluster::named("east", &[&e0, &master]);
     let mut west = Cluster::named("west", &[&w0, &w1]);
-    connect(&e0, (&w0, &port));
+    connect(&e0, &w0, &port);
     let key = key_of(1);
     let is_closed = |site: &Site| {
         is_readonly(&Follower::new(site.port).call(&["DEL", &keys_of(1).nth(1).unwrap()]))
@@ -214,7 +205,7 @@ fn a_new_shard_gets_no_partition_before_it_has_the_duplications() {
     let ([mut e0, e1, e2], (w0, port)) = (sites(["1", "2", "3"]), dialled("11"));
     let mut east = Cluster::named("east", &[&e0, &e1]);
     Cluster::named("west", &[&w0]);
-    connect(&e0, (&w0, &port));
+    connect(&e0, &w0, &port);
     for_all(&e0, "WRITER", &["west"]);
     let write = |site: &Site| site.client().call(&["SET", &key_of(1), "1"]);
     until("east is closed", || is_readonly(&write(&e1)));
@@ -244,16 +235,10 @@ fn a_new_shard_gets_no_partition_before_it_has_the_duplications() {
 #[test]
 fn a_duplication_continues_after_failovers_of_the_gateway_and_of_another_shard() {
     let ([mut e0, mut e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
-    let replicas = [&e0, &e1].map(|primary| {
-        let replica = Site::start(&super::SHARD);
-        let port = primary.port_text();
-        replica.client().ok(&["REPLICAOF", "127.0.0.1", &port]);
-        wait_for_replica(primary, &replica);
-        replica
-    });
+    let replicas = [&e0, &e1].map(|primary| primary.start_replica(&super::SHARD));
     let mut east = Cluster::named("east", &[&e0, &e1]);
     Cluster::named("west", &[&w0]);
-    connect(&e0, (&w0, &port));
+    connect(&e0, &w0, &port);
     converged(&e1, &replicas[1]);
     e1.end();
     for (gateway, reason) in [(&e0, "shard 1 is not"), (&w0, "in east, shard 1 is not")] {
@@ -283,11 +268,9 @@ fn a_duplication_continues_after_failovers_of_the_gateway_and_of_another_shard()
 
 #[test]
 fn clusters_that_would_misplace_keys_are_refused() {
-    let refusal = |east: &Site, west: (&Site, &str), reason: &str| {
-        introduce(east, west);
-        for_all(east, "ADD", &["west"]);
-        for_all(west.0, "ADD", &["east"]);
-        for site in [east, west.0] {
+    let refusal = |east: &Site, west: &Site, port: &str, reason: &str| {
+        introduce(east, west, port);
+        for site in [east, west] {
             until(reason, || duplications(site)[0].reason.contains(reason));
             assert_eq!(duplications(site)[0].phase, Phase::Prepare);
         }
@@ -295,12 +278,12 @@ fn clusters_that_would_misplace_keys_are_refused() {
     let (plain, (w0, port)) = (Site::start(&["--server-id", "1"]), dialled("11"));
     w0.client().fails_saying(&["DUP", "LIST"], "no map yet");
     Cluster::named("west", &[&w0]);
-    refusal(&plain, (&w0, &port), "is not sharded");
+    refusal(&plain, &w0, &port, "is not sharded");
 
     let ([e0, e1], (w0, port)) = (sites(["1", "2"]), dialled("11"));
     Cluster::named("same", &[&e0, &e1]);
     Cluster::named("same", &[&w0]);
-    refusal(&e0, (&w0, &port), "the same map id");
+    refusal(&e0, &w0, &port, "the same map id");
     let error =
         |client: &mut Client, line: &str| client.error(&line.split(' ').collect::<Vec<_>>());
     assert!(error(&mut e0.client(), "DUP ADD 0 west TARGET 1").contains("leave out TARGET"));
@@ -321,9 +304,7 @@ fn no_partition_starts_while_both_clusters_have_data_in_any() {
     Cluster::named("west", &[&w0]);
     e1.client().ok(&["SET", &key_of(1), "kept"]);
     w0.client().ok(&["SET", &key_of(2), "stray"]);
-    introduce(&e0, (&w0, &port));
-    for_all(&e0, "ADD", &["west"]);
-    for_all(&w0, "ADD", &["east"]);
+    introduce(&e0, &w0, &port);
     for gateway in [&e0, &w0] {
         until("all partitions are refused", || {
             let is_refused = |it: &DuplicationStatus| it.reason.contains("both have data");

@@ -265,12 +265,8 @@ fn fail_over_without_leave(how: Crash) {
     let writers = world.start_writers();
     world.redirect(0);
     let old = &mut world.groups[0];
-    let port = old.primary().port_text();
     old.hosts[1].begin();
-    old.hosts[1]
-        .site
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &port]);
+    old.hosts[1].site.follow(old.primary());
     world.finish(1, &writers);
     drop(writers);
     world.assert_converged();

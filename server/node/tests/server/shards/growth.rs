@@ -85,12 +85,8 @@ fn large_libraries_reach_a_new_shard() {
 
 #[test]
 fn a_partition_stays_until_the_new_shard_has_room_for_it() {
-    let (old, mut new, gate) = (
-        Site::start(&words("1")),
-        Site::prepare(&words("2")),
-        Gate::default(),
-    );
-    new.begin_on(gate.machine());
+    let (old, gate) = (Site::start(&words("1")), Gate::default());
+    let new = Site::start_on(&words("2"), gate.machine());
     let mut cluster = Cluster::new(&[&old, &new]);
     let mut client = old.client();
     for key in keys_of(0).take(32) {

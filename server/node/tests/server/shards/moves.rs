@@ -1,30 +1,24 @@
 //! Partitions move between shards of each kind, and come back.
 
+use super::commands::{moved, two_shards};
 use super::{Cluster, Follower, SHARD, address, await_cleanup, key_of, keys_of, words};
 use crate::quorum::group;
-use crate::support::{Site, converged, pair, until, wait_for_replica};
+use crate::support::{Site, converged, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use tandem_link::quorum::LEASE_MS;
-use tandem_proto::shards::{ArrivalPhase, Partition, slot_of};
+use tandem_proto::shards::{ArrivalPhase, Partition};
 use tandem_proto::status::LinkState;
 use tandem_proto::value::Value;
 use tandem_support::stop::Stop;
 
 pub(super) fn with_replica(server_id: &str) -> [Site; 2] {
-    let (primary, replica) = (Site::start(&short(server_id)), Site::start(&SHARD));
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
-    wait_for_replica(&primary, &replica);
+    let primary = Site::start(&short(server_id));
+    let replica = primary.start_replica(&SHARD);
     until("the replica is stored", || {
         !primary.status().siblings.is_empty()
     });
     [primary, replica]
-}
-
-fn moved_to(site: &Site, key: &str) -> String {
-    format!("MOVED {} 127.0.0.1:{}", slot_of(key.as_bytes()), site.port)
 }
 
 /// Settings with which the log is soon purged.
@@ -162,14 +156,14 @@ fn a_partition_that_has_left_is_refused_with_the_old_map_after_a_restart_and_a_f
     primary.restart();
     assert_eq!(
         primary.client().error(&["SET", &key, "1"]),
-        moved_to(&other, &key)
+        moved(&key, &other)
     );
     primary.end();
     replica.restart();
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!(
         replica.client().error(&["SET", &key, "1"]),
-        moved_to(&other, &key)
+        moved(&key, &other)
     );
     other.restart();
     assert_eq!(other.client().text(&["GET", &key]), "kept");
@@ -192,10 +186,7 @@ fn a_move_waits_for_a_replica_that_could_be_promoted_without_knowing_of_it() {
             .contains("waiting for the replica")
     });
     assert_eq!(primary.client().integer(&["INCR", &key]), 2);
-    assert_eq!(
-        other.client().error(&["GET", &key]),
-        moved_to(&primary, &key)
-    );
+    assert_eq!(other.client().error(&["GET", &key]), moved(&key, &primary));
     replica.begin();
     cluster.complete(0);
     assert_eq!(other.client().integer(&["INCR", &key]), 3);
@@ -238,7 +229,7 @@ fn a_shard_takes_only_maps_of_its_cluster_and_never_an_older_one() {
     cluster.relocate(0, 1);
     let newest = std::mem::replace(&mut cluster.map, first);
     cluster.send(0);
-    assert_eq!(one.client().error(&["GET", &key]), moved_to(&two, &key));
+    assert_eq!(one.client().error(&["GET", &key]), moved(&key, &two));
 
     let refusal = |cluster: &Cluster| format!("{:?}", cluster.send(0));
     cluster.map.epoch = 99;
@@ -257,9 +248,7 @@ fn a_new_replica_of_a_shard_gets_a_full_resync_during_which_it_cannot_be_promote
     let (primary, replica) = (Site::start(&words("1")), Site::start(&SHARD));
     Cluster::new(&[&primary]);
     primary.client().ok(&["SET", &key_of(0), "1"]);
-    replica
-        .client()
-        .ok(&["REPLICAOF", "127.0.0.1", &primary.port_text()]);
+    replica.follow(&primary);
     converged(&primary, &replica);
     let mut client = primary.client();
     assert_ne!(client.info("stats", "sync_full").unwrap(), "0");
@@ -268,8 +257,7 @@ fn a_new_replica_of_a_shard_gets_a_full_resync_during_which_it_cannot_be_promote
 
 #[test]
 fn counters_and_expiries_of_the_old_shard_are_cleaned_up_in_the_new_one() {
-    let (one, two) = (Site::start(&words("1")), Site::start(&words("2")));
-    let mut cluster = Cluster::new(&[&one, &two]);
+    let (mut cluster, [one, two]) = two_shards();
     let [counter, expiring] = [0, 1].map(|at| keys_of(0).nth(at).unwrap());
     for (count, (shard, site)) in (1..).zip([(1, &one), (0, &two), (1, &one)]) {
         assert_eq!(site.client().integer(&["INCR", &counter]), count);

@@ -196,11 +196,7 @@ fn external_clients_get_external_addresses_also_through_another_instance() {
         site.configure(&["--external-port-offset", "1", "--requirepass", "secret"]);
         site.begin();
     }
-    let login = |port| {
-        let mut client = Client::connect(port);
-        client.ok(&["AUTH", "secret"]);
-        client
-    };
+    let login = |port| Client::log_in(port, "secret");
     let mut inside = login(one.port);
     let id = crate::support::status(&mut inside).instance_id;
     let set = format!("TANDEM RW SET 1 {id} 127.0.0.1 {}", one.port + 2);

@@ -1,12 +1,11 @@
 //! The instances of a shard, on simulated machines that can fail.
 
 use crate::gate::Gate;
-use crate::quorum::{await_voters, group_on};
+use crate::quorum::{Boot, await_voters, group_on};
 use crate::shards::{SHARD, words};
 use crate::support::{Site, pair_on, until, wait_for_replica};
 use std::sync::Arc;
-use tandem_merge::steady::Reading;
-use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
+use tandem_node::base::machine::Machine;
 use tandem_sim::disk::{Crash, SimDisk};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -17,19 +16,6 @@ pub(super) enum Kind {
     Async,
     /// Two masters.
     Pair,
-}
-
-/// The real clocks, after this number of power failures.
-struct Boot(u32);
-
-impl Clocks for Boot {
-    fn read(&self) -> Reading {
-        SystemClocks.read()
-    }
-
-    fn boot_id(&self) -> String {
-        self.0.to_string()
-    }
 }
 
 pub(super) struct Host {
