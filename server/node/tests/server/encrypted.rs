@@ -1,14 +1,14 @@
 //! TLS: clients, links, and certificates that are replaced.
 
 use super::support::{
-    Client, Site, TIMEOUT, converged, free_port, star_on, until, wait_for_replica,
+    Client, Site, TIMEOUT, converged, forward, free_port, star_on, until, wait_for_replica,
 };
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
+use std::io::{self, Read};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use tandem_config::LINK_PORT_OFFSET;
@@ -257,33 +257,9 @@ fn a_hub_relays_while_the_link_secret_and_the_certificates_change() {
 /// Forwards connections, and records their traffic.
 fn listen_in(from: u16, to: u16) -> Arc<Mutex<Vec<u8>>> {
     let passed = Arc::new(Mutex::new(Vec::new()));
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, from)).expect("listens");
     let kept = Arc::clone(&passed);
-    std::thread::spawn(move || {
-        for client in listener.incoming().map_while(Result::ok) {
-            let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, to)) else {
-                continue;
-            };
-            let clones = client
-                .try_clone()
-                .and_then(|one| Ok((one, server.try_clone()?)));
-            let (client_side, server_side) = clones.expect("clones");
-            for (mut source, mut sink) in [(client, server), (server_side, client_side)] {
-                let kept = Arc::clone(&kept);
-                std::thread::spawn(move || {
-                    let mut chunk = vec![0; 64 << 10];
-                    while let Ok(count @ 1..) = source.read(&mut chunk) {
-                        kept.lock()
-                            .expect("whole")
-                            .extend_from_slice(&chunk[..count]);
-                        if sink.write_all(&chunk[..count]).is_err() {
-                            break;
-                        }
-                    }
-                    drop(sink.shutdown(Shutdown::Both));
-                });
-            }
-        }
+    forward(from, to, move |chunk, _| {
+        kept.lock().expect("whole").extend_from_slice(chunk);
     });
     passed
 }

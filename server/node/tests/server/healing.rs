@@ -1,7 +1,5 @@
 //! Damaged files, slow replicas and stalled clients, none of which needs a person.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,7 +7,7 @@ use std::time::Duration;
 use tandem_proto::value::Value;
 
 use crate::quorum::{await_voters, group};
-use crate::support::{Site, converged, primary_with_replica, until};
+use crate::support::{Site, converged, forward, primary_with_replica, until};
 
 const KEYS: usize = 2_000;
 
@@ -162,38 +160,17 @@ fn endless_scripts_on_the_replicas_do_not_stop_the_primary() {
     }
 }
 
-/// Forwards connections to `target`, which sends at most 3 MB per second through each.
-fn slow_line(listener: TcpListener, target: u16) {
-    let copy = |mut from: TcpStream, mut to: TcpStream, pause: Duration| {
-        let mut buffer = vec![0; 32 << 10];
-        while let Ok(count @ 1..) = from.read(&mut buffer)
-            && to.write_all(&buffer[..count]).is_ok()
-        {
-            std::thread::sleep(pause * count as u32 / buffer.len() as u32);
-        }
-    };
-    std::thread::spawn(move || {
-        for near in listener.incoming().flatten() {
-            let far = TcpStream::connect(("127.0.0.1", target)).expect("the target listens");
-            let back = (
-                far.try_clone().expect("a socket"),
-                near.try_clone().expect("a socket"),
-            );
-            std::thread::spawn(move || copy(near, far, Duration::ZERO));
-            std::thread::spawn(move || copy(back.0, back.1, Duration::from_millis(10)));
-        }
-    });
-}
-
 #[test]
 fn a_value_that_takes_longer_than_the_quorum_timeout_to_replicate_is_confirmed() {
     let [primary, second, mut third] = group(&[]);
     third.end();
     let port = crate::support::free_port();
-    slow_line(
-        TcpListener::bind(("127.0.0.1", port + 2000)).unwrap(),
-        primary.port + 2000,
-    );
+    // The primary sends at most 3 MB per second through each connection.
+    forward(port + 2000, primary.port + 2000, |chunk, is_reply| {
+        if is_reply {
+            std::thread::sleep(Duration::from_millis(10) * chunk.len() as u32 / (32 << 10));
+        }
+    });
     let epoch = primary.status().epoch.to_string();
     second
         .client()

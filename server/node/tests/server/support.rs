@@ -1,8 +1,8 @@
 //! Servers in this process, and clients that speak plain RESP to them.
 
 use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
-use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, Shutdown, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -30,6 +30,33 @@ pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// A client port whose link port is free, too.
 pub(crate) fn free_port() -> u16 {
     tandem_support::ports::free().expect("a free port")
+}
+
+/// Forwards connections between two ports. `observe` first sees each chunk, and whether it comes from `to`.
+pub(crate) fn forward(from: u16, to: u16, observe: impl Fn(&[u8], bool) + Clone + Send + 'static) {
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, from)).expect("listens");
+    let copy = move |mut source: TcpStream, mut sink: TcpStream, is_reply: bool| {
+        let observe = observe.clone();
+        std::thread::spawn(move || {
+            let mut chunk = vec![0; 32 << 10];
+            while let Ok(count @ 1..) = source.read(&mut chunk) {
+                observe(&chunk[..count], is_reply);
+                if sink.write_all(&chunk[..count]).is_err() {
+                    break;
+                }
+            }
+            drop(sink.shutdown(Shutdown::Both));
+        });
+    };
+    std::thread::spawn(move || {
+        let share = |socket: &TcpStream| socket.try_clone().expect("a socket");
+        for client in listener.incoming().map_while(Result::ok) {
+            if let Ok(server) = TcpStream::connect((Ipv4Addr::LOCALHOST, to)) {
+                copy(share(&client), share(&server), false);
+                copy(server, client, true);
+            }
+        }
+    });
 }
 
 /// A server with a directory and a port of its own, which it keeps across restarts.
