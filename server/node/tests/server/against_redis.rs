@@ -85,9 +85,8 @@ impl Twin {
     fn begin(&mut self, version: &str) {
         self.queued.clear();
         for line in [&["RESET"][..], &["HELLO", version]] {
-            let args: Vec<Vec<u8>> = line.iter().map(|word| (*word).into()).collect();
-            self.ours.call_bytes(&args);
-            self.theirs.call_bytes(&args);
+            self.ours.call_bytes(line);
+            self.theirs.call_bytes(line);
         }
     }
 
