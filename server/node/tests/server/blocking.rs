@@ -271,15 +271,18 @@ fn a_group_reader_gets_an_error_when_its_group_is_gone() {
     }
 }
 
+/// Delivers the entry 1-0 of a new stream `s` to the consumer `ann` of a group. Returns the client that did so.
+fn deliver_entry(site: &Site, group: &str) -> Client {
+    let (mut client, create) = (site.client(), format!("XGROUP CREATE s {group} $ MKSTREAM"));
+    client.expect(&[(&create, "OK"), ("XADD s 1 f v", "1-0")]);
+    client.line(&format!("XREADGROUP GROUP {group} ann STREAMS s >"));
+    client
+}
+
 #[test]
 fn a_group_reader_claims_an_entry_when_it_becomes_idle() {
     let site = Site::start(&[]);
-    let (mut admin, mut reader) = (site.client(), site.client());
-    admin.expect(&[
-        ("XGROUP CREATE s g $ MKSTREAM", "OK"),
-        ("XADD s 1 f v", "1-0"),
-    ]);
-    admin.line("XREADGROUP GROUP g ann STREAMS s >");
+    let (mut admin, mut reader) = (deliver_entry(&site, "g"), site.client());
     reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 200 STREAMS s >");
     reader.ask_line("PING");
     assert!(claimed_after_ms(&mut reader) >= 200);
@@ -314,12 +317,7 @@ fn a_group_reader_claims_an_entry_that_was_delivered_during_its_wait() {
 #[test]
 fn a_group_reader_claims_an_entry_that_xclaim_has_aged() {
     let site = Site::start(&[]);
-    let (mut admin, mut reader) = (site.client(), site.client());
-    admin.expect(&[
-        ("XGROUP CREATE s g $ MKSTREAM", "OK"),
-        ("XADD s 1 f v", "1-0"),
-    ]);
-    admin.line("XREADGROUP GROUP g ann STREAMS s >");
+    let (mut admin, mut reader) = (deliver_entry(&site, "g"), site.client());
     reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
     site.wait_for_blocked(1);
     admin.line("XCLAIM s g ann 0 1 IDLE 3599800 JUSTID");
@@ -329,10 +327,7 @@ fn a_group_reader_claims_an_entry_that_xclaim_has_aged() {
 #[test]
 fn a_waiting_consumer_exists_and_claims_a_released_entry() {
     let site = Site::start(&[]);
-    let (mut admin, mut reader) = (site.client(), site.client());
-    admin.line("XGROUP CREATE s g $ MKSTREAM");
-    admin.line("XADD s 1 f v");
-    admin.line("XREADGROUP GROUP g ann STREAMS s >");
+    let (mut admin, mut reader) = (deliver_entry(&site, "g"), site.client());
     reader.ask_line("XREADGROUP GROUP g bob BLOCK 0 CLAIM 3600000 STREAMS s >");
     site.wait_for_blocked(1);
     admin.expect(&[
@@ -345,12 +340,7 @@ fn a_waiting_consumer_exists_and_claims_a_released_entry() {
 #[test]
 fn retries_that_claim_nothing_do_not_extend_the_timeout() {
     let site = Site::start(&[]);
-    let (mut admin, mut reader) = (site.client(), site.client());
-    admin.expect(&[
-        ("XGROUP CREATE s block $ MKSTREAM", "OK"),
-        ("XADD s 1 f v", "1-0"),
-    ]);
-    admin.line("XREADGROUP GROUP block ann STREAMS s >");
+    let (mut admin, mut reader) = (deliver_entry(&site, "block"), site.client());
     let begun = Instant::now();
     reader.ask_line("XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >");
     site.wait_for_blocked(1);

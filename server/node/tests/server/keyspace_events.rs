@@ -171,26 +171,36 @@ fn a_replica_publishes_events_for_replicated_writes_and_expired_keys() {
     }
 }
 
+/// Runs `lines`, and asserts that they announce these events of the stream `s`.
+#[track_caller]
+fn assert_stream_events(site: &Site, lines: &[&str], events: &str) {
+    let (mut client, mut listener) = (site.client(), site.client());
+    listener.line("SUBSCRIBE __keyspace@0__:s");
+    for line in lines {
+        client.line(line);
+    }
+    for event in events.split(' ') {
+        let expected = format!("[message __keyspace@0__:s {event}]");
+        assert_eq!(listener.next_line(), expected);
+    }
+}
+
 #[test]
 fn a_consumer_that_is_created_implicitly_is_announced_once() {
     let site = Site::start(&["--notify-keyspace-events", "Kt"]);
-    let (mut client, mut listener) = (site.client(), site.client());
+    let mut client = site.client();
     client.expect(&[("XADD s 1 f v", "1-0"), ("XGROUP CREATE s g 0", "OK")]);
-    listener.line("SUBSCRIBE __keyspace@0__:s");
-    for line in [
+    let lines = [
         "XREADGROUP GROUP g a STREAMS s >",
         "XCLAIM s g b 0 1",
         "XAUTOCLAIM s g a 0 0",
         "XDEL s 1",
-    ] {
-        client.line(line);
-    }
-    for event in ["xgroup-createconsumer", "xgroup-createconsumer", "xdel"] {
-        assert_eq!(
-            listener.next_line(),
-            format!("[message __keyspace@0__:s {event}]")
-        );
-    }
+    ];
+    assert_stream_events(
+        &site,
+        &lines,
+        "xgroup-createconsumer xgroup-createconsumer xdel",
+    );
 }
 
 /// The events are those of Redis 8.8, and of Valkey 9.1 for `DELIFEQ` and the order within `MSETEX`.
@@ -241,7 +251,7 @@ fn newer_writes_publish_their_events() {
 #[test]
 fn xdelex_and_xackdel_announce_only_deleted_entries() {
     let site = Site::start(&["--notify-keyspace-events", "Kt"]);
-    let (mut client, mut listener) = (site.client(), site.client());
+    let mut client = site.client();
     for id in 1..=3 {
         client.line(&format!("XADD s {id} f v"));
     }
@@ -249,30 +259,20 @@ fn xdelex_and_xackdel_announce_only_deleted_entries() {
         client.line(&format!("XGROUP CREATE s {group} 0"));
         client.line(&format!("XREADGROUP GROUP {group} c STREAMS s >"));
     }
-    listener.line("SUBSCRIBE __keyspace@0__:s");
-    for line in [
+    let lines = [
         "XACKDEL s g ACKED IDS 1 1",
         "XACKDEL s h ACKED IDS 1 1",
         "XDELEX s IDS 1 2",
         "XDELEX s DELREF IDS 1 2",
         "XTRIM s MAXLEN 0 DELREF",
-    ] {
-        client.line(line);
-    }
-    for event in ["xdel", "xdel", "xtrim"] {
-        assert_eq!(
-            listener.next_line(),
-            format!("[message __keyspace@0__:s {event}]")
-        );
-    }
+    ];
+    assert_stream_events(&site, &lines, "xdel xdel xtrim");
 }
 
 #[test]
 fn xadd_announces_trimming_but_no_duplicate() {
     let site = Site::start(&["--notify-keyspace-events", "Kt"]);
-    let (mut client, mut listener) = (site.client(), site.client());
-    listener.line("SUBSCRIBE __keyspace@0__:s");
-    for line in [
+    let lines = [
         "XADD s IDMP p a * f v",
         "XADD s IDMP p a MAXLEN 0 * f v",
         "XCFGSET s IDMP-MAXSIZE 5",
@@ -281,19 +281,10 @@ fn xadd_announces_trimming_but_no_duplicate() {
         "XGROUP CREATE s g $",
         "XNACK s g FAIL IDS 1 9000000000000 FORCE",
         "XREADGROUP GROUP g c BLOCK 1 STREAMS s >",
-    ] {
-        client.line(line);
-    }
-    for event in [
-        "xadd",
-        "xadd",
-        "xtrim",
-        "xgroup-create",
-        "xgroup-createconsumer",
-    ] {
-        assert_eq!(
-            listener.next_line(),
-            format!("[message __keyspace@0__:s {event}]")
-        );
-    }
+    ];
+    assert_stream_events(
+        &site,
+        &lines,
+        "xadd xadd xtrim xgroup-create xgroup-createconsumer",
+    );
 }

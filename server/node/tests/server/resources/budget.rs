@@ -36,44 +36,38 @@ fn set(number: usize, bytes: usize) -> Vec<Vec<u8>> {
     vec![b"SET".to_vec(), key, vec![b'x'; bytes]]
 }
 
-/// Returns the peak heap size while `count` of these commands run, in percent of `maxmemory`.
-fn peak(count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) -> usize {
-    let mut account = Account::open();
-    let site = Site::start(&["--maxmemory", "48mb"]);
-    let mut client = site.client();
-    account.begin();
-    run(&mut client, count, command);
-    account.peak() * 100 / MAXMEMORY
+/// Asserts that the heap stays within its limit while `count` of these commands run.
+fn assert_within_budget(count: usize, command: impl Fn(usize) -> Vec<Vec<u8>>) {
+    isolated(|| {
+        let mut account = Account::open();
+        let site = Site::start(&["--maxmemory", "48mb"]);
+        let mut client = site.client();
+        account.begin();
+        run(&mut client, count, command);
+        let peak = account.peak() * 100 / MAXMEMORY;
+        assert!(peak < PEAK_MAX, "{peak} % of maxmemory");
+    });
 }
 
 #[test]
 #[ignore = "long"]
 fn small_values_stay_within_the_budget() {
-    isolated(|| {
-        let peak = peak(400_000, |number| set(number, 100));
-        assert!(peak < PEAK_MAX, "{peak} % of maxmemory");
-    });
+    assert_within_budget(400_000, |number| set(number, 100));
 }
 
 #[test]
 #[ignore = "long"]
 fn large_values_stay_within_the_budget() {
-    isolated(|| {
-        let peak = peak(20_000, |number| set(number, 10_000));
-        assert!(peak < PEAK_MAX, "{peak} % of maxmemory");
-    });
+    assert_within_budget(20_000, |number| set(number, 10_000));
 }
 
 #[test]
 #[ignore = "long"]
 fn hashes_that_grow_stay_within_the_budget() {
-    isolated(|| {
-        let peak = peak(300_000, |number| {
-            let key = format!("customer:{:012}", number / 50).into_bytes();
-            let field = format!("order:{number}").into_bytes();
-            vec![b"HSET".to_vec(), key, field, vec![b'x'; 100]]
-        });
-        assert!(peak < PEAK_MAX, "{peak} % of maxmemory");
+    assert_within_budget(300_000, |number| {
+        let key = format!("customer:{:012}", number / 50).into_bytes();
+        let field = format!("order:{number}").into_bytes();
+        vec![b"HSET".to_vec(), key, field, vec![b'x'; 100]]
     });
 }
 
