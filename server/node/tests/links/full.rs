@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::Duration;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
-use tandem_proto::status::LinkState;
+use tandem_proto::status::LinkState::Streaming;
 
 /// Returns a setup with small segments, so that log can be purged early.
 fn small(server_id: u32) -> Setup {
@@ -53,13 +53,6 @@ async fn loaded(directory: &Path, server_id: u32) -> Node {
 /// Waits until the link has completed `count` full resyncs.
 async fn took(node: &Node, count: u64) {
     until("so many full resyncs", || node.link().full_resyncs == count).await;
-}
-
-async fn streams(node: &Node) {
-    until("the link streams", || {
-        node.link_state() == Some(LinkState::Streaming)
-    })
-    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -246,5 +239,5 @@ async fn several_databases_and_a_large_value_are_transferred() {
         Some(10 << 20)
     );
     took(&replica, 1).await;
-    streams(&replica).await;
+    replica.wait_for(Streaming).await;
 }

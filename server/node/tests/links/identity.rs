@@ -3,15 +3,7 @@
 use crate::support::{Node, Setup, converged, until};
 use tandem_config::Secret;
 use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
-use tandem_proto::status::LinkState;
-
-async fn refused(node: &Node, text: &str) {
-    until(text, || {
-        let link = node.link();
-        link.state == LinkState::Refused && link.reason.contains(text)
-    })
-    .await;
-}
+use tandem_proto::status::LinkState::{Refused, Streaming};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_wrong_password_is_refused_until_it_is_right() {
@@ -29,7 +21,7 @@ async fn a_wrong_password_is_refused_until_it_is_right() {
         .links
         .slaveof("127.0.0.1", source.port, false)
         .expect("takes the role");
-    refused(&receiver, "masterauth").await;
+    receiver.wait_for_reason(Refused, "masterauth").await;
     assert_eq!(receiver.get(0, "k"), None);
     receiver.instance.config.write().masterauth = Secret::new("right");
     converged(0, &[&source, &receiver]).await;
@@ -47,9 +39,12 @@ async fn masters_with_wrong_ids_do_not_exchange() {
         node.set(0, &format!("of {}", node.port), "v");
     }
     twin.pair_with(&a);
-    refused(&twin, "both masters have server id 1").await;
+    twin.wait_for_reason(Refused, "both masters have server id 1")
+        .await;
     third.pair_with(&a);
-    refused(&third, "is no other master here").await;
+    third
+        .wait_for_reason(Refused, "is no other master here")
+        .await;
     assert_eq!(third.all(0).len(), 1);
 }
 
@@ -73,14 +68,12 @@ async fn a_second_master_with_the_id_of_the_other_one_is_refused() {
     b.links.set_peers(vec![peer]).expect("has a peer");
     // The intended peer is not running yet.
     twin.pair_with(&b);
-    until("the twin is linked", || {
-        twin.link_state() == Some(LinkState::Streaming)
-    })
-    .await;
+    twin.wait_for(Streaming).await;
     let a = Node::start(dirs[0].path(), &a_setup).await;
     a.promote();
     a.pair_with(&b);
-    refused(&twin, &format!("is that of 127.0.0.1:{}, too", a.port)).await;
+    twin.wait_for_reason(Refused, &format!("is that of 127.0.0.1:{}, too", a.port))
+        .await;
     a.set(0, "k", "v");
     converged(0, &[&a, &b]).await;
     assert_eq!(twin.get(0, "k"), None);
@@ -114,8 +107,8 @@ async fn two_pairs_with_the_same_ids_do_not_become_one_data_set() {
     let before = a1.all(0);
     a1.pair_with(b2);
     b2.pair_with(a1);
-    refused(a1, "they were never linked").await;
-    refused(b2, "they were never linked").await;
+    a1.wait_for_reason(Refused, "they were never linked").await;
+    b2.wait_for_reason(Refused, "they were never linked").await;
     assert_eq!(a1.all(0), before);
 }
 
@@ -132,8 +125,8 @@ async fn two_agreed_data_sets_stay_apart() {
     }
     b.pair_with(&a);
     a.pair_with(&b);
-    refused(&b, "another data set").await;
-    refused(&a, "another data set").await;
+    b.wait_for_reason(Refused, "another data set").await;
+    a.wait_for_reason(Refused, "another data set").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -148,7 +141,7 @@ async fn following_foreign_data_needs_force() {
     b.links
         .slaveof("127.0.0.1", a.port, false)
         .expect("takes the role");
-    refused(&b, "force").await;
+    b.wait_for_reason(Refused, "force").await;
     assert_eq!(b.get(0, "other").as_deref(), Some("b"), "its data stay");
     assert_eq!(
         a.get(0, "other"),
@@ -176,7 +169,11 @@ async fn an_instance_that_dials_itself_is_refused_with_the_reason() {
     a.links
         .slaveof("127.0.0.1", a.port, false)
         .expect("takes the role");
-    refused(&a, "The master ip:port and the slave ip:port are the same").await;
+    a.wait_for_reason(
+        Refused,
+        "The master ip:port and the slave ip:port are the same",
+    )
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -236,6 +233,6 @@ async fn an_old_claim_is_refused_and_learns_of_the_newer_one() {
         .links
         .follow(7, old.target())
         .expect("was told of epoch 7");
-    refused(&replica, "older than epoch 7").await;
+    replica.wait_for_reason(Refused, "older than epoch 7").await;
     assert_eq!(old.instance.meta().epoch, 7);
 }

@@ -4,7 +4,8 @@ use crate::support::{Node, Setup, converged, until};
 use std::time::Duration;
 use tandem_node::base::writes::Write;
 use tandem_node::instance::identity::Meta;
-use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::status::LinkKind;
+use tandem_proto::status::LinkState::Streaming;
 
 async fn pair() -> ([tempfile::TempDir; 2], [Node; 2]) {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
@@ -48,12 +49,8 @@ async fn a_pair_agrees_on_one_data_set_and_its_members() {
         })
     })
     .await;
-    until("both stream", || {
-        [&a, &b]
-            .iter()
-            .all(|node| node.link_state() == Some(LinkState::Streaming))
-    })
-    .await;
+    a.wait_for(Streaming).await;
+    b.wait_for(Streaming).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -238,10 +235,7 @@ async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
     b.links.follow(3, a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
     assert_eq!(a.get(0, "alone").as_deref(), Some("2"));
-    until("the replica link is up", || {
-        b.link_state() == Some(LinkState::Streaming)
-    })
-    .await;
+    b.wait_for(Streaming).await;
     assert_eq!(b.link().kind, LinkKind::Replica);
 }
 
@@ -295,10 +289,7 @@ async fn a_log_damaged_at_run_time_costs_its_readers_a_full_resync_and_no_more()
         .expect("follows");
     converged(0, &[&primary, &replica]).await;
     assert_eq!(replica.all(0).len(), 200);
-    until("the replica streams", || {
-        replica.link_state() == Some(LinkState::Streaming)
-    })
-    .await;
+    replica.wait_for(Streaming).await;
     assert_eq!(replica.link().full_resyncs, 1);
     primary.set(0, "later", "streams");
     converged(0, &[&primary, &replica]).await;

@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_node::maintenance::log_space::log_bytes_max;
 use tandem_node::maintenance::upkeep::tend_logs;
-use tandem_proto::status::{LinkState, ReservationStatus};
+use tandem_proto::status::LinkState::LostPlace;
+use tandem_proto::status::ReservationStatus;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 
@@ -255,8 +256,5 @@ async fn a_master_that_is_away_does_not_fill_the_volume_and_is_named() {
         "no more log is reserved for the absent master"
     );
     let b = again(dirs[1].path(), port, 2).await;
-    until("the absent master learns that its log was purged", || {
-        b.link_state() == Some(LinkState::LostPlace)
-    })
-    .await;
+    b.wait_for(LostPlace).await;
 }

@@ -285,8 +285,16 @@ impl Node {
         links.into_iter().next().expect("it dials")
     }
 
-    pub(crate) fn link_state(&self) -> Option<LinkState> {
-        self.links.status().0.first().map(|link| link.state)
+    /// Waits until its outgoing link is in this state.
+    pub(crate) async fn wait_for(&self, state: LinkState) {
+        self.wait_for_reason(state, "").await;
+    }
+
+    /// Waits until its outgoing link is in this state, for a reason that contains `part`.
+    pub(crate) async fn wait_for_reason(&self, state: LinkState, part: &str) {
+        let is_so = |link: &LinkStatus| link.state == state && link.reason.contains(part);
+        let what = format!("the link is {state:?} {part}");
+        until(&what, || self.links.status().0.first().is_some_and(is_so)).await;
     }
 
     /// Returns the number of records that were sent back to their origin.

@@ -8,7 +8,8 @@ use tandem_link::proof::Greeting;
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_merge::{OriginIndex, Origins, VersionVector};
 use tandem_node::instance::identity::{StoredRole, Target};
-use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::status::LinkKind;
+use tandem_proto::status::LinkState::Refused;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpListener, TcpStream};
 
@@ -119,13 +120,7 @@ async fn a_link_secret_replaces_the_password_and_both_sides_prove_it() {
         ..Setup::new(1)
     };
     let receiver = Node::start(dirs[1].path(), &setup).await;
-    let refused = async |text: &str| {
-        until(text, || {
-            let link = receiver.link();
-            link.state == LinkState::Refused && link.reason.contains(text)
-        })
-        .await;
-    };
+    let refused = |text| receiver.wait_for_reason(Refused, text);
     let follows = receiver.links.slaveof("127.0.0.1", source.port, false);
     follows.expect("takes the role");
     refused("wrong or no `link-secret`").await;

@@ -1,18 +1,12 @@
 //! Full resyncs that are interrupted on either side.
 
-use super::{fill, loaded, slowly, small, start, streams, took};
+use super::{fill, loaded, slowly, small, start, took};
 use crate::support::{Node, Setup, converged, until};
-use tandem_proto::status::LinkState;
+use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
 
 /// Waits until a part of the state has arrived.
 async fn begun(node: &Node) {
-    until("a part has arrived", || {
-        let (links, _) = node.links.status();
-        links.first().is_some_and(|link| {
-            link.state == LinkState::FullResync && link.reason.contains("bytes received")
-        })
-    })
-    .await;
+    node.wait_for_reason(FullResync, "bytes received").await;
     assert!(node.database(0).is_resyncing());
 }
 
@@ -32,10 +26,7 @@ async fn a_resync_is_retried_after_its_source_stops() {
     replica.links.follow(1, primary.target()).expect("follows");
     begun(&replica).await;
     primary.stop();
-    until("the receiver reconnects", || {
-        replica.link().state == LinkState::Connecting
-    })
-    .await;
+    replica.wait_for(Connecting).await;
     assert!(!replica.database(0).is_resyncing(), "nothing is left of it");
     assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
@@ -58,10 +49,7 @@ async fn a_receiver_that_stops_during_a_resync_keeps_its_old_state() {
     let old = other.all(0);
     primary.pair_with(&other);
     other.pair_with(&primary);
-    until("the link reports a lost place", || {
-        other.link().state == LinkState::LostPlace
-    })
-    .await;
+    other.wait_for(LostPlace).await;
     other
         .links
         .slaveof("127.0.0.1", primary.port, false)
@@ -72,10 +60,7 @@ async fn a_receiver_that_stops_during_a_resync_keeps_its_old_state() {
     let other = start(dirs[1].path(), &setup).await;
     assert_eq!(other.all(0), old);
     assert!(other.instance.is_writable(), "it goes on as it was");
-    until("somebody has to ask again", || {
-        other.link_state() == Some(LinkState::LostPlace)
-    })
-    .await;
+    other.wait_for(LostPlace).await;
     other
         .links
         .slaveof("127.0.0.1", primary.port, false)
@@ -95,10 +80,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     let before = b.instance.meta().incarnation;
     a.pair_with(&b);
     b.pair_with(&a);
-    until("the link reports a lost place", || {
-        b.link().state == LinkState::LostPlace
-    })
-    .await;
+    b.wait_for(LostPlace).await;
     // Simulate a crash between the switches of two databases.
     b.instance
         .update(|meta| meta.unfinished_resync = true)
@@ -109,7 +91,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     converged(0, &[&a, &b]).await;
     until("it writes again", || b.instance.is_writable()).await;
     assert!(!b.instance.meta().unfinished_resync);
-    streams(&b).await;
+    b.wait_for(Streaming).await;
     assert_ne!(b.instance.meta().incarnation, before);
     took(&b, 1).await;
     b.set(0, "new", "b");

@@ -1,10 +1,11 @@
 //! The merge and force modes of a full resync, and when they need a command.
 
-use super::{fill, loaded, slowly, small, start, streams, took};
+use super::{fill, loaded, slowly, small, start, took};
 use crate::support::{Node, Setup, converged, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_proto::status::LinkState;
+use tandem_proto::status::LinkState::{FullResync, LostPlace, Streaming};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_empty_master_resyncs_automatically() {
@@ -49,11 +50,7 @@ async fn apart(dirs: &[tempfile::TempDir; 2]) -> [Node; 2] {
 }
 
 async fn lost(node: &Node) {
-    until("the link reports a lost place", || {
-        let link = node.link();
-        link.state == LinkState::LostPlace && link.reason.contains("TANDEM RESYNC")
-    })
-    .await;
+    node.wait_for_reason(LostPlace, "TANDEM RESYNC").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -66,7 +63,7 @@ async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     b.links
         .slaveof("127.0.0.1", a.port, false)
         .expect("asks for a full resync");
-    streams(&b).await;
+    b.wait_for(Streaming).await;
     assert!(b.get(0, "a1").is_some() && b.get(0, "b1").is_some());
     assert_eq!(
         (b.get(0, "k1"), b.get(0, "k2")),
@@ -86,7 +83,7 @@ async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     b.set(0, "and on", "b");
     converged(0, &[&a, &b]).await;
     assert_eq!((a.echoes(), b.echoes()), (0, 0));
-    streams(&a).await;
+    a.wait_for(Streaming).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -99,8 +96,8 @@ async fn both_masters_may_merge_at_the_same_time() {
             .expect("asks for a full resync");
     }
     converged(0, &[&a, &b]).await;
-    streams(&a).await;
-    streams(&b).await;
+    a.wait_for(Streaming).await;
+    b.wait_for(Streaming).await;
     assert_eq!(a.digest(0), b.digest(0));
 }
 
@@ -117,7 +114,7 @@ async fn force_discards_the_local_state_and_starts_a_new_origin() {
         .slaveof("127.0.0.1", a.port, true)
         .expect("asks for a full resync");
     until("its own writes are gone", || b.get(0, "b1").is_none()).await;
-    streams(&b).await;
+    b.wait_for(Streaming).await;
     until("it writes again", || b.instance.is_writable()).await;
     let after = b.instance.meta();
     assert_ne!(after.incarnation, before.incarnation);
@@ -160,7 +157,7 @@ async fn force_discards_more_databases_than_are_sent_at_a_time() {
         .slaveof("127.0.0.1", a.port, true)
         .expect("asks for a full resync");
     took(&b, 1).await;
-    streams(&b).await;
+    b.wait_for(Streaming).await;
     for number in 0..3 {
         assert_eq!(b.all(number), a.all(number), "database {number}");
     }
@@ -244,13 +241,9 @@ async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
     b.links
         .slaveof("127.0.0.1", a.port, false)
         .expect("asks for a full resync");
-    until("the link reports its progress", || {
-        let link = b.link();
-        link.state == LinkState::FullResync && link.reason.contains("bytes received")
-    })
-    .await;
+    b.wait_for_reason(FullResync, "bytes received").await;
     assert_eq!(b.get(0, "k1200"), None, "the old state serves");
-    streams(&b).await;
+    b.wait_for(Streaming).await;
     let at_switch: Vec<u64> = writers
         .iter()
         .map(|one| one.1.load(Ordering::Relaxed))
