@@ -4,30 +4,18 @@ mod interrupted;
 mod modes;
 mod violations;
 
-use crate::support::{Node, Setup, converged, until};
+use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
 use std::time::Duration;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
 use tandem_proto::status::LinkState::Streaming;
 
-/// Returns a setup with small segments, so that log can be purged early.
-fn small(server_id: u32) -> Setup {
-    Setup {
-        segment_bytes: 64 << 10,
-        ..Setup::new(server_id)
-    }
-}
-
 /// Bytes per second at which a throttled receiver accepts a state.
 const SLOW: u64 = 400_000;
 
 fn slowly(config: &mut Config) {
     config.throttle_bytes_per_second = SLOW;
-}
-
-async fn start(directory: &Path, setup: &Setup) -> Node {
-    Node::start(directory, setup).await
 }
 
 /// Writes this many values of 1,000 bytes.
@@ -43,7 +31,7 @@ fn fill(node: &Node, number: u32, count: u32, word: &str) {
 
 /// Starts a master with 1,500 keys whose log has been purged.
 async fn loaded(directory: &Path, server_id: u32) -> Node {
-    let node = start(directory, &small(server_id)).await;
+    let node = Node::start(directory, &Setup::small(server_id)).await;
     node.promote();
     fill(&node, 0, 1_500, "k");
     node.lose_log(0);
@@ -59,7 +47,7 @@ async fn took(node: &Node, count: u64) {
 async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
-    let replica = start(dirs[1].path(), &small(0)).await;
+    let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
     replica.links.follow(1, primary.target()).expect("follows");
     let dot = primary.set(0, "later", "v");
     converged(0, &[&primary, &replica]).await;
@@ -98,10 +86,10 @@ async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let primary = start(dirs[0].path(), &small(1)).await;
+    let primary = Node::start(dirs[0].path(), &Setup::small(1)).await;
     primary.promote();
-    let setup = small(0);
-    let replica = start(dirs[1].path(), &setup).await;
+    let setup = Setup::small(0);
+    let replica = Node::start(dirs[1].path(), &setup).await;
     replica.links.follow(1, primary.target()).expect("follows");
     fill(&primary, 0, 200, "k");
     converged(0, &[&primary, &replica]).await;
@@ -110,7 +98,7 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
         primary.delete(0, &format!("k{n}"));
     }
     primary.lose_log(0);
-    let replica = start(dirs[1].path(), &setup).await;
+    let replica = Node::start(dirs[1].path(), &setup).await;
     assert!(replica.get(0, "k0").is_some(), "the old data serve");
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
@@ -119,7 +107,7 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
     // The resynced data survives a restart, and replication continues from the log.
     replica.stop();
     primary.set(0, "afterwards", "v");
-    let replica = start(dirs[1].path(), &setup).await;
+    let replica = Node::start(dirs[1].path(), &setup).await;
     converged(0, &[&primary, &replica]).await;
     took(&replica, 0).await;
     assert_eq!(primary.digest(0), replica.digest(0));
@@ -128,19 +116,19 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn chained_replicas_of_a_resynced_replica_are_resynced_too() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
-    let primary = start(dirs[0].path(), &small(1)).await;
+    let primary = Node::start(dirs[0].path(), &Setup::small(1)).await;
     primary.promote();
     primary.set(0, "first", "v");
-    let setup = small(0);
-    let middle = start(dirs[1].path(), &setup).await;
-    let last = start(dirs[2].path(), &small(0)).await;
+    let setup = Setup::small(0);
+    let middle = Node::start(dirs[1].path(), &setup).await;
+    let last = Node::start(dirs[2].path(), &Setup::small(0)).await;
     middle.links.follow(1, primary.target()).expect("follows");
     last.links.follow(1, middle.target()).expect("follows");
     converged(0, &[&primary, &middle, &last]).await;
     middle.stop();
     fill(&primary, 0, 300, "k");
     primary.lose_log(0);
-    let middle = start(dirs[1].path(), &setup).await;
+    let middle = Node::start(dirs[1].path(), &setup).await;
     converged(0, &[&primary, &middle, &last]).await;
     took(&middle, 1).await;
     took(&last, 1).await;
@@ -152,14 +140,7 @@ async fn chained_replicas_of_a_resynced_replica_are_resynced_too() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn the_tail_of_a_replica_is_handed_over_before_its_state_is_replaced() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let a = start(dirs[0].path(), &small(1)).await;
-    let b = start(dirs[1].path(), &small(1)).await;
-    a.promote();
-    a.set(0, "shared", "1");
-    b.links.follow(1, a.target()).expect("follows");
-    converged(0, &[&a, &b]).await;
-    b.promote();
-    b.set(0, "alone", "2");
+    let [a, b] = start_diverged(&dirs, Setup::small).await;
     fill(&a, 0, 100, "k");
     a.lose_log(0);
     a.instance.become_writer(3).expect("a higher claim");
@@ -173,14 +154,7 @@ async fn the_tail_of_a_replica_is_handed_over_before_its_state_is_replaced() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_tail_that_was_purged_from_the_log_is_handed_over_as_a_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let a = start(dirs[0].path(), &small(1)).await;
-    let b = start(dirs[1].path(), &small(1)).await;
-    a.promote();
-    a.set(0, "shared", "1");
-    b.links.follow(1, a.target()).expect("follows");
-    converged(0, &[&a, &b]).await;
-    b.promote();
-    b.set(0, "alone", "2");
+    let [a, b] = start_diverged(&dirs, Setup::small).await;
     b.lose_log(0);
     a.instance.become_writer(3).expect("a higher claim");
     b.links.follow(3, a.target()).expect("follows again");
@@ -194,17 +168,14 @@ async fn a_tail_that_was_purged_from_the_log_is_handed_over_as_a_state() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn replicas_beyond_the_limit_of_concurrent_resyncs_take_turns() {
     let dirs = [0, 1, 2, 3].map(|_| tempfile::tempdir().expect("a directory"));
-    let one_place = Setup {
-        change: |config| config.max_rsync_parallel_num = 1,
-        ..small(1)
-    };
-    let primary = start(dirs[0].path(), &one_place).await;
+    let one_place = Setup::small(1).with(|config| config.max_rsync_parallel_num = 1);
+    let primary = Node::start(dirs[0].path(), &one_place).await;
     primary.promote();
     fill(&primary, 0, 300, "k");
     primary.lose_log(0);
     let mut replicas = Vec::new();
     for dir in &dirs[1..] {
-        let replica = start(dir.path(), &small(0)).await;
+        let replica = Node::start(dir.path(), &Setup::small(0)).await;
         replica.links.follow(1, primary.target()).expect("follows");
         replicas.push(replica);
     }
@@ -218,7 +189,7 @@ async fn replicas_beyond_the_limit_of_concurrent_resyncs_take_turns() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn several_databases_and_a_large_value_are_transferred() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let primary = start(dirs[0].path(), &small(1)).await;
+    let primary = Node::start(dirs[0].path(), &Setup::small(1)).await;
     primary.promote();
     let large = "large".repeat(2 << 20);
     for number in [0, 3, 15] {
@@ -227,7 +198,7 @@ async fn several_databases_and_a_large_value_are_transferred() {
     }
     primary.set(3, "large", &large);
     primary.lose_log(3);
-    let replica = start(dirs[1].path(), &small(0)).await;
+    let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
     replica.links.follow(1, primary.target()).expect("follows");
     primary.set(7, "by the log alone", "v");
     for number in [0, 3, 7, 15] {

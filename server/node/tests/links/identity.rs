@@ -8,19 +8,13 @@ use tandem_proto::status::LinkState::{Refused, Streaming};
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_wrong_password_is_refused_until_it_is_right() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let closed = Setup {
-        change: |config| config.requirepass = Secret::new("right"),
-        ..Setup::new(1)
-    };
+    let closed = Setup::new(1).with(|config| config.requirepass = Secret::new("right"));
     let source = Node::start(dirs[0].path(), &closed).await;
     let receiver = Node::start(dirs[1].path(), &Setup::new(1)).await;
     source.promote();
     source.set(0, "k", "v");
     receiver.instance.config.write().masterauth = Secret::new("wrong");
-    receiver
-        .links
-        .slaveof("127.0.0.1", source.port, false)
-        .expect("takes the role");
+    receiver.slaveof(&source);
     receiver.wait_for_reason(Refused, "masterauth").await;
     assert_eq!(receiver.get(0, "k"), None);
     receiver.instance.config.write().masterauth = Secret::new("right");
@@ -138,9 +132,7 @@ async fn following_foreign_data_needs_force() {
     b.promote();
     a.set(0, "mine", "a");
     b.set(0, "other", "b");
-    b.links
-        .slaveof("127.0.0.1", a.port, false)
-        .expect("takes the role");
+    b.slaveof(&a);
     b.wait_for_reason(Refused, "force").await;
     assert_eq!(b.get(0, "other").as_deref(), Some("b"), "its data stay");
     assert_eq!(
@@ -166,9 +158,7 @@ async fn an_instance_that_dials_itself_is_refused_with_the_reason() {
     assert_eq!(a.instance.meta().role, StoredRole::Writer);
     // If the address is not recognisable as its own, the handshake detects it.
     a.instance.config.write().bind.clear();
-    a.links
-        .slaveof("127.0.0.1", a.port, false)
-        .expect("takes the role");
+    a.slaveof(&a);
     a.wait_for_reason(
         Refused,
         "The master ip:port and the slave ip:port are the same",

@@ -1,21 +1,15 @@
 //! Partial resyncs and streaming: replicas, pairs, rings, reconnects and handovers.
 
-use crate::support::{Node, Setup, converged, until};
+use crate::support::{Node, Setup, converged, start_diverged, start_members, start_pair, until};
 use std::time::Duration;
 use tandem_node::base::writes::Write;
-use tandem_node::instance::identity::Meta;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Streaming;
 
 async fn pair() -> ([tempfile::TempDir; 2], [Node; 2]) {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let a = Node::start(dirs[0].path(), &Setup::new(1)).await;
-    let b = Node::start(dirs[1].path(), &Setup::new(2)).await;
-    a.promote();
-    b.promote();
-    a.pair_with(&b);
-    b.pair_with(&a);
-    (dirs, [a, b])
+    let nodes = start_pair(&dirs, [1, 2].map(Setup::new)).await;
+    (dirs, nodes)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -63,13 +57,8 @@ async fn a_replica_forwards_records_to_its_own_replica() {
     for n in 0..100 {
         primary.set(0, &format!("k{n}"), "v");
     }
-    middle
-        .links
-        .slaveof("127.0.0.1", primary.port, false)
-        .expect("follows");
-    last.links
-        .slaveof("127.0.0.1", middle.port, false)
-        .expect("follows");
+    middle.slaveof(&primary);
+    last.slaveof(&middle);
     let dot = primary.set(3, "later", "opened after the handshake");
     converged(0, &[&primary, &middle, &last]).await;
     converged(3, &[&primary, &middle, &last]).await;
@@ -104,10 +93,7 @@ async fn a_replica_forwards_records_to_its_own_replica() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn an_interrupted_link_continues_from_the_log() {
     let (dirs, [a, b]) = pair().await;
-    let setup = Setup {
-        port: b.port,
-        ..Setup::new(2)
-    };
+    let setup = Setup::new(2).on(b.port);
     a.set(0, "before", "1");
     converged(0, &[&a, &b]).await;
     b.stop();
@@ -126,19 +112,7 @@ async fn an_interrupted_link_continues_from_the_log() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_ring_of_three_sends_nothing_back() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
-    let mut nodes = Vec::new();
-    for (at, dir) in dirs.iter().enumerate() {
-        let node = Node::start(dir.path(), &Setup::new(at as u32 + 1)).await;
-        node.promote();
-        node.instance
-            .update(|meta| {
-                meta.members = vec![1, 2, 3];
-                meta.cluster_id = "1".repeat(40);
-                meta.cluster_agreed = true;
-            })
-            .expect("was told of the members");
-        nodes.push(node);
-    }
+    let nodes = start_members(&dirs, Setup::new).await;
     for at in 0..3 {
         nodes[at].pair_with(&nodes[(at + 1) % 3]);
     }
@@ -222,15 +196,7 @@ async fn a_handover_works_before_the_receiver_has_joined_the_data_set() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let a = Node::start(dirs[0].path(), &Setup::new(1)).await;
-    let b = Node::start(dirs[1].path(), &Setup::new(1)).await;
-    a.promote();
-    a.set(0, "shared", "1");
-    b.links.follow(1, a.target()).expect("follows");
-    converged(0, &[&a, &b]).await;
-    // The replica wrote as a master once, and those writes were never replicated.
-    b.promote();
-    b.set(0, "alone", "2");
+    let [a, b] = start_diverged(&dirs, Setup::new).await;
     a.instance.become_writer(3).expect("a higher claim");
     b.links.follow(3, a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
@@ -283,10 +249,7 @@ async fn a_log_damaged_at_run_time_costs_its_readers_a_full_resync_and_no_more()
     }
     spoil(dirs[0].path(), "value-of-100");
     let replica = Node::start(dirs[1].path(), &Setup::new(1)).await;
-    replica
-        .links
-        .slaveof("127.0.0.1", primary.port, false)
-        .expect("follows");
+    replica.slaveof(&primary);
     converged(0, &[&primary, &replica]).await;
     assert_eq!(replica.all(0).len(), 200);
     replica.wait_for(Streaming).await;
@@ -311,18 +274,7 @@ async fn a_log_damaged_at_run_time_costs_its_readers_a_full_resync_and_no_more()
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn in_a_star_each_record_reaches_each_master_once() {
     let dirs = [0, 1, 2, 3].map(|_| tempfile::tempdir().expect("a directory"));
-    let mut nodes = Vec::new();
-    for (at, dir) in dirs.iter().enumerate() {
-        let node = Node::start(dir.path(), &Setup::new(at as u32 + 1)).await;
-        node.promote();
-        let told = |meta: &mut Meta| {
-            meta.members = vec![1, 2, 3, 4];
-            meta.cluster_id = "1".repeat(40);
-            meta.cluster_agreed = true;
-        };
-        node.instance.update(told).expect("was told of the members");
-        nodes.push(node);
-    }
+    let nodes = start_members(&dirs, Setup::new).await;
     let [hub, members @ ..] = &nodes[..] else {
         unreachable!("four were started");
     };

@@ -1,7 +1,7 @@
 //! Log reservations. An absent receiver continues where it stopped, despite failovers and restarts, and no log is kept
 //! for an instance that does not return.
 
-use crate::support::{Node, Setup, converged, until};
+use crate::support::{Node, Setup, converged, start_pair, until};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,20 +12,9 @@ use tandem_proto::status::ReservationStatus;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, DiskFile, RealDisk, Space};
 
-fn small(server_id: u32) -> Setup {
-    Setup {
-        segment_bytes: 64 << 10,
-        ..Setup::new(server_id)
-    }
-}
-
 /// Restarts an instance on the same port.
 async fn again(directory: &Path, port: u16, server_id: u32) -> Node {
-    let setup = Setup {
-        port,
-        ..small(server_id)
-    };
-    Node::start(directory, &setup).await
+    Node::start(directory, &Setup::small(server_id).on(port)).await
 }
 
 /// Writes some segments of log.
@@ -77,12 +66,7 @@ async fn release(nodes: &[&Node]) {
 }
 
 async fn pair(dirs: &[tempfile::TempDir]) -> [Node; 2] {
-    let a = Node::start(dirs[0].path(), &small(1)).await;
-    let b = Node::start(dirs[1].path(), &small(2)).await;
-    a.promote();
-    b.promote();
-    a.pair_with(&b);
-    b.pair_with(&a);
+    let [a, b] = start_pair(dirs, [1, 2].map(Setup::small)).await;
     a.set(0, "of a", "1");
     b.set(0, "of b", "1");
     converged(0, &[&a, &b]).await;
@@ -112,7 +96,7 @@ async fn a_master_that_was_away_continues_although_the_other_one_restarted() {
 async fn a_master_that_was_away_continues_although_the_other_one_failed_over() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let [a0, b] = pair(&dirs).await;
-    let a1 = Node::start(dirs[2].path(), &small(1)).await;
+    let a1 = Node::start(dirs[2].path(), &Setup::small(1)).await;
     a1.links.follow(1, a0.target()).expect("follows");
     converged(0, &[&a0, &a1]).await;
     let port = b.port;
@@ -143,7 +127,7 @@ async fn a_master_that_was_away_continues_although_the_other_one_failed_over() {
 async fn no_log_is_kept_for_a_former_primary_of_the_other_master() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b0] = pair(&dirs).await;
-    let b1 = Node::start(dirs[2].path(), &small(2)).await;
+    let b1 = Node::start(dirs[2].path(), &Setup::small(2)).await;
     b1.links.follow(1, b0.target()).expect("follows");
     converged(0, &[&a, &b0, &b1]).await;
     b1.promote();
@@ -229,14 +213,9 @@ async fn a_master_that_is_away_does_not_fill_the_volume_and_is_named() {
     let setup = Setup {
         disk: Arc::clone(&volume) as Arc<dyn Disk>,
         change: |config| config.binlog_file_size = 64 << 10,
-        ..small(1)
+        ..Setup::small(1)
     };
-    let a = Node::start(dirs[0].path(), &setup).await;
-    let b = Node::start(dirs[1].path(), &small(2)).await;
-    a.promote();
-    b.promote();
-    a.pair_with(&b);
-    b.pair_with(&a);
+    let [a, b] = start_pair(&dirs, [setup, Setup::small(2)]).await;
     a.set(0, "of a", "1");
     converged(0, &[&a, &b]).await;
     let port = b.port;

@@ -12,7 +12,7 @@ use tandem_link::proof::Challenge;
 use tandem_merge::{Dot, Effect, EffectWriter, NEVER, Objects, Origin, Watermarks};
 use tandem_node::base::machine::Machine;
 use tandem_node::instance::Instance;
-use tandem_node::instance::identity::{Peer, StoredRole, Target};
+use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_node::notify::Frontend;
 use tandem_node::replication::Links;
 use tandem_proto::status::{LinkState, LinkStatus};
@@ -20,6 +20,7 @@ use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
 use tandem_store::{Database, Options, Store};
+use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
@@ -58,6 +59,24 @@ impl Setup {
             change: |_| {},
             disk: Arc::new(RealDisk),
         }
+    }
+
+    /// Returns a setup with small segments, so that log can be purged early.
+    pub(crate) fn small(server_id: u32) -> Self {
+        Self {
+            segment_bytes: 64 << 10,
+            ..Self::new(server_id)
+        }
+    }
+
+    /// Changes the configuration with this function.
+    pub(crate) fn with(self, change: fn(&mut Config)) -> Self {
+        Self { change, ..self }
+    }
+
+    /// Uses this port, as for a restart.
+    pub(crate) fn on(self, port: u16) -> Self {
+        Self { port, ..self }
     }
 }
 
@@ -140,6 +159,20 @@ impl Node {
         self.instance
             .become_writer(self.instance.meta().epoch + 1)
             .expect("writes")
+    }
+
+    /// Runs `SLAVEOF`. A master of a pair thereby asks for a full resync that merges.
+    #[track_caller]
+    pub(crate) fn slaveof(&self, source: &Self) {
+        let done = self.links.slaveof("127.0.0.1", source.port, false);
+        done.expect("is accepted");
+    }
+
+    /// Runs `SLAVEOF` with `force`, which discards its own data.
+    #[track_caller]
+    pub(crate) fn slaveof_force(&self, source: &Self) {
+        let done = self.links.slaveof("127.0.0.1", source.port, true);
+        done.expect("is accepted");
     }
 
     /// Makes `other` its peer.
@@ -314,6 +347,56 @@ impl Node {
             database.log.sync().expect("syncs");
         }
     }
+}
+
+/// Starts two masters in the first two directories, and makes each the peer of the other.
+pub(crate) async fn start_pair(dirs: &[TempDir], setups: [Setup; 2]) -> [Node; 2] {
+    let a = Node::start(dirs[0].path(), &setups[0]).await;
+    let b = Node::start(dirs[1].path(), &setups[1]).await;
+    a.promote();
+    b.promote();
+    a.pair_with(&b);
+    b.pair_with(&a);
+    [a, b]
+}
+
+/// Starts a master in each directory, with server ids from 1. They are members of one data set, but not linked.
+pub(crate) async fn start_members(dirs: &[TempDir], setup: fn(u32) -> Setup) -> Vec<Node> {
+    let mut nodes = Vec::new();
+    for (dir, server_id) in dirs.iter().zip(1..) {
+        let node = Node::start(dir.path(), &setup(server_id)).await;
+        node.promote();
+        let join = |meta: &mut Meta| {
+            meta.members = (1..=dirs.len() as u32).collect();
+            meta.cluster_id = "1".repeat(40);
+            meta.cluster_agreed = true;
+        };
+        node.instance.update(join).expect("is stored");
+        nodes.push(node);
+    }
+    nodes
+}
+
+/// Starts a primary and its former replica, which has been promoted and has written `alone` without replicating it.
+pub(crate) async fn start_diverged(dirs: &[TempDir], setup: fn(u32) -> Setup) -> [Node; 2] {
+    let a = Node::start(dirs[0].path(), &setup(1)).await;
+    let b = Node::start(dirs[1].path(), &setup(1)).await;
+    a.promote();
+    a.set(0, "shared", "1");
+    b.links.follow(1, a.target()).expect("follows");
+    converged(0, &[&a, &b]).await;
+    b.promote();
+    b.set(0, "alone", "2");
+    [a, b]
+}
+
+/// Listens in place of another instance. Returns the listener, and the target that leads to it.
+pub(crate) async fn listen() -> (tokio::net::TcpListener, Target) {
+    let listener = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
+    let listener = listener.expect("a free port");
+    let port = listener.local_addr().expect("an address").port() - LINK_PORT_OFFSET;
+    let host = "127.0.0.1".to_owned();
+    (listener, Target { host, port })
 }
 
 /// Waits until all nodes have the same records, and checks that their visible data is equal.

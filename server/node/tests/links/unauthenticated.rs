@@ -1,17 +1,17 @@
 //! A peer without the secret cannot affect an instance.
 
-use crate::support::{Node, Setup, converged, let_in, read_message, send, until};
+use crate::support::{Node, Setup, converged, let_in, listen, read_message, send, until};
 use std::net::Ipv4Addr;
 use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
 use tandem_link::message::{FORMAT, FORMAT_FORMER, WelcomeDatabase};
 use tandem_link::proof::Greeting;
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_merge::{OriginIndex, Origins, VersionVector};
-use tandem_node::instance::identity::{StoredRole, Target};
+use tandem_node::instance::identity::StoredRole;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
 use tokio::io::AsyncWriteExt as _;
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 /// A hello of the former release, which carries its password.
 fn hello(password: &str) -> Hello {
@@ -49,11 +49,7 @@ async fn refusal(socket: &mut TcpStream) -> Refusal {
 }
 
 async fn node(directory: &std::path::Path, change: fn(&mut Config)) -> Node {
-    let setup = Setup {
-        change,
-        ..Setup::new(1)
-    };
-    let node = Node::start(directory, &setup).await;
+    let node = Node::start(directory, &Setup::new(1).with(change)).await;
     node.promote();
     node
 }
@@ -99,13 +95,9 @@ async fn idle_connections_do_not_lock_out_a_receiver() {
     for _ in 0..400 {
         silent.push(dial(&source).await);
     }
-    let setup = Setup {
-        change: with_password,
-        ..Setup::new(1)
-    };
+    let setup = Setup::new(1).with(with_password);
     let receiver = Node::start(dirs[1].path(), &setup).await;
-    let follows = receiver.links.slaveof("127.0.0.1", source.port, false);
-    follows.expect("takes the role");
+    receiver.slaveof(&source);
     converged(0, &[&source, &receiver]).await;
     drop(silent);
 }
@@ -115,14 +107,10 @@ async fn a_link_secret_replaces_the_password_and_both_sides_prove_it() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let source = node(dirs[0].path(), with_link_secret).await;
     source.set(0, "k", "v");
-    let setup = Setup {
-        change: with_password,
-        ..Setup::new(1)
-    };
+    let setup = Setup::new(1).with(with_password);
     let receiver = Node::start(dirs[1].path(), &setup).await;
     let refused = |text| receiver.wait_for_reason(Refused, text);
-    let follows = receiver.links.slaveof("127.0.0.1", source.port, false);
-    follows.expect("takes the role");
+    receiver.slaveof(&source);
     refused("wrong or no `link-secret`").await;
     // Conversely, the receiver rejects a source that knows only the client password.
     with_link_secret(&mut receiver.instance.config.write());
@@ -154,12 +142,7 @@ async fn a_hello_of_the_former_release_is_answered() {
 async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_secret() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.expect("a free port");
-    let target = Target {
-        host: "127.0.0.1".to_owned(),
-        port: listener.local_addr().expect("an address").port() - LINK_PORT_OFFSET,
-    };
+    let (listener, target) = listen().await;
     node.links.follow(1, target).expect("follows");
     let refuse_greeting = async || {
         let (mut socket, _) = listener.accept().await.expect("is dialled");
@@ -207,12 +190,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
     let node = node(directory.path(), with_password).await;
     let life = node.promote();
     node.set(0, "k", "v");
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.expect("a free port");
-    let target = Target {
-        host: "127.0.0.1".to_owned(),
-        port: listener.local_addr().expect("an address").port() - LINK_PORT_OFFSET,
-    };
+    let (listener, target) = listen().await;
     let peer = tandem_node::instance::identity::Peer {
         target,
         server_id: 2,

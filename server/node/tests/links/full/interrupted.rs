@@ -1,6 +1,6 @@
 //! Full resyncs that are interrupted on either side.
 
-use super::{fill, loaded, slowly, small, start, took};
+use super::{fill, loaded, slowly, took};
 use crate::support::{Node, Setup, converged, until};
 use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
 
@@ -14,15 +14,9 @@ async fn begun(node: &Node) {
 async fn a_resync_is_retried_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
-    let again = Setup {
-        port: primary.port,
-        ..small(1)
-    };
-    let slow = Setup {
-        change: slowly,
-        ..small(0)
-    };
-    let replica = start(dirs[1].path(), &slow).await;
+    let again = Setup::small(1).on(primary.port);
+    let slow = Setup::small(0).with(slowly);
+    let replica = Node::start(dirs[1].path(), &slow).await;
     replica.links.follow(1, primary.target()).expect("follows");
     begun(&replica).await;
     primary.stop();
@@ -30,7 +24,7 @@ async fn a_resync_is_retried_after_its_source_stops() {
     assert!(!replica.database(0).is_resyncing(), "nothing is left of it");
     assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
-    let primary = start(dirs[0].path(), &again).await;
+    let primary = Node::start(dirs[0].path(), &again).await;
     primary.set(0, "back", "v");
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
@@ -41,30 +35,24 @@ async fn a_resync_is_retried_after_its_source_stops() {
 async fn a_receiver_that_stops_during_a_resync_keeps_its_old_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
-    let mut setup = small(2);
+    let mut setup = Setup::small(2);
     setup.change = slowly;
-    let other = start(dirs[1].path(), &setup).await;
+    let other = Node::start(dirs[1].path(), &setup).await;
     other.promote();
     fill(&other, 0, 100, "own");
     let old = other.all(0);
     primary.pair_with(&other);
     other.pair_with(&primary);
     other.wait_for(LostPlace).await;
-    other
-        .links
-        .slaveof("127.0.0.1", primary.port, false)
-        .expect("asks for a full resync");
+    other.slaveof(&primary);
     begun(&other).await;
     other.stop();
     setup.change = |_| {};
-    let other = start(dirs[1].path(), &setup).await;
+    let other = Node::start(dirs[1].path(), &setup).await;
     assert_eq!(other.all(0), old);
     assert!(other.instance.is_writable(), "it goes on as it was");
     other.wait_for(LostPlace).await;
-    other
-        .links
-        .slaveof("127.0.0.1", primary.port, false)
-        .expect("asks for a full resync");
+    other.slaveof(&primary);
     converged(0, &[&primary, &other]).await;
     assert_eq!(primary.digest(0), other.digest(0));
 }
@@ -73,8 +61,8 @@ async fn a_receiver_that_stops_during_a_resync_keeps_its_old_state() {
 async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = loaded(dirs[0].path(), 1).await;
-    let setup = small(2);
-    let b = start(dirs[1].path(), &setup).await;
+    let setup = Setup::small(2);
+    let b = Node::start(dirs[1].path(), &setup).await;
     b.promote();
     b.set(0, "own", "b");
     let before = b.instance.meta().incarnation;
@@ -102,10 +90,10 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_promotion_during_a_resync_keeps_the_old_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let primary = start(dirs[0].path(), &small(1)).await;
+    let primary = Node::start(dirs[0].path(), &Setup::small(1)).await;
     primary.promote();
-    let mut setup = small(0);
-    let replica = start(dirs[1].path(), &setup).await;
+    let mut setup = Setup::small(0);
+    let replica = Node::start(dirs[1].path(), &setup).await;
     replica.links.follow(1, primary.target()).expect("follows");
     primary.set(0, "old", "v");
     converged(0, &[&primary, &replica]).await;
@@ -113,7 +101,7 @@ async fn a_promotion_during_a_resync_keeps_the_old_state() {
     fill(&primary, 0, 1_500, "k");
     primary.lose_log(0);
     setup.change = slowly;
-    let replica = start(dirs[1].path(), &setup).await;
+    let replica = Node::start(dirs[1].path(), &setup).await;
     begun(&replica).await;
     primary.stop();
     replica.instance.become_writer(9).expect("writes");
@@ -133,11 +121,8 @@ async fn a_promotion_during_a_resync_keeps_the_old_state() {
 async fn an_instance_without_data_is_not_promoted_during_a_resync() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
-    let slow = Setup {
-        change: slowly,
-        ..small(0)
-    };
-    let replica = start(dirs[1].path(), &slow).await;
+    let slow = Setup::small(0).with(slowly);
+    let replica = Node::start(dirs[1].path(), &slow).await;
     replica.links.follow(1, primary.target()).expect("follows");
     begun(&replica).await;
     let refused = replica.instance.become_writer(9).expect_err("is refused");

@@ -1,7 +1,7 @@
 //! The merge and force modes of a full resync, and when they need a command.
 
-use super::{fill, loaded, slowly, small, start, took};
-use crate::support::{Node, Setup, converged, until};
+use super::{fill, loaded, slowly, took};
+use crate::support::{Node, Setup, converged, start_members, start_pair, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_proto::status::LinkState;
@@ -11,7 +11,7 @@ use tandem_proto::status::LinkState::{FullResync, LostPlace, Streaming};
 async fn an_empty_master_resyncs_automatically() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = loaded(dirs[0].path(), 1).await;
-    let b = start(dirs[1].path(), &small(2)).await;
+    let b = Node::start(dirs[1].path(), &Setup::small(2)).await;
     b.promote();
     a.pair_with(&b);
     b.pair_with(&a);
@@ -27,12 +27,7 @@ async fn an_empty_master_resyncs_automatically() {
 
 /// Returns two masters that have written separately until each has purged log that the other needs.
 async fn apart(dirs: &[tempfile::TempDir; 2]) -> [Node; 2] {
-    let a = start(dirs[0].path(), &small(1)).await;
-    let b = start(dirs[1].path(), &small(2)).await;
-    a.promote();
-    b.promote();
-    a.pair_with(&b);
-    b.pair_with(&a);
+    let [a, b] = start_pair(dirs, [1, 2].map(Setup::small)).await;
     fill(&a, 0, 200, "k");
     converged(0, &[&a, &b]).await;
     a.links.set_peers(Vec::new()).expect("is cut off");
@@ -60,9 +55,7 @@ async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     lost(&a).await;
     lost(&b).await;
     assert_eq!((a.get(0, "b1"), b.get(0, "a1")), (None, None));
-    b.links
-        .slaveof("127.0.0.1", a.port, false)
-        .expect("asks for a full resync");
+    b.slaveof(&a);
     b.wait_for(Streaming).await;
     assert!(b.get(0, "a1").is_some() && b.get(0, "b1").is_some());
     assert_eq!(
@@ -72,9 +65,7 @@ async fn masters_that_need_purged_log_wait_and_merge_on_request() {
     );
     assert!(b.instance.is_writable());
     assert_eq!(a.get(0, "b1"), None, "nobody asked for the other direction");
-    a.links
-        .slaveof("127.0.0.1", b.port, false)
-        .expect("asks for a full resync");
+    a.slaveof(&b);
     converged(0, &[&a, &b]).await;
     took(&a, 1).await;
     took(&b, 1).await;
@@ -91,9 +82,7 @@ async fn both_masters_may_merge_at_the_same_time() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = apart(&dirs).await;
     for (one, other) in [(&a, &b), (&b, &a)] {
-        one.links
-            .slaveof("127.0.0.1", other.port, false)
-            .expect("asks for a full resync");
+        one.slaveof(other);
     }
     converged(0, &[&a, &b]).await;
     a.wait_for(Streaming).await;
@@ -110,9 +99,7 @@ async fn force_discards_the_local_state_and_starts_a_new_origin() {
     a.links.set_peers(Vec::new()).expect("pulls no more");
     b.set(5, "in another database", "goes too");
     let before = b.instance.meta();
-    b.links
-        .slaveof("127.0.0.1", a.port, true)
-        .expect("asks for a full resync");
+    b.slaveof_force(&a);
     until("its own writes are gone", || b.get(0, "b1").is_none()).await;
     b.wait_for(Streaming).await;
     until("it writes again", || b.instance.is_writable()).await;
@@ -136,12 +123,9 @@ async fn force_discards_the_local_state_and_starts_a_new_origin() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn force_discards_more_databases_than_are_sent_at_a_time() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
-    let one_at_a_time = Setup {
-        change: |config| config.max_rsync_parallel_num = 1,
-        ..small(1)
-    };
-    let a = start(dirs[0].path(), &one_at_a_time).await;
-    let b = start(dirs[1].path(), &small(2)).await;
+    let one_at_a_time = Setup::small(1).with(|config| config.max_rsync_parallel_num = 1);
+    let a = Node::start(dirs[0].path(), &one_at_a_time).await;
+    let b = Node::start(dirs[1].path(), &Setup::small(2)).await;
     for (node, word) in [(&a, "a"), (&b, "b")] {
         node.promote();
         for number in 0..3 {
@@ -153,9 +137,7 @@ async fn force_discards_more_databases_than_are_sent_at_a_time() {
         .update(|meta| meta.members = vec![1, 2])
         .expect("knows of it");
     b.pair_with(&a);
-    b.links
-        .slaveof("127.0.0.1", a.port, true)
-        .expect("asks for a full resync");
+    b.slaveof_force(&a);
     took(&b, 1).await;
     b.wait_for(Streaming).await;
     for number in 0..3 {
@@ -167,13 +149,11 @@ async fn force_discards_more_databases_than_are_sent_at_a_time() {
 async fn a_primary_with_foreign_data_follows_only_by_force() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = loaded(dirs[0].path(), 1).await;
-    let b = start(dirs[1].path(), &small(2)).await;
+    let b = Node::start(dirs[1].path(), &Setup::small(2)).await;
     b.promote();
     b.set(0, "foreign", "b");
     let cluster = b.instance.meta().cluster_id;
-    b.links
-        .slaveof("127.0.0.1", a.port, false)
-        .expect("takes the role");
+    b.slaveof(&a);
     let refused = || b.link().state == LinkState::Refused && b.link().reason.contains("force");
     until("it is refused", refused).await;
     // Try repeatedly: the data must still count as foreign after the first refusal.
@@ -189,9 +169,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
         (b.get(0, "foreign").as_deref(), a.get(0, "foreign")),
         (Some("b"), None)
     );
-    b.links
-        .slaveof("127.0.0.1", a.port, true)
-        .expect("takes the role");
+    b.slaveof_force(&a);
     converged(0, &[&a, &b]).await;
     assert_eq!((b.get(0, "foreign"), a.get(0, "foreign")), (None, None));
     until("the instance belongs to the new primary's data set", || {
@@ -208,11 +186,8 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
 async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = Arc::new(loaded(dirs[0].path(), 1).await);
-    let slow = Setup {
-        change: slowly,
-        ..small(2)
-    };
-    let b = Arc::new(start(dirs[1].path(), &slow).await);
+    let slow = Setup::small(2).with(slowly);
+    let b = Arc::new(Node::start(dirs[1].path(), &slow).await);
     b.promote();
     for n in 0..100 {
         b.set(0, &format!("k{n}"), "b was here before");
@@ -238,9 +213,7 @@ async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
             (word, count, thread)
         })
         .into();
-    b.links
-        .slaveof("127.0.0.1", a.port, false)
-        .expect("asks for a full resync");
+    b.slaveof(&a);
     b.wait_for_reason(FullResync, "bytes received").await;
     assert_eq!(b.get(0, "k1200"), None, "the old state serves");
     b.wait_for(Streaming).await;
@@ -277,19 +250,7 @@ async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn records_discarded_by_force_are_sent_again_by_the_others() {
     let dirs = [0, 1, 2].map(|_| tempfile::tempdir().expect("a directory"));
-    let mut nodes = Vec::new();
-    for (directory, server_id) in dirs.iter().zip(1..) {
-        let node = start(directory.path(), &small(server_id)).await;
-        node.promote();
-        node.instance
-            .update(|meta| {
-                meta.members = vec![1, 2, 3];
-                meta.cluster_id = "one".to_owned();
-                meta.cluster_agreed = true;
-            })
-            .expect("knows of the others");
-        nodes.push(node);
-    }
+    let nodes = start_members(&dirs, Setup::small).await;
     let (a, b, c) = (&nodes[0], &nodes[1], &nodes[2]);
     a.set(0, "of a", "1");
     c.set(0, "of c", "1");
@@ -297,9 +258,7 @@ async fn records_discarded_by_force_are_sent_again_by_the_others() {
     b.exchange_with(&[a, c]);
     until("it holds both", || b.all(0).len() == 2).await;
     let life = b.instance.meta().incarnation;
-    b.links
-        .slaveof("127.0.0.1", a.port, true)
-        .expect("asks for a full resync");
+    b.slaveof_force(a);
     let has_new_life = || b.instance.meta().incarnation != life;
     until("the instance discards its data", has_new_life).await;
     until("it holds both again", || b.all(0).len() == 2).await;

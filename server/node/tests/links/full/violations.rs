@@ -1,13 +1,9 @@
 //! A source that violates the resync protocol.
 
-use super::{small, start};
-use crate::support::{Node, TIMEOUT, let_in, read_message, until};
-use std::net::Ipv4Addr;
-use tandem_config::LINK_PORT_OFFSET;
+use crate::support::{Node, Setup, TIMEOUT, let_in, listen, read_message, until};
 use tandem_link::message::WelcomeDatabase;
 use tandem_link::{FullMode, Message, Verdict, Welcome};
 use tandem_merge::{History, Origins, SparseVector, VersionVector};
-use tandem_node::instance::identity::Target;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -58,24 +54,13 @@ fn full_begin(mode: FullMode) -> Vec<u8> {
     bytes
 }
 
-async fn replica_of(listener: &TcpListener, directory: &std::path::Path) -> Node {
-    let port = listener.local_addr().expect("an address").port() - LINK_PORT_OFFSET;
-    let node = start(directory, &small(1)).await;
-    node.promote();
-    node.set(0, "own", "v");
-    let target = Target {
-        host: "127.0.0.1".to_owned(),
-        port,
-    };
-    node.links.follow(1, target).expect("follows");
-    node
-}
-
 async fn ends_with(messages: Vec<u8>, text: &str) {
     let directory = tempfile::tempdir().expect("a directory");
-    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await;
-    let listener = listener.expect("a free port");
-    let node = replica_of(&listener, directory.path()).await;
+    let (listener, target) = listen().await;
+    let node = Node::start(directory.path(), &Setup::small(1)).await;
+    node.promote();
+    node.set(0, "own", "v");
+    node.links.follow(1, target).expect("follows");
     answer_hello(&listener, FullMode::Replace, messages).await;
     until(text, || node.link().reason.contains(text)).await;
     assert_eq!(
