@@ -47,11 +47,7 @@ fn a_reader_follows_a_growing_log_across_segments() {
                 journal.log.sync().unwrap();
             }
         }
-        let written: Vec<_> = journal
-            .appended
-            .iter()
-            .map(|one| one.bytes.clone())
-            .collect();
+        let written = journal.records();
         assert_eq!(seen, written, "segments of {segment_bytes}");
         for info in journal.log.segments() {
             let mut late = open(&journal, info.base);
@@ -82,12 +78,7 @@ fn a_reader_on_a_full_disk_sees_only_complete_entries() {
         disk.set_capacity(None);
         journal.sync();
         seen.extend(records(&mut reader, journal.log.written()));
-        let written: Vec<_> = journal
-            .appended
-            .iter()
-            .map(|one| one.bytes.clone())
-            .collect();
-        assert_eq!(seen, written, "room {room}");
+        assert_eq!(seen, journal.records(), "room {room}");
     }
 }
 

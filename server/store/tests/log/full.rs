@@ -36,13 +36,7 @@ fn a_full_disk_refuses_and_nothing_is_lost_when_space_returns() {
         assert_eq!(journal.log.written(), journal.head(), "room {room}");
         journal.append(0, 50);
         journal.sync();
-        let (found, recovered) = read_back(&disk, 0).unwrap();
-        assert_eq!(found, journal.appended, "room {room}");
-        assert_eq!(
-            (recovered.corruptions.len(), recovered.torn_bytes),
-            (0, 0),
-            "room {room}"
-        );
+        journal.assert_intact(&format!("room {room}"));
     }
 }
 

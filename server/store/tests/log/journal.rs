@@ -184,6 +184,20 @@ impl Journal {
         self.log.sync().unwrap()
     }
 
+    /// Asserts that a recovery finds exactly the appended records, and neither damage nor a torn tail.
+    #[track_caller]
+    pub(crate) fn assert_intact(&self, case: &str) {
+        let (found, recovered) = read_back(&self.disk, 0).unwrap();
+        assert_eq!(found, self.appended, "{case}");
+        assert_eq!(recovered.corruptions, [], "{case}");
+        assert_eq!(recovered.torn_bytes, 0, "{case}");
+    }
+
+    /// Returns the bytes of each appended record.
+    pub(crate) fn records(&self) -> Vec<Vec<u8>> {
+        self.appended.iter().map(|one| one.bytes.clone()).collect()
+    }
+
     /// Counts the records that end at or before this LSN.
     pub(crate) fn count_upto(&self, lsn: u64) -> usize {
         self.appended.iter().filter(|one| one.end <= lsn).count()

@@ -15,13 +15,7 @@ fn cut_everywhere(journal: &Journal, newest: u64, base: u64) {
         assert_eq!(again.recovered.corruptions, [], "cut at {length}");
         again.append(0, 40);
         again.sync();
-        let (found, recovered) = read_back(&disk, 0).unwrap();
-        assert_eq!(found, again.appended, "cut at {length}, then one more");
-        assert_eq!(
-            (recovered.corruptions.len(), recovered.torn_bytes),
-            (0, 0),
-            "cut at {length}"
-        );
+        again.assert_intact(&format!("cut at {length}, then one more"));
     }
 }
 

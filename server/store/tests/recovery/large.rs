@@ -86,24 +86,19 @@ fn counters_that_one_record_cannot_remove_are_removed_in_batches() {
         name
     };
     let (late, now) = (stamp_of_ms(5_000), stamp_of_ms(9_000));
-    for n in 0..1_200 {
-        let mut locked = site.database.lock_one(b"hash", stamp_of_ms(1_000)).unwrap();
+    let increment = |n: u32, wall: Stamp| {
+        let mut locked = site.database.lock_one(b"hash", wall).unwrap();
         let effects = draft(&locked, |draft| {
             draft
                 .add(b"hash", Kind::Hash, &name(n), Number::Int(1))
                 .unwrap();
         });
         locked.commit(&effects).unwrap();
+    };
+    for n in 0..1_200 {
+        increment(n, stamp_of_ms(1_000));
     }
-    {
-        let mut locked = site.database.lock_one(b"hash", late + 1).unwrap();
-        let effects = draft(&locked, |draft| {
-            draft
-                .add(b"hash", Kind::Hash, &name(0), Number::Int(1))
-                .unwrap();
-        });
-        locked.commit(&effects).unwrap();
-    }
+    increment(0, late + 1);
     // An earlier origin may have records that are unknown here, so removals must carry watermarks for its counters.
     let site = site.write_as(2);
     let mut locked = site.database.lock_one(b"hash", now).unwrap();
