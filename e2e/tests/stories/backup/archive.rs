@@ -25,18 +25,22 @@ pub(super) const LIBRARY: &str = "#!lua name=l\nredis.register_function('fill', 
 /// A store, and the tools that use it.
 pub(super) struct Store {
     directory: TempDir,
-    pub(super) variables: Vec<(&'static str, String)>,
+    variables: Vec<(&'static str, String)>,
 }
 
 impl Store {
+    /// Returns an empty store in a directory.
     pub(super) fn new() -> Result<Self> {
-        let directory = TempDir::new()?;
-        let variables = vec![(
-            "TANDEM_STORE",
-            directory.path().join("store").display().to_string(),
-        )];
+        let mut store = Self::with(Vec::new())?;
+        let path = store.directory.path().join("store").display().to_string();
+        store.variables.push(("TANDEM_STORE", path));
+        Ok(store)
+    }
+
+    /// Returns the store that these environment variables name.
+    pub(super) fn with(variables: Vec<(&'static str, String)>) -> Result<Self> {
         Ok(Self {
-            directory,
+            directory: TempDir::new()?,
             variables,
         })
     }
@@ -57,11 +61,35 @@ impl Store {
         ServerProcess::spawn(&mut self.command(at, "archive --keep 2")?, &log)
     }
 
+    /// Starts an archiver, and waits until the archive can restore the present.
+    pub(super) fn archive_and_wait(&self, at: Instance) -> Result<ServerProcess> {
+        let archiver = self.archive(at)?;
+        wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+        Ok(archiver)
+    }
+
+    /// Archives a backup and one later write, and stops the archiver. Returns a time after the write.
+    pub(super) fn archive_one_write(&self, at: Instance) -> Result<Timestamp> {
+        let _archiver = self.archive_and_wait(at)?;
+        ask::<()>(at, "SET logged 1")?;
+        let until = moment();
+        wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+        Ok(until)
+    }
+
     pub(super) fn run(&self, at: Instance, words: &str) -> Result<String> {
         let ended = self.command(at, words)?.output()?;
         let errors = String::from_utf8(ended.stderr)?;
         ensure!(ended.status.success(), "`{words}` gives {errors}");
         Ok(String::from_utf8(ended.stdout)?)
+    }
+
+    /// Checks that a tool fails with this reason.
+    pub(super) fn fails(&self, at: Instance, words: &str, reason: &str) -> Result<()> {
+        let error = self.run(at, words).err();
+        let error = error.with_context(|| format!("`{words}` misses that {reason}"))?;
+        ensure!(error.to_string().contains(reason), "{error}");
+        Ok(())
     }
 
     pub(super) fn restored(&self, until: impl std::fmt::Display) -> Result<Server> {
@@ -71,9 +99,7 @@ impl Store {
     }
 
     pub(super) fn refuses(&self, at: Instance, until: Timestamp, reason: &str) -> Result<()> {
-        let error = self.run(at, &format!("restore --until {until}")).err();
-        let error = error.context("the restore has succeeded")?.to_string();
-        ensure!(error.contains(reason), "{error}");
+        self.fails(at, &format!("restore --until {until}"), reason)?;
         ensure!(at.keys()? == 0, "the failed restore has left keys");
         Ok(())
     }
@@ -232,10 +258,7 @@ fn a_flushall_after_a_failover_is_undone_from_a_directory() -> Result<()> {
 fn a_flushall_after_a_failover_is_undone_from_an_s3_server() -> Result<()> {
     let _story = Story::begin();
     let server = Seaweed::start()?;
-    undo_a_flushall_after_a_failover(&Store {
-        variables: server.variables(),
-        ..Store::new()?
-    })
+    undo_a_flushall_after_a_failover(&Store::with(server.variables())?)
 }
 
 #[test]
@@ -243,10 +266,7 @@ fn a_flushall_after_a_failover_is_undone_from_an_s3_server() -> Result<()> {
 fn a_flushall_after_a_failover_is_undone_from_an_azure_container() -> Result<()> {
     let _story = Story::begin();
     let server = Azurite::start()?;
-    let store = Store {
-        variables: server.variables(),
-        ..Store::new()?
-    };
+    let store = Store::with(server.variables())?;
     undo_a_flushall_after_a_failover(&store)?;
     let (other, count) = (Server::start(&[])?, |list: String| list.lines().count());
     let before = count(store.run(other.instance(), "backup --list")?);
@@ -294,8 +314,7 @@ fn a_deleted_chunk_with_late_writes_is_an_error() -> Result<()> {
     let _story = Story::begin();
     let (pair, store) = (Pair::start(&[])?, Store::new()?);
     let [a, b] = pair.instances();
-    let archiver = store.archive(a)?;
-    wait_for_archive(a, Timestamp::UNIX_EPOCH)?;
+    let archiver = store.archive_and_wait(a)?;
     pair.cut();
     ask::<()>(b, "SET late needle")?;
     let until = moment();
@@ -345,8 +364,7 @@ fn lose_an_archived_write() -> Result<([Server; 2], Store, Timestamp)> {
     let (old, at) = (primary.instance(), replica.instance());
     old.ask::<()>(&["FUNCTION", "LOAD", LIBRARY])?;
     ask::<()>(old, "SET n 10")?;
-    let archiver = store.archive(old)?;
-    wait_for_archive(old, Timestamp::UNIX_EPOCH)?;
+    let archiver = store.archive_and_wait(old)?;
     wait_until_equal(&[old, at], EQUAL_TIMEOUT)?;
     ask::<()>(at, "SLAVEOF NO ONE")?;
     ask::<()>(old, "INCRBY n 5")?;
@@ -369,8 +387,7 @@ fn a_rename_before_the_return_of_lost_writes_leaves_the_present_restorable() -> 
     wait_for("the lost write", TIMEOUT, || {
         Ok((ask::<u64>(at, "GET n")? == 15).then_some(()))
     })?;
-    let _archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let _archiver = store.archive_and_wait(at)?;
     let until = moment();
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
     assert_eq!(store.restored(until)?.instance().digest(0)?, at.digest(0)?);
@@ -401,12 +418,7 @@ fn retention_spares_the_backup_of_a_stopped_archive() -> Result<()> {
     let _story = Story::begin();
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
-    let archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
-    ask::<()>(at, "SET logged 1")?;
-    let until = moment();
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
-    drop(archiver);
+    let until = store.archive_one_write(at)?;
     moment();
     for _ in 0..2 {
         store.run(at, "backup --keep 1")?;
@@ -423,8 +435,7 @@ fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let (at, stopped, running) = (server.instance(), Store::new()?, Store::new()?);
     let load = Load::new("k", 0..4000).with_value_bytes(1000);
-    let archiver = stopped.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let archiver = stopped.archive_and_wait(at)?;
     drop(archiver);
     load.write(at, 1)?;
     let until = moment();
@@ -436,8 +447,7 @@ fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
     server.start_again()?;
     // The reports are read just before each purge.
     wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
-    let _archiver = stopped.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let _archiver = stopped.archive_and_wait(at)?;
     load.check(stopped.restored(until)?.instance(), &[])
 }
 
@@ -479,8 +489,7 @@ fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let (at, store) = (server.instance(), Store::new()?);
     let load = Load::new("k", 0..4000).with_value_bytes(1000);
-    let archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let archiver = store.archive_and_wait(at)?;
     drop(archiver);
     load.write(at, 1)?;
     ask::<()>(at, "SAVE")?;
@@ -489,8 +498,7 @@ fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     server.start_again()?;
     // The report is read just before each purge.
     wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
-    let archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let archiver = store.archive_and_wait(at)?;
     drop(archiver);
     load.check(store.restored(kept)?.instance(), &[])?;
 
@@ -534,8 +542,7 @@ fn the_end_of_an_archive_removes_its_status() -> Result<()> {
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
     ask::<()>(at, "TANDEM ARCHIVE END")?;
-    let mut archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let mut archiver = store.archive_and_wait(at)?;
     archiver.kill();
     wait_for("the end of the archive", TIMEOUT, || {
         ask::<()>(at, "TANDEM ARCHIVE END")?;

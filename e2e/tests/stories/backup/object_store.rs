@@ -2,15 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::process::{Command, Output};
+use std::process::Output;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::story::http::{self, Request};
-use tandem_e2e::story::{Server, Story, binary};
+use tandem_e2e::story::{Server, Story};
 
+use super::archive::Store;
 use crate::duplication::site::ask;
 
 pub(super) type Objects = BTreeMap<String, Vec<u8>>;
@@ -117,13 +118,8 @@ pub(super) fn variables(store: SocketAddr) -> Vec<(&'static str, String)> {
 }
 
 fn tool(store: SocketAddr, server: &Server, command: &str) -> Result<Output> {
-    let mut tool = Command::new(binary::path()?);
-    tool.args(command.split(' '))
-        .env_clear()
-        .envs(variables(store));
-    Ok(tool
-        .env("TANDEM_SERVER", server.instance().address().to_string())
-        .output()?)
+    let store = Store::with(variables(store))?;
+    Ok(store.command(server.instance(), command)?.output()?)
 }
 
 #[test]

@@ -19,8 +19,7 @@ fn the_period_begins_again_after_a_lost_or_damaged_object() -> Result<()> {
     let _story = Story::begin();
     let (server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
-    let mut archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let mut archiver = store.archive_and_wait(at)?;
     for fault in [
         "lost chunk",
         "damaged chunk",
@@ -99,8 +98,7 @@ fn objects_from_before_a_backup_may_expire() -> Result<()> {
         "#!lua name=a\nredis.register_function('one', function() return 1 end)",
     ])?;
     ask::<()>(at, "SET k old")?;
-    let _archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let _archiver = store.archive_and_wait(at)?;
     let expired = store.files()?;
     store.run(at, "backup")?;
     ask::<()>(at, "SET k new")?;

@@ -16,15 +16,6 @@ use crate::duplication::site::ask;
 
 const VERIFY: &str = "backup --verify";
 
-fn refusal(store: &Store, at: Instance, words: &str, reason: &str) -> Result<()> {
-    let error = store
-        .run(at, words)
-        .err()
-        .with_context(|| format!("`{words}` misses that {reason}"))?;
-    ensure!(error.to_string().contains(reason), "{error}");
-    Ok(())
-}
-
 /// Changes keys of all kinds, and lets some expire.
 fn churn(at: Instance, is_over: &AtomicBool) -> Result<()> {
     let (mut connection, mut round) = (at.connect()?, 0);
@@ -64,8 +55,7 @@ fn backups_and_the_log_are_verified_while_clients_write() -> Result<()> {
     let text = std::thread::scope(|scope| {
         let _stop = Stop(&is_over);
         scope.spawn(|| churn(at, &is_over).unwrap());
-        let _archiver = store.archive(at)?;
-        wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+        let _archiver = store.archive_and_wait(at)?;
         store.run(at, VERIFY)
     })?;
     let counts = text.lines().filter_map(|line| {
@@ -95,8 +85,7 @@ fn damage_to_any_object_fails_the_verification() -> Result<()> {
     let (mut server, store) = (Server::start(&[])?, Store::new()?);
     let at = server.instance();
     ask::<()>(at, "SET saved 1")?;
-    let archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
+    let archiver = store.archive_and_wait(at)?;
     ask::<()>(at, "SET logged needle")?;
     at.ask::<()>(&["FUNCTION", "LOAD", LIBRARY])?;
     wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
@@ -113,7 +102,9 @@ fn damage_to_any_object_fails_the_verification() -> Result<()> {
     {
         let bytes = fs::read(path)?;
         fs::write(path, &bytes[1..])?;
-        refusal(&store, at, VERIFY, "not verified").with_context(|| path.display().to_string())?;
+        store
+            .fails(at, VERIFY, "not verified")
+            .with_context(|| path.display().to_string())?;
         fs::write(path, bytes)?;
     }
     fs::remove_file(
@@ -122,15 +113,15 @@ fn damage_to_any_object_fails_the_verification() -> Result<()> {
             .find(|path| has_needle(path))
             .context("no chunk")?,
     )?;
-    refusal(&store, at, VERIFY, "has a gap")?;
+    store.fails(at, VERIFY, "has a gap")?;
     store.run(at, "backup --verify --last 1")?;
     let log = chunks[0].ancestors().nth(2).context("no folder")?;
     let away = log.with_file_name("away");
     fs::rename(log, &away)?;
-    refusal(&store, at, VERIFY, "the store has no log")?;
+    store.fails(at, VERIFY, "the store has no log")?;
     fs::rename(away, log)?;
     server.kill();
-    refusal(&store, at, "backup --verify --last 1", "add --offline")?;
+    store.fails(at, "backup --verify --last 1", "add --offline")?;
     ensure!(
         store
             .run(at, "backup --verify --last 1 --offline")?
@@ -148,8 +139,7 @@ fn keys_that_differ_from_the_source_fail_the_verification() -> Result<()> {
     store.run(at, "backup")?;
     ask::<()>(at, "SET k later")?;
     ensure!(store.run(at, VERIFY)?.contains("1 keys are equal"));
-    refusal(
-        &store,
+    store.fails(
         Server::start(&[])?.instance(),
         VERIFY,
         "no backup of this server",
@@ -176,12 +166,12 @@ fn keys_that_differ_from_the_source_fail_the_verification() -> Result<()> {
         .context("no fields")?
         .remove("checksum");
     fs::write(&path, manifest.to_string())?;
-    refusal(&store, at, VERIFY, "differ from those of the source")?;
+    store.fails(at, VERIFY, "differ from those of the source")?;
 
     manifest
         .as_object_mut()
         .context("no fields")?
         .remove("digests");
     fs::write(&path, manifest.to_string())?;
-    refusal(&store, at, VERIFY, "has no digest")
+    store.fails(at, VERIFY, "has no digest")
 }

@@ -13,7 +13,7 @@ use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::http::{self, Request};
 use tandem_e2e::story::{Server, Story};
 
-use super::archive::{Store, moment, wait_for_archive};
+use super::archive::Store;
 use super::object_store::{Objects, listing, parse, respond, variables};
 use crate::duplication::site::ask;
 use crate::stage::EQUAL_TIMEOUT;
@@ -173,23 +173,18 @@ fn the_tools_do_not_list_a_whole_year() -> Result<()> {
         Arc::new(AtomicU64::new(0)),
     );
     let (shared, counted) = (Arc::clone(&bucket), Arc::clone(&listings));
-    let mut store = Store::new()?;
-    store.variables = variables(http::serve(move |request| {
+    let address = http::serve(move |request| {
         counted.fetch_add(
             request.target.contains("start-after").into(),
             Ordering::Relaxed,
         );
         let (status, body) = shared.lock().unwrap().respond(&request);
         request.answer(status, &body)
-    })?);
+    })?;
+    let store = Store::with(variables(address))?;
     let at = server.instance();
     ask::<()>(at, "SET saved 1")?;
-    let archiver = store.archive(at)?;
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
-    ask::<()>(at, "SET logged 1")?;
-    let until = moment();
-    wait_for_archive(at, Timestamp::UNIX_EPOCH)?;
-    drop(archiver);
+    let until = store.archive_one_write(at)?;
     let now_ms = until.as_millisecond() as u64;
     bucket.lock().unwrap().copy_backup(now_ms)?;
 
