@@ -118,6 +118,13 @@ impl Instance {
         }
     }
 
+    /// Checks that a command is refused with an error that contains `expected`.
+    pub fn refuses(self, words: &[&str], expected: &str) -> Result<()> {
+        let refusal = self.refusal(words)?;
+        ensure!(refusal.contains(expected), "{words:?} gives `{refusal}`");
+        Ok(())
+    }
+
     /// Returns `TANDEM STATUS`.
     pub fn status(self) -> Result<InstanceStatus> {
         self.status_within(REPLY_TIMEOUT)

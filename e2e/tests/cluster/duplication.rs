@@ -117,11 +117,7 @@ fn switch_over(bj: &Pair, tj: &Pair, at_bj: &Writers, at_tj: &Writers) -> Result
         "tj writes {:.1?} after the edit",
         begun.elapsed()
     ));
-    ensure!(
-        bj.service("rw")?
-            .refusal(&["SET", "k", "v"])?
-            .contains("ReadOnly")
-    );
+    bj.service("rw")?.refuses(&["SET", "k", "v"], "ReadOnly")?;
     wait_for_writer(bj, tj, "tj")?;
     wait_for(there, AT_TJ, |status| has(status, "ChangedElsewhere"))?;
 

@@ -41,8 +41,9 @@ fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
         // The replica still serves the data that it has.
         let endpoint = pair.instance(&replica.name).unwrap();
         reads(endpoint, &filled[..1]).unwrap();
-        let behind = endpoint.refusal(&["SET", "full:refused", "x"]).unwrap();
-        assert!(behind.contains("read only replica"), "{behind}");
+        endpoint
+            .refuses(&["SET", "full:refused", "x"], "read only replica")
+            .unwrap();
         // A replica with a full volume is not promoted, because it would reject every write.
         let found = pair.status().unwrap();
         assert_eq!(found.epochs, before);

@@ -55,8 +55,9 @@ fn a_primary_that_hung_loses_its_role_and_runs_no_buffered_write() {
         Ok(reply) => panic!("the woken master has run a late write: {reply:?}"),
     }
     wait_until_fenced(endpoint, new.epoch);
-    let refusal = endpoint.refusal(&["SET", "later", "1"]).unwrap();
-    assert!(refusal.contains("read only replica"), "{refusal}");
+    endpoint
+        .refuses(&["SET", "later", "1"], "read only replica")
+        .unwrap();
     let report = wait_until_restored(&local, &old.slot, old.epoch);
     assert_eq!(
         report.master(&old.slot).unwrap().name,

@@ -157,10 +157,9 @@ fn a_group_serves_while_its_operator_is_down_and_a_replica_fails() {
         .iter()
         .rfind(|it| it.role == "replica")
         .unwrap();
-    let refusal = other
+    other
         .instance()
         .unwrap()
-        .refusal(&["REPLICAOF", "NO", "ONE"])
+        .refuses(&["REPLICAOF", "NO", "ONE"], "kubectl tandem")
         .unwrap();
-    assert!(refusal.contains("kubectl tandem"), "{refusal}");
 }

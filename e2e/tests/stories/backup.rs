@@ -17,25 +17,10 @@ use anyhow::{Context as _, Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::{Instance, Server, Story, Writers, scaled, wait_until_equal};
+use tandem_e2e::story::{Server, Story, Writers, scaled, wait_until_equal};
 
 use crate::duplication::site::{Site, ask};
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, tool};
-
-fn succeeds(at: Instance, command: &str) -> Result<String> {
-    let (code, text) = tool(at, command)?;
-    ensure!(code == 0, "`{command}` gives {text}");
-    Ok(text)
-}
-
-fn fails(at: Instance, command: &str, expected: &str) -> Result<()> {
-    let (code, text) = tool(at, command)?;
-    ensure!(
-        code == 1 && text.contains(expected),
-        "`{command}` gives {text}"
-    );
-    Ok(())
-}
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, fails, replica_of, succeeds, tool};
 
 fn store_of(server: &Server) -> String {
     server.directory().join("backups").display().to_string()

@@ -16,7 +16,7 @@ use tandem_support::reference::Redis;
 use tandem_support::stop::Stop;
 
 use crate::duplication::site::ask;
-use crate::stage::{EQUAL_TIMEOUT, tool, wait_for_value};
+use crate::stage::{EQUAL_TIMEOUT, fails, tool, wait_for_value};
 
 const LIST_LENGTH: usize = 30_000;
 const CAUGHT_UP: &str = "The copy has caught up";
@@ -414,8 +414,11 @@ fn one_kvrocks_under_two_names_is_refused() -> Result<()> {
         .each_ref()
         .map(|it| Redis::start_kvrocks(it.path()));
     let [one, other] = servers.each_ref().map(|it| Instance::at(it.port));
-    let (code, text) = tool(one, &format!("compare localhost:{}", one.port))?;
-    ensure!(code == 1 && text.contains("the same instance"), text);
+    fails(
+        one,
+        &format!("compare localhost:{}", one.port),
+        "the same instance",
+    )?;
     let (code, text) = compare(other, one)?;
     ensure!(code == 0, text);
     Ok(())

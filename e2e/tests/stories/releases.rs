@@ -36,7 +36,7 @@ use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, ports};
 use tandem_proto::status::InstanceStatus;
 
 use crate::backup::archive::{moment, wait_for_archive};
-use crate::stage::{TIMEOUT, tool, wait_for_value};
+use crate::stage::{TIMEOUT, succeeds, wait_for_value};
 use record::{
     ARCHIVES, OPTIONS, PAIR, QUORUM, SHARDED_KEYS, TIMEOUT_FACTOR, accept, dialling_replica, reply,
     sharded_spec, start_archiver, tar,
@@ -201,12 +201,8 @@ fn old_shards_continue_and_move_their_partitions() -> Result<()> {
 }
 
 fn restore(at: Instance, store: &Path, options: &str) -> Result<()> {
-    let (code, text) = tool(
-        at,
-        format!("restore {} {options}", store.display()).trim_end(),
-    )?;
-    ensure!(code == 0, "{text}");
-    Ok(())
+    let command = format!("restore {} {options}", store.display());
+    succeeds(at, command.trim_end()).map(drop)
 }
 
 /// Restores a store into a new server, which must then give the recorded replies.

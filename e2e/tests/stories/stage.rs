@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Proxy, Server, binary, ports};
 use tandem_proto::status::{LinkKind, LinkState};
@@ -104,4 +104,21 @@ pub(crate) fn tool(at: Instance, command: &str) -> Result<(i32, String)> {
         ended.status.code().unwrap_or(-1),
         String::from_utf8([ended.stdout, ended.stderr].concat())?,
     ))
+}
+
+/// Runs a tool that must succeed, and returns its output.
+pub(crate) fn succeeds(at: Instance, command: &str) -> Result<String> {
+    let (code, text) = tool(at, command)?;
+    ensure!(code == 0, "`{command}` gives {text}");
+    Ok(text)
+}
+
+/// Checks that a tool exits with 1 and prints `expected`.
+pub(crate) fn fails(at: Instance, command: &str, expected: &str) -> Result<()> {
+    let (code, text) = tool(at, command)?;
+    ensure!(
+        code == 1 && text.contains(expected),
+        "`{command}` gives {text}"
+    );
+    Ok(())
 }

@@ -16,13 +16,11 @@ fn wait_for_writer(sites: [&Site; 2], name: &str) {
 
 fn assert_read_only(site: &Site) {
     for slot in ["a", "b"] {
-        let refusal = site
-            .local
+        site.local
             .service(slot)
             .unwrap()
-            .refusal(&["SET", "k", "v"])
+            .refuses(&["SET", "k", "v"], "ReadOnly")
             .unwrap();
-        assert!(refusal.contains("ReadOnly"), "{refusal}");
     }
 }
 

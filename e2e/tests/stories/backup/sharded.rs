@@ -13,9 +13,9 @@ use tandem_proto::shards::{
 };
 use tandem_support::stop::Stop;
 
-use super::{fails, store_of, succeeds};
+use super::store_of;
 use crate::duplication::site::ask;
-use crate::stage::{TIMEOUT, tool};
+use crate::stage::{TIMEOUT, fails, succeeds, tool};
 
 const PARTITIONS: u32 = 4;
 const NOT_SERVED: &str = "does not serve partition";
@@ -255,15 +255,13 @@ fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
             &["SLICEDIGESTS", partition, "0"],
             &["KEYDIGESTS", partition, "0"],
         ] {
-            let refusal = old.refusal(&[&["TANDEM"], words].concat())?;
-            ensure!(refusal.contains(NOT_SERVED), "{words:?}: {refusal}");
+            old.refuses(&[&["TANDEM"], words].concat(), NOT_SERVED)?;
         }
     }
     cluster.map.partitions[2].to = Some(1);
     cluster.map.epoch += 1;
     cluster.send_map(0)?;
-    let refusal = old.refusal(&["TANDEM", "RESTORE", "2", "2", "x"])?;
-    ensure!(refusal.contains("is moving"), "{refusal}");
+    old.refuses(&["TANDEM", "RESTORE", "2", "2", "x"], "is moving")?;
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use tandem_e2e::story::{Story, Writers, scaled};
 
 use super::site::{Site, ask};
 use crate::durability::flip;
-use crate::stage::{tool, wait_for_value};
+use crate::stage::{fails, tool, wait_for_value};
 
 #[test]
 fn a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
@@ -225,7 +225,6 @@ fn a_comparison_under_load_names_exactly_the_keys_that_differ() -> Result<()> {
     let expected =
         "only there: added\ndifferent: changed\nonly there: removed\ndatabase 0: 3 keys differ";
     ensure!(code == 3 && text.starts_with(expected), "{text}");
-    let (code, text) = tool(east.at(), &format!("compare {}", east.at().address()))?;
-    ensure!(code == 1 && text.contains("same instance"), "{text}");
-    Ok(())
+    let itself = format!("compare {}", east.at().address());
+    fails(east.at(), &itself, "same instance")
 }

@@ -69,9 +69,8 @@ impl Site {
 
     /// Checks that a command is refused with a text that contains `expected`.
     pub(crate) fn refuses(&self, command: &str, expected: &str) -> Result<()> {
-        let text = self.at().refusal(&command.split(' ').collect::<Vec<_>>())?;
-        ensure!(text.contains(expected), "`{command}` gives `{text}`");
-        Ok(())
+        let words: Vec<&str> = command.split(' ').collect();
+        self.at().refuses(&words, expected)
     }
 
     /// Enters both clusters in each other's address book.

@@ -6,7 +6,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story};
 use tandem_proto::status::{Role, SERVER_ID_MAX};
 
-use super::standalone::{Hub, lose_disk, refuses};
+use super::standalone::{Hub, lose_disk};
 use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_value};
 
 /// Waits until an instance lists exactly these members, and the hub.
@@ -27,16 +27,8 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
     hub.wait_for_info(0, "server_id:1,", 1)?;
     hub.nodes[2].kill();
     // The other running node would be left without a majority.
-    refuses(
-        hub.admin[0],
-        &["REMOVE", &hub.addresses[1]],
-        "nothing was changed",
-    )?;
-    refuses(
-        hub.admin[0],
-        &["RECOVER"],
-        "a majority of the hub nodes is reachable",
-    )?;
+    hub.admin[0].refuses(&["REMOVE", &hub.addresses[1]], "nothing was changed")?;
+    hub.admin[0].refuses(&["RECOVER"], "a majority of the hub nodes is reachable")?;
     hub.nodes[1].kill();
     hub.members[0].kill();
     for words in [
@@ -47,7 +39,7 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
         &["REMOVE", &hub.addresses[2]],
     ] {
         let text = "only 1 of 3 hub nodes is reachable; nothing was changed";
-        refuses(hub.admin[0], words, text)?;
+        hub.admin[0].refuses(words, text)?;
         let status = replica.instance().status()?;
         ensure!(
             (status.role, status.server_id) == (Role::Replica, 1),
@@ -97,11 +89,11 @@ fn a_lost_member_delays_no_other_removal_and_is_removed_by_force() -> Result<()>
     admin.ask::<String>(&["REMOVE", "2", "FORCE"])?;
     wait_for_list(hub.member(0), &[1])?;
     hub.wait_for_info(at, "server_id:", 1)?;
-    refuses(admin, &["REMOVE", "2"], "server_id 2 is not found")?;
+    admin.refuses(&["REMOVE", "2"], "server_id 2 is not found")?;
 
     let port = hub.member(2).port.to_string();
     let add = ["ADD", "3", "127.0.0.1", &port];
-    refuses(admin, &add, "start it with an empty data directory")?;
+    admin.refuses(&add, "start it with an empty data directory")?;
     lose_disk(&mut hub.members[2])?;
     admin.ask::<String>(&add)?;
     hub.members.remove(1);

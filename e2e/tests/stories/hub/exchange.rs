@@ -53,8 +53,7 @@ fn three_members_and_a_hub_of_three_have_all_writes() -> Result<()> {
         common[0].check(instance, &["m1", "m2"])?;
     }
     star.check_that_nothing_travelled_twice()?;
-    let refusal = star.hub.instance().refusal(&["SET", "k", "v"])?;
-    ensure!(refusal.contains("hub"), "the hub answers: {refusal}");
+    star.hub.instance().refuses(&["SET", "k", "v"], "hub")?;
     let writes = 3 * (own[0].keys.len() + common[0].keys.len());
     story.says(format_args!(
         "{writes} writes in {} ms, equal on six instances {} ms later",

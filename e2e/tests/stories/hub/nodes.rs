@@ -76,11 +76,10 @@ fn the_last_node_relays_and_changes_nothing() -> Result<()> {
     wait_for_value(hub.member(1), "alone", "1")?;
     let pause = killed.elapsed();
     let last = hub.admin[(relay + 2) % 3];
-    let refusal = last.refusal(&["REMOVE", "2"])?;
-    ensure!(
-        refusal.contains("only 1 of 3 hub nodes is reachable; nothing was changed"),
-        "{refusal}"
-    );
+    last.refuses(
+        &["REMOVE", "2"],
+        "only 1 of 3 hub nodes is reachable; nothing was changed",
+    )?;
     hub.nodes[lost[0]].start_again()?;
     hub.nodes[lost[1]].start_again()?;
     wait_for("a majority", TIMEOUT, || {
@@ -112,21 +111,16 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
         std::thread::sleep(Duration::from_millis(1_200));
         send(pid, Signal::CONT)
     });
-    let online = admin.refusal(&transfer)?;
+    admin.refuses(&transfer, "server_id 1 is online, could not transfer")?;
     waking.join().expect("does not panic")?;
-    ensure!(
-        online.contains("server_id 1 is online, could not transfer"),
-        "{online}"
-    );
     let other = hub.member(1).port.to_string();
     hub.member(0).ask::<String>(&["SET", "before", "1"])?;
     wait_for_value(replica.instance(), "before", "1")?;
     hub.members[0].kill();
-    let foreign = admin.refusal(&["TRANSFER", "1", "127.0.0.1", &other])?;
-    ensure!(
-        foreign.contains("belongs to server_id 2; give an instance of server_id 1"),
-        "{foreign}"
-    );
+    admin.refuses(
+        &["TRANSFER", "1", "127.0.0.1", &other],
+        "belongs to server_id 2; give an instance of server_id 1",
+    )?;
     admin.ask::<String>(&transfer)?;
     let mut old = std::mem::replace(&mut hub.members[0], replica);
     hub.wait_until_streaming()?;
@@ -169,15 +163,13 @@ fn a_replica_becomes_a_member_of_its_own() -> Result<()> {
         ("9", "3", "src_server_id 9 is not found in pika_servers"),
         ("1", "2", "new_server_id 2 is already exist in pika_servers"),
     ] {
-        let refusal = hub.admin[0].refusal(&words(source, id))?;
-        ensure!(refusal.contains(wanted), "{refusal}");
+        hub.admin[0].refuses(&words(source, id), wanted)?;
     }
     let master = hub.member(1).port.to_string();
-    let refusal = hub.admin[0].refusal(&["COPY", "1", "3", "127.0.0.1", &master])?;
-    ensure!(
-        refusal.contains("is not a replica of server_id 1"),
-        "{refusal}"
-    );
+    hub.admin[0].refuses(
+        &["COPY", "1", "3", "127.0.0.1", &master],
+        "is not a replica of server_id 1",
+    )?;
     hub.admin[0].ask::<String>(&words("1", "3"))?;
     hub.members.push(copy);
     hub.wait_until_streaming()?;
@@ -209,8 +201,7 @@ fn every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
         (&["GET", "x"], "unknown or unsupported command 'get'"),
         (&["AUTH", "wrong"], "invalid password"),
     ] {
-        let refusal = open.refusal(words)?;
-        ensure!(refusal.contains(wanted), "{words:?}: {refusal}");
+        open.refuses(words, wanted)?;
     }
     for (id, password) in [("1", "one-word"), ("2", "two-word")] {
         let mut member = Server::prepare(ports::free()?, &[("server-id", id)])?;
@@ -297,8 +288,7 @@ fn a_node_of_another_hub_is_not_added() -> Result<()> {
     let info: String = other.admin[0].ask(&["INFO"])?;
     let address = info.lines().find_map(|line| line.strip_prefix("primary:"));
     let address = address.context("no primary")?.trim();
-    let refusal = hub.admin[0].refusal(&["ADD", address])?;
-    ensure!(refusal.contains("belongs to another hub"), "{refusal}");
+    hub.admin[0].refuses(&["ADD", address], "belongs to another hub")?;
     hub.add(1)?;
     hub.wait_until_streaming()?;
     story.says("refused, and the hub goes on");

@@ -5,7 +5,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, ports};
 
-use super::standalone::{Hub, lose_disk, refuses};
+use super::standalone::{Hub, lose_disk};
 use crate::stage::{TIMEOUT, wait_for_value};
 
 #[test]
@@ -17,7 +17,7 @@ fn the_last_node_with_a_disk_recovers_the_hub() -> Result<()> {
         lose_disk(&mut hub.nodes[at])?;
     }
     let admin = hub.admin[2];
-    refuses(admin, &["ADD", &hub.addresses[0]], "run RECOVER")?;
+    admin.refuses(&["ADD", &hub.addresses[0]], "run RECOVER")?;
     admin.ask::<String>(&["RECOVER"])?;
     for at in [0, 1, 1] {
         admin.ask::<String>(&["ADD", &hub.addresses[at]])?;
@@ -60,11 +60,7 @@ fn a_node_that_lost_its_disk_forms_no_second_hub() -> Result<()> {
     hub.nodes[0].set_option("floyd-servers", &hub.addresses[0]);
     lose_disk(&mut hub.nodes[0])?;
     hub.admin[0].wait_until_it_answers(TIMEOUT)?;
-    refuses(
-        hub.admin[0],
-        &["REMOVE", "1"],
-        "does not belong to a hub yet",
-    )?;
+    hub.admin[0].refuses(&["REMOVE", "1"], "does not belong to a hub yet")?;
     hub.admin[1].ask::<String>(&["ADD", &hub.addresses[0]])?;
     hub.wait_for_info(0, "sync_status:1", 2)?;
     // Removing the relay closes its links.

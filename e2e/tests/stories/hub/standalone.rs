@@ -16,13 +16,6 @@ pub(super) fn lose_disk(server: &mut Server) -> Result<()> {
     server.start_again()
 }
 
-/// Checks that a command is refused with this text.
-pub(super) fn refuses(instance: Instance, words: &[&str], text: &str) -> Result<()> {
-    let refusal = instance.refusal(words)?;
-    ensure!(refusal.contains(text), "{words:?}: {refusal}");
-    Ok(())
-}
-
 /// Hub nodes and their members.
 pub(super) struct Hub {
     pub(super) nodes: Vec<Server>,

@@ -19,7 +19,7 @@ use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, binary, ports, 
 
 use crate::backup::archive::{moment, wait_for_archive};
 use crate::full_resync::wait_for_purge;
-use crate::stage::{TIMEOUT, streams_from_primary, tool};
+use crate::stage::{TIMEOUT, streams_from_primary, succeeds};
 
 pub(super) const ARCHIVES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -180,8 +180,7 @@ fn record_sharded(files: &Path) -> Result<()> {
     cluster.set("shards", 2)?;
     cluster.wait_until_balanced()?;
     cluster.wait_until_equal()?;
-    let (code, text) = tool(seed, &format!("backup {}/sharded-backup", files.display()))?;
-    ensure!(code == 0, "{text}");
+    succeeds(seed, &format!("backup {}/sharded-backup", files.display()))?;
     cluster.local.stop()?;
     copy_directory(&cluster.local.data(), &files.join("sharded"))
 }
@@ -237,8 +236,7 @@ fn a_release_can_be_recorded() -> Result<()> {
         files.join("status.json"),
         format!("[{},{}]", first?, second?),
     )?;
-    let (code, text) = tool(at, &format!("backup {}/backup", files.display()))?;
-    ensure!(code == 0, "{text}");
+    succeeds(at, &format!("backup {}/backup", files.display()))?;
     primary.kill();
     for (name, tap) in taps {
         fs::write(
