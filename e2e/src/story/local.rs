@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use super::instance::Instance;
 use super::{binary, ports};
 use crate::client::wait_for;
-use crate::process::{ScratchDirectory, ServerProcess};
+use crate::process::{ScratchDirectory, ServerProcess, output_of};
 
 /// Timeout for starting and for healing.
 const READY_TIMEOUT: Duration = Duration::from_mins(1);
@@ -316,17 +316,10 @@ impl Local {
 
     /// As [`Self::report`], for any kind of resource.
     pub(super) fn status<T: DeserializeOwned>(&self) -> Result<T> {
-        let output = Command::new(binary::path()?)
-            .args(["status", "-o", "json", "--dir"])
-            .arg(self.data())
-            .output()
-            .context("failed to run `tandem status`")?;
-        ensure!(
-            output.status.success(),
-            "`tandem status` failed: {}",
-            String::from_utf8_lossy(&output.stderr)
-        );
-        serde_json::from_slice(&output.stdout).context("failed to decode the status")
+        let mut command = Command::new(binary::path()?);
+        command.args(["status", "-o", "json", "--dir"]);
+        let text = output_of(command.arg(self.data()))?;
+        serde_json::from_str(&text).context("failed to decode the status")
     }
 
     /// Waits until the report satisfies `is_so`, which `what` describes.
@@ -495,7 +488,5 @@ pub fn copy_directory(from: &Path, to: &Path) -> Result<()> {
     if to.exists() {
         std::fs::remove_dir_all(to)?;
     }
-    let output = Command::new("cp").arg("-a").args([from, to]).output()?;
-    ensure!(output.status.success(), "{output:?}");
-    Ok(())
+    output_of(Command::new("cp").arg("-a").args([from, to])).map(drop)
 }

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use rustix::process::Signal;
 
 use super::instance::Instance;
+use super::local::send;
 use super::{binary, ports};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, ServerProcess};
@@ -237,32 +238,13 @@ impl Server {
         Ok(())
     }
 
-    /// Suspends the process with SIGSTOP. Waits until all its threads have stopped, because the signal is delivered
-    /// asynchronously.
+    /// Suspends the process with SIGSTOP, and waits until its threads have stopped.
     pub fn pause(&self) -> Result<()> {
-        self.signal(Signal::STOP)?;
-        let tasks = format!("/proc/{}/task", self.id());
-        wait_for("a stop of all threads", END_TIMEOUT, || {
-            for task in std::fs::read_dir(&tasks)? {
-                let stat = std::fs::read_to_string(task?.path().join("stat"))?;
-                let state = stat.rsplit(')').next().unwrap_or_default();
-                if !state.trim_start().starts_with('T') {
-                    return Ok(None);
-                }
-            }
-            Ok(Some(()))
-        })
+        send(self.id(), Signal::STOP)
     }
 
     /// Resumes the process with SIGCONT.
     pub fn resume(&self) -> Result<()> {
-        self.signal(Signal::CONT)
-    }
-
-    fn signal(&self, signal: Signal) -> Result<()> {
-        self.process
-            .as_ref()
-            .context("the server does not run")?
-            .signal(signal)
+        send(self.id(), Signal::CONT)
     }
 }

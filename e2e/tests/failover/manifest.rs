@@ -7,7 +7,7 @@ use std::process::{Command, Output};
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::{Story, binary, ports};
 
-use super::support::pair;
+use super::support::{pair, tandem};
 
 const HEAD: &str = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n";
 
@@ -131,11 +131,7 @@ fn a_manifest_that_cannot_be_used_is_refused_before_anything_is_touched() {
     }
     let attempt = Attempt::on(&spec("{}"));
     let absent = attempt.path("absent.yaml");
-    let output = Command::new(binary::path().unwrap())
-        .arg("local")
-        .arg(&absent)
-        .output()
-        .unwrap();
+    let output = tandem(&["local"], &absent);
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(

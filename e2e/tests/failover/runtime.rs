@@ -1,15 +1,14 @@
 //! Shutdowns, crashes and restarts of `tandem local` itself.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::send;
-use tandem_e2e::story::{Local, Story, Writers, binary};
+use tandem_e2e::story::{Local, Story, Writers};
 
-use super::support::{HEAL_TIMEOUT, nothing_is_lost, pair, status_json, writer};
+use super::support::{HEAL_TIMEOUT, nothing_is_lost, pair, status_json, tandem, writer};
 
 fn pids(local: &Local) -> Vec<u32> {
     let mut pids = local.server_processes();
@@ -83,11 +82,7 @@ fn a_second_runtime_on_a_directory_exits_with_the_reason() {
         env!("CARGO_MANIFEST_DIR"),
         "/../e2e/examples/double-master.yaml"
     );
-    let output = Command::new(binary::path().unwrap())
-        .args(["local", manifest, "--reset", "--dir"])
-        .arg(local.data())
-        .output()
-        .unwrap();
+    let output = tandem(&["local", manifest, "--reset", "--dir"], &local.data());
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(1), "{error}");
     assert!(

@@ -5,12 +5,14 @@ mod hosted;
 
 use std::fs;
 use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::process::ServerProcess;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_support::reference::Redis;
 use tandem_support::stop::Stop;
@@ -23,22 +25,21 @@ const CAUGHT_UP: &str = "The copy has caught up";
 
 /// A running `tandem copy`, whose state and output are in the target's directory.
 struct Copying {
-    child: Child,
+    process: ServerProcess,
     output: PathBuf,
 }
 
 impl Copying {
     fn start(source: Instance, target: &Server, options: &[&str]) -> Result<Self> {
-        let (file, output) = tempfile::NamedTempFile::new_in(target.directory())?.keep()?;
-        let child = Command::new(binary::path()?)
+        let (_, output) = tempfile::NamedTempFile::new_in(target.directory())?.keep()?;
+        let mut command = Command::new(binary::path()?);
+        command
             .args(["copy", &source.address().to_string()])
             .args(options)
             .env("TANDEM_SERVER", target.instance().address().to_string())
-            .current_dir(target.directory())
-            .stdout(file.try_clone()?)
-            .stderr(file)
-            .spawn()?;
-        Ok(Self { child, output })
+            .current_dir(target.directory());
+        let process = ServerProcess::spawn(&mut command, &output)?;
+        Ok(Self { process, output })
     }
 
     fn wait_for(&self, text: &str) -> Result<()> {
@@ -49,13 +50,9 @@ impl Copying {
         })
     }
 
-    fn signal(&self, name: &str) -> Result<()> {
-        signal(&self.child, name)
-    }
-
     fn ends_with(mut self, code: i32, texts: &[&str]) -> Result<()> {
         let status = wait_for("the end of the copy", EQUAL_TIMEOUT, || {
-            Ok(self.child.try_wait()?)
+            Ok(self.process.ended())
         })?;
         let output = fs::read_to_string(&self.output)?;
         let is_expected =
@@ -63,19 +60,6 @@ impl Copying {
         ensure!(is_expected, "{status}: {output}");
         Ok(())
     }
-}
-
-impl Drop for Copying {
-    fn drop(&mut self) {
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-fn signal(child: &Child, name: &str) -> Result<()> {
-    let script = format!("kill -{name} {}", child.id());
-    ensure!(Command::new("sh").args(["-c", &script]).status()?.success());
-    Ok(())
 }
 
 fn run_all(at: Instance, commands: &[&str]) -> Result<()> {
@@ -231,7 +215,7 @@ fn kill_resume_and_cut_over(source: Instance, way: &str) -> Result<()> {
         ensure!(code == 0, text);
         Ok(Some(()))
     })?;
-    copying.signal("INT")?;
+    copying.process.signal(Signal::INT)?;
     copying.ends_with(0, &["resuming", way, "verified"])?;
     ensure_same_replies(source, target)?;
     Copying::start(source, &server, &[])?.ends_with(1, &["is not empty"])
@@ -273,7 +257,7 @@ fn a_copy_from_kvrocks_follows_a_flush_and_reports_unknown_types() -> Result<()>
     let source = Instance::at(kvrocks.port);
     let copying = follow_a_flush(source, &target)?;
     ask::<()>(source, "SIADD numbers 1")?;
-    copying.signal("INT")?;
+    copying.process.signal(Signal::INT)?;
     copying.ends_with(
         3,
         &[
@@ -298,7 +282,7 @@ fn a_copy_repairs_what_notifications_do_not_report() -> Result<()> {
     let copying = follow_a_flush(source, &target)?;
     Copying::start(source, &target, &[])?.ends_with(1, &["another copy is using"])?;
 
-    copying.signal("STOP")?;
+    copying.process.signal(Signal::STOP)?;
     run_all(
         source,
         &[
@@ -309,12 +293,12 @@ fn a_copy_repairs_what_notifications_do_not_report() -> Result<()> {
             "SET lost 1",
         ],
     )?;
-    copying.signal("CONT")?;
+    copying.process.signal(Signal::CONT)?;
     wait_for_value(target.instance(), "lost", "1")?;
     let pending = || ask::<Vec<redis::Value>>(target.instance(), "XPENDING s g - + 9");
     wait_for("the pending entry", EQUAL_TIMEOUT, || Ok(pending()?.pop()))?;
     ask::<()>(source, "XACK s g 1-1")?;
-    copying.signal("INT")?;
+    copying.process.signal(Signal::INT)?;
     copying.ends_with(0, &["verified"])?;
     ensure!(pending()?.is_empty());
     Ok(())
@@ -434,7 +418,7 @@ fn a_copy_names_changing_keys_and_verifies_only_after_a_quiet_second() -> Result
         let copying = Copying::start(source, &target, &[])?;
         copying.wait_for(CAUGHT_UP)?;
         let begun = Instant::now();
-        copying.signal("INT")?;
+        copying.process.signal(Signal::INT)?;
         copying.ends_with(code, texts)?;
         anyhow::Ok(begun.elapsed())
     };

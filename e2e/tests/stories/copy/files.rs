@@ -8,8 +8,10 @@ use std::process::{Command, Stdio};
 use anyhow::{Result, ensure};
 use flate2::Compression;
 use flate2::read::GzEncoder;
+use rustix::process::Signal;
 use tandem_e2e::authority::{Authority, HOST};
 use tandem_e2e::client::wait_for;
+use tandem_e2e::story::local::send;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::value::encode_command;
 
@@ -140,7 +142,7 @@ fn an_import_removes_the_directory_of_a_killed_one_and_no_other() -> Result<()> 
             let mut paths = fs::read_dir(path)?.flatten().map(|entry| entry.path());
             Ok(paths.find(|path| *path != own && is_filled(path)))
         })?;
-        super::signal(&first, "STOP")?;
+        send(first.id(), Signal::STOP)?;
         ensure!(import("short.aof")?.wait()?.success());
         anyhow::Ok(scratch)
     })();

@@ -1,11 +1,11 @@
 //! The network, disk or volume of one instance fails. The others are unaffected, and the instance recovers.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
+use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::{Server, Story, ports, scaled, wait_until_equal};
 
 use super::star::Star;
@@ -123,11 +123,7 @@ fn the_clone_of_a_member_stops() -> Result<()> {
     star.wait_until_equal()?;
     star.members[2].stop()?;
     let mut clone = Server::prepare(ports::free()?, &[("server-id", "3")])?;
-    let copied = Command::new("cp")
-        .args(["-r".as_ref(), star.members[2].data().as_os_str()])
-        .arg(clone.data())
-        .status()?;
-    ensure!(copied.success(), "the volume was not copied");
+    copy_directory(&star.members[2].data(), &clone.data())?;
     star.members[2].start_again()?;
     star.wait_until_streaming()?;
     clone.start_again()?;

@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tandem_e2e::client::{Client, wait_for};
-use tandem_e2e::process::ServerProcess;
+use tandem_e2e::process::{ServerProcess, output_of};
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::Value as Reply;
 
@@ -87,9 +87,7 @@ impl Names {
 }
 
 fn run(words: &[&str]) -> Result<String> {
-    let ended = Command::new(binary::path()?).args(words).output()?;
-    ensure!(ended.status.success(), "{words:?}: {ended:?}");
-    Ok(String::from_utf8(ended.stdout)?)
+    output_of(Command::new(binary::path()?).args(words))
 }
 
 /// Returns the text between each `start` and the next `end`.
