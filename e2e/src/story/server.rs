@@ -189,6 +189,12 @@ impl Server {
         self.wait_until_it_answers()
     }
 
+    /// Stops it with SIGTERM, and starts it again.
+    pub fn restart(&mut self) -> Result<()> {
+        self.stop()?;
+        self.start_again()
+    }
+
     /// Waits until it answers or exits.
     pub fn wait_until_it_answers(&mut self) -> Result<()> {
         let instance = self.instance;

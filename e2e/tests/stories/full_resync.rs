@@ -8,33 +8,20 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Proxy, Server, Story, ports, scaled, wait_until_equal};
 use tandem_proto::status::{LinkKind, LinkState};
 
-use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of};
+use crate::stage::{
+    EQUAL_TIMEOUT, SHORT_LOG, TIMEOUT, primary_with_short_log, replica_of, wait_for_purge,
+};
 
 const CLIENTS: usize = 8;
-/// A short log retention, so that a new receiver needs a full resync.
-const SHORT_LOG: &[(&str, &str)] = &[
-    ("server-id", "1"),
-    ("binlog-file-size", "1mb"),
-    ("binlog-size-max", "4mb"),
-    ("expire-logs-nums", "2"),
-    ("member-absence-bound", "1"),
-];
 const THROTTLE: u64 = 1 << 20;
 
 /// A primary whose log does not reach back to its first write.
 fn primary_with_purged_log() -> Result<(Server, Load)> {
-    let primary = Server::start(SHORT_LOG)?;
+    let primary = primary_with_short_log()?;
     let load = Load::new("data", 0..scaled(400_000)).with_value_bytes(500);
     load.write(primary.instance(), CLIENTS)?;
     wait_for_purge(&primary)?;
     Ok((primary, load))
-}
-
-pub(crate) fn wait_for_purge(primary: &Server) -> Result<()> {
-    let first = primary.data().join("db0/log/log.0000000001");
-    wait_for("a purge of the log", TIMEOUT, || {
-        Ok((!first.exists()).then_some(()))
-    })
 }
 
 /// Waits until the throttled link has transferred another half second's worth of the state.
@@ -116,7 +103,7 @@ fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Resu
 #[ignore = "long"]
 fn a_receiver_killed_during_a_full_resync_keeps_its_old_data() -> Result<()> {
     let story = Story::begin();
-    let primary = Server::start(SHORT_LOG)?;
+    let primary = primary_with_short_log()?;
     let proxy = Proxy::to_links_of(primary.port())?;
     let mut target = replica_of(proxy.port(), &[])?;
     let old = Load::new("old", 0..5000);
@@ -175,7 +162,7 @@ fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()
     let story = Story::begin();
     let own = [ports::free()?, ports::free()?];
     let proxy = Proxy::to_links_of(own[0])?;
-    let mut pair = Server::pair(own, [proxy.port(), own[1]], &SHORT_LOG[1..])?;
+    let mut pair = Server::pair(own, [proxy.port(), own[1]], SHORT_LOG)?;
     let [a, b] = [pair[0].instance(), pair[1].instance()];
     proxy.cut();
     let of_b = Load::new("of-b", 0..5000);

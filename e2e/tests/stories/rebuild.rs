@@ -6,20 +6,15 @@ use anyhow::{Context, Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{
-    Instance, Server, Story, Writers, ledger, ports, scaled, wait_until_equal,
+    Instance, Proxy, Server, Story, Writers, ledger, ports, scaled, wait_until_equal,
 };
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, wait_for_value};
+use crate::stage::{
+    EQUAL_TIMEOUT, Pair, SHORT_LOG, TIMEOUT, replica_of, wait_for_purge, wait_for_value,
+};
 
 const CLIENTS: usize = 12;
-/// A short log retention, which keeps only the newest segments.
-const SHORT_LOG: &[(&str, &str)] = &[
-    ("binlog-file-size", "1mb"),
-    ("binlog-size-max", "4mb"),
-    ("expire-logs-nums", "2"),
-    ("member-absence-bound", "1"),
-];
 
 fn peers(instance: Instance, state: LinkState) -> Result<()> {
     instance.wait_for_links(LinkKind::Peer, state, 1)
@@ -78,8 +73,7 @@ fn a_restart_during_writes_loses_nothing_and_needs_no_full_resync() -> Result<()
             Ok((b.keys()? >= load.keys.len() as u64 / 10).then_some(()))
         })?;
         let begun = std::time::Instant::now();
-        pair.masters[1].stop()?;
-        pair.masters[1].start_again()?;
+        pair.masters[1].restart()?;
         let pause = begun.elapsed();
         writing.join().ok().context("the load panicked")??;
         Ok::<Duration, anyhow::Error>(pause)
@@ -109,20 +103,7 @@ fn outgrow_the_log(pair: &Pair) -> Result<(Load, Load)> {
     unseen.write(b, 1)?;
     let many = Load::new("many", 0..scaled(400_000)).with_value_bytes(500);
     many.write(a, CLIENTS)?;
-    // Wait until the background purge has removed the oldest segment.
-    let log = pair.masters[0].data().join("db0/log");
-    wait_for("a purge of the log", TIMEOUT, || {
-        let mut names: Vec<_> = std::fs::read_dir(&log)?
-            .filter_map(|entry| entry.ok()?.file_name().into_string().ok())
-            .filter(|name| name.starts_with("log."))
-            .collect();
-        names.sort();
-        ensure!(
-            names.first().is_some_and(|name| name != "log.0000000001"),
-            "segments are {names:?}"
-        );
-        Ok(Some(()))
-    })?;
+    wait_for_purge(&pair.masters[0])?;
     Ok((many, unseen))
 }
 
@@ -188,21 +169,14 @@ fn slaveof_no_one_makes_two_independent_nodes() -> Result<()> {
         Ok((before == after).then_some(()))
     })?;
     let lines = pair.masters.each_ref().map(|m| m.output().lines().count());
-    let connections = pair
-        .proxies
-        .each_ref()
-        .map(tandem_e2e::story::Proxy::connections);
+    let connections = pair.proxies.each_ref().map(Proxy::connections);
     a.ask::<String>(&["SET", "of-a", "1"])?;
     b.ask::<String>(&["SET", "of-b", "1"])?;
     std::thread::sleep(Duration::from_secs(3));
     let seen: [Option<String>; 2] = [b.ask(&["GET", "of-a"])?, a.ask(&["GET", "of-b"])?];
     ensure!(seen == [None, None], "writes still travel");
     ensure!(
-        connections
-            == pair
-                .proxies
-                .each_ref()
-                .map(tandem_e2e::story::Proxy::connections),
+        connections == pair.proxies.each_ref().map(Proxy::connections),
         "somebody still dials"
     );
     let more = pair.masters.each_ref().map(|m| m.output().lines().count());

@@ -106,8 +106,7 @@ fn an_old_data_directory_is_recovered_and_can_be_written() -> Result<()> {
         ] {
             reply(at, command)?;
         }
-        server.stop()?;
-        server.start_again()?;
+        server.restart()?;
         check_replies(at, &replies)
     })
 }
@@ -140,8 +139,7 @@ fn old_keys_are_replaced_without_being_read_first() -> Result<()> {
             at.ask::<()>(&["SET", key, "new"])?;
         }
         reply(at, "SAVE")?;
-        server.stop()?;
-        server.start_again()?;
+        server.restart()?;
         ensure!(
             at.keys()? == keys.len() as u64,
             "{} of {keys:?}",

@@ -8,7 +8,10 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Proxy, Server, Story, scaled, wait_until_equal};
 use tandem_proto::status::LinkState;
 
-use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of, streams_from_primary};
+use crate::stage::{
+    EQUAL_TIMEOUT, TIMEOUT, primary_with_short_log, replica_of, streams_from_primary,
+    wait_for_purge,
+};
 
 const CLIENTS: usize = 8;
 const PRIMARY: &[(&str, &str)] = &[("server-id", "1")];
@@ -16,13 +19,7 @@ const PRIMARY: &[(&str, &str)] = &[("server-id", "1")];
 #[test]
 fn a_short_cut_is_continued_and_a_long_one_costs_one_full_resync() -> Result<()> {
     let story = Story::begin();
-    let primary = Server::start(&[
-        ("server-id", "1"),
-        ("binlog-file-size", "1mb"),
-        ("binlog-size-max", "4mb"),
-        ("expire-logs-nums", "2"),
-        ("member-absence-bound", "1"),
-    ])?;
+    let primary = primary_with_short_log()?;
     let proxy = Proxy::to_links_of(primary.port())?;
     let replica = replica_of(proxy.port(), &[])?;
     let both = [primary.instance(), replica.instance()];
@@ -39,11 +36,7 @@ fn a_short_cut_is_continued_and_a_long_one_costs_one_full_resync() -> Result<()>
     proxy.cut();
     let many = Load::new("many", 0..scaled(400_000)).with_value_bytes(500);
     many.write(primary.instance(), CLIENTS)?;
-    let log = primary.data().join("db0/log");
-    wait_for("a purge of the log", TIMEOUT, || {
-        let first = log.join("log.0000000001");
-        Ok((!first.exists()).then_some(()))
-    })?;
+    wait_for_purge(&primary)?;
     proxy.heal();
     wait_until_equal(&both, EQUAL_TIMEOUT)?;
     streams_from_primary(&replica)?;

@@ -6,12 +6,20 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Proxy, Server, binary, ports};
-use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::status::{LinkKind, LinkState, Role};
 
 /// How long instances may take to become equal once the load has ended.
 pub(crate) const EQUAL_TIMEOUT: Duration = Duration::from_mins(1);
 /// Timeout for all other waits.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A log retention so short that a new or absent receiver needs a full resync.
+pub(crate) const SHORT_LOG: &[(&str, &str)] = &[
+    ("binlog-file-size", "1mb"),
+    ("binlog-size-max", "4mb"),
+    ("expire-logs-nums", "2"),
+    ("member-absence-bound", "1"),
+];
 
 /// Two masters without an operator. `proxies[i]` leads to the link port of `masters[i]`, so cutting it keeps that
 /// master's writes from the other.
@@ -57,6 +65,11 @@ impl Pair {
     }
 }
 
+/// Starts the primary of the group with id 1, with [`SHORT_LOG`].
+pub(crate) fn primary_with_short_log() -> Result<Server> {
+    Server::start(&[&[("server-id", "1")], SHORT_LOG].concat())
+}
+
 /// Starts a replica of the group with id 1, and waits until it streams.
 pub(crate) fn replica_of(port: u16, options: &[(&str, &str)]) -> Result<Server> {
     replica_with_id(port, 1, options)
@@ -92,6 +105,38 @@ pub(crate) fn wait_for_value(instance: Instance, key: &str, value: &str) -> Resu
         let found: Option<String> = instance.ask(&["GET", key])?;
         Ok((found.as_deref() == Some(value)).then_some(()))
     })
+}
+
+/// Waits until an instance has a role.
+pub(crate) fn wait_for_role(instance: Instance, role: Role) -> Result<()> {
+    wait_for(&format!("the role {role:?} on {instance}"), TIMEOUT, || {
+        Ok((instance.status()?.role == role).then_some(()))
+    })
+}
+
+/// Waits until the first segment of the log is purged.
+pub(crate) fn wait_for_purge(server: &Server) -> Result<()> {
+    let first = server.data().join("db0/log/log.0000000001");
+    wait_for("a purge of the log", TIMEOUT, || {
+        Ok((!first.exists()).then_some(()))
+    })
+}
+
+/// Saves repeatedly, until the log has at most this many segments.
+pub(crate) fn shrink_log(server: &Server, segments_max: usize) -> Result<()> {
+    wait_for("a purged log", TIMEOUT, || {
+        server.instance().ask::<String>(&["SAVE"])?;
+        let count = std::fs::read_dir(server.data().join("db0/log"))?.count();
+        ensure!(count <= segments_max, "{count} segments");
+        Ok(Some(()))
+    })
+}
+
+/// Returns text that cannot be compressed.
+pub(crate) fn noise(bytes: usize) -> String {
+    std::iter::repeat_with(fastrand::alphanumeric)
+        .take(bytes)
+        .collect()
 }
 
 /// Runs a subcommand of `tandem` against a server. Returns its exit code and all its output.

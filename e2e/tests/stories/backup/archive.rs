@@ -443,8 +443,7 @@ fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
     wait_for_archive(at, until)?;
     drop(archiver);
     ask::<()>(at, "SAVE")?;
-    server.stop()?;
-    server.start_again()?;
+    server.restart()?;
     // The reports are read just before each purge.
     wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
     let _archiver = stopped.archive_and_wait(at)?;
@@ -494,8 +493,7 @@ fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     load.write(at, 1)?;
     ask::<()>(at, "SAVE")?;
     let kept = moment();
-    server.stop()?;
-    server.start_again()?;
+    server.restart()?;
     // The report is read just before each purge.
     wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
     let archiver = store.archive_and_wait(at)?;

@@ -16,7 +16,7 @@ use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::value::encode_command;
 
 use crate::duplication::site::ask;
-use crate::stage::{TIMEOUT, tool, wait_for_value};
+use crate::stage::{TIMEOUT, noise, tool, wait_for_value};
 
 #[test]
 fn an_export_and_an_import_work_over_tls() -> Result<()> {
@@ -33,9 +33,7 @@ fn an_export_and_an_import_work_over_tls() -> Result<()> {
     }
     server.start_again()?;
     // The value exceeds the buffers of the connection, even if it is compressed.
-    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
-        .take(2 << 20)
-        .collect();
+    let value = noise(2 << 20);
     server.instance().ask::<()>(&["SET", "long", &value])?;
     for (command, result) in [
         (format!("export {path}/dump.rdb"), "exported 1 keys\n"),

@@ -5,10 +5,10 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::{Server, Story, wait_until_equal};
+use tandem_e2e::story::{Story, wait_until_equal};
 
 use super::site::{KEY, Site, ask, dial};
-use crate::stage::{TIMEOUT, replica_of, wait_for_value};
+use crate::stage::{TIMEOUT, replica_of, shrink_log, wait_for_value};
 
 const SHORT_LOG: [(&str, &str); 2] = [("binlog-file-size", "1mb"), ("expire-logs-nums", "1")];
 
@@ -18,15 +18,6 @@ fn fill(site: &Site, prefix: &str) -> Result<()> {
         .with_value_bytes(1000)
         .write(site.at(), 2)
         .map(drop)
-}
-
-fn wait_for_purge(server: &Server, segments_max: usize) -> Result<()> {
-    wait_for("a purged log", TIMEOUT, || {
-        server.instance().ask::<String>(&["SAVE"])?;
-        let count = std::fs::read_dir(server.data().join("db0/log"))?.count();
-        ensure!(count <= segments_max, "{count} segments");
-        Ok(Some(()))
-    })
 }
 
 #[test]
@@ -42,7 +33,7 @@ fn a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result
     west.wait_for_reason("has paused")?;
     fill(&east, "kept")?;
     wait_until_equal(&[east.at(), replica.instance()], TIMEOUT)?;
-    wait_for_purge(&replica, 12)?;
+    shrink_log(&replica, 12)?;
     east.fail_over(&mut replica)?;
     let paused = east.wait_for("lag", |one| one.lag_ms > 1_000 && one.pending >= 8_000)?;
     ensure!(
@@ -52,7 +43,7 @@ fn a_paused_duplication_continues_from_the_log_of_a_promoted_replica() -> Result
     replica.start_again()?;
     east.run(&format!("DUP START 0 {id}"))?;
     let (equal_ms, begun) = (east.equals(&west)?, Instant::now());
-    wait_for_purge(&east.master, 3)?;
+    shrink_log(&east.master, 3)?;
     story.says(format_args!(
         "equal after {equal_ms} ms, log purged {:?} later",
         begun.elapsed()
@@ -90,7 +81,7 @@ fn beyond_the_limit_the_log_is_purged_and_the_data_is_merged() -> Result<()> {
     east.run("DEL gone")?;
     west.run("SET theirs 1")?;
     fill(&east, "k")?;
-    wait_for_purge(&east.master, 3)?;
+    shrink_log(&east.master, 3)?;
     east.wait_for("the need of a copy", |one| one.needs_copy)?;
     west.line.heal();
     story.says(format_args!("equal after {} ms", east.equals(&west)?));

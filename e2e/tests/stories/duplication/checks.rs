@@ -10,7 +10,7 @@ use tandem_e2e::story::{Story, Writers, scaled};
 
 use super::site::{Site, ask};
 use crate::durability::flip;
-use crate::stage::{fails, tool, wait_for_value};
+use crate::stage::{fails, noise, tool, wait_for_value};
 
 #[test]
 fn a_limit_rejects_clients_and_only_slows_the_link() -> Result<()> {
@@ -132,13 +132,6 @@ fn a_record_may_take_longer_than_the_timeout_while_its_bytes_move() -> Result<()
     east.run(&format!("SET large {}", noise(1 << 20)))?;
     east.run("SET after 1")?;
     wait_for_value(west.at(), "after", "1")
-}
-
-/// Returns text that cannot be compressed.
-fn noise(bytes: usize) -> String {
-    std::iter::repeat_with(fastrand::alphanumeric)
-        .take(bytes)
-        .collect()
 }
 
 #[test]

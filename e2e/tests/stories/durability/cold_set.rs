@@ -14,8 +14,7 @@ fn cold_server() -> Result<(Server, Load)> {
     let load = Load::new("k", 0..KEYS).with_value_bytes(VALUE_BYTES);
     load.write(server.instance(), 4)?;
     server.instance().ask::<()>(&["SAVE"])?;
-    server.stop()?;
-    server.start_again()?;
+    server.restart()?;
     Ok((server, load))
 }
 

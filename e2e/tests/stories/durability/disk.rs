@@ -13,7 +13,7 @@ use tandem_e2e::process::{ScratchDirectory, ServerProcess};
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Server, Story, ports, scaled, wait_until_equal};
 
-use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, replica_of, streams_from_primary};
+use crate::stage::{EQUAL_TIMEOUT, TIMEOUT, noise, replica_of, streams_from_primary};
 
 const DISK_MEGABYTES: u64 = 64;
 /// Returns the command prefix that runs a program in its own mount namespace.
@@ -152,9 +152,7 @@ fn a_volume_that_the_data_has_filled_is_freed_by_a_flush() -> Result<()> {
     let mut round = 0;
     wait_for("a full volume", 4 * TIMEOUT, || {
         round += 1;
-        let value: String = std::iter::repeat_with(fastrand::alphanumeric)
-            .take(1 << 18)
-            .collect();
+        let value = noise(1 << 18);
         let refusal = instance
             .ask::<()>(&["SET", &format!("key:{round}"), &value])
             .err();

@@ -19,19 +19,13 @@ fn moment(number: usize) -> Duration {
 }
 
 /// Runs writers in rounds, and accumulates their ledgers.
+#[derive(Default)]
 struct Rounds {
     whole: Ledger,
     number: usize,
 }
 
 impl Rounds {
-    fn new() -> Self {
-        Self {
-            whole: Ledger::default(),
-            number: 0,
-        }
-    }
-
     /// Writes for a while, and calls `strike` in the middle.
     fn run(&mut self, to: Instance, strike: impl FnOnce() -> Result<()>) -> Result<()> {
         let name = format!("r{}", self.number);
@@ -52,7 +46,7 @@ impl Rounds {
 fn killed_server_keeps_all(story: &Story, fsync: &str) -> Result<()> {
     let mut server = Server::start(&[("appendfsync", fsync)])?;
     let instance = server.instance();
-    let mut rounds = Rounds::new();
+    let mut rounds = Rounds::default();
     let kills = scaled(100);
     let mut slowest = Duration::ZERO;
     for _ in 0..kills {
@@ -94,7 +88,7 @@ fn kills_of_primary_and_replica_lose_and_duplicate_nothing() -> Result<()> {
     let mut primary = Server::start(&[("server-id", "1")])?;
     let mut replica = replica_of(primary.port(), &[])?;
     let both = [primary.instance(), replica.instance()];
-    let mut rounds = Rounds::new();
+    let mut rounds = Rounds::default();
     let kills = scaled(100);
     for kill in 0..kills {
         let hits_primary = (kill * 7) % 3 != 0;

@@ -30,8 +30,7 @@ fn cold_server() -> Result<(Server, Load)> {
 
 fn empty_caches(server: &mut Server) -> Result<()> {
     server.instance().ask::<()>(&["SAVE"])?;
-    server.stop()?;
-    server.start_again()
+    server.restart()
 }
 
 /// Delays all reads until the result is dropped. The log is named after the delay.

@@ -7,7 +7,7 @@ use tandem_e2e::story::{Instance, Server, Story};
 use tandem_proto::status::{Role, SERVER_ID_MAX};
 
 use super::standalone::{Hub, lose_disk};
-use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_value};
+use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_role, wait_for_value};
 
 /// Waits until an instance lists exactly these members, and the hub.
 fn wait_for_list(instance: Instance, ids: &[u32]) -> Result<()> {
@@ -108,13 +108,7 @@ fn a_member_that_returns_after_its_forced_removal_accepts_no_writes() -> Result<
     hub.admin[0].ask::<String>(&["REMOVE", "2", "FORCE"])?;
     wait_for_list(hub.member(0), &[1])?;
     hub.members[1].start_again()?;
-    wait_for_demotion(hub.member(1))
-}
-
-fn wait_for_demotion(instance: Instance) -> Result<()> {
-    wait_for("the end of its writes", TIMEOUT, || {
-        Ok((instance.status()?.role == Role::Waiting).then_some(()))
-    })
+    wait_for_role(hub.member(1), Role::Waiting)
 }
 
 #[test]
@@ -155,7 +149,7 @@ fn a_stale_node_that_recovers_the_hub_stops_a_replaced_master() -> Result<()> {
     wait_for("a recovery", TIMEOUT, || {
         hub.admin[2].ask::<String>(&["RECOVER"]).map(Some)
     })?;
-    wait_for_demotion(hub.member(0))?;
+    wait_for_role(hub.member(0), Role::Waiting)?;
     hub.wait_for_info(2, "sync_status:2", 1)?;
     hub.admin[2].ask::<String>(&transfer)?;
     replica.instance().ask::<String>(&["SET", "new", "2"])?;

@@ -13,21 +13,26 @@ use tandem_e2e::story::{Server, Story, Writers, ports};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
 use super::standalone::Hub;
-use crate::stage::{TIMEOUT, replica_of, wait_for_value};
+use crate::stage::{TIMEOUT, replica_of, wait_for_role, wait_for_value};
 
 const PACE: Pace = Pace {
     pause: Duration::from_millis(1),
     timeout: Duration::from_secs(5),
 };
 
+/// Starts a hub of this many nodes, and waits until the members 1 and 2 stream.
+fn two_empty_members(nodes: usize) -> Result<Hub> {
+    let mut hub = Hub::start(nodes, None)?;
+    hub.add(1)?;
+    hub.add(2)?;
+    hub.wait_until_streaming()?;
+    Ok(hub)
+}
+
 #[test]
 fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
     let story = Story::begin();
-    let mut hub = Hub::start(3, None)?;
-    for id in [1, 2] {
-        hub.add(id)?;
-    }
-    hub.wait_until_streaming()?;
+    let mut hub = two_empty_members(3)?;
     let members = [hub.member(0), hub.member(1)];
     let writers = Writers::start("w", &members, 1, PACE);
     writers.wait_for_more(200)?;
@@ -35,10 +40,7 @@ fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
     hub.nodes[relay].kill();
     let killed = Instant::now();
     members[0].ask::<String>(&["SET", "after", "1"])?;
-    wait_for("a write that is relayed again", TIMEOUT, || {
-        let found: Option<String> = members[1].ask(&["GET", "after"])?;
-        Ok(found)
-    })?;
+    wait_for_value(members[1], "after", "1")?;
     let pause = killed.elapsed();
     writers.wait_for_more(200)?;
     hub.nodes[relay].start_again()?;
@@ -62,10 +64,7 @@ fn another_node_relays_after_the_relay_was_killed() -> Result<()> {
 #[test]
 fn the_last_node_relays_and_changes_nothing() -> Result<()> {
     let story = Story::begin();
-    let mut hub = Hub::start(3, None)?;
-    hub.add(1)?;
-    hub.add(2)?;
-    hub.wait_until_streaming()?;
+    let mut hub = two_empty_members(3)?;
     let relay = hub.relay()?;
     let lost = [relay, (relay + 1) % 3];
     for at in lost {
@@ -96,10 +95,7 @@ fn the_last_node_relays_and_changes_nothing() -> Result<()> {
 #[ignore = "long"]
 fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
     let story = Story::begin();
-    let mut hub = Hub::start(3, None)?;
-    hub.add(1)?;
-    hub.add(2)?;
-    hub.wait_until_streaming()?;
+    let mut hub = two_empty_members(3)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     let port = replica.port().to_string();
     let admin = hub.admin[0];
@@ -129,9 +125,7 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
         wait_for_value(hub.member(to), key, "1")?;
     }
     old.start_again()?;
-    wait_for("the old master to become a replica", TIMEOUT, || {
-        Ok((old.instance().status()?.role == Role::Replica).then_some(()))
-    })?;
+    wait_for_role(old.instance(), Role::Replica)?;
     // The nodes persist the change, so no configuration file has to be edited.
     for node in &mut hub.nodes {
         node.kill();
@@ -150,10 +144,7 @@ fn the_identity_of_a_lost_master_goes_to_its_replica() -> Result<()> {
 #[ignore = "long"]
 fn a_replica_becomes_a_member_of_its_own() -> Result<()> {
     let story = Story::begin();
-    let mut hub = Hub::start(1, None)?;
-    hub.add(1)?;
-    hub.add(2)?;
-    hub.wait_until_streaming()?;
+    let mut hub = two_empty_members(1)?;
     Load::new("k", 0..5_000).write(hub.member(0), 1)?;
     hub.wait_until_equal()?;
     let copy = replica_of(hub.member(0).port, &[])?;
@@ -242,10 +233,7 @@ fn every_member_has_its_own_password_and_none_is_shown() -> Result<()> {
 #[test]
 fn writes_that_only_a_lost_hub_node_has_return_with_it() -> Result<()> {
     let story = Story::begin();
-    let mut hub = Hub::start(3, None)?;
-    hub.add(1)?;
-    hub.add(2)?;
-    hub.wait_until_streaming()?;
+    let mut hub = two_empty_members(3)?;
     let (first, second) = (hub.member(0), hub.member(1));
     first.ask::<u64>(&["INCRBY", "count", "10"])?;
     hub.wait_until_equal()?;

@@ -6,7 +6,7 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, ports};
 
 use super::standalone::{Hub, lose_disk};
-use crate::stage::{TIMEOUT, wait_for_value};
+use crate::stage::{TIMEOUT, shrink_log, wait_for_value};
 
 #[test]
 fn the_last_node_with_a_disk_recovers_the_hub() -> Result<()> {
@@ -104,11 +104,7 @@ fn hub_with_a_member_beyond_its_log(consistency: &str) -> Result<Hub> {
     Load::new("k", 0..4_000)
         .with_value_bytes(1_000)
         .write(member.instance(), 1)?;
-    wait_for("a purged log", TIMEOUT, || {
-        member.instance().ask::<String>(&["SAVE"])?;
-        let log = std::fs::read_dir(member.data().join("db0/log"))?;
-        Ok((log.count() <= 2).then_some(()))
-    })?;
+    shrink_log(&member, 2)?;
     hub.admin[0].ask::<String>(&["ADD", "2", "127.0.0.1", &member.port().to_string()])?;
     hub.members.push(member);
     Ok(hub)

@@ -7,7 +7,7 @@ use tandem_e2e::story::load::Load;
 use tandem_proto::status::Role;
 
 use super::star::{HUB_ID, Star};
-use crate::stage::TIMEOUT;
+use crate::stage::{TIMEOUT, wait_for_role};
 
 #[test]
 fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<()> {
@@ -39,16 +39,13 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
 
     // An administrator restarts the old volume, and adds it to the hub.
     let mut gone = star.members.remove(2);
-    gone.stop()?;
-    gone.start_again()?;
+    gone.restart()?;
     let (hub_port, hub_id) = (hub.port.to_string(), HUB_ID.to_string());
     let old = gone.instance();
     old.ask::<String>(&["SLAVEOF", "NO", "ONE"])?;
     old.ask::<String>(&["SET", "late", "1"])?;
     old.ask::<String>(&["TANDEM", "PEERS", "127.0.0.1", &hub_port, &hub_id])?;
-    wait_for("the end of its writes", TIMEOUT, || {
-        Ok((old.status()?.role == Role::Waiting).then_some(()))
-    })?;
+    wait_for_role(old, Role::Waiting)?;
     wait_for("the remedy in its log", TIMEOUT, || {
         Ok(gone.output().contains("empty data directory").then_some(()))
     })?;

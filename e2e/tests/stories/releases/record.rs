@@ -18,8 +18,7 @@ use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::{Instance, Local, Server, Sharded, Story, binary, ports, wait_until_equal};
 
 use crate::backup::archive::{moment, wait_for_archive};
-use crate::full_resync::wait_for_purge;
-use crate::stage::{TIMEOUT, streams_from_primary, succeeds};
+use crate::stage::{TIMEOUT, streams_from_primary, succeeds, wait_for_purge};
 
 pub(super) const ARCHIVES: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
