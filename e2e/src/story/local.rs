@@ -59,8 +59,7 @@ pub struct Link {
 impl Member {
     /// Returns a client.
     pub fn instance(&self) -> Result<Instance> {
-        let port = self.address.rsplit_once(':').context("no port")?.1;
-        Ok(Instance::at(port.parse()?))
+        client_of(&self.address)
     }
 
     /// Whether it is one of several masters that clients write to.
@@ -97,6 +96,18 @@ pub struct Service {
     pub address: String,
     /// The instances that it routes to.
     pub targets: Vec<String>,
+}
+
+impl Service {
+    /// Returns a client.
+    pub fn instance(&self) -> Result<Instance> {
+        client_of(&self.address)
+    }
+}
+
+fn client_of(address: &str) -> Result<Instance> {
+    let port = address.rsplit_once(':').context("no port")?.1;
+    Ok(Instance::at(port.parse()?))
 }
 
 /// The fields of `tandem status -o json` that stories use.
@@ -181,6 +192,18 @@ impl Report {
             .iter()
             .find(|member| member.role == "replica")
             .with_context(|| format!("no instance is a replica: {:?}", self.members))
+    }
+
+    /// Returns the Service with this suffix.
+    pub fn service(&self, suffix: &str) -> Result<&Service> {
+        let end = format!("-{suffix}");
+        let service = self.services.iter().find(|it| it.name.ends_with(&end));
+        service.with_context(|| format!("no service `{suffix}`"))
+    }
+
+    /// Returns clients of all members.
+    pub fn instances(&self) -> Result<Vec<Instance>> {
+        self.members.iter().map(Member::instance).collect()
     }
 }
 
@@ -362,12 +385,7 @@ impl Local {
 
     /// Returns a client of a service, for example `rw`, `ro` or `a`.
     pub fn service(&self, suffix: &str) -> Result<Instance> {
-        let services = self.report()?.services;
-        let mut services = services.iter();
-        let service = services.find(|service| service.name.ends_with(&format!("-{suffix}")));
-        let service = service.with_context(|| format!("no service `{suffix}`"))?;
-        let port = service.address.rsplit_once(':').context("no port")?.1;
-        Ok(Instance::at(port.parse()?))
+        self.report()?.service(suffix)?.instance()
     }
 
     /// Kills the runtime with SIGKILL and restarts it with another manifest. The instances keep running.
@@ -379,11 +397,7 @@ impl Local {
 
     /// Returns clients of all members.
     pub fn instances(&self) -> Result<Vec<Instance>> {
-        self.report()?
-            .members
-            .iter()
-            .map(Member::instance)
-            .collect()
+        self.report()?.instances()
     }
 
     /// Sends a signal to the process of a member.

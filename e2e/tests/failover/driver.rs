@@ -138,7 +138,7 @@ fn round(
     }
     check::heals(world, true)?;
     for (tag, ledger) in world.tags().iter().zip(&*ledgers) {
-        ledger.check_all(&world.unit_of(tag)?.instances()?)?;
+        ledger.check_all(&world.unit_of(tag)?.report.instances()?)?;
     }
     Ok(())
 }

@@ -39,18 +39,8 @@ pub(crate) fn writer(local: &Local) -> Member {
 
 /// Returns the target of a Service, according to `tandem status`.
 pub(crate) fn target(local: &Local, suffix: &str) -> Option<String> {
-    let status = status_json(local);
-    let services = status["services"].as_array().unwrap();
-    let service = services
-        .iter()
-        .find(|service| {
-            service["name"]
-                .as_str()
-                .unwrap()
-                .ends_with(&format!("-{suffix}"))
-        })
-        .unwrap();
-    Some(service["targets"][0].as_str()?.to_owned())
+    let report = local.report().unwrap();
+    report.service(suffix).unwrap().targets.first().cloned()
 }
 
 /// Everything that `tandem status -o json` says.

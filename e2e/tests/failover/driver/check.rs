@@ -66,7 +66,7 @@ pub(super) fn write(world: &World, unit: &Unit) -> Result<(String, String)> {
 /// Fails unless a write reaches all instances, and each of them could take over.
 fn probe(world: &World, unit: &Unit, is_quiet: bool) -> Result<()> {
     let (key, value) = write(world, unit)?;
-    let instances = unit.instances()?;
+    let instances = unit.report.instances()?;
     for instance in &instances {
         let status = instance.status_within(PROBE_TIMEOUT)?;
         ensure!(

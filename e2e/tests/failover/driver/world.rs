@@ -11,7 +11,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::history::tag_of;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::Instance;
-use tandem_e2e::story::local::{Local, Member, Report};
+use tandem_e2e::story::local::{Local, Report, Service};
 use tandem_e2e::story::sharded::Sharded;
 
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR};
@@ -50,31 +50,14 @@ pub(super) struct Unit {
 }
 
 impl Unit {
-    pub(super) fn instances(&self) -> Result<Vec<Instance>> {
-        self.report.members.iter().map(Member::instance).collect()
-    }
-
     /// Returns `-rw`, and then the Service of each master.
     pub(super) fn entrances(&self) -> Result<Vec<Instance>> {
-        let mut all = Vec::new();
-        for suffix in ["-rw", "-a", "-b"] {
-            if let Some(service) = self
-                .report
-                .services
-                .iter()
-                .find(|it| it.name.ends_with(suffix))
-            {
-                all.push(Instance::at(
-                    service
-                        .address
-                        .rsplit_once(':')
-                        .context("no port")?
-                        .1
-                        .parse()?,
-                ));
-            }
-        }
-        Ok(all)
+        let services = ["rw", "a", "b"].map(|suffix| self.report.service(suffix));
+        services
+            .into_iter()
+            .flatten()
+            .map(Service::instance)
+            .collect()
     }
 }
 
