@@ -29,7 +29,7 @@ pub mod server;
 pub mod sharded;
 
 pub use begin::{Story, full_size, scaled};
-pub use equal::wait_until_equal;
+pub use equal::{check_nothing_is_lost, wait_until_equal};
 pub use ids::IdClients;
 pub use instance::Instance;
 pub use ledger::{Ledger, Writers};

@@ -18,7 +18,7 @@ use tandem_proto::status::{LinkState, LinkStatus};
 use super::encryption::Tunnels;
 use super::stage::{Stage, pod_address};
 use super::timeout_factor::timeout_factor;
-use crate::story::{Instance, Ledger, wait_until_equal};
+use crate::story::{Instance, Ledger, check_nothing_is_lost};
 use crate::wait::wait_until;
 
 const PORT: u16 = 6379;
@@ -271,26 +271,8 @@ impl<'a, K: Deployable> Deployed<'a, K> {
     pub fn nothing_is_lost(&self, ledger: &Ledger) -> Result<()> {
         self.told.borrow_mut().merge(ledger.clone());
         self.wait_until_ready()?;
-        let ledger = self.told.borrow();
-        let instances = self.instances()?;
-        let took = wait_until_equal(&instances, HEAL_LIMIT)?;
-        let checked = ledger.check_all(&instances)?;
-        for instance in &instances {
-            ensure!(
-                instance.echoes()? == 0,
-                "records were sent back to where they began"
-            );
-        }
-        self.stage.says(format_args!(
-            "0 of {} acknowledged writes lost, {} unanswered; {} values and {} counters on each of \
-             {} instances, equal after {} ms",
-            ledger.acknowledged(),
-            ledger.unanswered(),
-            checked.values,
-            checked.counters,
-            instances.len(),
-            took.as_millis()
-        ));
+        let summary = check_nothing_is_lost(&self.told.borrow(), &self.instances()?, HEAL_LIMIT)?;
+        self.stage.says(summary);
         Ok(())
     }
 

@@ -2,9 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 
 use super::instance::Instance;
+use super::ledger::Ledger;
 use crate::client::wait_for;
 
 /// Waits until all instances have the same digest and number of keys in database 0, and returns how long that took. The
@@ -27,4 +28,30 @@ pub fn wait_until_equal(instances: &[Instance], timeout: Duration) -> Result<Dur
         bail!("address, keys, digest: {seen:?}")
     })?;
     Ok(begun.elapsed())
+}
+
+/// Waits until all instances are equal. Checks that each has every acknowledged write, and has sent no record back to
+/// its origin. Returns a summary.
+pub fn check_nothing_is_lost(
+    ledger: &Ledger,
+    instances: &[Instance],
+    timeout: Duration,
+) -> Result<String> {
+    let took = wait_until_equal(instances, timeout)?;
+    let checked = ledger.check_all(instances)?;
+    for instance in instances {
+        ensure!(
+            instance.echoes()? == 0,
+            "{instance} has sent records back to their origin"
+        );
+    }
+    Ok(format!(
+        "{} writes acknowledged, {} unanswered; {} values and {} counters on each of {} instances, equal after {} ms",
+        ledger.acknowledged(),
+        ledger.unanswered(),
+        checked.values,
+        checked.counters,
+        instances.len(),
+        took.as_millis()
+    ))
 }

@@ -7,7 +7,7 @@ use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, Report, send};
-use tandem_e2e::story::{Ledger, Local, Story, Writers, wait_until_equal};
+use tandem_e2e::story::{Ledger, Local, Story, Writers, check_nothing_is_lost};
 
 /// Timeout for a group to recover.
 pub(crate) const HEAL_TIMEOUT: Duration = Duration::from_mins(1);
@@ -113,25 +113,7 @@ pub(crate) fn new_master(local: &Local, old: &Member) -> Member {
 pub(crate) fn nothing_is_lost(story: &Story, local: &Local, ledger: &Ledger) {
     local.wait_until_ready().unwrap();
     let instances = local.instances().unwrap();
-    let took = wait_until_equal(&instances, HEAL_TIMEOUT).unwrap();
-    let checked = ledger.check_all(&instances).unwrap();
-    for instance in &instances {
-        assert_eq!(
-            instance.echoes().unwrap(),
-            0,
-            "records sent back to where they began"
-        );
-    }
-    story.says(format_args!(
-        "{} writes acknowledged, {} unanswered; {} values and {} counters on each of {} instances, \
-         equal after {} ms",
-        ledger.acknowledged(),
-        ledger.unanswered(),
-        checked.values,
-        checked.counters,
-        instances.len(),
-        took.as_millis()
-    ));
+    story.says(check_nothing_is_lost(ledger, &instances, HEAL_TIMEOUT).unwrap());
 }
 
 /// A light load on these Services.
