@@ -20,7 +20,7 @@ use tandem_e2e::story::proxy::Proxy;
 use tandem_e2e::story::{Instance, Ledger, Local, Story, Writers, wait_until_equal};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
-use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, status_json, tandem};
+use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, status_json, tandem, write_manifest};
 
 const PACE: Pace = Pace {
     pause: Duration::from_millis(1),
@@ -38,9 +38,7 @@ struct Site {
 impl Site {
     fn start(kind: &str, spec: &str) -> Self {
         let directory = ScratchDirectory::new(None).unwrap();
-        let file = directory.path().join("manifest.yaml");
-        let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: dm}";
-        std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {spec}\n")).unwrap();
+        let file = write_manifest(&directory, kind, spec);
         let local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
         let rw = local.service("rw").unwrap();
         Self {
@@ -52,10 +50,7 @@ impl Site {
     }
 
     fn pair(replicas: u8) -> Self {
-        Self::start(
-            "DoubleMaster",
-            &format!("{{replicasPerMaster: {replicas}}}"),
-        )
+        Self::start("DoubleMaster", &format!("replicasPerMaster: {replicas}"))
     }
 
     /// Returns a proxy to its port for other clusters.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tandem_e2e::client::{Client, wait_for};
+use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Instance, Local, Story, Writers};
@@ -13,7 +14,7 @@ use tandem_proto::value::Value;
 
 use super::support::{
     TIMEOUT_FACTOR, assert_rw_is_at, new_master, nothing_is_lost, pair, peer_of, target,
-    wait_until_restored, writer,
+    wait_until_restored, write_manifest, writer,
 };
 
 /// Number of writes that are in flight while the process is suspended.
@@ -84,12 +85,10 @@ fn a_primary_that_hung_loses_its_role_and_runs_no_buffered_write() {
 #[ignore = "long"]
 fn a_primary_that_stays_hung_is_killed_and_returns_as_a_replica() {
     let story = Story::begin();
-    let directory = tandem_e2e::process::ScratchDirectory::new(None).unwrap();
-    let manifest = directory.path().join("impatient.yaml");
-    let text = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
-                spec:\n  replicasPerMaster: 1\n  failover: {probeIntervalMs: 100, \
-                hangTimeoutMs: 500, linkTimeoutMs: 500, restartHungMs: 2500}\n";
-    std::fs::write(&manifest, text).unwrap();
+    let directory = ScratchDirectory::new(None).unwrap();
+    let spec = "replicasPerMaster: 1, \
+                failover: {probeIntervalMs: 100, hangTimeoutMs: 500, linkTimeoutMs: 500, restartHungMs: 2500}";
+    let manifest = write_manifest(&directory, "DoubleMaster", spec);
     let local = Local::start_file(&manifest, TIMEOUT_FACTOR).unwrap();
     let writers = Writers::start("g", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();

@@ -5,18 +5,18 @@ use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Local, Story, wait_until_equal};
 
-use super::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, writer};
+use super::support::{
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, write_manifest, writer,
+};
 
 /// Starts a resource, and returns a function that replaces its `spec.maintenance`.
 pub(crate) fn start(kind: &'static str, spec: &'static str) -> (Local, impl Fn(&str)) {
     let directory = ScratchDirectory::new(None).unwrap();
-    let file = directory.path().join("dm.yaml");
+    let file = write_manifest(&directory, kind, spec);
     let edit = move |maintenance: &str| {
-        let head = format!("apiVersion: tandem.dev/v1alpha1\nkind: {kind}\nmetadata: {{name: dm}}");
-        let text = format!("{head}\nspec: {{{spec}, maintenance: {{{maintenance}}}}}\n");
-        std::fs::write(directory.path().join("dm.yaml"), text).unwrap();
+        let spec = format!("{spec}, maintenance: {{{maintenance}}}");
+        write_manifest(&directory, kind, &spec);
     };
-    edit("");
     (Local::start_file(&file, TIMEOUT_FACTOR).unwrap(), edit)
 }
 

@@ -1,7 +1,5 @@
 //! Quorum mode under the operator: changes of the mode, lost volumes, restores, and a missing operator.
 
-use std::path::PathBuf;
-
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
@@ -10,7 +8,7 @@ use tandem_e2e::story::{Instance, Local, Server, Story};
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, status_json, tandem,
-    wait_until_restored,
+    wait_until_restored, write_manifest,
 };
 
 /// A resource whose manifest a test changes.
@@ -23,7 +21,7 @@ struct Resource {
 impl Resource {
     fn start(kind: &'static str, spec: &str) -> Self {
         let directory = ScratchDirectory::new(None).unwrap();
-        let file = write(&directory, kind, spec);
+        let file = write_manifest(&directory, kind, spec);
         let local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
         Self {
             local,
@@ -34,11 +32,8 @@ impl Resource {
 
     /// Changes the specification, and waits until the mode has taken effect.
     fn change(&self, spec: &str, mode: &str) -> Report {
-        write(
-            &self.directory,
-            self.kind,
-            &format!("{spec} sync: {{mode: {mode}}}"),
-        );
+        let spec = format!("{spec} sync: {{mode: {mode}}}");
+        write_manifest(&self.directory, self.kind, &spec);
         let is_done = |report: &Report| {
             let has_mode = |member: &Member| {
                 let status = member.instance().and_then(Instance::status);
@@ -50,13 +45,6 @@ impl Resource {
         };
         self.local.wait_until(mode, HEAL_TIMEOUT, is_done).unwrap()
     }
-}
-
-fn write(directory: &ScratchDirectory, kind: &str, spec: &str) -> PathBuf {
-    let file = directory.path().join("demo.yaml");
-    let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: demo}";
-    std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
-    file
 }
 
 #[test]

@@ -11,7 +11,7 @@ use tandem_e2e::story::{Local, Story, Writers, wait_until_equal};
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, lose_disk, nothing_is_lost, pair, wait_for_new_data,
-    wait_until_restored,
+    wait_until_restored, write_manifest,
 };
 
 #[test]
@@ -77,12 +77,10 @@ fn a_lone_master_without_its_data_is_rebuilt_from_its_peer() {
 
 /// Starts a pair with short log retention and a long timeout for hung processes.
 fn pair_with_short_logs(directory: &ScratchDirectory) -> Local {
-    let manifest = directory.path().join("short-logs.yaml");
-    let text = "apiVersion: tandem.dev/v1alpha1\nkind: DoubleMaster\nmetadata: {name: dm}\n\
-                spec:\n  replicasPerMaster: 1\n  failover: {probeIntervalMs: 100, \
-                hangTimeoutMs: 500, linkTimeoutMs: 500, restartHungMs: 120000}\n  config: \
-                {binlog-file-size: 1mb, expire-logs-nums: '1', binlog-size-max: 2mb}\n";
-    std::fs::write(&manifest, text).unwrap();
+    let spec = "replicasPerMaster: 1, \
+                failover: {probeIntervalMs: 100, hangTimeoutMs: 500, linkTimeoutMs: 500, restartHungMs: 120000}, \
+                config: {binlog-file-size: 1mb, expire-logs-nums: '1', binlog-size-max: 2mb}";
+    let manifest = write_manifest(directory, "DoubleMaster", spec);
     Local::start_file(&manifest, TIMEOUT_FACTOR).unwrap()
 }
 

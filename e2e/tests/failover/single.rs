@@ -8,7 +8,7 @@ use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_until_restored,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_until_restored, write_manifest,
 };
 
 #[test]
@@ -38,11 +38,7 @@ fn the_example_survives_a_kill_and_tells_sentinel_clients_where_the_master_is() 
 fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
     let story = Story::begin();
     let directory = ScratchDirectory::new(None).unwrap();
-    let file = directory.path().join("demo.yaml");
-    let write = |kind: &str, spec: &str| {
-        let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: demo}";
-        std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
-    };
+    let write = |kind: &str, spec: &str| write_manifest(&directory, kind, spec);
     let wait_for_instances = |local: &Local, count: usize| {
         let is_complete = |report: &Report| {
             report.members.len() == count && report.is("Redundant") && report.is("Ready")
@@ -51,7 +47,7 @@ fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
             .wait_until("all instances", HEAL_TIMEOUT, is_complete)
             .unwrap()
     };
-    write("SingleMaster", "replicas: 0");
+    let file = write("SingleMaster", "replicas: 0");
     let mut local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
     let writers = light_load(&local, &["rw"]);
     write("SingleMaster", "replicas: 2");

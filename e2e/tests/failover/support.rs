@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
+use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::{Member, Report, send};
 use tandem_e2e::story::{Ledger, Local, Story, Writers, check_nothing_is_lost};
@@ -29,6 +30,14 @@ pub(crate) fn measuring_timeout_factor() -> u64 {
 /// Starts a pair with one replica per primary, and waits until it is ready.
 pub(crate) fn pair() -> Local {
     Local::start("double-master.yaml", TIMEOUT_FACTOR).unwrap()
+}
+
+/// Writes the manifest of a resource called `dm`, and returns its path. `spec` has the fields in YAML's flow style.
+pub(crate) fn write_manifest(directory: &ScratchDirectory, kind: &str, spec: &str) -> PathBuf {
+    let file = directory.path().join("dm.yaml");
+    let head = "apiVersion: tandem.dev/v1alpha1\nmetadata: {name: dm}";
+    std::fs::write(&file, format!("{head}\nkind: {kind}\nspec: {{{spec}}}\n")).unwrap();
+    file
 }
 
 /// The member that `-rw` points at.

@@ -22,7 +22,7 @@ fn wait_for_state(hub: &Site, state: &str) -> Report {
 fn an_external_member_joins_follows_a_failover_of_the_hub_and_hands_over_its_writes() {
     let story = Story::begin();
     let members = "{name: gz, replicas: 0}, {name: sh, replicas: 0}";
-    let spec = format!("{{members: [{members}{EXTERNAL}], hub: {{instances: 2}}}}");
+    let spec = format!("members: [{members}{EXTERNAL}], hub: {{instances: 2}}");
     let (mut hub, tj) = (Site::start("HubCluster", &spec), Site::pair(0));
     assert!(!wait_for_state(&hub, "Joining").is("Connected"));
     let writers = [hub.writers("gz"), tj.writers("tj")];

@@ -78,7 +78,7 @@ fn random_faults_in_all_three_resources_lose_nothing() {
 
 impl Soak {
     fn start(seed: u64) -> Self {
-        let bj = Site::start("HubCluster", "{members: [{name: a}, {name: b}, {name: c}]}");
+        let bj = Site::start("HubCluster", "members: [{name: a}, {name: b}, {name: c}]");
         let (tj, line) = (Site::pair(1), bj.line());
         bj.invite(&tj, &line, "");
         tj.wait_for("Streaming");

@@ -89,8 +89,8 @@ fn one_edit_moves_the_writer_and_force_does_not_wait_for_the_previous_one() {
 fn the_writer_moves_between_two_single_masters() {
     let story = Story::begin();
     let (bj, tj) = (
-        Site::start("SingleMaster", "{}"),
-        Site::start("SingleMaster", "{}"),
+        Site::start("SingleMaster", ""),
+        Site::start("SingleMaster", ""),
     );
     let (line, at_bj) = (bj.line(), bj.writers("bj"));
     at_bj.wait_for_more(300).unwrap();
