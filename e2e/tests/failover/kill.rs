@@ -9,8 +9,8 @@ use tandem_e2e::story::local::Member;
 use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
-    HEAL_TIMEOUT, assert_rw_is_at, nothing_is_lost, pair, peer_of, target, wait_until_restored,
-    writer,
+    HEAL_TIMEOUT, assert_rw_is_at, nothing_is_lost, pair, peer_of, signal_all, target,
+    wait_for_later_epoch, wait_for_restart, wait_until_restored, writer,
 };
 
 /// Calls `end` on the master that serves `-rw` while clients write to all Services, and checks the recovery.
@@ -85,19 +85,10 @@ fn both_masters_killed_at_once_are_replaced() {
     let writers = Writers::start("m", &[local.service("rw").unwrap()], 2, Pace::default());
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
-    let masters = ["a", "b"].map(|slot| before.master(slot).unwrap().clone());
-    for master in &masters {
-        tandem_e2e::story::local::send(master.pid.unwrap(), Signal::KILL).unwrap();
-    }
-    for master in &masters {
-        let what = format!("another master of slot {}", master.slot);
-        local
-            .wait_until(&what, HEAL_TIMEOUT, |report| {
-                report
-                    .master(&master.slot)
-                    .is_ok_and(|new| new.epoch > master.epoch)
-            })
-            .unwrap();
+    let masters = ["a", "b"].map(|slot| before.master(slot).unwrap());
+    signal_all(&masters, Signal::KILL);
+    for master in masters {
+        wait_for_later_epoch(&local, master);
     }
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
@@ -138,14 +129,7 @@ fn a_killed_replica_comes_back_without_a_failover() {
     let before = local.report().unwrap();
     let replica = before.replica().unwrap();
     local.signal(&replica.name, Signal::KILL).unwrap();
-    local
-        .wait_until("the replica in another process", HEAL_TIMEOUT, |report| {
-            report.member(&replica.name).is_ok_and(|back| {
-                back.pid.is_some_and(|pid| Some(pid) != replica.pid)
-                    && back.links.iter().any(|link| link.state == "streaming")
-            })
-        })
-        .unwrap();
+    wait_for_restart(&local, replica);
     writers.wait_for_more(200).unwrap();
     let ledger = writers.finish().unwrap();
     let after = local.wait_until_ready().unwrap();

@@ -3,11 +3,11 @@
 use rustix::process::Signal;
 use tandem_e2e::story::Story;
 use tandem_e2e::story::load::Load;
-use tandem_e2e::story::local::{Report, send};
+use tandem_e2e::story::local::Report;
 
 use super::maintenance::start;
 use super::support::{
-    HEAL_TIMEOUT, light_load, nothing_is_lost, pair, set_cut, wait_until_restored,
+    light_load, nothing_is_lost, pair, set_cut, signal_all, wait_for_report, wait_until_restored,
 };
 
 /// Cuts off `behind` of the two replicas, and kills the primary together with the remaining ones.
@@ -47,9 +47,7 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
             .unwrap()
     );
 
-    for member in ahead {
-        send(member.pid.unwrap(), Signal::KILL).unwrap();
-    }
+    signal_all(ahead, Signal::KILL);
     for replica in behind {
         set_cut(replica, false);
     }
@@ -96,9 +94,7 @@ fn a_primary_killed_during_the_full_resync_of_its_replica_loses_nothing() {
         let mut links = report.member(&replica.name).unwrap().links.iter();
         links.any(|link| link.state == "full_resync")
     };
-    local
-        .wait_until("a full resync", HEAL_TIMEOUT, copies)
-        .unwrap();
+    wait_for_report(&local, "a full resync", copies);
     local.signal(&old.name, Signal::KILL).unwrap();
     throttle("0");
     wait_until_restored(&local, &old.slot, old.epoch);

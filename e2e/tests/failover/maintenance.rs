@@ -6,7 +6,8 @@ use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Local, Story, wait_until_equal};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, write_manifest, writer,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_for_later_epoch,
+    wait_for_report, write_manifest, writer,
 };
 
 /// Starts a resource, and returns a function that replaces its `spec.maintenance`.
@@ -22,7 +23,7 @@ pub(crate) fn start(kind: &'static str, spec: &'static str) -> (Local, impl Fn(&
 
 fn wait_for_reason(local: &Local, reason: &str) {
     let has_it = |report: &Report| report.conditions.iter().any(|one| one.reason == reason);
-    local.wait_until(reason, HEAL_TIMEOUT, has_it).unwrap();
+    wait_for_report(local, reason, has_it);
 }
 
 #[test]
@@ -32,22 +33,11 @@ fn a_fenced_primary_hands_over_all_its_writes_and_returns_as_a_replica() {
     let (writers, old) = (light_load(&local, &["a", "b"]), writer(&local));
     edit(&format!("fenced: [{}]", old.name));
     let is_stopped = |report: &Report| report.member(&old.name).unwrap().role == "stopped";
-    let report = local
-        .wait_until("a stopped instance", HEAL_TIMEOUT, is_stopped)
-        .unwrap();
+    let report = wait_for_report(&local, "a stopped instance", is_stopped);
 
     let new = report.master(&old.slot).unwrap();
     local.signal(&new.name, Signal::KILL).unwrap();
-    let is_back = |report: &Report| {
-        report
-            .master(&old.slot)
-            .is_ok_and(|one| one.epoch > new.epoch)
-    };
-    assert!(is_stopped(
-        &local
-            .wait_until("a restarted master", HEAL_TIMEOUT, is_back)
-            .unwrap()
-    ));
+    assert!(is_stopped(&wait_for_later_epoch(&local, new)));
     let (ledger, mut others) = (writers.finish().unwrap(), local.instances().unwrap());
     others.retain(|one| *one != old.instance().unwrap());
     wait_until_equal(&others, HEAL_TIMEOUT).unwrap();
@@ -86,14 +76,7 @@ fn with_failover_paused_a_killed_primary_gets_its_role_back() {
     wait_for_reason(&local, "FailoverPaused");
     let (writers, old) = (light_load(&local, &["rw"]), writer(&local));
     local.signal(&old.name, Signal::KILL).unwrap();
-    let is_served = |report: &Report| {
-        report
-            .master(&old.slot)
-            .is_ok_and(|one| one.epoch > old.epoch)
-    };
-    let report = local
-        .wait_until("a master", HEAL_TIMEOUT, is_served)
-        .unwrap();
+    let report = wait_for_later_epoch(&local, &old);
     assert_eq!(report.master(&old.slot).unwrap().name, old.name);
     nothing_is_lost(&story, &local, &writers.finish().unwrap());
 }
@@ -111,7 +94,5 @@ fn rw_leaves_a_master_whose_only_durable_replica_is_fenced() {
     wait_for_reason(&local, "OneMasterWrites");
     light_load(&local, &["rw"]).finish().unwrap();
     let has_moved = |_: &Report| writer(&local).slot != old.slot;
-    local
-        .wait_until("-rw at the other master", HEAL_TIMEOUT, has_moved)
-        .unwrap();
+    wait_for_report(&local, "-rw at the other master", has_moved);
 }

@@ -8,7 +8,7 @@ use tandem_e2e::story::{Instance, Local, Server, Story};
 
 use super::support::{
     HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, status_json, tandem,
-    wait_until_restored, write_manifest,
+    wait_for_report, wait_until_restored, write_manifest,
 };
 
 /// A resource whose manifest a test changes.
@@ -43,7 +43,7 @@ impl Resource {
                 && report.members.iter().all(has_mode)
                 && status_json(&self.local)["syncMode"] == mode
         };
-        self.local.wait_until(mode, HEAL_TIMEOUT, is_done).unwrap()
+        wait_for_report(&self.local, mode, is_done)
     }
 }
 
@@ -87,9 +87,7 @@ fn with_most_volumes_lost_the_failover_waits_until_the_user_accepts_the_loss() {
             && is_back(primary)
             && is_back(replica)
     };
-    local
-        .wait_until("the remedy", HEAL_TIMEOUT, is_blocked)
-        .unwrap();
+    wait_for_report(local, "the remedy", is_blocked);
 
     single.change("", "Async");
     single.change("", "Quorum");

@@ -10,7 +10,7 @@ use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Local, Story, Writers, wait_until_equal};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, lose_disk, nothing_is_lost, pair, wait_for_new_data,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, lose_disk, nothing_is_lost, pair, signal_all, wait_for_restart,
     wait_until_restored, write_manifest,
 };
 
@@ -24,7 +24,7 @@ fn a_replica_without_its_data_is_rebuilt() {
     let before = local.report().unwrap();
     let replica = before.replica().unwrap();
     lose_disk(&local, replica);
-    wait_for_new_data(&local, replica);
+    wait_for_restart(&local, replica);
     let ledger = writers.finish().unwrap();
     let after = local.wait_until_ready().unwrap();
     for slot in ["a", "b"] {
@@ -66,7 +66,7 @@ fn a_lone_master_without_its_data_is_rebuilt_from_its_peer() {
     let ledger = writers.finish().unwrap();
     nothing_is_lost(&story, &local, &ledger);
     lose_disk(&local, lost);
-    wait_for_new_data(&local, lost);
+    wait_for_restart(&local, lost);
     let after = local.wait_until_ready().unwrap();
     assert!(
         after.master("a").unwrap().epoch > lost.epoch,
@@ -113,9 +113,7 @@ fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
     nothing_is_lost(&story, &local, &ledger);
     let before = local.report().unwrap();
     let behind: Vec<&Member> = before.members.iter().filter(|m| m.slot == "b").collect();
-    for member in &behind {
-        send(member.pid.unwrap(), Signal::STOP).unwrap();
-    }
+    signal_all(&behind, Signal::STOP);
     let load = more_than_is_kept();
     load.write(before.master("a").unwrap().instance().unwrap(), 2)
         .unwrap();
@@ -124,9 +122,7 @@ fn a_slot_that_needs_purged_log_gets_an_automatic_full_resync() {
         Ok(has_purged(&local, &source)?.then_some(()))
     })
     .unwrap();
-    for member in &behind {
-        send(member.pid.unwrap(), Signal::CONT).unwrap();
-    }
+    signal_all(&behind, Signal::CONT);
     let asked = wait_for(
         "the full resync in the runtime's output",
         HEAL_TIMEOUT,

@@ -2,11 +2,11 @@
 
 use rustix::process::Signal;
 use tandem_e2e::client::{Client, wait_for};
-use tandem_e2e::story::local::{Member, Report, send};
+use tandem_e2e::story::local::{Member, Report};
 use tandem_e2e::story::{IdClients, Local, Story, wait_until_equal};
 
 use super::maintenance::start;
-use super::support::{HEAL_TIMEOUT, pair, target, writer};
+use super::support::{HEAL_TIMEOUT, pair, signal_all, target, wait_for_report, writer};
 
 fn wait_until_rw_has_left(local: &Local, old: &Member) {
     wait_for("-rw at another master", HEAL_TIMEOUT, || {
@@ -23,14 +23,10 @@ fn move_twice(kind: &'static str, spec: &'static str) {
         let old = writer(&local);
         edit(&format!("fenced: [{}]", old.name));
         let is_stopped = |report: &Report| report.member(&old.name).unwrap().role == "stopped";
-        local
-            .wait_until("a stopped master", HEAL_TIMEOUT, is_stopped)
-            .unwrap();
+        wait_for_report(&local, "a stopped master", is_stopped);
         clients.wait_for_more(300).unwrap();
         edit("");
-        local
-            .wait_until("its return", HEAL_TIMEOUT, |report| !is_stopped(report))
-            .unwrap();
+        wait_for_report(&local, "its return", |report| !is_stopped(report));
         local.wait_until_ready().unwrap();
     }
     clients.finish().assert_is_seamless();
@@ -70,14 +66,9 @@ fn a_master_that_lost_rw_while_it_hung_runs_none_of_the_requests_in_its_sockets(
     wait_until_equal(&local.instances().unwrap(), HEAL_TIMEOUT).unwrap();
 
     // Suspend its replica too, so that no failover replaces it.
-    let mut group = local.report().unwrap().members;
-    group.retain(|member| member.slot == old.slot);
-    let signal_all = |signal| {
-        for member in &group {
-            send(member.pid.unwrap(), signal).unwrap();
-        }
-    };
-    signal_all(Signal::STOP);
+    let members = local.report().unwrap().members;
+    let group: Vec<_> = members.iter().filter(|it| it.slot == old.slot).collect();
+    signal_all(&group, Signal::STOP);
     let requests = ["SET order pending", "SET session token", "BRPOP jobs 1"];
     for (client, request) in left.iter_mut().zip(requests) {
         client.queue(request.split(' ').collect::<Vec<_>>());
@@ -88,7 +79,7 @@ fn a_master_that_lost_rw_while_it_hung_runs_none_of_the_requests_in_its_sockets(
     drop(left);
     wait_until_rw_has_left(&local, &old);
     service.ask::<()>(&["SET", "order", "paid"]).unwrap();
-    signal_all(Signal::CONT);
+    signal_all(&group, Signal::CONT);
 
     assert!(stayed.read().is_err(), "the former holder has answered");
     local.wait_until_ready().unwrap();

@@ -8,7 +8,8 @@ use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_until_restored, write_manifest,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_for_report,
+    wait_until_restored, write_manifest,
 };
 
 #[test]
@@ -43,9 +44,7 @@ fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
         let is_complete = |report: &Report| {
             report.members.len() == count && report.is("Redundant") && report.is("Ready")
         };
-        local
-            .wait_until("all instances", HEAL_TIMEOUT, is_complete)
-            .unwrap()
+        wait_for_report(local, "all instances", is_complete)
     };
     let file = write("SingleMaster", "replicas: 0");
     let mut local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();

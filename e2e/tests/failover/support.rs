@@ -85,6 +85,25 @@ pub(crate) fn assert_rw_is_at(local: &Local, masters: [&String; 2]) {
     wait_for("-rw at a working master", HEAL_TIMEOUT, is_moved).unwrap();
 }
 
+/// Waits until the report satisfies `is_so`, which `what` describes.
+#[track_caller]
+pub(crate) fn wait_for_report(
+    local: &Local,
+    what: &str,
+    is_so: impl Fn(&Report) -> bool,
+) -> Report {
+    local.wait_until(what, HEAL_TIMEOUT, is_so).unwrap()
+}
+
+/// Waits until the slot of `old` has a master with a later epoch, which may be the same instance.
+pub(crate) fn wait_for_later_epoch(local: &Local, old: &Member) -> Report {
+    let what = format!("a master of slot {} beyond epoch {}", old.slot, old.epoch);
+    let is_later = |new: &Member| new.epoch > old.epoch;
+    wait_for_report(local, &what, |report| {
+        report.master(&old.slot).is_ok_and(is_later)
+    })
+}
+
 /// Waits until the failover of a slot to an epoch above `epoch` is restored and all is ready.
 pub(crate) fn wait_until_restored(local: &Local, slot: &str, epoch: u64) -> Report {
     let what = format!("a restored failover of slot {slot} beyond epoch {epoch}");
@@ -93,22 +112,18 @@ pub(crate) fn wait_until_restored(local: &Local, slot: &str, epoch: u64) -> Repo
             last["group"] == slot && last["epoch"].as_u64() > Some(epoch) && last["closed"] == true
         })
     };
-    local
-        .wait_until(&what, HEAL_TIMEOUT, |report| restored(report))
-        .unwrap();
+    wait_for_report(local, &what, restored);
     local.wait_until_ready().unwrap()
 }
 
 /// Waits until another instance is the slot's primary, according to both that instance and the Service.
 pub(crate) fn new_master(local: &Local, old: &Member) -> Member {
     let what = format!("another master of slot {}", old.slot);
-    let report = local
-        .wait_until(&what, HEAL_TIMEOUT, |report| {
-            report
-                .master(&old.slot)
-                .is_ok_and(|new| new.name != old.name)
-        })
-        .unwrap();
+    let report = wait_for_report(local, &what, |report| {
+        report
+            .master(&old.slot)
+            .is_ok_and(|new| new.name != old.name)
+    });
     let new = report.master(&old.slot).unwrap().clone();
     assert_eq!(new.epoch, old.epoch + 1);
     wait_for("the slot's service on the new master", HEAL_TIMEOUT, || {
@@ -146,6 +161,13 @@ pub(crate) fn set_cut(member: &Member, is_cut: bool) {
     member.instance().unwrap().ask::<()>(&words).unwrap();
 }
 
+/// Sends a signal to the processes of these members.
+pub(crate) fn signal_all(members: &[&Member], signal: Signal) {
+    for member in members {
+        send(member.pid.unwrap(), signal).unwrap();
+    }
+}
+
 /// Kills an instance, and removes its data before it is restarted.
 pub(crate) fn lose_disk(local: &Local, member: &Member) {
     let data = local
@@ -159,14 +181,12 @@ pub(crate) fn lose_disk(local: &Local, member: &Member) {
 }
 
 /// Waits until the member runs in another process and streams.
-pub(crate) fn wait_for_new_data(local: &Local, old: &Member) {
-    let what = format!("{} on a new disk", old.name);
-    local
-        .wait_until(&what, HEAL_TIMEOUT, |report| {
-            report.member(&old.name).is_ok_and(|new| {
-                new.pid.is_some_and(|pid| Some(pid) != old.pid)
-                    && new.links.iter().any(|link| link.state == "streaming")
-            })
+pub(crate) fn wait_for_restart(local: &Local, old: &Member) {
+    let what = format!("{} in another process", old.name);
+    wait_for_report(local, &what, |report| {
+        report.member(&old.name).is_ok_and(|new| {
+            new.pid.is_some_and(|pid| Some(pid) != old.pid)
+                && new.links.iter().any(|link| link.state == "streaming")
         })
-        .unwrap();
+    });
 }

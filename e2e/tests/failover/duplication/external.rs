@@ -8,13 +8,13 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::Report;
 
 use super::{Site, nothing_is_lost};
-use crate::support::{HEAL_TIMEOUT, wait_until_restored};
+use crate::support::{wait_for_report, wait_until_restored};
 
 const EXTERNAL: &str = ", {name: tj, external: {secretName: invitation}}";
 
 fn wait_for_state(hub: &Site, state: &str) -> Report {
     let holds = |report: &Report| report.group("tj").is_ok_and(|group| group.state == state);
-    hub.local.wait_until(state, HEAL_TIMEOUT, holds).unwrap()
+    wait_for_report(&hub.local, state, holds)
 }
 
 #[test]

@@ -8,7 +8,7 @@ use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Local, Story, Writers, scaled};
 
 use super::{MEMBERS, PATIENT, manifest, nothing_is_lost_or_copied, of_group};
-use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR};
+use crate::support::{TIMEOUT_FACTOR, signal_all, wait_for_report};
 
 /// Kills the hub's primary while a member is absent, and then lets the member return.
 fn survive(hub_instances: u8) {
@@ -22,22 +22,16 @@ fn survive(hub_instances: u8) {
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
     let away: Vec<&Member> = of_group(&before, "sh");
-    for instance in &away {
-        send(instance.pid.unwrap(), Signal::STOP).unwrap();
-    }
+    signal_all(&away, Signal::STOP);
     let load = Load::new("spooled", 0..scaled(300_000)).with_value_bytes(1000);
     load.write(endpoints[0], 2).unwrap();
     let hub = before.primary("hub").unwrap();
     send(hub.pid.unwrap(), Signal::KILL).unwrap();
-    local
-        .wait_until("another term of the hub", HEAL_TIMEOUT, |report| {
-            report.primary("hub").is_ok_and(|now| now.epoch > hub.epoch)
-        })
-        .unwrap();
+    wait_for_report(&local, "another term of the hub", |report| {
+        report.primary("hub").is_ok_and(|now| now.epoch > hub.epoch)
+    });
     writers.wait_for_more(500).unwrap();
-    for instance in &away {
-        send(instance.pid.unwrap(), Signal::CONT).unwrap();
-    }
+    signal_all(&away, Signal::CONT);
     let ledger = writers.finish().unwrap();
     nothing_is_lost_or_copied(&story, &local, &ledger);
     for instance in local.instances().unwrap() {

@@ -8,7 +8,7 @@ use tandem_e2e::story::{Story, Writers, binary};
 
 use super::{MEMBERS, cluster, forwarding, nothing_is_lost_or_copied, of_group, writers};
 use crate::support::{
-    HEAL_TIMEOUT, lose_disk, nothing_is_lost, wait_for_new_data, wait_until_restored,
+    lose_disk, nothing_is_lost, signal_all, wait_for_report, wait_for_restart, wait_until_restored,
 };
 
 #[test]
@@ -57,14 +57,10 @@ fn one_of_three_hub_instances_is_enough() {
     let hub = before.primary("hub").unwrap();
     let mut others = of_group(&before, "hub").into_iter();
     let other = others.find(|member| member.name != hub.name).unwrap();
-    for instance in [hub, other] {
-        send(instance.pid.unwrap(), Signal::STOP).unwrap();
-    }
+    signal_all(&[hub, other], Signal::STOP);
     let [from, to] = ["tj", "sh"].map(|name| local.service(name).unwrap());
     let pause = forwarding(from, to, "after-two");
-    for instance in [hub, other] {
-        send(instance.pid.unwrap(), Signal::CONT).unwrap();
-    }
+    signal_all(&[hub, other], Signal::CONT);
     let ledger = writers.finish().unwrap();
     nothing_is_lost_or_copied(&story, &local, &ledger);
     story.says(format_args!(
@@ -82,13 +78,9 @@ fn members_keep_writing_without_a_hub() {
     writers.wait_for_more(500).unwrap();
     let before = local.report().unwrap();
     let hub = of_group(&before, "hub");
-    for instance in &hub {
-        send(instance.pid.unwrap(), Signal::STOP).unwrap();
-    }
+    signal_all(&hub, Signal::STOP);
     writers.wait_for_more(3000).unwrap();
-    for instance in &hub {
-        send(instance.pid.unwrap(), Signal::CONT).unwrap();
-    }
+    signal_all(&hub, Signal::CONT);
     let ledger = writers.finish().unwrap();
     assert_eq!(ledger.unanswered(), 0, "clients noticed nothing");
     nothing_is_lost_or_copied(&story, &local, &ledger);
@@ -108,7 +100,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
     let mut others = of_group(&before, "hub").into_iter();
     let replica = others.find(|member| member.name != hub.name).unwrap();
     lose_disk(&local, replica);
-    wait_for_new_data(&local, replica);
+    wait_for_restart(&local, replica);
     writers.wait_for_more(500).unwrap();
     let ledger = writers.finish().unwrap();
     nothing_is_lost(&story, &local, &ledger);
@@ -123,21 +115,14 @@ fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     let local = cluster();
     let before = local.report().unwrap();
     let hub = before.primary("hub").unwrap();
-    let replicas = || {
-        of_group(&before, "hub")
-            .into_iter()
-            .filter(|member| member.name != hub.name)
-    };
-    for replica in replicas() {
-        send(replica.pid.unwrap(), Signal::STOP).unwrap();
-    }
+    let mut replicas = of_group(&before, "hub");
+    replicas.retain(|member| member.name != hub.name);
+    signal_all(&replicas, Signal::STOP);
     let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
     let ledger = writers.finish().unwrap();
     lose_disk(&local, hub);
-    for replica in replicas() {
-        send(replica.pid.unwrap(), Signal::CONT).unwrap();
-    }
+    signal_all(&replicas, Signal::CONT);
     wait_until_restored(&local, "hub", hub.epoch);
     nothing_is_lost_or_copied(&story, &local, &ledger);
 }
@@ -192,19 +177,15 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     let before = local.report().unwrap();
     lose_disk(&local, before.primary("bj").unwrap());
     wait_until_restored(&local, "bj", before.primary("bj").unwrap().epoch);
-    for instance in of_group(&before, "hub") {
-        send(instance.pid.unwrap(), Signal::KILL).unwrap();
-    }
+    signal_all(&of_group(&before, "hub"), Signal::KILL);
     let endpoint = local.service("bj").unwrap();
     let second = Writers::start("second", &[endpoint], 2, Pace::default());
     second.wait_for_more(500).unwrap();
     ledger.merge(second.finish().unwrap());
-    let after = local
-        .wait_until("another hub master", HEAL_TIMEOUT, |report| {
-            let epoch = before.primary("hub").unwrap().epoch;
-            report.primary("hub").is_ok_and(|hub| hub.epoch > epoch)
-        })
-        .unwrap();
+    let after = wait_for_report(&local, "another hub master", |report| {
+        let epoch = before.primary("hub").unwrap().epoch;
+        report.primary("hub").is_ok_and(|hub| hub.epoch > epoch)
+    });
     let id = |report: &Report| report.group("bj").unwrap().server_id;
     assert_eq!(id(&before), id(&after));
     nothing_is_lost(&story, &local, &ledger);
@@ -225,7 +206,7 @@ fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
     }
     send(report.primary("bj").unwrap().pid.unwrap(), Signal::KILL).unwrap();
     for instance in &lost {
-        wait_for_new_data(&local, instance);
+        wait_for_restart(&local, instance);
     }
     writers.wait_for_more(500).unwrap();
     nothing_is_lost(&story, &local, &writers.finish().unwrap());

@@ -8,7 +8,7 @@ use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Ledger, Local, Story, Writers};
 
 use super::{MEMBERS, cluster, manifest, of_group};
-use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, set_cut};
+use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, set_cut, wait_for_report};
 
 /// Writers that do not notice the restart of the runtime: they connect to the masters themselves.
 fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
@@ -17,6 +17,12 @@ fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
         .iter()
         .map(|member| report.primary(member).unwrap().instance().unwrap());
     Writers::start(name, &masters.collect::<Vec<_>>(), 1, Pace::default())
+}
+
+/// Restarts the runtime with these members.
+fn set_members(local: &mut Local, directory: &ScratchDirectory, members: &[&str]) {
+    let file = manifest(directory, members, "");
+    local.change_manifest(&file).unwrap();
 }
 
 #[test]
@@ -31,9 +37,7 @@ fn a_new_member_has_all_data_before_it_has_clients() {
 
     let directory = ScratchDirectory::new(None).unwrap();
     let four = [&MEMBERS[..], &["gz"]].concat();
-    local
-        .change_manifest(&manifest(&directory, &four, ""))
-        .unwrap();
+    set_members(&mut local, &directory, &four);
     let seen = wait_for(
         "the first answer of the new member's Service",
         HEAL_TIMEOUT,
@@ -65,14 +69,11 @@ fn a_removed_member_hands_its_writes_over() {
     let id = before.group("sh").unwrap().server_id;
 
     let directory = ScratchDirectory::new(None).unwrap();
-    local
-        .change_manifest(&manifest(&directory, &MEMBERS[..2], ""))
-        .unwrap();
-    let after = local
-        .wait_until("the end of the removed member", HEAL_TIMEOUT, |report| {
-            report.running && report.group("sh").is_err() && of_group(report, "sh").is_empty()
-        })
-        .unwrap();
+    set_members(&mut local, &directory, &MEMBERS[..2]);
+    let is_gone = |report: &Report| {
+        report.running && report.group("sh").is_err() && of_group(report, "sh").is_empty()
+    };
+    let after = wait_for_report(&local, "the end of the removed member", is_gone);
     let ledger = writers.finish().unwrap();
     assert_eq!(after.groups.len(), 3);
     nothing_is_lost(&story, &local, &ledger);
@@ -82,24 +83,14 @@ fn a_removed_member_hands_its_writes_over() {
     }
 
     // Adding the member again reuses its old data.
-    local
-        .change_manifest(&manifest(&directory, &MEMBERS, ""))
-        .unwrap();
-    local
-        .wait_until("a refusal of the old data", HEAL_TIMEOUT, |report| {
-            let group = report.group("sh");
-            group.is_ok_and(|group| group.reason.contains("was removed from this data set"))
-        })
-        .unwrap();
+    set_members(&mut local, &directory, &MEMBERS);
+    wait_for_report(&local, "a refusal of the old data", |report| {
+        let group = report.group("sh");
+        group.is_ok_and(|group| group.reason.contains("was removed from this data set"))
+    });
     // The second removal has nothing to hand over.
-    local
-        .change_manifest(&manifest(&directory, &MEMBERS[..2], ""))
-        .unwrap();
-    local
-        .wait_until("its second end", HEAL_TIMEOUT, |report| {
-            report.running && report.group("sh").is_err() && of_group(report, "sh").is_empty()
-        })
-        .unwrap();
+    set_members(&mut local, &directory, &MEMBERS[..2]);
+    wait_for_report(&local, "its second end", is_gone);
     nothing_is_lost(&story, &local, &Ledger::default());
 }
 
@@ -118,9 +109,7 @@ fn the_hub_grows_and_shrinks_while_members_write() {
         local.change_manifest(&file).unwrap();
         let is_done =
             |report: &Report| report.is("Ready") && of_group(report, "hub").len() == count;
-        local
-            .wait_until("the new size", HEAL_TIMEOUT, is_done)
-            .unwrap();
+        wait_for_report(&local, "the new size", is_done);
         writers.wait_for_more(500).unwrap();
     }
     nothing_is_lost(&story, &local, &writers.finish().unwrap());
@@ -135,16 +124,12 @@ fn a_member_is_replaced_while_another_is_cut_off() {
     writers.wait_for_more(500).unwrap();
     let away = local.report().unwrap().primary("tj").unwrap().clone();
     set_cut(&away, true);
-    local
-        .change_manifest(&manifest(&directory, &["bj", "tj", "gz"], ""))
-        .unwrap();
+    set_members(&mut local, &directory, &["bj", "tj", "gz"]);
     let is_done = |report: &Report| {
         of_group(report, "sh").is_empty()
             && report.group("gz").is_ok_and(|new| new.state == "Active")
     };
-    local
-        .wait_until("gz in place of sh", HEAL_TIMEOUT, is_done)
-        .unwrap();
+    wait_for_report(&local, "gz in place of sh", is_done);
     set_cut(&away, false);
     nothing_is_lost(&story, &local, &writers.finish().unwrap());
 }
