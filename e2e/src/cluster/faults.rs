@@ -90,16 +90,6 @@ impl Stage {
         self.fault(&["node-start", node])
     }
 
-    /// Stops a node's kubelet. Its pods keep running, but their status is no longer updated.
-    pub fn stop_kubelet(&self, node: &str) -> Result<()> {
-        self.fault(&["kubelet-stop", node])
-    }
-
-    /// Restarts a node's kubelet.
-    pub fn start_kubelet(&self, node: &str) -> Result<()> {
-        self.fault(&["kubelet-start", node])
-    }
-
     /// Freezes the routes of Services, so that clients on this machine keep reaching the current targets.
     pub fn stop_routes(&self) -> Result<()> {
         self.fault(&["routes-stop"])
