@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
-use kube::api::{Patch, PatchParams};
+use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::core::object::HasStatus;
 use serde_json::{Value, json};
 use tandem_api::Object;
@@ -134,17 +134,23 @@ impl<'a, K: Deployable> Deployed<'a, K> {
 
     /// Merges a change into the object.
     pub fn change(&self, change: &Value) -> Result<()> {
-        let api = self.stage.api::<K>();
-        let (parameters, patch) = (PatchParams::default(), Patch::Merge(change));
-        let changed = api.patch(K::NAME, &parameters, &patch);
-        self.stage.cluster().run(changed)?;
-        Ok(())
+        self.stage.change::<K>(K::NAME, change)
     }
 
     /// Requests a `switchover`, `failover` or `resync`, as `kubectl tandem` does.
     pub fn request(&self, kind: &str, text: &str) -> Result<()> {
         let annotation = format!("tandem.dev/{kind}");
         self.change(&json!({"metadata": {"annotations": {annotation: text}}}))
+    }
+
+    /// Deletes the resource without its objects, and waits until it is gone.
+    pub fn orphan(&self) -> Result<()> {
+        let (cluster, api) = (self.stage.cluster(), self.stage.api::<K>());
+        cluster.run(api.delete(K::NAME, &DeleteParams::orphan()))?;
+        wait_until("the resource is gone", HEAL_LIMIT, || {
+            ensure!(cluster.run(api.get_opt(K::NAME))?.is_none(), "it exists");
+            Ok(())
+        })
     }
 
     /// Returns the stage that it is deployed on.

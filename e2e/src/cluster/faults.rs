@@ -4,8 +4,6 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
-use kube::Api;
 
 use super::program;
 use super::stage::Stage;
@@ -28,17 +26,9 @@ impl Stage {
 
     /// Empties a pod's volume while its process is suspended, and then kills the process.
     pub fn wipe(&self, pod: &str) -> Result<()> {
-        let claim: PersistentVolumeClaim = self.get(&format!("data-{pod}"))?;
-        let name = claim.spec.and_then(|spec| spec.volume_name);
-        let name = name.context("the claim has no volume")?;
-        let volumes: Api<PersistentVolume> = Api::all(self.cluster().client());
-        let volume = self.cluster().run(volumes.get(&name))?;
-        let spec = volume.spec.context("no specification")?;
-        let path = spec.host_path.map(|source| source.path);
-        let path = path.or(spec.local.map(|source| source.path));
-        let path = path.context("the volume is not a directory")?;
+        let path = self.volume_directory(self.get(&format!("data-{pod}"))?)?;
         self.hang(pod)?;
-        empty_directory(path.as_ref())?;
+        empty_directory(&path)?;
         self.kill(pod)
     }
 

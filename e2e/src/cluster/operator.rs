@@ -10,7 +10,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::rbac::v1::{ClusterRole, ClusterRoleBinding};
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
-use kube::api::{DeleteParams, ListParams, Patch, PatchParams};
+use kube::api::{DeleteParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
 
@@ -154,15 +154,9 @@ impl<'a> Operator<'a> {
     /// Sets the number of replicas, and waits until surplus pods are gone.
     pub fn scale(&self, replicas: i32) -> Result<()> {
         let change = json!({"spec": {"replicas": replicas}});
-        let deployments = self.stage.api::<Deployment>();
-        let (parameters, patch) = (PatchParams::default(), Patch::Merge(&change));
-        let patched = deployments.patch(self.release, &parameters, &patch);
-        self.stage.cluster().run(patched)?;
-        wait_until("as many operators as wanted", READY_LIMIT, || {
-            let count = self.stage.list::<Pod>(&self.selector())?.len();
-            ensure!(count == replicas as usize, "{count} pods");
-            Ok(())
-        })
+        self.stage.change::<Deployment>(self.release, &change)?;
+        self.stage
+            .wait_for_count::<Pod>(&self.selector(), replicas as usize, READY_LIMIT)
     }
 
     /// Kills the process of one of its pods with SIGKILL.

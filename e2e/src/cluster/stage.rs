@@ -1,19 +1,22 @@
 //! A story's exclusive use of the cluster. It has its own namespace, and cleans up faults and objects at the end.
 
+use std::any::type_name;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::fs::File;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::NamespaceResourceScope;
-use k8s_openapi::api::core::v1::{Namespace, Pod};
-use kube::api::{DeleteParams, ListParams, LogParams, ObjectMeta, PostParams};
+use k8s_openapi::api::core::v1::{Namespace, PersistentVolume, PersistentVolumeClaim, Pod};
+use kube::api::{DeleteParams, ListParams, LogParams, ObjectMeta, Patch, PatchParams, PostParams};
 use kube::{Api, Resource};
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 use super::access::Cluster;
 use super::{dump, manifest};
@@ -95,6 +98,14 @@ impl Stage {
             .run(manifest::apply(&client, &self.namespace, manifests))
     }
 
+    /// Applies a Secret with one key.
+    pub fn apply_secret(&self, name: &str, key: &str, value: &str) -> Result<()> {
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "stringData": {key: value},
+        });
+        self.apply(&secret.to_string())
+    }
+
     /// Returns the API for objects of one kind in the story's namespace, for use with [`Cluster::run`].
     pub fn api<K>(&self) -> Api<K>
     where
@@ -121,6 +132,44 @@ impl Stage {
     {
         let parameters = ListParams::default().labels(labels);
         Ok(self.cluster.run(self.api::<K>().list(&parameters))?.items)
+    }
+
+    /// Waits until exactly `count` objects match a label selector.
+    pub fn wait_for_count<K>(&self, labels: &str, count: usize, limit: Duration) -> Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+        K::DynamicType: Default,
+    {
+        let what = format!("{count} of {} match `{labels}`", type_name::<K>());
+        wait_until(&what, limit, || {
+            let found = self.list::<K>(labels)?.len();
+            ensure!(found == count, "{found} do");
+            Ok(())
+        })
+    }
+
+    /// Merges a change into one object.
+    pub fn change<K>(&self, name: &str, change: &Value) -> Result<()>
+    where
+        K: Resource<Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+        K::DynamicType: Default,
+    {
+        let (api, parameters) = (self.api::<K>(), PatchParams::default());
+        self.cluster
+            .run(api.patch(name, &parameters, &Patch::Merge(change)))?;
+        Ok(())
+    }
+
+    /// Returns the directory of a claim's volume.
+    pub fn volume_directory(&self, claim: PersistentVolumeClaim) -> Result<PathBuf> {
+        let name = claim.spec.and_then(|spec| spec.volume_name);
+        let name = name.context("the claim has no volume")?;
+        let volumes: Api<PersistentVolume> = Api::all(self.cluster.client());
+        let volume = self.cluster.run(volumes.get(&name))?;
+        let spec = volume.spec.context("no specification")?;
+        let path = spec.host_path.map(|source| source.path);
+        let path = path.or(spec.local.map(|source| source.path));
+        Ok(path.context("the volume is not a directory")?.into())
     }
 
     /// Returns the log of the current container of a pod.

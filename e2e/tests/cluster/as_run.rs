@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{Pod, Secret, Service};
 use kube::ResourceExt as _;
-use kube::api::{DeleteParams, DynamicObject};
+use kube::api::DynamicObject;
 use kube::config::Kubeconfig;
 use kube::core::ApiResource;
 use serde_json::json;
@@ -53,9 +53,8 @@ fn a_pair_survives_a_bad_neighbour_lost_secrets_and_an_orphaning_delete() {
     })
     .unwrap();
     assert!(stage.get::<Secret>("vault").is_err());
-    let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "vault"},
-        "stringData": {"token": format!("{PASSWORD}\n")}});
-    stage.apply(&secret.to_string()).unwrap();
+    let line = format!("{PASSWORD}\n");
+    stage.apply_secret("vault", "token", &line).unwrap();
     pair.wait_until_ready().unwrap();
     stage.says("ready with a late Secret that ends in a newline");
 
@@ -84,7 +83,7 @@ fn a_pair_survives_a_bad_neighbour_lost_secrets_and_an_orphaning_delete() {
     })
     .unwrap();
 
-    orphan(&stage).unwrap();
+    pair.orphan().unwrap();
     pair.apply(&spec).unwrap();
     pair.wait_until_ready().unwrap();
     let uid = pair.object().unwrap().uid().unwrap();
@@ -126,18 +125,6 @@ fn says_why(stage: &Stage) -> Result<()> {
     wait_until("the bad resource says why", HEAL_LIMIT, || {
         let status = stage.cluster().run(api.get("bad"))?.data["status"].to_string();
         ensure!(status.contains("maxSkew cannot be read"), "{status}");
-        Ok(())
-    })
-}
-
-fn orphan(stage: &Stage) -> Result<()> {
-    let (api, parameters) = (stage.api::<DoubleMaster>(), DeleteParams::orphan());
-    stage.cluster().run(api.delete("dm", &parameters))?;
-    wait_until("the resource is gone", HEAL_LIMIT, || {
-        ensure!(
-            stage.cluster().run(api.get_opt("dm"))?.is_none(),
-            "it exists"
-        );
         Ok(())
     })
 }

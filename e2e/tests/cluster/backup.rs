@@ -21,18 +21,18 @@ pub(super) fn create_claim(stage: &Stage) {
     stage.apply(&claim.to_string()).unwrap();
 }
 
+pub(super) fn wait_until_only_backups_are_left(stage: &Stage) {
+    stage
+        .wait_for_count::<PersistentVolumeClaim>("", 1, HEAL_LIMIT)
+        .unwrap();
+}
+
 fn delete_with_volumes(stage: &Stage) {
     stage.delete::<DoubleMaster>("dm", None).unwrap();
-    wait_until("only the backups are left", HEAL_LIMIT, || {
-        ensure!(stage.list::<PersistentVolumeClaim>("")?.len() == 1);
-        ensure!(
-            stage
-                .list::<Pod>("app.kubernetes.io/instance=dm")?
-                .is_empty()
-        );
-        Ok(())
-    })
-    .unwrap();
+    wait_until_only_backups_are_left(stage);
+    stage
+        .wait_for_count::<Pod>("app.kubernetes.io/instance=dm", 0, HEAL_LIMIT)
+        .unwrap();
 }
 
 #[test]

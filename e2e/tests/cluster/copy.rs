@@ -2,43 +2,23 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod, Secret};
-use kube::Api;
+use anyhow::Result;
+use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
-use tandem_api::DoubleMaster;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::wait_until_equal;
 
+use super::roll_volumes::delete_and_wait;
 use super::roll_watch::lives;
 
 const OWN: &str = "tandem.dev/resource=dm";
 
 /// Returns the directories of the volumes, in the order of their instances.
 fn directories(stage: &Stage) -> Result<Vec<PathBuf>> {
-    let volumes: Api<PersistentVolume> = Api::all(stage.cluster().client());
-    let directory = |claim: PersistentVolumeClaim| {
-        let name = claim.spec.and_then(|spec| spec.volume_name);
-        let volume = stage
-            .cluster()
-            .run(volumes.get(&name.context("not bound")?))?;
-        let spec = volume.spec.unwrap_or_default();
-        let path = spec.host_path.map(|at| at.path);
-        let path = path.or(spec.local.map(|at| at.path));
-        Ok(path.context("the volume is not a directory")?.into())
-    };
-    stage.list(OWN)?.into_iter().map(directory).collect()
-}
-
-/// Deletes a resource, and waits until only its volumes and Secrets are left.
-fn delete(stage: &Stage) -> Result<()> {
-    stage.delete::<DoubleMaster>("dm", None)?;
-    wait_until("the pods are gone", HEAL_LIMIT, || {
-        ensure!(stage.list::<Pod>(OWN)?.is_empty(), "some are left");
-        Ok(())
-    })
+    let claims = stage.list(OWN)?.into_iter();
+    claims.map(|claim| stage.volume_directory(claim)).collect()
 }
 
 /// Writes a key. Returns all keys, once all instances have the same.
@@ -72,7 +52,7 @@ fn a_copy_in_a_second_namespace_does_not_join_its_original() {
     there.apply(&secret.to_string()).unwrap();
     // A first resource leaves volumes behind, which are then overwritten.
     let copy = Pair::start(&there, &spec).unwrap();
-    delete(&there).unwrap();
+    delete_and_wait(&there);
     let [from, to] = [&here, &there].map(|stage| directories(stage).unwrap());
     for (from, to) in from.iter().zip(&to) {
         // A file can disappear while it is copied.
@@ -99,7 +79,7 @@ fn a_copy_in_a_second_namespace_does_not_join_its_original() {
     assert_ne!(data_set(&copy), own);
 
     // Under the same name in the same namespace, it is the original.
-    delete(&here).unwrap();
+    delete_and_wait(&here);
     original.apply(&spec).unwrap();
     original.wait_until_ready().unwrap();
     assert_eq!(

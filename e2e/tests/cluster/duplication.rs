@@ -4,7 +4,6 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use k8s_openapi::api::core::v1::{Secret, Service};
-use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tandem_api::Duplication;
 use tandem_api::duplication::DuplicationStatus;
@@ -65,11 +64,8 @@ fn renew(bj: &Pair, tj: &Pair) -> Result<()> {
     let old = keys(tj)?;
     let begun = Instant::now();
     invite(bj.stage(), tj.stage(), "dm --to tj --renew")?;
-    let revoke = Patch::Merge(json!({"data": {"previousKey": null}}));
-    let (secrets, parameters) = (bj.stage().api::<Secret>(), PatchParams::default());
-    bj.stage()
-        .cluster()
-        .run(secrets.patch("dm-tj-invitation", &parameters, &revoke))?;
+    let revoke = json!({"data": {"previousKey": null}});
+    bj.stage().change::<Secret>("dm-tj-invitation", &revoke)?;
     wait_until("a connection with the new key", HEAL_LIMIT, || {
         ensure!(keys(tj)? != old && keys(tj)? == keys(bj)? && gateway(tj)?.remotes[0].is_connected);
         Ok(())
@@ -214,13 +210,7 @@ pub(super) fn invite(here: &Stage, there: &Stage, words: &str) -> Result<()> {
 }
 
 fn edit(here: &Stage, spec: &Value) -> Result<()> {
-    let (api, patch) = (
-        here.api::<Duplication>(),
-        Patch::Merge(json!({"spec": spec})),
-    );
-    here.cluster()
-        .run(api.patch(AT_BJ, &PatchParams::default(), &patch))?;
-    Ok(())
+    here.change::<Duplication>(AT_BJ, &json!({"spec": spec}))
 }
 
 fn gateway(pair: &Pair) -> Result<Box<ClusterStatus>> {

@@ -114,13 +114,7 @@ pub(super) fn start<'a, K: Deployable>(
     mut spec: Value,
 ) -> Result<Deployed<'a, K>> {
     renew(stage, authority)?;
-    let password = json!({
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"name": "password"},
-        "stringData": {"password": PASSWORD},
-    });
-    stage.apply(&password.to_string())?;
+    stage.apply_secret("password", "password", PASSWORD)?;
     spec["auth"] = json!({"secretName": "password"});
     spec["tls"] = json!({"secretName": CERTIFICATE});
     let deployed = Deployed::named(stage);

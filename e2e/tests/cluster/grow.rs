@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use anyhow::{Result, ensure};
+use anyhow::Result;
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{
@@ -10,13 +10,12 @@ use k8s_openapi::api::core::v1::{
 };
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{DeleteParams, Patch, PatchParams};
 use kube::{Resource, ResourceExt as _};
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use tandem_api::{SingleMaster, labels};
-use tandem_e2e::cluster::pair::{HEAL_LIMIT, NAME, usual_spec};
-use tandem_e2e::cluster::{Operator, Pair, Single, Stage, wait_until};
+use tandem_api::labels;
+use tandem_e2e::cluster::pair::{NAME, usual_spec};
+use tandem_e2e::cluster::{Operator, Pair, Single, Stage};
 
 use crate::support::SOME;
 
@@ -30,6 +29,7 @@ fn a_single_master_becomes_a_pair_without_a_restart_or_a_lost_reply() {
     writers.wait_for_more(SOME).unwrap();
     let before = single.master("a").unwrap();
 
+    single.orphan().unwrap();
     hand_over(&stage).unwrap();
     let mut spec = usual_spec();
     spec["replicasPerMaster"] = json!(2);
@@ -45,14 +45,8 @@ fn a_single_master_becomes_a_pair_without_a_restart_or_a_lost_reply() {
     pair.nothing_is_lost(&ledger).unwrap();
 }
 
-/// Deletes the `SingleMaster` without its objects, and marks them as those of a `DoubleMaster`.
+/// Marks the objects of the `SingleMaster` as those of a `DoubleMaster`.
 fn hand_over(stage: &Stage) -> Result<()> {
-    let (cluster, api) = (stage.cluster(), stage.api::<SingleMaster>());
-    cluster.run(api.delete(NAME, &DeleteParams::orphan()))?;
-    wait_until("the resource is gone", HEAL_LIMIT, || {
-        ensure!(cluster.run(api.get_opt(NAME))?.is_none(), "it exists");
-        Ok(())
-    })?;
     annotate::<Pod>(stage)?;
     annotate::<Service>(stage)?;
     annotate::<PersistentVolumeClaim>(stage)?;
@@ -71,11 +65,9 @@ where
         + Debug
         + DeserializeOwned,
 {
-    let patch = Patch::Merge(json!({"metadata": {"annotations": {labels::KIND: "DoubleMaster"}}}));
-    let (api, parameters) = (stage.api::<K>(), PatchParams::default());
+    let change = json!({"metadata": {"annotations": {labels::KIND: "DoubleMaster"}}});
     for object in stage.list::<K>(&format!("{}={NAME}", labels::RESOURCE))? {
-        let name = object.name_any();
-        stage.cluster().run(api.patch(&name, &parameters, &patch))?;
+        stage.change::<K>(&object.name_any(), &change)?;
     }
     Ok(())
 }

@@ -170,10 +170,7 @@ fn an_autoscaler_moves_a_master_and_a_slow_etcd_does_not() {
 fn the_connection_secret_the_report_and_the_page_are_provided() {
     let stage = Stage::begin("integration").unwrap();
     let _operator = Operator::install(&stage).unwrap();
-    let set_password = |password: &str| {
-        let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "own"}, "stringData": {"password": password}});
-        stage.apply(&secret.to_string()).unwrap();
-    };
+    let set_password = |password: &str| stage.apply_secret("own", "password", password).unwrap();
     let wait_for_uri = |password: &str| {
         let uri = format!(
             "redis://default:{password}@dm-rw.{}.svc:6379",

@@ -278,12 +278,9 @@ fn objects_that_hold_data_are_resized_and_deleted_only_as_far_as_it_is_safe() {
             .kubectl_tandem_says(&["delete-volume", "dm", volume])
             .unwrap();
     }
-    wait_until("two volumes are left", HEAL_LIMIT, || {
-        let left = stage.list::<PersistentVolumeClaim>("tandem.dev/resource=dm")?;
-        ensure!(left.len() == 2, "{} are", left.len());
-        Ok(())
-    })
-    .unwrap();
+    stage
+        .wait_for_count::<PersistentVolumeClaim>("tandem.dev/resource=dm", 2, HEAL_LIMIT)
+        .unwrap();
     pair.wait_until("none is unused", HEAL_LIMIT, |status| {
         status.unused_volumes.is_empty()
     })

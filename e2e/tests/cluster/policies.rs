@@ -7,10 +7,11 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{DeleteParams, EvictParams, ListParams};
 use kube::{Api, ResourceExt as _};
 use serde_json::json;
-use tandem_api::{DoubleMaster, FleetStatus};
+use tandem_api::FleetStatus;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 
+use super::roll_volumes::delete_and_wait;
 use super::support::survive;
 
 fn apply_policies(stage: &Stage) -> Result<()> {
@@ -121,17 +122,9 @@ fn a_resource_without_a_spec_can_be_labelled_and_consolidated() {
     assert!(format!("{:#}", invalid.unwrap_err()).contains("a key is invalid"));
     stage.apply(&format!("{head}}}")).unwrap();
     let pair = Pair::named(&stage);
-    wait_until("it runs", HEAL_LIMIT, || {
-        ensure!(pair.status()?.holds("Ready"));
-        Ok(())
-    })
-    .unwrap();
-    stage.delete::<DoubleMaster>("dm", None).unwrap();
-    wait_until("its pods are gone", HEAL_LIMIT, || {
-        ensure!(stage.list::<Pod>("tandem.dev/resource=dm")?.is_empty());
-        Ok(())
-    })
-    .unwrap();
+    pair.wait_until("it runs", HEAL_LIMIT, |it| it.holds("Ready"))
+        .unwrap();
+    delete_and_wait(&stage);
 
     let mut spec = usual_spec();
     spec["storage"] = json!({"metadata": {"labels": {"snapshots": "daily"}}});

@@ -96,13 +96,7 @@ fn with_the_old_password(stage: &Stage) -> Result<Pair<'_>> {
 }
 
 fn give(stage: &Stage, password: &str) -> Result<()> {
-    let secret = json!({
-        "apiVersion": "v1",
-        "kind": "Secret",
-        "metadata": {"name": SECRET},
-        "stringData": {"password": password},
-    });
-    stage.apply(&secret.to_string())
+    stage.apply_secret(SECRET, "password", password)
 }
 
 fn answers(endpoint: Instance, password: &'static str) -> Result<()> {

@@ -1,8 +1,7 @@
 //! A `ShardedCluster` grows, shrinks, is created again on its volumes or from a backup, and is duplicated.
 
 use anyhow::{Context as _, Result, ensure};
-use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service};
-use kube::api::{Patch, PatchParams};
+use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
 use serde_json::{Value, json};
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_api::{ConditionStatus, Duplication, ShardedCluster, SingleMaster};
@@ -12,7 +11,7 @@ use tandem_e2e::cluster::encryption::Tunnels;
 use tandem_e2e::cluster::{Operator, Stage, pod_address, wait_until};
 use tandem_e2e::story::Instance;
 
-use super::backup::create_claim;
+use super::backup::{create_claim, wait_until_only_backups_are_left};
 use super::duplication::{has, invite, wait_for};
 
 const KEYS: u32 = 100;
@@ -138,12 +137,9 @@ impl<'a> Client<'a> {
 
 fn delete(stage: &Stage) {
     stage.delete::<ShardedCluster>("sc", None).unwrap();
-    let gone = wait_until("the pods are gone", HEAL_LIMIT, || {
-        let pods = stage.list::<Pod>("shards.tandem.dev/cluster")?;
-        ensure!(pods.is_empty(), "{} are left", pods.len());
-        Ok(())
-    });
-    gone.unwrap();
+    stage
+        .wait_for_count::<Pod>("shards.tandem.dev/cluster", 0, HEAL_LIMIT)
+        .unwrap();
 }
 
 #[test]
@@ -210,11 +206,7 @@ fn encrypted_shards_move_partitions_and_are_restored_from_a_backup() {
 
     let delete_with_volumes = || {
         delete(&stage);
-        let gone = wait_until("only the backups are left", HEAL_LIMIT, || {
-            ensure!(stage.list::<PersistentVolumeClaim>("")?.len() == 1);
-            Ok(())
-        });
-        gone.unwrap();
+        wait_until_only_backups_are_left(&stage);
     };
     delete_with_volumes();
     template["replicas"] = 0.into();
@@ -267,14 +259,8 @@ fn sharded_clusters_in_two_namespaces_share_their_data_and_move_the_writer() {
     resize(&there, &encrypted, 3).unwrap();
     bj.set_all("streamed");
     tj.check_all("streamed");
-    let (api, change) = (
-        there.api::<Duplication>(),
-        Patch::Merge(json!({"spec": {"writer": "tj"}})),
-    );
-    there
-        .cluster()
-        .run(api.patch("sc-bj", &PatchParams::default(), &change))
-        .unwrap();
+    let change = json!({"spec": {"writer": "tj"}});
+    there.change::<Duplication>("sc-bj", &change).unwrap();
     wait_for_writer("tj");
     tj.set_all("switched");
     bj.check_all("switched");
@@ -320,14 +306,8 @@ fn shards_reach_each_other_after_a_password_change_that_misses_an_instance() {
 
     let old = Instance::on(address("sc-1-a-0"), 6379)
         .with_password(Some(password(&stage).unwrap().leak()));
-    let (api, change) = (
-        stage.api::<Secret>(),
-        Patch::Merge(json!({"stringData": {"password": "new"}})),
-    );
-    stage
-        .cluster()
-        .run(api.patch("sc-auth", &PatchParams::default(), &change))
-        .unwrap();
+    let change = json!({"stringData": {"password": "new"}});
+    stage.change::<Secret>("sc-auth", &change).unwrap();
     let revoked = wait_until(
         "the other shard revokes the old password",
         2 * HEAL_LIMIT,

@@ -12,6 +12,8 @@ use tandem_e2e::cluster::{Operator, Pair, Stage};
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::{binary, http};
 
+use crate::backup::create_claim;
+
 const PAGE: &str = include_str!("../../../../docs/kubernetes/security.md");
 const USER: &str = "plugin-user";
 
@@ -76,11 +78,7 @@ fn fetch_page(mut command: Command) -> Result<String> {
 fn the_documented_role_suffices_behind_a_proxy() -> Result<()> {
     let stage = Stage::begin("the role of the plugin")?;
     let _operator = Operator::install_with(&stage, &["replicas=1"])?;
-    let claim = json!({
-        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backups"},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
-    });
-    stage.apply(&claim.to_string())?;
+    create_claim(&stage);
     bind_roles(&stage)?;
     let mut spec = usual_spec();
     spec["backup"] = json!({"claimName": "backups"});
