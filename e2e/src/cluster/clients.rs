@@ -90,6 +90,13 @@ impl Acknowledged {
         longest_after(if slot == "a" { &self.a } else { &self.b }, since)
     }
 
+    /// Describes the outages of all three Services.
+    pub fn outages(&self, since: Instant) -> String {
+        let all = [&self.rw, &self.a, &self.b];
+        let [rw, a, b] = all.map(|ledger| longest_after(ledger, since).as_millis());
+        format!("longest time without an answer: -rw {rw} ms, -a {a} ms, -b {b} ms")
+    }
+
     /// Combines the ledgers of all services.
     pub fn ledger(self) -> Ledger {
         let mut all = self.rw;

@@ -8,10 +8,10 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::json;
 use tandem_api::instances::MemberStatus;
 use tandem_e2e::cluster::pair::HEAL_LIMIT;
-use tandem_e2e::cluster::{Clients, Operator, Pair, wait_until};
+use tandem_e2e::cluster::{Operator, Pair, wait_until};
 use tandem_e2e::story::Instance;
 
-use super::support::{SOME, epochs, pass, survive, with_pair};
+use super::support::{SOME, epochs, pass, start_load, survive, with_pair};
 
 /// Waits until an instance, queried directly, accepts writes under a new incarnation.
 fn wait_for_its_own_resume(endpoint: Instance, incarnation: &str) -> Result<()> {
@@ -33,8 +33,7 @@ fn a_killed_primary_resumes_without_an_operator() {
     with_pair("no operator", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let endpoint = pair.instance(&before.name).unwrap();
-        let clients = Clients::start(pair, "alone").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "alone");
         operator.scale(0).unwrap();
         let since = Instant::now();
         stage.kill(&before.name).unwrap();
@@ -44,12 +43,7 @@ fn a_killed_primary_resumes_without_an_operator() {
         operator.wait_until_led().unwrap();
         let status = pair.wait_until_ready().unwrap();
         let told = clients.finish().unwrap();
-        stage.says(format_args!(
-            "kill -9 without an operator: -rw away {} ms, -{} {} ms",
-            told.rw_outage(since).as_millis(),
-            before.slot,
-            told.slot_outage(&before.slot, since).as_millis()
-        ));
+        stage.says(told.outages(since));
         let now = tandem_e2e::cluster::pair::master(&status, &before.slot).unwrap();
         assert_eq!((&now.name, now.epoch), (&before.name, before.epoch));
         pair.nothing_is_lost(&told.ledger()).unwrap();
@@ -62,8 +56,7 @@ fn a_killed_primary_resumes_while_the_api_server_is_down() {
     with_pair("API server away", |stage, operator, pair| {
         let before = pair.writer().unwrap();
         let endpoint = pair.instance(&before.name).unwrap();
-        let clients = Clients::start(pair, "blind").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "blind");
         let since = Instant::now();
         stage.stop_apiserver().unwrap();
         pass(Duration::from_secs(15));

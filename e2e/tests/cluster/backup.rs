@@ -11,7 +11,7 @@ use tandem_e2e::authority::Authority;
 use tandem_e2e::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
-use super::support::SOME;
+use super::support::{SOME, start_load};
 
 pub(super) fn create_claim(stage: &Stage) {
     let claim = json!({
@@ -46,8 +46,7 @@ fn a_deleted_resource_is_restored_from_its_backups() {
     spec["backup"] = json!({"claimName": "backups", "keep": 1, "schedule": "* * * * *"});
     let old: Pair =
         super::encryption::start(&stage, &Authority::new().unwrap(), spec.clone()).unwrap();
-    let clients = Clients::start(&old, "backup").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&old, "backup");
     let ledger = clients.finish().unwrap().ledger();
     wait_until("a scheduled backup", 2 * HEAL_LIMIT, || {
         let schedule: CronJob = stage.get("dm-backup")?;
@@ -98,8 +97,7 @@ fn a_new_resource_starts_from_the_moment_before_an_accident() {
         .unwrap();
     assert_eq!(old.pod_id(&before.name).unwrap(), pod);
 
-    let clients = Clients::start(&old, "archive").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&old, "archive");
     old.request("switchover", "a").unwrap();
     old.wait_until_served(&before).unwrap();
     clients.wait_for_more(SOME).unwrap();

@@ -6,8 +6,11 @@ use kube::ResourceExt as _;
 use serde_json::json;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
+use tandem_e2e::story::load::Load;
 
 use super::support::{SOME, pass, replicas_of, shrug_off, survive, with_pair};
+
+const VALUE: usize = 10_000;
 
 #[test]
 #[ignore = "needs a cluster"]
@@ -159,7 +162,8 @@ fn masters_with_purged_logs_merge_their_states_and_lose_nothing() {
     shrug_off(&pair, "log overrun", |_| {
         stage.cut(&a.name, &b.name)?;
         for (number, endpoint) in endpoints.iter().enumerate() {
-            fill(*endpoint, number)?;
+            let load = Load::new(&format!("fill{number}"), 0..2000);
+            load.with_value_bytes(VALUE).write(*endpoint, 1)?;
         }
         // Each master must purge log that the other has not received. Exceeding the limit is not enough.
         for master in [&a, &b] {
@@ -184,21 +188,4 @@ fn masters_with_purged_logs_merge_their_states_and_lose_nothing() {
             assert_eq!(value.len(), VALUE);
         }
     }
-}
-
-const VALUE: usize = 10_000;
-
-/// Writes 20 MB.
-fn fill(endpoint: tandem_e2e::story::Instance, number: usize) -> anyhow::Result<()> {
-    let value = "x".repeat(VALUE);
-    let mut connection = endpoint.connect()?;
-    for batch in 0..20 {
-        let mut pipeline = redis::pipe();
-        for key in 0..100 {
-            let key = format!("fill{number}:{}", batch * 100 + key);
-            pipeline.cmd("SET").arg(key).arg(&value).ignore();
-        }
-        pipeline.query::<()>(&mut connection)?;
-    }
-    Ok(())
 }

@@ -13,9 +13,9 @@ use tandem_e2e::cluster::encryption::Tunnels;
 use tandem_e2e::cluster::hub::{HUB, MEMBERS, spec_of};
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::wire::Wire;
-use tandem_e2e::cluster::{Clients, Deployed, Hub, Operator, Pair, Stage, pod_address, wait_until};
+use tandem_e2e::cluster::{Deployed, Hub, Operator, Pair, Stage, pod_address, wait_until};
 
-use super::support::{SOME, survive};
+use super::support::{SOME, start_load, survive};
 
 const CERTIFICATE: &str = "certificate";
 const PASSWORD: &str = "a-password-that-nobody-reads";
@@ -59,8 +59,7 @@ fn with_tls_nothing_is_readable_and_a_renewed_certificate_cuts_no_link() {
     assert_eq!(seen[..2], [0, 0], "plain text is visible on the wire");
     assert!(seen[2] >= servers.len() as u64, "the wire was not read");
 
-    let clients = Clients::start(&pair, "tls").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "tls");
     let (before, links) = (shown(&pair, &servers).unwrap(), resyncs(&pair).unwrap());
     let renewed = Instant::now();
     renew(&stage, &authority).unwrap();

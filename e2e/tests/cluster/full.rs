@@ -7,10 +7,10 @@ use k8s_openapi::api::events::v1::Event;
 use tandem_api::double_master::DoubleMasterStatus;
 use tandem_api::instances::MemberStatus;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, member, other, target};
-use tandem_e2e::cluster::{Clients, Pair, Stage, wait_until};
+use tandem_e2e::cluster::{Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 
-use super::support::{SOME, pass, replicas_of, with_pair};
+use super::support::{SOME, pass, replicas_of, start_load, with_pair};
 
 /// Megabytes of a volume that fills within seconds.
 const SMALL: u32 = 96;
@@ -29,8 +29,7 @@ fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
         stage.shrink_volume(&replica.name, SMALL).unwrap();
         pair.wait_until_ready().unwrap();
         let before = pair.status().unwrap().epochs;
-        let clients = Clients::start(pair, "replica").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "replica");
 
         let filled = fill(pair, &slot, &replica.name).unwrap();
         let status = told_full(pair, &replica.name).unwrap();
@@ -79,8 +78,7 @@ fn a_master_with_a_full_volume_loses_rw_and_writes_again_after_expansion() {
         let slot = master.slot.clone();
         let peer = pair.master(other(&slot)).unwrap();
         let before = pair.status().unwrap().epochs;
-        let clients = Clients::start(pair, "master").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "master");
 
         let since = Instant::now();
         let filled = fill(pair, &slot, &master.name).unwrap();

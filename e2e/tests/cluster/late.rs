@@ -1,13 +1,13 @@
 //! A primary that accepts many writes while it is isolated, and returns with them.
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use anyhow::Result;
-use tandem_e2e::cluster::{Clients, Pair};
+use tandem_e2e::cluster::Pair;
 use tandem_e2e::story::Instance;
 use tandem_e2e::story::ledger::{Pace, Writers};
 
-use super::support::{SOME, with_pair};
+use super::support::{SOME, start_load, with_pair};
 
 /// Number of writes while it is isolated.
 const EXTRA: u64 = 10_000;
@@ -22,19 +22,15 @@ fn an_isolated_primary_returns_with_all_its_ten_thousand_writes() {
     with_pair("late return with its own writes", |stage, _, pair| {
         let old = pair.writer().unwrap();
         let node = pair.node_of(&old.name).unwrap();
-        let clients = Clients::start(pair, "others").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "others");
         let endpoint = stage.tunnel(&old.name).unwrap();
         let full = full_resyncs(pair).unwrap();
 
         stage.isolate_node(&node).unwrap();
         let new = pair.wait_until_served(&old).unwrap();
         let begun = Instant::now();
-        let pace = Pace {
-            pause: Duration::ZERO,
-            timeout: Duration::from_secs(5),
-        };
-        let alone = Writers::start("alone-", &[endpoint], WRITERS, pace);
+
+        let alone = Writers::start("alone-", &[endpoint], WRITERS, Pace::default());
         for _ in 0..STEPS {
             alone.wait_for_more(EXTRA / STEPS).unwrap();
         }

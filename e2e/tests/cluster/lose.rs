@@ -4,27 +4,19 @@ use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use tandem_e2e::cluster::pair::other;
-use tandem_e2e::cluster::{Clients, Pair, Stage};
+use tandem_e2e::cluster::{Pair, Stage};
 use tandem_e2e::story::Ledger;
 
 use super::roll::replace_all_after;
 use super::roll_volumes::identities;
-use super::support::{SOME, replicas_of, survive, with_pair};
+use super::support::{replicas_of, start_load, survive, survive_kill, under_load, with_pair};
 
 #[test]
 #[ignore = "needs a cluster"]
 fn killing_the_primary_of_each_slot_loses_nothing() {
-    with_pair("kill -9 of each master", |stage, _, pair| {
+    with_pair("kill -9 of each master", |_, _, pair| {
         for slot in ["a", "b", "a"] {
-            let before = pair.master(slot).unwrap();
-            survive(
-                pair,
-                "kill -9",
-                &before,
-                || stage.kill(&before.name),
-                || Ok(()),
-            )
-            .unwrap();
+            survive_kill(pair, &pair.master(slot).unwrap());
         }
     });
 }
@@ -79,20 +71,15 @@ fn both_masters_deleted_at_once_come_back_with_new_addresses() {
     with_pair("both masters' pods", |stage, _, pair| {
         let before = pair.writer().unwrap();
         let peer = pair.master(other(&before.slot)).unwrap();
-        let delete_both = || {
-            stage.delete::<Pod>(&before.name, Some(0))?;
-            stage.delete::<Pod>(&peer.name, Some(0))
-        };
-        let clients = Clients::start(pair, "both").unwrap();
-        clients.wait_for_more(SOME).unwrap();
-        delete_both().unwrap();
-        for lost in [&before, &peer] {
-            pair.wait_until_served(lost).unwrap();
-        }
-        pair.wait_until_ready().unwrap();
-        clients.wait_for_more(SOME).unwrap();
-        let ledger = clients.finish().unwrap().ledger();
-        pair.nothing_is_lost(&ledger).unwrap();
+        under_load(pair, "both", || {
+            for lost in [&before, &peer] {
+                stage.delete::<Pod>(&lost.name, Some(0)).unwrap();
+            }
+            for lost in [&before, &peer] {
+                pair.wait_until_served(lost).unwrap();
+            }
+            pair.wait_until_ready().unwrap();
+        });
     });
 }
 
@@ -101,18 +88,12 @@ fn both_masters_deleted_at_once_come_back_with_new_addresses() {
 fn a_primary_lost_right_after_its_promotion_is_replaced_again() {
     with_pair("double failover", |stage, _, pair| {
         let first = pair.writer().unwrap();
-        let delete_twice = || {
-            stage.delete::<Pod>(&first.name, Some(0))?;
-            let second = pair.wait_until_served(&first)?;
-            stage.kill(&second.name)
-        };
-        let clients = Clients::start(pair, "double").unwrap();
-        clients.wait_for_more(SOME).unwrap();
-        delete_twice().unwrap();
-        pair.wait_until_ready().unwrap();
-        clients.wait_for_more(SOME).unwrap();
-        let ledger = clients.finish().unwrap().ledger();
-        pair.nothing_is_lost(&ledger).unwrap();
+        under_load(pair, "double", || {
+            stage.delete::<Pod>(&first.name, Some(0)).unwrap();
+            let second = pair.wait_until_served(&first).unwrap();
+            stage.kill(&second.name).unwrap();
+            pair.wait_until_ready().unwrap();
+        });
         let now = pair.master(&first.slot).unwrap();
         assert!(
             now.epoch > first.epoch,
@@ -129,8 +110,7 @@ fn a_primary_lost_right_after_its_promotion_is_replaced_again() {
 fn a_primary_that_returns_with_an_empty_directory_is_rebuilt_not_followed() {
     with_pair("master back with an empty directory", |stage, _, pair| {
         let before = pair.writer().unwrap();
-        let clients = Clients::start(pair, "before").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "before");
         let ledger = clients.finish().unwrap().ledger();
         // All writes have reached every instance by now.
         pair.nothing_is_lost(&ledger).unwrap();
@@ -150,8 +130,7 @@ fn a_primary_that_returns_with_an_empty_directory_is_rebuilt_not_followed() {
 #[ignore = "needs a cluster"]
 fn deleting_all_volume_claims_rebuilds_one_instance_at_a_time() {
     with_pair("all claims deleted", |stage, _, pair| {
-        let clients = Clients::start(pair, "claim").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "claim");
         let old = identities(stage);
         replace_all_after(pair, "all claims deleted", || {
             old.keys()

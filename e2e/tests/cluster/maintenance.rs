@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use tandem_e2e::process::{ScratchDirectory, ServerProcess};
 
 use super::roll_watch::lives;
-use super::support::{SOME, pass, replicas_of, shrug_off, survive, with_pair};
+use super::support::{pass, replicas_of, shrug_off, survive, under_load, with_pair};
 
 /// Runs a command of the plugin, and returns how long it took.
 fn run(stage: &Stage, line: &str) -> Duration {
@@ -30,15 +30,6 @@ fn refused(stage: &Stage, line: &str, why: &str) {
     let output = stage.kubectl_tandem_says(&line.split(' ').collect::<Vec<_>>());
     let error = output.unwrap_err().to_string();
     assert!(error.contains(why), "{error}");
-}
-
-fn under_load(pair: &Pair, name: &str, work: impl FnOnce()) {
-    let clients = Clients::start(pair, name).unwrap();
-    clients.wait_for_more(SOME).unwrap();
-    work();
-    clients.wait_for_more(SOME).unwrap();
-    pair.nothing_is_lost(&clients.finish().unwrap().ledger())
-        .unwrap();
 }
 
 #[test]

@@ -15,7 +15,7 @@ use tandem_e2e::cluster::{Operator, Pair, Single, Stage};
 use tandem_e2e::story::Writers;
 
 use super::nodes::drain_once;
-use super::support::{Outage, SOME, survive, with_pair};
+use super::support::{Outage, SOME, survive, survive_kill, survive_node_loss, with_pair};
 
 /// How often each fault is repeated.
 const COUNT_VARIABLE: &str = "TANDEM_MEASURE";
@@ -34,7 +34,9 @@ fn measure_outages() {
     let count = repetitions();
     with_pair("measured outages", |stage, operator, pair| {
         let kinds: [(&str, Measurement); 6] = [
-            ("process kill", &|| both(killed(stage, pair))),
+            ("process kill", &|| {
+                both(survive_kill(pair, &pair.writer().unwrap()))
+            }),
             ("hang", &|| both(hung(stage, pair))),
             ("pod delete", &|| both(deleted(stage, pair))),
             ("switchover", &|| both(switched(pair))),
@@ -134,18 +136,6 @@ fn single_outages(
     Ok(outages)
 }
 
-fn killed(stage: &Stage, pair: &Pair) -> Outage {
-    let before = pair.writer().unwrap();
-    survive(
-        pair,
-        "kill -9",
-        &before,
-        || stage.kill(&before.name),
-        || Ok(()),
-    )
-    .unwrap()
-}
-
 fn hung(stage: &Stage, pair: &Pair) -> Outage {
     let before = pair.writer().unwrap();
     let go_on = || stage.resume(&before.name);
@@ -188,6 +178,5 @@ fn node_lost(stage: &Stage, operator: &Operator, pair: &Pair) -> Outage {
         stage.delete::<Pod>(&leader, None).unwrap();
         operator.wait_until_led_by_other(&leader).unwrap();
     }
-    let (kill, start) = (|| stage.kill_node(&node), || stage.start_node(&node));
-    survive(pair, "node loss", &before, kill, start).unwrap()
+    survive_node_loss(pair, &before)
 }

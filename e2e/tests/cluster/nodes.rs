@@ -8,9 +8,11 @@ use kube::{Api, ResourceExt as _};
 use serde_json::json;
 use tandem_api::instances::MemberStatus;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, master, target};
-use tandem_e2e::cluster::{Clients, Pair, Stage};
+use tandem_e2e::cluster::{Pair, Stage};
 
-use super::support::{Outage, SOME, epochs, pass, replicas_of, survive, with_pair};
+use super::support::{
+    Outage, SOME, epochs, pass, replicas_of, start_load, survive, survive_node_loss, with_pair,
+};
 
 /// How long clients are still routed to the old target of a Service.
 const LATE: Duration = Duration::from_secs(12);
@@ -27,22 +29,18 @@ fn a_lost_node_is_replaced_and_its_tail_is_merged_when_it_returns() {
             "the leading operator is {} that node",
             if with_leader { "on" } else { "not on" }
         ));
-        let kill = || stage.kill_node(&node);
-        let start = || stage.start_node(&node);
-        survive(pair, "node loss", &before, kill, start).unwrap();
+        survive_node_loss(pair, &before);
     });
 }
 
 #[test]
 #[ignore = "needs a cluster"]
 fn a_node_lost_with_the_writer_and_the_leading_operator_is_replaced() {
-    with_pair("node and leader lost", |stage, operator, pair| {
+    with_pair("node and leader lost", |_, operator, pair| {
         let leader = operator.leader().unwrap();
         let node = pair.node_of(&leader).unwrap();
         let before = make_writer_on(pair, &node);
-        let kill = || stage.kill_node(&node);
-        let start = || stage.start_node(&node);
-        survive(pair, "node and leader lost", &before, kill, start).unwrap();
+        survive_node_loss(pair, &before);
         assert_ne!(operator.leader().unwrap(), leader);
     });
 }
@@ -103,8 +101,7 @@ fn masters_on_one_node_are_separated_without_moving_the_writer() {
         let node = bring_together(pair);
         let writer = pair.writer().unwrap();
         let before = epochs(&pair.status().unwrap()).unwrap();
-        let clients = Clients::start(pair, "part").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "part");
         let since = std::time::Instant::now();
         let rest = json!({"spec": {"failover": {"spreadDelayMs": 1000}}});
         pair.change(&rest).unwrap();
@@ -172,8 +169,7 @@ fn nodes(stage: &Stage) -> Vec<String> {
 pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
     let slot = pair.writer().unwrap().slot;
     let (a, b) = epochs(&pair.status().unwrap()).unwrap();
-    let clients = Clients::start(pair, &format!("drain-{node}-{a}-{b}")).unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(pair, &format!("drain-{node}-{a}-{b}"));
     let since = std::time::Instant::now();
     stage.drain(node).unwrap();
     let took = since.elapsed();
@@ -186,11 +182,8 @@ pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
         slot: told.slot_outage(&slot, since),
     };
     stage.says(format_args!(
-        "drain of {node} in {:.1} s: -rw away {} ms, -a {} ms, -b {} ms",
-        took.as_secs_f64(),
-        outage.rw.as_millis(),
-        told.slot_outage("a", since).as_millis(),
-        told.slot_outage("b", since).as_millis(),
+        "drain of {node} in {took:.1?}: {}",
+        told.outages(since),
     ));
     pair.nothing_is_lost(&told.ledger()).unwrap();
     outage
@@ -199,7 +192,7 @@ pub(crate) fn drain_once(stage: &Stage, pair: &Pair, node: &str) -> Outage {
 #[test]
 #[ignore = "needs a cluster"]
 fn a_pair_survives_the_loss_of_a_node_with_both_masters() {
-    with_pair("both masters lost", |stage, _, pair| {
+    with_pair("both masters lost", |_, _, pair| {
         let node = |name: &str| pair.node_of(name).unwrap();
         let pairs = [(0, 0), (0, 1), (1, 0), (1, 1)].into_iter();
         let mut names = pairs.map(|(a, b)| [format!("dm-a-{a}"), format!("dm-b-{b}")]);
@@ -211,9 +204,7 @@ fn a_pair_survives_the_loss_of_a_node_with_both_masters() {
             hand_over_to(pair, "a", &replicas_of(pair, "a").unwrap()[0].name);
             hand_over_to(pair, "a", &a);
         }
-        let (lost, node) = (pair.master("a").unwrap(), node(&a));
-        let (cut, start) = (|| stage.kill_node(&node), || stage.start_node(&node));
-        survive(pair, "node loss", &lost, cut, start).unwrap();
+        survive_node_loss(pair, &pair.master("a").unwrap());
     });
 }
 
@@ -223,8 +214,7 @@ fn a_pair_survives_the_loss_of_a_node_with_both_masters() {
 fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_master() {
     with_pair("switchover with late routes", |stage, _, pair| {
         let before = pair.writer().unwrap();
-        let clients = Clients::start(pair, "late-routes").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(pair, "late-routes");
         let since = Instant::now();
         stage.stop_routes().unwrap();
         pair.request("switchover", &before.slot).unwrap();

@@ -15,7 +15,7 @@ use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use super::roll_volumes::delete_and_wait;
-use super::support::SOME;
+use super::support::{SOME, start_load};
 
 /// Timeout for reverting a manual change.
 const REPAIR_LIMIT: Duration = Duration::from_secs(20);
@@ -73,8 +73,7 @@ fn foreign_objects_are_left_alone_and_outlive_the_resource() {
     ] {
         assert!(told.contains(name), "{told}");
     }
-    let clients = Clients::start(&pair, "taken").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "taken");
     clients.finish().unwrap();
     assert_eq!(versions(&stage).unwrap(), before, "they were written");
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tandem_e2e::cluster::pair::{NAME, other, usual_spec};
-use tandem_e2e::cluster::{Clients, Operator, Pair, Stage};
+use tandem_e2e::cluster::{Operator, Pair, Stage};
 
-use super::support::{SOME, replicas_of, survive};
+use super::support::{replicas_of, survive, under_load};
 
 /// Timeout for a log line to appear.
 const LINE_LIMIT: Duration = Duration::from_mins(1);
@@ -75,20 +75,17 @@ fn it_resyncs(stage: &Stage, pair: &Pair) {
     let replica = replicas_of(pair, &slot).unwrap().remove(0).name;
     let master = pair.master(other(&slot)).unwrap().name;
     for instance in [replica, master] {
-        let clients = Clients::start(pair, &format!("resync-{instance}")).unwrap();
-        clients.wait_for_more(SOME).unwrap();
         let full = |what: &str| {
             let (all, _) = pair.instance(&instance).unwrap().resyncs().unwrap();
             stage.says(format_args!("{instance} {what}: {all} full resyncs"));
             all
         };
-        let before = full("before");
-        let words = ["resync", NAME, instance.as_str()];
-        stage.says(stage.kubectl_tandem_says(&words).unwrap().trim_end());
-        assert!(full("after") > before, "no full resync");
-        clients.wait_for_more(SOME).unwrap();
-        let told = clients.finish().unwrap();
-        pair.nothing_is_lost(&told.ledger()).unwrap();
+        under_load(pair, &format!("resync-{instance}"), || {
+            let before = full("before");
+            let words = ["resync", NAME, instance.as_str()];
+            stage.says(stage.kubectl_tandem_says(&words).unwrap().trim_end());
+            assert!(full("after") > before, "no full resync");
+        });
     }
 }
 

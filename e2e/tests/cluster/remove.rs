@@ -19,11 +19,11 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 use tandem_e2e::cluster::operator::RELEASE;
 use tandem_e2e::cluster::pair::{NAME, usual_spec};
-use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
+use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::Ledger;
 
 use super::roll_volumes::{GONE_LIMIT, delete_and_wait};
-use super::support::{SOME, pass};
+use super::support::{pass, start_load};
 
 /// How long to watch that no object reappears.
 const QUIET: Duration = Duration::from_secs(5);
@@ -40,8 +40,7 @@ fn a_namespace_is_deleted_with_its_pair_and_operator_under_load() {
         let mut spec = usual_spec();
         spec["reclaimPolicy"] = json!(policy);
         let pair = Pair::start(&stage, &spec).unwrap();
-        let clients = Clients::start(&pair, "namespace").unwrap();
-        clients.wait_for_more(SOME).unwrap();
+        let clients = start_load(&pair, "namespace");
         assert!(!volumes_of(&stage).is_empty());
 
         let begun = Instant::now();
@@ -84,8 +83,7 @@ fn a_resource_deleted_without_an_operator_follows_its_policy() {
     let stage = Stage::begin("operator deleted first").unwrap();
     let operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
-    let clients = Clients::start(&pair, "first").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "first");
     let ledger = clients.finish().unwrap().ledger();
     pair.nothing_is_lost(&ledger).unwrap();
 

@@ -225,13 +225,7 @@ fn a_rollout_of_the_operator_restarts_no_instance() {
     operator.wait_until_led().unwrap();
     // A changed annotation replaces the pods, as a new version would.
     operator.upgrade(&["podAnnotations.version=next"]).unwrap();
-    wait_until("another operator leads", HEAL_LIMIT, || {
-        let now = operator.leader()?;
-        ensure!(now != leader, "{now} leads");
-        Ok(())
-    })
-    .unwrap();
-    operator.wait_until_led().unwrap();
+    operator.wait_until_led_by_other(&leader).unwrap();
     operator.scale(0).unwrap();
     clients.wait_for_more(200).unwrap();
     operator.scale(2).unwrap();

@@ -92,12 +92,7 @@ fn replicas_scale_from_none_to_three_and_back() {
     clients.wait_for_more(50).unwrap();
 
     let told = clients.finish().unwrap();
-    stage.says(format_args!(
-        "0 to 3 and back to 0: -rw stood still for {} ms at most, -a for {} ms, -b for {} ms",
-        told.rw_outage(begun).as_millis(),
-        told.slot_outage("a", begun).as_millis(),
-        told.slot_outage("b", begun).as_millis()
-    ));
+    stage.says(told.outages(begun));
     pair.nothing_is_lost(&told.ledger()).unwrap();
     let claims: Vec<PersistentVolumeClaim> = stage.list("tandem.dev/resource=dm").unwrap();
     let mut kept: Vec<String> = claims.iter().map(ResourceExt::name_any).collect();

@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 use tandem_proto::status::LinkState;
 
-use super::support::{SOME, epochs, pass, replicas_of, wait_for_another_pod};
+use super::support::{SOME, epochs, pass, replicas_of, start_load, wait_for_another_pod};
 
 const SECRET: &str = "dm-password";
 const OLD: &str = "the-first-password";
@@ -32,8 +32,7 @@ fn a_password_is_changed_under_load_and_no_link_or_client_is_refused() {
     let before = epochs(&pair.status().unwrap()).unwrap();
     let links = links_of(&endpoints, OLD).unwrap();
 
-    let old = Clients::start(&pair, "old").unwrap();
-    old.wait_for_more(SOME).unwrap();
+    let old = start_load(&pair, "old");
     let changed = Instant::now();
     give(&stage, NEW).unwrap();
     wait_until("all instances accept the new password", HEAL_LIMIT, || {
@@ -180,8 +179,7 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     let before = pair.status().unwrap().epochs;
     let endpoints = pair.instances().unwrap();
     let links = links_of(&endpoints, OLD).unwrap();
-    let clients = Clients::start(&pair, "between").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "between");
 
     operator.scale(0).unwrap();
     give(&stage, NEW).unwrap();
@@ -209,13 +207,7 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
     pair.use_password(NEW);
     let status = pair.wait_until_ready().unwrap();
     let told = clients.finish().unwrap();
-    stage.says(format_args!(
-        "nobody was disturbed in {} s: longest time without an answer -rw {} ms, -a {} ms, -b {} ms",
-        LOCKED_OUT.as_secs(),
-        told.rw_outage(since).as_millis(),
-        told.slot_outage("a", since).as_millis(),
-        told.slot_outage("b", since).as_millis(),
-    ));
+    stage.says(told.outages(since));
     assert_eq!(status.epochs, before, "no failover");
     let ledger = told.ledger();
     assert_eq!(ledger.unanswered(), 0, "a client was thrown out");

@@ -13,6 +13,8 @@ use kube::{Api, ResourceExt as _};
 use tandem_e2e::cluster::pair::usual_spec;
 use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
+use super::support::wait_for_another_pod;
+
 const EVICT_LIMIT: Duration = Duration::from_mins(2);
 
 #[test]
@@ -182,11 +184,7 @@ fn a_budget_delays_an_eviction_until_the_primary_has_moved() {
     .unwrap();
     let admitted = begun.elapsed();
     assert!(refused > 0, "the master of a slot was evicted at once");
-    wait_until("the pod is replaced", EVICT_LIMIT, || {
-        ensure!(pair.pod_id(&master.name)? != before, "the pod is unchanged");
-        Ok(())
-    })
-    .unwrap();
+    wait_for_another_pod(&pair, &master.name, &before).unwrap();
     pair.wait_until_ready().unwrap();
     let now = pair.master("a").unwrap();
     assert_ne!(now.name, master.name);

@@ -20,6 +20,22 @@ pub(crate) fn with_pair(name: &'static str, story: impl FnOnce(&Stage, &Operator
     story(&stage, &operator, &pair);
 }
 
+/// Starts clients, and waits until each Service has acknowledged some writes.
+pub(crate) fn start_load(pair: &Pair, name: &str) -> Clients {
+    let clients = Clients::start(pair, name).unwrap();
+    clients.wait_for_more(SOME).unwrap();
+    clients
+}
+
+/// Runs `work` while clients write, and checks that nothing is lost.
+pub(crate) fn under_load(pair: &Pair, name: &str, work: impl FnOnce()) {
+    let clients = start_load(pair, name);
+    work();
+    clients.wait_for_more(SOME).unwrap();
+    let ledger = clients.finish().unwrap().ledger();
+    pair.nothing_is_lost(&ledger).unwrap();
+}
+
 /// An outage as a client saw it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Outage {
@@ -104,6 +120,19 @@ pub(crate) fn survive(
     Ok(outage)
 }
 
+/// Runs [`survive`] with a kill of the primary's process.
+pub(crate) fn survive_kill(pair: &Pair, before: &MemberStatus) -> Outage {
+    let kill = || pair.stage().kill(&before.name);
+    survive(pair, "kill -9", before, kill, || Ok(())).unwrap()
+}
+
+/// Runs [`survive`] with the loss of the primary's node, which returns afterwards.
+pub(crate) fn survive_node_loss(pair: &Pair, before: &MemberStatus) -> Outage {
+    let (stage, node) = (pair.stage(), pair.node_of(&before.name).unwrap());
+    let (kill, start) = (|| stage.kill_node(&node), || stage.start_node(&node));
+    survive(pair, "node loss", before, kill, start).unwrap()
+}
+
 /// Writers of one story on one pair must not share names.
 fn name_of(what: &str, before: &MemberStatus) -> String {
     let word: String = what.chars().filter(char::is_ascii_alphanumeric).collect();
@@ -144,12 +173,9 @@ pub(crate) fn shrug_off(
         "there was a failover: {:?}",
         status.last_failover
     );
-    pair.stage().says(format_args!(
-        "{what}: no failover; longest time without an answer: -rw {} ms, -a {} ms, -b {} ms",
-        told.rw_outage(since).as_millis(),
-        told.slot_outage("a", since).as_millis(),
-        told.slot_outage("b", since).as_millis(),
-    ));
+    let outages = told.outages(since);
+    pair.stage()
+        .says(format_args!("{what}: no failover; {outages}"));
     pair.nothing_is_lost(&told.ledger())
 }
 

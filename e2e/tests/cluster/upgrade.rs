@@ -11,7 +11,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 
 use super::roll::{all_have, replace_all};
 use super::roll_watch::lives;
-use super::support::SOME;
+use super::support::{SOME, start_load};
 
 const OPERATORS: &str = "app.kubernetes.io/component=operator";
 const SERVERS: &str = "tandem.dev/resource";
@@ -78,8 +78,7 @@ fn upgrade_from_the_previous_release_loses_nothing() {
     let operator = Operator::install_with(&stage, &[&values_for(&previous).unwrap()]).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
     all_run(&stage, SERVERS, &previous).unwrap();
-    let clients = Clients::start(&pair, "upgrade").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "upgrade");
 
     replace_operator(&operator, &pair, &clients, &current).unwrap();
     replace_all(&pair, "servers", &json!({"spec": {"image": current}}));

@@ -7,10 +7,10 @@ use serde_json::json;
 use tandem_api::HubCluster;
 use tandem_e2e::cluster::hub::spec_of;
 use tandem_e2e::cluster::pair::{HEAL_LIMIT, NAME, usual_spec};
-use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
+use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 
 use crate::roll_watch::lives;
-use crate::support::SOME;
+use crate::support::{SOME, start_load};
 
 #[test]
 #[ignore = "needs a cluster"]
@@ -18,8 +18,7 @@ fn a_hub_cluster_named_like_a_double_master_leaves_its_pods_alone() {
     let stage = Stage::begin("two kinds, one name").unwrap();
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
-    let clients = Clients::start(&pair, "names").unwrap();
-    clients.wait_for_more(SOME).unwrap();
+    let clients = start_load(&pair, "names");
     let (before, epochs) = (lives(&stage), pair.status().unwrap().epochs);
     let as_before = || {
         clients.wait_for_more(SOME).unwrap();

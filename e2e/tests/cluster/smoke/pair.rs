@@ -5,7 +5,7 @@ use tandem_e2e::cluster::pair::usual_spec;
 use tandem_e2e::cluster::{Operator, Pair, Stage};
 
 use crate::nodes::drain_once;
-use crate::support::{replicas_of, survive};
+use crate::support::{replicas_of, survive, survive_kill, survive_node_loss};
 
 #[test]
 #[ignore = "needs a cluster"]
@@ -15,9 +15,7 @@ fn a_pair_survives_a_kill_a_deletion_a_switchover_a_drain_and_the_loss_of_a_node
     let _operator = Operator::install(&stage).unwrap();
     let pair = Pair::start(&stage, &usual_spec()).unwrap();
 
-    let killed = pair.writer().unwrap();
-    let kill = || stage.kill(&killed.name);
-    survive(&pair, "kill -9", &killed, kill, || Ok(())).unwrap();
+    survive_kill(&pair, &pair.writer().unwrap());
 
     let deleted = pair.writer().unwrap();
     let delete = || stage.delete::<Pod>(&deleted.name, Some(0));
@@ -32,8 +30,5 @@ fn a_pair_survives_a_kill_a_deletion_a_switchover_a_drain_and_the_loss_of_a_node
     let drained = pair.node_of(&pair.writer().unwrap().name).unwrap();
     drain_once(&stage, &pair, &drained);
 
-    let lost = pair.writer().unwrap();
-    let node = pair.node_of(&lost.name).unwrap();
-    let (cut, start) = (|| stage.kill_node(&node), || stage.start_node(&node));
-    survive(&pair, "node loss", &lost, cut, start).unwrap();
+    survive_node_loss(&pair, &pair.writer().unwrap());
 }
