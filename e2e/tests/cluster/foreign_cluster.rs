@@ -1,12 +1,11 @@
 //! Stories respect a cluster that they have not created. Its API server is a mock on loopback.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{Sender, channel};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
 use tandem_e2e::cluster::Stage;
+use tandem_e2e::story::http::{self, Request};
 use tandem_support::child;
 
 /// Tries every way to change a node.
@@ -24,45 +23,32 @@ fn change_nodes() -> Result<()> {
 }
 
 /// Answers one request as a cluster with one cordoned node, and reports its method and kind of object.
-fn answer(socket: &TcpStream, requests: &Sender<String>) -> Result<()> {
-    let (mut reader, mut head) = (BufReader::new(socket), String::new());
-    while reader.read_line(&mut head)? > 2 {}
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("content-length: "));
-    reader.read_exact(&mut vec![0; length.map_or(Ok(0), str::parse)?])?;
-    let words: Vec<&str> = head.split([' ', '/', '?']).collect();
-    let (method, kind) = (words[0], words[4]);
-    requests.send(format!("{method} {kind}"))?;
+fn answer(request: Request, requests: &Sender<String>) -> Result<()> {
+    let kind = request.target.split(['/', '?']).nth(3).unwrap_or_default();
+    requests.send(format!("{} {kind}", request.method))?;
     let node = json!({"metadata": {"name": "n"}, "spec": {"unschedulable": true}});
-    let body = match (method, kind) {
+    let body = match (request.method.as_str(), kind) {
         ("GET", "nodes") => json!({"metadata": {}, "items": [node]}),
         _ => json!({"metadata": {}}),
-    }
-    .to_string();
-    let (mut socket, length) = (socket, body.len());
-    let head = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}");
-    Ok(write!(socket, "{head}\r\n\r\n{body}")?)
+    };
+    request.answer(200, body.to_string().as_bytes())
 }
 
 /// Runs this test in a child process with `KUBECONFIG` and these variables, and returns the requests to the API server.
 fn requests_with(variables: &[(&str, &str)]) -> Result<Vec<String>> {
-    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let (sender, requests) = channel();
+    let api = http::serve(move |request| answer(request, &sender))?;
     let directory = tempfile::tempdir()?;
     let [kubeconfig, kubectl] = ["kubeconfig", "kubectl"].map(|name| directory.path().join(name));
     let text = json!({
         "current-context": "c",
         "contexts": [{"name": "c", "context": {"cluster": "c"}}],
-        "clusters": [{"name": "c", "cluster": {"server": format!("http://{}", listener.local_addr()?)}}],
+        "clusters": [{"name": "c", "cluster": {"server": format!("http://{api}")}}],
     });
     std::fs::write(&kubeconfig, text.to_string())?;
     // `e2e/cluster/up` only asks it whether the cluster is ready.
     std::os::unix::fs::symlink("/bin/true", kubectl)?;
-    let (sender, requests) = channel();
-    std::thread::spawn(move || {
-        let mut sockets = listener.incoming();
-        sockets.try_for_each(|socket| answer(&socket?, &sender))
-    });
+
     let output = child::command_without_environment()
         .env(
             "PATH",
