@@ -96,13 +96,8 @@ fn play(story: &Story, seed: u64) -> Result<()> {
     for number in 0..ROUNDS {
         let fault = Fault::draw(&world, &mut random);
         let begun = story.elapsed();
-        round(
-            &mut world,
-            (number, fault),
-            &mut ledgers,
-            &mut random.fork(),
-        )
-        .with_context(|| format!("round {number}, {fault:?}; {}", world.keep_logs()))?;
+        round(&mut world, number, fault, &mut ledgers, &mut random.fork())
+            .with_context(|| format!("round {number}, {fault:?}; {}", world.keep_logs()))?;
         story.says(format_args!(
             "{fault:?}: healed, {:.0?}",
             story.elapsed().saturating_sub(begun)
@@ -115,7 +110,8 @@ fn play(story: &Story, seed: u64) -> Result<()> {
 
 fn round(
     world: &mut World,
-    (number, fault): (usize, Fault),
+    number: usize,
+    fault: Fault,
     ledgers: &mut [Ledger],
     random: &mut Rng,
 ) -> Result<()> {

@@ -35,32 +35,37 @@ fn write_both(loads: [&Load; 2], masters: [Instance; 2], clients: usize) -> Resu
     Ok(writes as f64 / begun.elapsed().as_secs_f64())
 }
 
-/// Writes `keys` keys on each master, either distinct or the same. Checks that all instances converge, and that every
-/// key has a value that was written to it.
+/// Writes `keys` keys on each master, either distinct or the same, in each of `runs`. Checks that all instances
+/// converge, and that every key has a value that was written to it.
 fn both_write(
     story: &Story,
-    (masters, all): ([Instance; 2], &[Instance]),
-    (run, keys, is_shared): (usize, usize, bool),
+    masters: [Instance; 2],
+    all: &[Instance],
+    runs: usize,
+    keys: usize,
+    is_shared: bool,
 ) -> Result<()> {
     let at = if is_shared { 0 } else { keys };
-    let prefix = format!("run{run}");
-    let one = Load::new(&prefix, 0..keys).tagged("one");
-    let other = Load::new(&prefix, at..at + keys).tagged("other");
-    let before = masters[0].keys()?;
-    let rate = write_both([&one, &other], masters, CLIENTS)?;
-    let lag = wait_until_equal(all, EQUAL_TIMEOUT)?;
-    let others: &[&str] = if is_shared { &["other"] } else { &[] };
-    for instance in all {
-        one.check(*instance, others)?;
-        let others: &[&str] = if is_shared { &["one"] } else { &[] };
-        other.check(*instance, others)?;
+    for run in 0..runs {
+        let prefix = format!("run{run}");
+        let one = Load::new(&prefix, 0..keys).tagged("one");
+        let other = Load::new(&prefix, at..at + keys).tagged("other");
+        let before = masters[0].keys()?;
+        let rate = write_both([&one, &other], masters, CLIENTS)?;
+        let lag = wait_until_equal(all, EQUAL_TIMEOUT)?;
+        let others: &[&str] = if is_shared { &["other"] } else { &[] };
+        for instance in all {
+            one.check(*instance, others)?;
+            let others: &[&str] = if is_shared { &["one"] } else { &[] };
+            other.check(*instance, others)?;
+        }
+        let count = masters[1].keys()? - before;
+        ensure!(count == (at + keys) as u64, "{count} keys of {}", at + keys);
+        story.says(format_args!(
+            "run {run}: {rate:.0} writes/s, {count} keys, equal {} ms later",
+            lag.as_millis()
+        ));
     }
-    let count = masters[1].keys()? - before;
-    ensure!(count == (at + keys) as u64, "{count} keys of {}", at + keys);
-    story.says(format_args!(
-        "run {run}: {rate:.0} writes/s, {count} keys, equal {} ms later",
-        lag.as_millis()
-    ));
     Ok(())
 }
 
@@ -91,10 +96,7 @@ fn writes_of_different_keys_on_both_masters_are_all_on_both() -> Result<()> {
     let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
     let masters = masters_of(&local)?;
-    for run in 0..3 {
-        both_write(&story, (masters, &masters), (run, scaled(300_000), false))?;
-    }
-    Ok(())
+    both_write(&story, masters, &masters, 3, scaled(300_000), false)
 }
 
 #[test]
@@ -103,10 +105,7 @@ fn writes_of_the_same_keys_on_both_masters_end_equal() -> Result<()> {
     let story = Story::begin();
     let local = Local::start(NO_REPLICAS, TIMEOUT_FACTOR)?;
     let masters = masters_of(&local)?;
-    for run in 0..2 {
-        both_write(&story, (masters, &masters), (run, scaled(200_000), true))?;
-    }
-    Ok(())
+    both_write(&story, masters, &masters, 2, scaled(200_000), true)
 }
 
 #[test]
@@ -116,10 +115,7 @@ fn delayed_writes_of_different_keys_are_all_on_both() -> Result<()> {
     let pair = Pair::start(&[])?;
     pair.delay(DELAY);
     let masters = pair.instances();
-    for run in 0..3 {
-        both_write(&story, (masters, &masters), (run, scaled(300_000), false))?;
-    }
-    Ok(())
+    both_write(&story, masters, &masters, 3, scaled(300_000), false)
 }
 
 #[test]
@@ -129,9 +125,7 @@ fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<
     let pair = Pair::start(&[])?;
     pair.delay(DELAY);
     let masters = pair.instances();
-    for run in 0..2 {
-        both_write(&story, (masters, &masters), (run, scaled(200_000), true))?;
-    }
+    both_write(&story, masters, &masters, 2, scaled(200_000), true)?;
     // The writes are concurrent, so the later timestamp wins.
     pair.delay(Duration::from_millis(400));
     for index in 0..20 {
@@ -161,7 +155,7 @@ fn writes_of_the_same_keys_on_both_masters_are_equal_on_all_four() -> Result<()>
     let masters = masters_of(&local)?;
     let all = local.instances()?;
     ensure!(all.len() == 4, "two masters and two replicas");
-    both_write(&story, (masters, &all), (0, scaled(100_000), true))
+    both_write(&story, masters, &all, 1, scaled(100_000), true)
 }
 
 #[test]

@@ -110,13 +110,7 @@ fn write(own: &str, instance: Instance, pace: Pace, shared: &Shared) -> Ledger {
         };
         let keys = format!("{own}c{life}:");
         life += 1;
-        write_until_refused(
-            &keys,
-            &mut connection,
-            pace,
-            shared,
-            (&mut ledger, &mut last),
-        );
+        write_until_refused(&keys, &mut connection, pace, shared, &mut ledger, &mut last);
         std::thread::sleep(RECONNECT_PAUSE);
     }
     ledger
@@ -128,7 +122,8 @@ fn write_until_refused(
     connection: &mut Connection,
     pace: Pace,
     shared: &Shared,
-    (ledger, last): (&mut Ledger, &mut Instant),
+    ledger: &mut Ledger,
+    last: &mut Instant,
 ) {
     let mut number = 0;
     while !shared.is_over.load(Ordering::Relaxed) {

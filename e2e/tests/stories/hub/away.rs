@@ -52,7 +52,7 @@ fn outgrow_the_log(star: &Star) -> Result<(Load, Load)> {
 }
 
 /// Checks that every instance has all written keys and none of the deleted ones.
-fn check_merged(star: &Star, (old, alone): &(Load, Load)) -> Result<()> {
+fn check_merged(star: &Star, old: &Load, alone: &Load) -> Result<()> {
     star.wait_until_equal()?;
     for instance in star.all() {
         alone.check(instance, &[])?;
@@ -68,10 +68,10 @@ fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
     let story = Story::begin();
     let merge = [("on-lost-place", "merge")];
     let star = Star::start(3, &[&SHORT_LOG[..], &merge].concat())?;
-    let loads = outgrow_the_log(&star)?;
+    let (old, alone) = outgrow_the_log(&star)?;
     star.heal(2);
     let begun = Instant::now();
-    check_merged(&star, &loads)?;
+    check_merged(&star, &old, &alone)?;
     let full = star.link_of(2)?.full_resyncs;
     ensure!(full > 0, "it continued from the log");
     let others = star.link_of(0)?.full_resyncs + star.link_of(1)?.full_resyncs;
@@ -88,7 +88,7 @@ fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
 fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<()> {
     let _story = Story::begin();
     let star = Star::start(3, &SHORT_LOG)?;
-    let loads = outgrow_the_log(&star)?;
+    let (old, alone) = outgrow_the_log(&star)?;
     star.heal(2);
     let member = star.member(2);
     member.wait_for_links(LinkKind::Peer, LinkState::LostPlace, 1)?;
@@ -99,7 +99,7 @@ fn a_member_beyond_the_log_can_be_configured_to_wait_for_a_command() -> Result<(
         "the member merged without a command"
     );
     member.ask::<String>(&["TANDEM", "RESYNC"])?;
-    check_merged(&star, &loads)
+    check_merged(&star, &old, &alone)
 }
 
 #[test]
