@@ -164,8 +164,8 @@ impl Archiver<'_> {
         .await?;
         tokio::select! {
             biased;
-            failed = self.write(&mut server, (&data_set, &id), header.clone(), first) => failed,
-            never = self.upkeep.run((&data_set, &id), &header) => match never {},
+            failed = self.write(&mut server, &data_set, &id, header.clone(), first) => failed,
+            never = self.upkeep.run(&data_set, &id, &header) => match never {},
         }
     }
 
@@ -194,7 +194,8 @@ impl Archiver<'_> {
     async fn write(
         &self,
         server: &mut Connection,
-        (data_set, id): (&str, &str),
+        data_set: &str,
+        id: &str,
         mut header: Header,
         mut next: Read,
     ) -> Result<Infallible> {

@@ -70,7 +70,7 @@ impl Location {
                 let builder = configure(builder, "AWS_", AmazonS3Builder::with_config)?;
                 let builder = builder.with_retry(quick).with_bucket_name(bucket);
                 // Object Lock demands a checksum, and some other stores refuse one.
-                let clients = if builder
+                let (client, plain) = if builder
                     .get_config_value(&AmazonS3ConfigKey::Checksum)
                     .is_some()
                 {
@@ -84,35 +84,23 @@ impl Location {
                         Some(builder.build()?),
                     )
                 };
-                Store::bucket(clients, path, retry)
+                Store::bucket(client, plain, path, retry)
             }
             "gs" => {
                 let builder = GoogleCloudStorageBuilder::from_env().with_client_options(options);
                 let builder =
                     configure(builder, "GOOGLE_", GoogleCloudStorageBuilder::with_config)?;
-                Store::bucket(
-                    (
-                        builder.with_retry(quick).with_bucket_name(bucket).build()?,
-                        None,
-                    ),
-                    path,
-                    retry,
-                )
+                let client = builder.with_retry(quick).with_bucket_name(bucket).build()?;
+                Store::bucket(client, None, path, retry)
             }
             "az" => {
                 let builder = MicrosoftAzureBuilder::from_env().with_client_options(options);
                 let builder = configure(builder, "AZURE_", MicrosoftAzureBuilder::with_config)?;
-                Store::bucket(
-                    (
-                        builder
-                            .with_retry(quick)
-                            .with_container_name(bucket)
-                            .build()?,
-                        None,
-                    ),
-                    path,
-                    retry,
-                )
+                let client = builder
+                    .with_retry(quick)
+                    .with_container_name(bucket)
+                    .build()?;
+                Store::bucket(client, None, path, retry)
             }
             _ => bail!("`{scheme}` is not supported; give a directory, or a URL with s3, gs or az"),
         }))

@@ -67,8 +67,7 @@ pub(crate) async fn run(
         has_skipped: false,
     };
     if let Some(mut cluster) = cluster {
-        return sharded::restore(&mut cluster, &archive, (plan, own_partitions), &mut outcome)
-            .await;
+        return sharded::restore(&mut cluster, &archive, plan, own_partitions, &mut outcome).await;
     }
     let evictions = Evictions::before_restore(&mut server).await?;
     let progress = Progress::new("restoring", plan.size());

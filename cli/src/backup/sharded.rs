@@ -149,7 +149,8 @@ pub(super) fn ensure_fits(backup: &Manifest, target: Option<&Cluster>) -> Result
 pub(super) async fn restore(
     cluster: &mut Cluster,
     archive: &Archive,
-    (plan, is_own_only): (Plan, bool),
+    plan: Plan,
+    is_own_only: bool,
     outcome: &mut Outcome,
 ) -> Result<()> {
     let mut shards: BTreeSet<u32> = cluster.map.shards.keys().copied().collect();

@@ -69,7 +69,8 @@ impl Store {
 
     /// Uses a path in a bucket. `plain` takes over the uploads if the store refuses those of `client`.
     pub(super) fn bucket<C: ObjectStore + PaginatedListStore + Clone>(
-        (client, plain): (C, Option<C>),
+        client: C,
+        plain: Option<C>,
         path: &str,
         retry: Retry,
     ) -> Self {

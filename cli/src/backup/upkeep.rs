@@ -74,7 +74,7 @@ impl<'a> Upkeep<'a> {
     }
 
     /// Looks after the archive with an id, whose chunks continue `first`.
-    pub(super) async fn run(&self, (data_set, id): (&str, &str), first: &Header) -> Infallible {
+    pub(super) async fn run(&self, data_set: &str, id: &str, first: &Header) -> Infallible {
         // The start of the oldest backup at the last complete deletion of log.
         let mut pruned_ms = None;
         loop {
