@@ -11,7 +11,7 @@ use tandem_e2e::cluster::pair::HEAL_LIMIT;
 use tandem_e2e::cluster::{Operator, Pair, wait_until};
 use tandem_e2e::story::Instance;
 
-use super::support::{SOME, epochs, pass, start_load, survive, with_pair};
+use super::support::{SOME, epochs, start_load, survive, with_pair};
 
 /// Waits until an instance, queried directly, accepts writes under a new incarnation.
 fn wait_for_its_own_resume(endpoint: Instance, incarnation: &str) -> Result<()> {
@@ -59,13 +59,13 @@ fn a_killed_primary_resumes_while_the_api_server_is_down() {
         let clients = start_load(pair, "blind");
         let since = Instant::now();
         stage.stop_apiserver().unwrap();
-        pass(Duration::from_secs(15));
+        std::thread::sleep(Duration::from_secs(15));
         clients.wait_for_more(SOME).unwrap();
         let killed = Instant::now();
         stage.kill(&before.name).unwrap();
         wait_for_its_own_resume(endpoint, before.incarnation.as_deref().unwrap_or("")).unwrap();
         clients.wait_for_more(SOME).unwrap();
-        pass(Duration::from_mins(1).saturating_sub(since.elapsed()));
+        std::thread::sleep(Duration::from_mins(1).saturating_sub(since.elapsed()));
         stage.start_apiserver().unwrap();
         operator.wait_until_led().unwrap();
         pair.wait_until_ready().unwrap();
@@ -87,7 +87,7 @@ fn a_leader_lost_during_a_failover_leaves_one_epoch_and_one_primary() {
         let leader = operator.leader().unwrap();
         let lose_both = || {
             stage.delete::<Pod>(&before.name, Some(0))?;
-            pass(Duration::from_millis(300));
+            std::thread::sleep(Duration::from_millis(300));
             stage.delete::<Pod>(&leader, Some(0))
         };
         survive(pair, "leader change", &before, lose_both, || Ok(())).unwrap();
@@ -128,7 +128,7 @@ fn a_leader_that_hangs_during_a_failover_is_replaced_and_resumes_harmlessly() {
             })?;
             // Resuming fails if the container has been restarted in the meantime.
             operator.resume(&leader).ok();
-            pass(Duration::from_secs(5));
+            std::thread::sleep(Duration::from_secs(5));
             Ok(())
         };
         survive(pair, "hung leader", &before, lose_and_hang, go_on).unwrap();
@@ -171,7 +171,7 @@ fn a_paused_pair_is_not_repaired_until_it_is_resumed() {
             .unwrap();
         let pause_and_lose = || {
             stage.delete::<Pod>(&before.name, Some(0))?;
-            pass(Duration::from_secs(10));
+            std::thread::sleep(Duration::from_secs(10));
             let status = pair.status()?;
             let seen = |slot: &str| {
                 status

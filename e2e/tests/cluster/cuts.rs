@@ -8,7 +8,7 @@ use tandem_e2e::cluster::pair::{HEAL_LIMIT, usual_spec};
 use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::load::Load;
 
-use super::support::{SOME, pass, replicas_of, shrug_off, survive, with_pair};
+use super::support::{SOME, replicas_of, shrug_off, survive, with_pair};
 
 const VALUE: usize = 10_000;
 
@@ -26,7 +26,7 @@ fn masters_that_cannot_reach_each_other_both_write_and_are_equal_afterwards() {
                 }
             }
             clients.wait_for_more(5 * SOME)?;
-            pass(Duration::from_secs(20));
+            std::thread::sleep(Duration::from_secs(20));
             stage.heal(&a.name, &b.name)
         })
         .unwrap();
@@ -72,9 +72,9 @@ fn a_flapping_link_between_the_masters_causes_no_failover() {
         shrug_off(pair, "link 1 s on, 1 s off", |_| {
             for _ in 0..10 {
                 stage.cut(&a.name, &b.name)?;
-                pass(Duration::from_secs(1));
+                std::thread::sleep(Duration::from_secs(1));
                 stage.heal(&a.name, &b.name)?;
-                pass(Duration::from_secs(1));
+                std::thread::sleep(Duration::from_secs(1));
             }
             Ok(())
         })
@@ -96,7 +96,7 @@ fn a_master_that_only_the_operator_cannot_reach_keeps_its_role() {
         let writer = pair.writer().unwrap();
         shrug_off(pair, "cut from the operator", |clients| {
             cut_from_operators(stage, operator, &writer.name)?;
-            pass(Duration::from_secs(10));
+            std::thread::sleep(Duration::from_secs(10));
             clients.wait_for_more(SOME)?;
             stage.heal_all()
         })
@@ -137,9 +137,9 @@ fn a_slow_replica_does_not_get_its_primary_fenced() {
             let until = Instant::now() + Duration::from_secs(10);
             while Instant::now() < until {
                 stage.hang(&replica.name)?;
-                pass(Duration::from_millis(300));
+                std::thread::sleep(Duration::from_millis(300));
                 stage.resume(&replica.name)?;
-                pass(Duration::from_millis(100));
+                std::thread::sleep(Duration::from_millis(100));
             }
             Ok(())
         })

@@ -10,7 +10,7 @@ use tandem_e2e::cluster::pair::{HEAL_LIMIT, member, other, target};
 use tandem_e2e::cluster::{Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 
-use super::support::{SOME, pass, replicas_of, start_load, with_pair};
+use super::support::{SOME, replicas_of, start_load, with_pair};
 
 /// Megabytes of a volume that fills within seconds.
 const SMALL: u32 = 96;
@@ -35,7 +35,7 @@ fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
         let status = told_full(pair, &replica.name).unwrap();
         let since = Instant::now();
         assert!(status.holds("Writable"), "both masters write");
-        pass(FULL_FOR);
+        std::thread::sleep(FULL_FOR);
         clients.wait_for_more(SOME).unwrap();
         // The replica still serves the data that it has.
         let endpoint = pair.instance(&replica.name).unwrap();
@@ -104,7 +104,7 @@ fn a_master_with_a_full_volume_loses_rw_and_writes_again_after_expansion() {
             "{refusal}"
         );
         reads(endpoint, &filled).unwrap();
-        pass(FULL_FOR);
+        std::thread::sleep(FULL_FOR);
         clients.rw().wait_for_more(SOME).unwrap();
         let found = pair.status().unwrap();
         assert_eq!(found.epochs, before, "no instance was promoted");

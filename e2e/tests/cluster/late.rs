@@ -29,7 +29,6 @@ fn an_isolated_primary_returns_with_all_its_ten_thousand_writes() {
         stage.isolate_node(&node).unwrap();
         let new = pair.wait_until_served(&old).unwrap();
         let begun = Instant::now();
-
         let alone = Writers::start("alone-", &[endpoint], WRITERS, Pace::default());
         for _ in 0..STEPS {
             alone.wait_for_more(EXTRA / STEPS).unwrap();

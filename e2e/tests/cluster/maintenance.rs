@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use tandem_e2e::process::{ScratchDirectory, ServerProcess};
 
 use super::roll_watch::lives;
-use super::support::{pass, replicas_of, shrug_off, survive, under_load, with_pair};
+use super::support::{replicas_of, shrug_off, survive, under_load, with_pair};
 
 /// Runs a command of the plugin, and returns how long it took.
 fn run(stage: &Stage, line: &str) -> Duration {
@@ -139,7 +139,7 @@ fn an_autoscaler_moves_a_master_and_a_slow_etcd_does_not() {
         let stutter = |_: &Clients| {
             for _ in 0..15 {
                 stage.pause_etcd()?;
-                pass(Duration::from_secs(1));
+                std::thread::sleep(Duration::from_secs(1));
                 stage.resume_etcd()?;
             }
             Ok(())

@@ -11,7 +11,7 @@ use tandem_e2e::cluster::pair::{HEAL_LIMIT, master, target};
 use tandem_e2e::cluster::{Pair, Stage};
 
 use super::support::{
-    Outage, SOME, epochs, pass, replicas_of, start_load, survive, survive_node_loss, with_pair,
+    Outage, SOME, epochs, replicas_of, start_load, survive, survive_node_loss, with_pair,
 };
 
 /// How long clients are still routed to the old target of a Service.
@@ -221,7 +221,7 @@ fn a_switchover_refuses_no_write_while_a_node_still_sends_clients_to_the_old_mas
         let what = "-rw leads to the other master";
         let moved = |status: &_| target(status, "rw").as_ref() != Some(&before.name);
         pair.wait_until(what, HEAL_LIMIT, moved).unwrap();
-        pass(LATE);
+        std::thread::sleep(LATE);
         clients.wait_for_more(SOME).unwrap();
         let now = pair.master(&before.slot).unwrap();
         assert_eq!((&now.name, now.epoch), (&before.name, before.epoch));

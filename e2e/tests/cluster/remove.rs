@@ -23,7 +23,7 @@ use tandem_e2e::cluster::{Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::Ledger;
 
 use super::roll_volumes::{GONE_LIMIT, delete_and_wait};
-use super::support::{pass, start_load};
+use super::support::start_load;
 
 /// How long to watch that no object reappears.
 const QUIET: Duration = Duration::from_secs(5);
@@ -147,7 +147,7 @@ fn stays_so(stage: &Stage, operator: &Operator, claims: &BTreeSet<String>) {
         Ok(())
     };
     wait_until("only the retained objects remain", GONE_LIMIT, look).unwrap();
-    pass(QUIET);
+    std::thread::sleep(QUIET);
     look().unwrap();
 }
 

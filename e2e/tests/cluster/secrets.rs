@@ -12,7 +12,7 @@ use tandem_e2e::cluster::{Clients, Operator, Pair, Stage, wait_until};
 use tandem_e2e::story::Instance;
 use tandem_proto::status::LinkState;
 
-use super::support::{SOME, epochs, pass, replicas_of, start_load, wait_for_another_pod};
+use super::support::{SOME, epochs, replicas_of, start_load, wait_for_another_pod};
 
 const SECRET: &str = "dm-password";
 const OLD: &str = "the-first-password";
@@ -193,7 +193,7 @@ fn a_password_that_was_changed_while_no_operator_ran_disturbs_no_client() {
         for suffix in ["rw", "ro", "a", "b"] {
             answers(pair.service(suffix).unwrap(), OLD).unwrap();
         }
-        pass(Duration::from_secs(1));
+        std::thread::sleep(Duration::from_secs(1));
     }
     give(&stage, OLD).unwrap();
     pair.wait_until_ready().unwrap();

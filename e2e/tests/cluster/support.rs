@@ -179,11 +179,6 @@ pub(crate) fn shrug_off(
     pair.nothing_is_lost(&told.ledger())
 }
 
-/// Sleeps, in a story that tests the passing of time.
-pub(crate) fn pass(time: Duration) {
-    std::thread::sleep(time);
-}
-
 /// Returns the replicas of a group.
 pub(crate) fn replicas_of<K: Deployable>(
     deployed: &Deployed<'_, K>,

@@ -435,8 +435,7 @@ fn an_archive_does_not_release_the_log_of_another() -> Result<()> {
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let (at, stopped, running) = (server.instance(), Store::new()?, Store::new()?);
     let load = Load::new("k", 0..4000).with_value_bytes(1000);
-    let archiver = stopped.archive_and_wait(at)?;
-    drop(archiver);
+    drop(stopped.archive_and_wait(at)?);
     load.write(at, 1)?;
     let until = moment();
     let archiver = running.archive(at)?;
@@ -488,16 +487,14 @@ fn the_log_is_kept_for_the_archive_up_to_its_limit() -> Result<()> {
     let mut server = Server::start(&[("binlog-file-size", "1mb"), ("expire-logs-nums", "1")])?;
     let (at, store) = (server.instance(), Store::new()?);
     let load = Load::new("k", 0..4000).with_value_bytes(1000);
-    let archiver = store.archive_and_wait(at)?;
-    drop(archiver);
+    drop(store.archive_and_wait(at)?);
     load.write(at, 1)?;
     ask::<()>(at, "SAVE")?;
     let kept = moment();
     server.restart()?;
     // The report is read just before each purge.
     wait_for("the stored report", TIMEOUT, || Ok(at.status()?.archive))?;
-    let archiver = store.archive_and_wait(at)?;
-    drop(archiver);
+    drop(store.archive_and_wait(at)?);
     load.check(store.restored(kept)?.instance(), &[])?;
 
     load.tagged("lost").write(at, 1)?;

@@ -60,32 +60,26 @@ impl Star {
             members,
             lines,
         };
-        star.introduce(&star.ids())?;
+        star.introduce()?;
         star.wait_until_streaming()?;
         Ok(star)
     }
 
-    /// Server ids of all members.
-    pub(super) fn ids(&self) -> Vec<u32> {
-        (1..=self.members.len() as u32).collect()
-    }
-
-    /// Lists these members on each other and on the hub, and links them with the hub.
-    pub(super) fn introduce(&self, ids: &[u32]) -> Result<()> {
+    /// Lists the members on each other and on the hub, and links them with the hub.
+    fn introduce(&self) -> Result<()> {
         let hub = HUB_ID.to_string();
-        let names: Vec<String> = ids.iter().map(u32::to_string).collect();
+        let names: Vec<String> = (1..=self.members.len()).map(|id| id.to_string()).collect();
         let mut members = vec!["TANDEM", "MEMBERS", hub.as_str()];
         members.extend(names.iter().map(String::as_str));
         let mut of_hub = vec!["TANDEM".to_owned(), "PEERS".to_owned()];
         self.hub.instance().ask::<String>(&members)?;
-        for id in ids {
-            let at = *id as usize - 1;
+        for (at, id) in names.iter().enumerate() {
             let member = self.members[at].instance();
             let to_hub = self.lines[at][0].port().to_string();
             member.ask::<String>(&members)?;
             member.ask::<String>(&["TANDEM", "PEERS", "127.0.0.1", &to_hub, &hub])?;
             let to_member = self.lines[at][1].port().to_string();
-            of_hub.extend(["127.0.0.1".to_owned(), to_member, id.to_string()]);
+            of_hub.extend(["127.0.0.1".to_owned(), to_member, id.clone()]);
         }
         let of_hub: Vec<&str> = of_hub.iter().map(String::as_str).collect();
         self.hub.instance().ask::<String>(&of_hub).map(drop)
