@@ -9,8 +9,8 @@ use tandem_e2e::story::local::Member;
 use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
-    HEAL_TIMEOUT, assert_rw_is_at, nothing_is_lost, pair, peer_of, signal_all, target,
-    wait_for_later_epoch, wait_for_restart, wait_until_restored, writer,
+    HEAL_TIMEOUT, assert_rw_is_at, assert_same_masters, nothing_is_lost, pair, peer_of, signal_all,
+    target, wait_for_later_epoch, wait_for_restart, wait_until_restored, writer,
 };
 
 /// Calls `end` on the master that serves `-rw` while clients write to all Services, and checks the recovery.
@@ -133,10 +133,7 @@ fn a_killed_replica_comes_back_without_a_failover() {
     writers.wait_for_more(200).unwrap();
     let ledger = writers.finish().unwrap();
     let after = local.wait_until_ready().unwrap();
-    for slot in ["a", "b"] {
-        let (old, new) = (before.master(slot).unwrap(), after.master(slot).unwrap());
-        assert_eq!((&old.name, old.epoch), (&new.name, new.epoch));
-    }
+    assert_same_masters(&before, &after);
     assert!(after.last_failover_report.is_none());
     assert!(
         ledger.longest_gap() < Duration::from_secs(5),

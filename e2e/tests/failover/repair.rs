@@ -10,8 +10,8 @@ use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Local, Story, Writers, wait_until_equal};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, lose_disk, nothing_is_lost, pair, signal_all, wait_for_restart,
-    wait_until_restored, write_manifest,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, assert_same_masters, lose_disk, nothing_is_lost, pair,
+    signal_all, wait_for_restart, wait_until_restored, write_manifest,
 };
 
 #[test]
@@ -27,10 +27,7 @@ fn a_replica_without_its_data_is_rebuilt() {
     wait_for_restart(&local, replica);
     let ledger = writers.finish().unwrap();
     let after = local.wait_until_ready().unwrap();
-    for slot in ["a", "b"] {
-        let (old, new) = (before.master(slot).unwrap(), after.master(slot).unwrap());
-        assert_eq!((&old.name, old.epoch), (&new.name, new.epoch));
-    }
+    assert_same_masters(&before, &after);
     nothing_is_lost(&story, &local, &ledger);
 }
 

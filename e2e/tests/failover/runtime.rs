@@ -8,7 +8,9 @@ use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::send;
 use tandem_e2e::story::{Local, Story, Writers};
 
-use super::support::{HEAL_TIMEOUT, nothing_is_lost, pair, status_json, tandem, writer};
+use super::support::{
+    HEAL_TIMEOUT, assert_same_masters, nothing_is_lost, pair, status_json, tandem, writer,
+};
 
 fn pids(local: &Local) -> Vec<u32> {
     let mut pids = local.server_processes();
@@ -43,10 +45,7 @@ fn a_killed_runtime_finds_its_instances_again() {
             .count(),
         4
     );
-    for slot in ["a", "b"] {
-        let (old, new) = (before.master(slot).unwrap(), after.master(slot).unwrap());
-        assert_eq!((&old.name, old.epoch), (&new.name, new.epoch));
-    }
+    assert_same_masters(&before, &after);
     nothing_is_lost(&story, &local, &ledger);
 }
 

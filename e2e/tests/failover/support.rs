@@ -85,6 +85,15 @@ pub(crate) fn assert_rw_is_at(local: &Local, masters: [&String; 2]) {
     wait_for("-rw at a working master", HEAL_TIMEOUT, is_moved).unwrap();
 }
 
+/// Checks that both slots have kept their masters and epochs.
+#[track_caller]
+pub(crate) fn assert_same_masters(before: &Report, after: &Report) {
+    for slot in ["a", "b"] {
+        let (old, new) = (before.master(slot).unwrap(), after.master(slot).unwrap());
+        assert_eq!((&old.name, old.epoch), (&new.name, new.epoch));
+    }
+}
+
 /// Waits until the report satisfies `is_so`, which `what` describes.
 #[track_caller]
 pub(crate) fn wait_for_report(
