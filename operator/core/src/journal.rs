@@ -2,8 +2,9 @@
 //! announce when clients are served again and when the group is fully restored.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tandem_api::{FleetStatus, InstanceName, ResourceName, ServiceName};
 use tandem_plan::events::{Event, Reason};
 use tandem_plan::failover_start::{FailoverKind, FailoverStart};
@@ -86,10 +87,6 @@ impl Journal {
         })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Reports> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Opens the report for a new claim. `before` holds the targets of the services before the claim.
     pub fn open(&self, start: FailoverStart, before: &Services, now_ms: u64) {
         if start.kind == FailoverKind::First {
@@ -101,7 +98,7 @@ impl Journal {
         let rw_affected = rw.is_some() && rw == start.old.as_ref();
         let mut report = FailoverReport::open(start, rw_affected, now_ms);
         report.mark(Phase::Claimed, unix_ms());
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.number += 1;
         let name = format!(
             "{:04}-{}-epoch-{}.json",
@@ -146,18 +143,18 @@ impl Journal {
     /// Adds the latest report and the latest failure to a status.
     pub fn summarize(&self, status: &mut FleetStatus) {
         summarize(
-            &self.lock().recent,
+            &self.inner.lock().recent,
             |name| self.store.location(name),
             status,
         );
     }
 
     pub fn recent(&self) -> Recent {
-        self.lock().recent.clone()
+        self.inner.lock().recent.clone()
     }
 
     fn update(&self, change: impl Fn(&mut FailoverReport) -> bool) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let mut changed = Vec::new();
         let mut events = Vec::new();
         for entry in &mut inner.open {

@@ -6,8 +6,9 @@
 pub mod outcome;
 pub(crate) mod reading;
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tandem_api::condition::rfc3339;
 use tandem_api::instances::{BackupStatus, Verify};
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
@@ -77,7 +78,7 @@ impl Backups {
         let backup = desired.valid.backup.as_ref();
         let mut report =
             |task: &Task, polling: &Polling, is_wanted: bool, known: &Option<BackupStatus>| {
-                let mut polling = polling.0.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut polling = polling.0.lock();
                 if !is_wanted {
                     *polling = None;
                     return None;

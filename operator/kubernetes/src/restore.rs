@@ -9,13 +9,14 @@
 
 pub(crate) mod marks;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt as _;
 use kube::api::ListParams;
+use parking_lot::Mutex;
 use tandem_api::instances::{BackupStatus, RestoreFrom};
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_plan::{Obstacle, ObstacleKind};
@@ -62,7 +63,7 @@ pub(crate) struct Restore {
 impl Restore {
     /// Takes over the outcome from the status that an earlier operator has published.
     pub(crate) fn resume(&self, status: &FleetStatus) {
-        *lock(&self.end) = match status.condition(RestoreFrom::CONDITION) {
+        *self.end.lock() = match status.condition(RestoreFrom::CONDITION) {
             Some(found) if found.status == ConditionStatus::True => Some(Stage::Done),
             Some(found) if found.reason == VOLUMES_EXIST => Some(Stage::Skipped),
             _ => None,
@@ -71,7 +72,7 @@ impl Restore {
 
     /// Returns the stage of the restore.
     pub(crate) fn stage(&self, desired: &Desired, volumes: &Volumes) -> Stage {
-        let mut end = lock(&self.end);
+        let mut end = self.end.lock();
         let stage = end.unwrap_or_else(|| marks::stage(desired, volumes));
         *end = (!stage.is_unfinished()).then_some(stage);
         stage
@@ -89,10 +90,10 @@ impl Restore {
         if stage != Stage::Pending {
             return stage;
         }
-        if *lock(&self.progress) == Progress::Complete {
+        if *self.progress.lock() == Progress::Complete {
             return if is_settled { Stage::Done } else { stage };
         }
-        let mut check = lock(&self.check);
+        let mut check = self.check.lock();
         if check.is_empty() || check.try_join_next().is_some() {
             let (world, desired) = (Arc::clone(world), Arc::clone(desired));
             let progress = Arc::clone(&self.progress);
@@ -110,7 +111,7 @@ impl Restore {
                 if found == Progress::Complete {
                     sleep(CHECK_PAUSE).await;
                 }
-                *lock(&progress) = found;
+                *progress.lock() = found;
                 sleep(CHECK_PAUSE).await;
             });
         }
@@ -123,7 +124,7 @@ impl Restore {
             let message = format!("{what} Clients are kept away until the restore is complete.");
             (ObstacleKind::Restoring, message)
         };
-        let (kind, message) = match (stage, &*lock(&self.progress)) {
+        let (kind, message) = match (stage, &*self.progress.lock()) {
             (Stage::Done | Stage::Skipped, _) => return None,
             (Stage::Mixed, _) => (
                 ObstacleKind::RestoreFailed,
@@ -218,8 +219,4 @@ fn has_map(world: &World, desired: &Desired) -> bool {
         let maps = world.children.get("ConfigMap");
         maps.is_some_and(|maps| maps.get(&key, &shard_map(cluster)).is_some())
     })
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -1,10 +1,11 @@
 //! Tracks the latest status of each instance and the running steps. Stores instants, and reports ages to the planner.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_api::instances::Failover;
 use tandem_plan::observed::is_writer;
@@ -140,12 +141,12 @@ impl Tracker {
 
     /// Sets the intervals by which stalls are recognized.
     pub fn set_timing(&self, timing: Timing) {
-        self.lock().timing = timing;
+        self.inner.lock().timing = timing;
     }
 
     /// Records that the operator is running, and calls `act` with the current time.
     fn with_stalls<T>(&self, act: impl FnOnce(&mut Stalls, u64, &Timing) -> T) -> T {
-        let inner = &mut *self.lock();
+        let inner = &mut *self.inner.lock();
         let now_ms = inner.created.elapsed().as_millis() as u64;
         inner.stalls.operator_ran(now_ms, &inner.timing);
         act(&mut inner.stalls, now_ms, &inner.timing)
@@ -164,7 +165,7 @@ impl Tracker {
     /// Records that the connection to an instance has ended. If it is a primary that has answered until now, this
     /// hurries the probes of its group and of all instances that are linked to it.
     pub fn disconnected(&self, name: &InstanceName) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let answering = inner.instances.get(name).filter(|it| it.missed == 0);
         let status = answering.and_then(|tracked| tracked.last_status());
         let Some(primary) = status.filter(|status| is_writer(status.role)) else {
@@ -193,12 +194,8 @@ impl Tracker {
         self.with_stalls(|stalls, now_ms, timing| stalls.is_catching_up(now_ms, timing))
     }
 
-    fn lock(&self) -> MutexGuard<'_, TrackerState> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn with<T>(&self, name: &InstanceName, act: impl FnOnce(&mut Tracked) -> T) -> T {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         let tracked = inner
             .instances
             .entry(name.clone())
@@ -263,7 +260,7 @@ impl Tracker {
     /// Records the start of a step.
     pub fn begin(&self, step: &Step) {
         let key = step.key();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(tracked) = inner.instances.get_mut(step.instance()) {
             tracked.busy = Some(Busy {
                 key: key.clone(),
@@ -290,7 +287,7 @@ impl Tracker {
     /// Records the outcome of a step, and triggers a probe of its instance.
     pub fn finish(&self, step: &Step, error: Option<String>) {
         let key = step.key();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if let Some(tracked) = inner.instances.get_mut(step.instance()) {
             if let Some(busy) = tracked.busy.as_mut().filter(|busy| busy.key == key) {
                 busy.done = Some(Instant::now());
@@ -351,7 +348,7 @@ impl Tracker {
     /// yet and cannot be marked busy.
     pub fn attempts(&self) -> BTreeMap<StepKey, Attempt> {
         let now = Instant::now();
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.attempts.retain(|_, series| series.is_recent(now));
         inner
             .attempts
@@ -506,7 +503,9 @@ mod tests {
         let step = Step::Start { instance };
         tracker.begin(&step);
         let long_ago = Instant::now().checked_sub(2 * ATTEMPT_MEMORY).unwrap();
-        tracker.lock().attempts.get_mut(&step.key()).unwrap().at = long_ago;
+        let mut inner = tracker.inner.lock();
+        inner.attempts.get_mut(&step.key()).unwrap().at = long_ago;
+        drop(inner);
         assert_eq!(tracker.attempts()[&step.key()].age_ms, 0);
         tracker.finish(&step, None);
         assert!(tracker.attempts().is_empty());

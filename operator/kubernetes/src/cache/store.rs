@@ -4,10 +4,11 @@
 //! older than the cached version are ignored.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::Resource;
+use parking_lot::RwLock;
 use tandem_api::labels;
 
 use super::slim::Cached;
@@ -88,14 +89,14 @@ impl<K> Default for Cache<K> {
 impl<K: Resource + Cached> Cache<K> {
     /// Returns the objects of a resource by name.
     pub fn of(&self, key: &Key) -> BTreeMap<String, Arc<K>> {
-        let objects = self.objects.read().unwrap_or_else(PoisonError::into_inner);
+        let objects = self.objects.read();
         let own = objects.get(key).into_iter().flatten();
         own.filter_map(|(name, entry)| Some((name.clone(), Arc::clone(entry.object()?))))
             .collect()
     }
 
     pub fn get(&self, key: &Key, name: &str) -> Option<Arc<K>> {
-        let objects = self.objects.read().unwrap_or_else(PoisonError::into_inner);
+        let objects = self.objects.read();
         objects.get(key)?.get(name)?.object().cloned()
     }
 
@@ -106,7 +107,7 @@ impl<K: Resource + Cached> Cache<K> {
         let Some(name) = object.meta().name.clone() else {
             return false;
         };
-        let mut objects = self.objects.write().unwrap_or_else(PoisonError::into_inner);
+        let mut objects = self.objects.write();
         let own = objects.entry(key.clone()).or_default();
         let is_old = match own.get(&name) {
             Some(Entry::There(old)) => !is_newer(&object, old),
@@ -128,7 +129,7 @@ impl<K: Resource + Cached> Cache<K> {
         let Some(name) = meta.name.as_deref() else {
             return;
         };
-        let mut objects = self.objects.write().unwrap_or_else(PoisonError::into_inner);
+        let mut objects = self.objects.write();
         let own = objects.entry(key.clone()).or_default();
         let uid = &meta.uid;
         let is_other = own
@@ -143,7 +144,7 @@ impl<K: Resource + Cached> Cache<K> {
 
     /// Removes the tombstones of a deleted resource if it has no objects left.
     pub fn forget(&self, key: &Key) {
-        let mut objects = self.objects.write().unwrap_or_else(PoisonError::into_inner);
+        let mut objects = self.objects.write();
         let is_empty = |own: &Objects<K>| own.values().all(|entry| entry.object().is_none());
         if objects.get(key).is_some_and(is_empty) {
             objects.remove(key);
@@ -156,7 +157,7 @@ impl<K: Resource + Cached> Cache<K> {
         namespace: Option<&str>,
         listed: &HashMap<(Key, String), Option<String>>,
     ) -> Vec<(Key, Arc<K>)> {
-        let objects = self.objects.read().unwrap_or_else(PoisonError::into_inner);
+        let objects = self.objects.read();
         let is_listed = |key: &Key, name: &String, object: &K| {
             let uid = listed.get(&(key.clone(), name.clone()));
             uid.is_some_and(|uid| *uid == object.meta().uid)

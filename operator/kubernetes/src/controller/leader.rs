@@ -5,7 +5,7 @@ mod standby;
 mod timing;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
@@ -13,6 +13,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::api::{ObjectMeta, PostParams};
 use kube::{Api, Client};
+use parking_lot::Mutex;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
@@ -170,12 +171,12 @@ impl Candidate {
     async fn attempt(&self, leader: Option<&ObservedLeader>) -> Result<Attempt, kube::Error> {
         let params = PostParams::default();
         // After a conflict or a cancelled request, the Lease has to be read again.
-        let own = self.lock().take();
+        let own = self.written.lock().take();
         if let Some(mut lease) = own {
             self.hold(&mut lease);
             match self.api.replace(&self.name, &params, &lease).await {
                 Ok(lease) => {
-                    *self.lock() = Some(lease);
+                    *self.written.lock() = Some(lease);
                     return Ok(Attempt::Held);
                 }
                 Err(kube::Error::Api(status)) if status.is_conflict() || status.is_not_found() => {}
@@ -219,7 +220,7 @@ impl Candidate {
         };
         match written {
             Ok(lease) => {
-                *self.lock() = Some(lease);
+                *self.written.lock() = Some(lease);
                 Ok(Attempt::Held)
             }
             Err(kube::Error::Api(status)) if status.is_conflict() || status.is_already_exists() => {
@@ -227,10 +228,6 @@ impl Candidate {
             }
             Err(error) => Err(error),
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Lease>> {
-        self.written.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets this operator as the holder, with the current time.

@@ -1,9 +1,9 @@
 //! State history of the containers: how long each has been in its current state.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_operator_core::runtime::InstanceView;
 use tandem_plan::Process;
@@ -26,10 +26,6 @@ struct ContainerRun {
 pub(crate) struct RunHistory(Mutex<BTreeMap<InstanceName, ContainerRun>>);
 
 impl RunHistory {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<InstanceName, ContainerRun>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Records the state of a pod and returns it with its age.
     pub(crate) fn note(&self, name: &InstanceName, found: PodView) -> InstanceView {
         let PodView {
@@ -39,7 +35,7 @@ impl RunHistory {
             mut address,
             placement,
         } = found;
-        let mut runs = self.lock();
+        let mut runs = self.0.lock();
         let now = Instant::now();
         let run = runs.entry(name.clone()).or_insert_with(|| ContainerRun {
             start_id,
@@ -84,7 +80,7 @@ impl RunHistory {
 
     /// Records settings that were applied to the running container of an instance.
     pub(crate) fn configured(&self, name: &InstanceName, settings: &BTreeMap<String, String>) {
-        if let Some(run) = self.lock().get_mut(name) {
+        if let Some(run) = self.0.lock().get_mut(name) {
             let settings = settings.iter();
             let settings = settings.map(|(key, value)| (key.clone(), value.clone()));
             run.settings.extend(settings);

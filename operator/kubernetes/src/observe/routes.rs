@@ -1,9 +1,9 @@
 //! Tracks the instances to which nodes may route clients: current and recent targets of Services.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tandem_api::InstanceName;
 
 /// A node that has lost the API server retries after at most 30 s, or 60 s with jitter (the reflector's backoff in
@@ -24,7 +24,7 @@ impl Routes {
         targets: impl Iterator<Item = InstanceName>,
     ) -> BTreeMap<InstanceName, u64> {
         let now = Instant::now();
-        let mut seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut seen = self.seen.lock();
         seen.extend(targets.map(|target| (target, now)));
         seen.retain(|_, at| now.duration_since(*at) < NODES_LATE_MAX);
         let since = |at: &Instant| now.duration_since(*at).as_millis() as u64;

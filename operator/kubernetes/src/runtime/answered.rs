@@ -1,35 +1,31 @@
 //! Answered requests whose annotations still have to be removed from the resource.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tandem_plan::Request;
 
 #[derive(Debug, Default)]
 pub(crate) struct Answered(Mutex<BTreeSet<Request>>);
 
 impl Answered {
-    fn lock(&self) -> MutexGuard<'_, BTreeSet<Request>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn note(&self, requests: impl Iterator<Item = Request>) {
-        self.lock().extend(requests);
+        self.0.lock().extend(requests);
     }
 
     /// Removes all requests that are not in `asked`.
     pub(crate) fn keep(&self, asked: &[Request]) {
-        self.lock().retain(|request| asked.contains(request));
+        self.0.lock().retain(|request| asked.contains(request));
     }
 
     /// Returns the requests in `asked` that are not answered yet.
     pub(crate) fn open(&self, asked: &[Request]) -> Vec<Request> {
-        let answered = self.lock();
+        let answered = self.0.lock();
         let open = asked.iter().filter(|request| !answered.contains(request));
         open.cloned().collect()
     }
 
     pub(crate) fn all(&self) -> BTreeSet<Request> {
-        self.lock().clone()
+        self.0.lock().clone()
     }
 }

@@ -2,12 +2,13 @@
 //! Services, labels and volumes are only queued here, and [`super::repair::Repairer`] writes them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Instant;
 
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::{Mutex, RwLock};
 use tandem_api::{FleetStatus, GroupName, InstanceName};
 use tandem_operator_core::instance_client::{Access, Identity};
 use tandem_operator_core::runtime::{Arrangement, Claimed, InstanceView, Runtime, RwPorts};
@@ -109,21 +110,13 @@ impl KubernetesRuntime {
     /// Replaces the desired state.
     pub fn set_desired(&self, desired: Desired) {
         self.answered.keep(&desired.requests);
-        let mut specification = self
-            .specification
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
-        *specification = Specification::of(desired);
-        drop(specification);
+        *self.specification.write() = Specification::of(desired);
         self.changed.notify_one();
         self.repair_due.notify_one();
     }
 
     fn specification(&self) -> Specification {
-        let specification = self.specification.read();
-        specification
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.specification.read().clone()
     }
 
     /// Returns the desired state.
@@ -142,19 +135,17 @@ impl KubernetesRuntime {
 
     /// Sets the current password, followed by those that an instance may still have.
     pub fn set_passwords(&self, passwords: Vec<String>) {
-        let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
-        access.passwords = passwords;
+        self.access.write().passwords = passwords;
     }
 
     /// Sets the problems with Secrets that the next status reports.
     pub(crate) fn report_secrets(&self, problems: Vec<String>) {
-        *lock(&self.secret_problems) = problems;
+        *self.secret_problems.lock() = problems;
     }
 
     /// Sets the certificate for new connections.
     pub(crate) fn set_identity(&self, identity: Identity) {
-        let mut access = self.access.write().unwrap_or_else(PoisonError::into_inner);
-        access.identity = Some(identity);
+        self.access.write().identity = Some(identity);
     }
 
     pub(crate) fn own<'a>(&'a self, desired: &'a Desired) -> Owned<'a> {
@@ -233,12 +224,12 @@ impl KubernetesRuntime {
 
     /// Removes and returns the pending patches.
     pub(crate) fn take_due(&self) -> Vec<Repair> {
-        std::mem::take(&mut *lock(&self.due))
+        std::mem::take(&mut *self.due.lock())
     }
 
     /// Returns whether other clusters connect to this one, by the latest plan.
     pub(crate) fn ingress(&self) -> Ingress {
-        lock(&self.ingress).clone()
+        self.ingress.lock().clone()
     }
 
     /// Returns the change that points the Service for other clusters at the gateway, if it is due.
@@ -258,7 +249,7 @@ impl KubernetesRuntime {
 
     fn set_due(&self, repairs: Vec<Repair>) {
         let is_anything_due = !repairs.is_empty();
-        *lock(&self.due) = repairs;
+        *self.due.lock() = repairs;
         if is_anything_due {
             self.repair_due.notify_one();
         }
@@ -266,18 +257,11 @@ impl KubernetesRuntime {
 
     /// Records that the annotations of the answered requests have been removed.
     pub(crate) fn forget_answered(&self) {
-        let mut specification = self
-            .specification
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut specification = self.specification.write();
         let mut desired = (*specification.desired).clone();
         desired.requests = self.answered.open(&desired.requests);
         specification.desired = Arc::new(desired);
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Runtime for KubernetesRuntime {
@@ -321,7 +305,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn services(&self) -> Services {
-        let targets = lock(&self.targets).clone();
+        let targets = self.targets.lock().clone();
         targets.unwrap_or_else(|| self.services_in_force())
     }
 
@@ -334,7 +318,7 @@ impl Runtime for KubernetesRuntime {
         if desired.valid.pause {
             return Ok(());
         }
-        *lock(&self.targets) = Some(services.clone());
+        *self.targets.lock() = Some(services.clone());
         let own = self.own(&desired);
         self.set_due(arrange::services(&desired, services, rw_ports, |name| {
             own.service(name)
@@ -399,8 +383,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     fn access(&self) -> Access {
-        let access = self.access.read();
-        access.unwrap_or_else(PoisonError::into_inner).clone()
+        self.access.read().clone()
     }
 
     fn duplications(&self) -> Declared {
@@ -439,7 +422,7 @@ impl Runtime for KubernetesRuntime {
     }
 
     async fn expose(&self, ingress: Ingress) -> Result<(), Error> {
-        if std::mem::replace(&mut *lock(&self.ingress), ingress.clone()) != ingress {
+        if std::mem::replace(&mut *self.ingress.lock(), ingress.clone()) != ingress {
             self.repair_due.notify_one();
         }
         Ok(())
@@ -466,7 +449,7 @@ impl Runtime for KubernetesRuntime {
             message: format!("{refused} Until then instances keep the configuration they have."),
             cuts_off: false,
         }));
-        obstacles.extend(lock(&self.secret_problems).iter().map(|problem| Obstacle {
+        obstacles.extend(self.secret_problems.lock().iter().map(|problem| Obstacle {
             kind: ObstacleKind::SecretMissing,
             message: problem.clone(),
             cuts_off: false,
@@ -483,7 +466,7 @@ impl Runtime for KubernetesRuntime {
         let rw = desired.valid.name.service(SUFFIX_RW);
         let slices = self.world.slices.of(&desired.key);
         let target = own.selected(&rw);
-        let mut endpoints = lock(&self.endpoints);
+        let mut endpoints = self.endpoints.lock();
         obstacles.extend(endpoints.obstacle(&rw, target.as_ref(), &slices, Instant::now()));
         obstacles
     }

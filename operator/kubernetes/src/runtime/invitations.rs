@@ -2,11 +2,12 @@
 //! failover never waits for them.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Secret;
 use kube::Api;
+use parking_lot::Mutex;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::resource::invitation::from_secret;
 use tandem_plan::duplication::Invitation;
@@ -42,7 +43,7 @@ impl Invitations {
         names: &[&String],
         changed: &Arc<Notify>,
     ) -> BTreeMap<String, Option<Contents>> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         all.retain(|name, _| names.contains(&name));
         for &name in names {
             let Some(version) = world.secret_version(&Key::new(namespace.to_owned(), name.clone()))

@@ -3,13 +3,14 @@
 //! A volume that is *pinned* to a node is gone with it. Any other can follow its pod, so the pod waits for a node.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::jiff::Timestamp;
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, ResourceExt as _};
+use parking_lot::Mutex;
 use tandem_api::GroupName;
 use tandem_plan::placement::{FreeNode, Placement, Trouble};
 
@@ -96,7 +97,7 @@ impl Pins {
     /// Returns the node of a pinned volume, once that is known.
     fn get(&self, world: &Arc<World>, claim: &Arc<PersistentVolumeClaim>) -> Option<String> {
         let uid = claim.metadata.uid.clone()?;
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.0.lock();
         let read = |uid: &String| {
             let (pins, world, claim, uid) = (
                 Arc::clone(&self.0),
@@ -109,7 +110,7 @@ impl Pins {
                 if pin.is_err() {
                     tokio::time::sleep(RETRY_PAUSE).await;
                 }
-                let mut all = pins.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut all = pins.lock();
                 match pin {
                     Ok(pin) => all.insert(uid, pin),
                     Err(_) => all.remove(&uid),

@@ -1,10 +1,11 @@
 //! Stores the latest 20 failover reports as keys of a `ConfigMap`. The latest failure is always among them.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kube::api::DynamicObject;
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::journal::{Recent, ReportStore, latest, number_of, trim};
@@ -86,7 +87,7 @@ impl ReportMap {
 
 impl ReportStore for ReportMap {
     fn save(&self, name: &str, report: &FailoverReport) {
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut open = self.open.lock();
         if open.insert(name.into()) {
             (self.on_report)(report, false);
         }
@@ -94,8 +95,7 @@ impl ReportStore for ReportMap {
             (self.on_report)(report, true);
         }
         drop(open);
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
-        pending.insert(name.into(), report.clone());
+        self.pending.lock().insert(name.into(), report.clone());
         self.filled.notify_one();
     }
 
@@ -131,8 +131,7 @@ impl Writer {
     async fn run(mut self) {
         loop {
             self.filled.notified().await;
-            let batch =
-                std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
+            let batch = std::mem::take(&mut *self.pending.lock());
             if batch.is_empty() {
                 continue;
             }
@@ -149,7 +148,7 @@ impl Writer {
 
     /// Queues reports for a retry, unless newer versions are queued.
     fn put_back(&self, batch: BTreeMap<String, FailoverReport>) {
-        let mut pending = self.pending.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut pending = self.pending.lock();
         for (name, report) in batch {
             pending.entry(name).or_insert(report);
         }

@@ -1,9 +1,9 @@
 //! Passes the `Duplication` objects from their watch to the controllers of their sources.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kube::ResourceExt as _;
+use parking_lot::Mutex;
 use tandem_api::Duplication;
 use tandem_api::duplication::Source;
 use tandem_operator_core::system::clock::unix_ms;
@@ -61,10 +61,6 @@ struct Inner {
 }
 
 impl Duplications {
-    fn lock(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Stores a version of an object. `start` is called for an object that is new.
     pub fn put(
         &self,
@@ -72,7 +68,7 @@ impl Duplications {
         problem: Option<String>,
         start: impl FnOnce(Duplication) -> WatchedDuplication,
     ) {
-        let mut inner = self.lock();
+        let mut inner = self.0.lock();
         let all = inner
             .objects
             .entry(object.namespace().unwrap_or_default())
@@ -96,7 +92,7 @@ impl Duplications {
 
     /// Keeps the objects for whose namespace and name `exists` holds.
     pub fn retain(&self, exists: impl Fn(&str, &str) -> bool) {
-        self.lock().objects.retain(|namespace, all| {
+        self.0.lock().objects.retain(|namespace, all| {
             all.retain(|name, _| exists(namespace, name));
             !all.is_empty()
         });
@@ -104,12 +100,12 @@ impl Duplications {
 
     /// Forgets all objects and ends their tasks, when they are no longer watched.
     pub fn clear(&self) {
-        *self.lock() = Inner::default();
+        *self.0.lock() = Inner::default();
     }
 
     /// Records that all objects of a namespace, or of all namespaces, have been stored.
     pub fn set_listed(&self, namespace: Option<String>) {
-        let listed = &mut self.lock().listed;
+        let listed = &mut self.0.lock().listed;
         if !listed.contains(&namespace) {
             listed.push(namespace);
         }
@@ -118,7 +114,7 @@ impl Duplications {
     /// Returns the objects whose gateway is in this resource, without their invitations.
     pub(crate) fn of(&self, desired: &Desired) -> Declared {
         let (key, cluster) = (&desired.key, desired.cluster().map(Source::sharded));
-        let inner = self.lock();
+        let inner = self.0.lock();
         let mut listed = inner.listed.iter();
         let is_complete =
             listed.any(|only| only.as_ref().is_none_or(|only| *only == key.namespace));
@@ -146,7 +142,7 @@ impl Duplications {
 
     /// Publishes the status and events of an object.
     pub fn report(&self, namespace: &str, report: Report) {
-        let inner = self.lock();
+        let inner = self.0.lock();
         let all = inner.objects.get(namespace);
         let watched = all.and_then(|all| all.get(&report.name));
         if let Some(watched) = watched.filter(|watched| watched.problem.is_none()) {

@@ -1,7 +1,6 @@
 //! Progress of the initial lists by namespace, so that an inaccessible namespace blocks no other.
 
-use std::sync::{PoisonError, RwLock};
-
+use parking_lot::RwLock;
 use tokio::sync::watch;
 
 /// Progress of an initial list.
@@ -23,13 +22,13 @@ impl Listings {
     /// Registers a list, and returns the sender for its progress.
     pub(crate) fn add(&self, namespace: Option<&str>) -> watch::Sender<Listing> {
         let (sender, receiver) = watch::channel(Listing::Pending);
-        let mut all = self.all.write().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.all.write();
         all.push((namespace.map(str::to_string), receiver));
         sender
     }
 
     fn of(&self, namespace: Option<&str>) -> Vec<watch::Receiver<Listing>> {
-        let all = self.all.read().unwrap_or_else(PoisonError::into_inner);
+        let all = self.all.read();
         let concerns =
             |of: &Option<String>| namespace.is_none() || of.is_none() || of.as_deref() == namespace;
         let lists = all.iter().filter(|(of, _)| concerns(of));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
-use std::sync::{Arc, OnceLock, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock};
 
 use k8s_openapi::api::batch::v1::CronJob;
 use k8s_openapi::api::coordination::v1::Lease;
@@ -17,6 +17,7 @@ use kube::api::DynamicObject;
 use kube::core::{ApiResource, GroupVersionKind, PartialObjectMeta};
 use kube::runtime::reflector::{ObjectRef, Store};
 use kube::{Api, Client, Resource};
+use parking_lot::RwLock;
 use serde::de::DeserializeOwned;
 use tandem_api::labels;
 use tokio::sync::{Notify, Semaphore};
@@ -128,10 +129,7 @@ impl World {
 
     /// Registers the listener for the objects of a resource.
     pub fn listen(&self, key: &Key, kind: &'static str, listener: Listener) {
-        let mut listeners = self
-            .listeners
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.write();
         listeners
             .entry(key.clone())
             .or_default()
@@ -140,10 +138,7 @@ impl World {
 
     /// Sets the names of the Secrets whose changes notify the listener of a resource.
     pub fn name_secrets(&self, key: &Key, kind: &str, secrets: Vec<String>) {
-        let mut listeners = self
-            .listeners
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.write();
         let of_name = listeners.get_mut(key);
         if let Some(listener) = of_name.and_then(|of_name| of_name.get_mut(kind)) {
             listener.secrets = secrets;
@@ -152,10 +147,7 @@ impl World {
 
     /// Removes the listener and the tombstones of a resource.
     pub fn forget(&self, key: &Key, kind: &str) {
-        let mut listeners = self
-            .listeners
-            .write()
-            .unwrap_or_else(PoisonError::into_inner);
+        let mut listeners = self.listeners.write();
         if let Some(of_name) = listeners.get_mut(key) {
             of_name.remove(kind);
             if of_name.is_empty() {
@@ -175,10 +167,7 @@ impl World {
     }
 
     pub(crate) fn wake(&self, key: &Key, wakes: Wakes) {
-        let listeners = self
-            .listeners
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.read();
         for listener in listeners.get(key).into_iter().flat_map(BTreeMap::values) {
             if wakes != Wakes::Repairer {
                 listener.changed.notify_one();
@@ -192,10 +181,7 @@ impl World {
     /// Triggers a reconcile of all resources.
     pub(crate) fn nodes_changed(&self, nodes: &Store<Node>) {
         self.nodes.get_or_init(|| nodes.clone());
-        let listeners = self
-            .listeners
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.read();
         for listener in listeners.values().flat_map(BTreeMap::values) {
             listener.changed.notify_one();
         }
@@ -253,24 +239,20 @@ impl World {
     }
 
     pub(crate) fn add_secrets(&self, store: Store<PartialObjectMeta<Secret>>) {
-        let mut stores = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
-        stores.push(store);
+        self.secrets.write().push(store);
     }
 
     /// Returns the resource version of a Secret, if it exists.
     pub fn secret_version(&self, key: &Key) -> Option<String> {
         let name = ObjectRef::new(&key.name).within(&key.namespace);
-        let stores = self.secrets.read().unwrap_or_else(PoisonError::into_inner);
+        let stores = self.secrets.read();
         let secret = stores.iter().find_map(|store| store.get(&name))?;
         secret.metadata.resource_version.clone()
     }
 
     /// Notifies the resources that use a Secret, or all resources for `None`.
     pub(crate) fn secret_changed(&self, secret: Option<&ObjectMeta>) {
-        let listeners = self
-            .listeners
-            .read()
-            .unwrap_or_else(PoisonError::into_inner);
+        let listeners = self.listeners.read();
         let all = listeners.iter();
         let all = all.flat_map(|(key, of_name)| of_name.values().map(move |one| (key, one)));
         for (resource, listener) in all {

@@ -1,12 +1,13 @@
 //! All writes to the objects of a resource. Objects of other owners are never changed, and each outcome is recorded for
 //! the backoff and the status.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Instant;
 
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::Api;
 use kube::api::{DeleteParams, DynamicObject, Patch, PatchParams, Preconditions};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tandem_plan::Obstacle;
 
@@ -34,24 +35,22 @@ impl Writes {
         }
     }
 
-    fn failures(&self) -> MutexGuard<'_, Failures> {
-        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the end of the backoff for a target, if any.
     pub fn backoff_until(&self, target: &Target) -> Option<Instant> {
-        self.failures().backoff_until(target, Instant::now())
+        self.failures.lock().backoff_until(target, Instant::now())
     }
 
     /// Returns the persistent failures.
     pub fn obstacles(&self) -> Vec<Obstacle> {
-        self.failures().obstacles(Instant::now())
+        self.failures.lock().obstacles(Instant::now())
     }
 
     /// Records an outcome and returns it.
     pub fn record<T>(&self, target: &Target, outcome: Result<T, Error>) -> Result<T, Error> {
         let result = outcome.as_ref().map(drop);
-        self.failures().note(target.clone(), result, Instant::now());
+        self.failures
+            .lock()
+            .note(target.clone(), result, Instant::now());
         outcome
     }
 

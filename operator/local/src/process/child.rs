@@ -10,9 +10,10 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tandem_api::InstanceName;
@@ -79,13 +80,9 @@ impl Child {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the state of the process and its start id.
     pub(crate) fn process(&self) -> (Process, u64) {
-        let inner = self.lock();
+        let inner = self.inner.lock();
         let millis = |at: &Instant| at.elapsed().as_millis() as u64;
         let process = match &inner.phase {
             Phase::Absent => Process::Absent,
@@ -103,14 +100,14 @@ impl Child {
 
     /// Returns the process if it is running.
     pub(crate) fn running(&self) -> Option<ProcessId> {
-        match &self.lock().phase {
+        match &self.inner.lock().phase {
             Phase::Running { id, .. } => Some(*id),
             Phase::Absent | Phase::Exited { .. } => None,
         }
     }
 
     pub(crate) fn signal(&self, which: Signal) -> Result<(), Error> {
-        match &self.lock().phase {
+        match &self.inner.lock().phase {
             Phase::Running { handle, id, .. } => {
                 signal(&(Arc::clone(handle), id.pid), which, "signal")
             }
@@ -197,7 +194,7 @@ impl Child {
     }
 
     fn begin(&self, id: ProcessId, handle: OwnedFd) -> u64 {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         inner.start_id += 1;
         inner.stops = false;
         inner.phase = Phase::Running {
@@ -212,7 +209,7 @@ impl Child {
     }
 
     fn end(&self, start_id: u64, how: String) {
-        let mut inner = self.lock();
+        let mut inner = self.inner.lock();
         if inner.start_id != start_id {
             return;
         }
@@ -239,7 +236,7 @@ impl Child {
     /// Sends `SIGTERM`, and `SIGKILL` after `timeout`. The instance becomes absent rather than exited.
     pub(crate) async fn stop(&self, timeout: Duration) -> Result<(), Error> {
         let handle = {
-            let mut inner = self.lock();
+            let mut inner = self.inner.lock();
             inner.stops = true;
             match &inner.phase {
                 Phase::Running { handle, id, .. } => (Arc::clone(handle), id.pid),

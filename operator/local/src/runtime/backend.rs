@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::RwLock;
+use parking_lot::{Mutex, RwLock};
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
@@ -149,7 +149,7 @@ impl ProcessRuntime {
         let retained = retained(&self.layout, &valid.name);
 
         let mut inventory = self.inventory.write();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let mut next = state.clone();
         next.groups = ports.groups().to_vec();
         if let Some(spec) = next.manifest["spec"].as_object_mut() {
@@ -238,7 +238,7 @@ impl ProcessRuntime {
     /// Records the running processes in `state.json`.
     fn record(&self) -> Result<(), Error> {
         let inventory = self.inventory.read();
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         state.processes = inventory
             .children
             .iter()

@@ -1,9 +1,9 @@
 //! Duplications of a local runtime: their status in a file, and a port that leads to the gateway.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use kube::ResourceExt as _;
+use parking_lot::Mutex;
 use tandem_api::duplication::DuplicationStatus;
 use tandem_operator_core::error::chain;
 use tandem_plan::Address;
@@ -44,13 +44,13 @@ impl Remotes {
     }
 
     pub(crate) fn declare(&self, declared: Declared) {
-        *lock(&self.declared) = declared;
+        *self.declared.lock() = declared;
     }
 
     pub(crate) fn declared(&self) -> Declared {
-        let mut declared = lock(&self.declared).clone();
+        let mut declared = self.declared.lock().clone();
         for object in &mut declared.objects {
-            object.status = lock(&self.statuses).get(&object.name_any()).cloned();
+            object.status = self.statuses.lock().get(&object.name_any()).cloned();
         }
         declared
     }
@@ -60,7 +60,7 @@ impl Remotes {
             .into_iter()
             .map(|report| (report.name, report.status));
         let latest: DuplicationStatuses = latest.collect();
-        let mut statuses = lock(&self.statuses);
+        let mut statuses = self.statuses.lock();
         if *statuses == latest {
             return Ok(());
         }
@@ -94,8 +94,4 @@ impl Remotes {
             .switch(vec![Target { instance, address }]);
         Ok(())
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
