@@ -216,7 +216,8 @@ async fn check_job(world: &World, desired: &Desired, may_create: bool) -> Result
 fn has_map(world: &World, desired: &Desired) -> bool {
     desired.cluster().is_none_or(|cluster| {
         let key = Key::new(&desired.key.namespace, cluster);
-        let maps = world.children.get("ConfigMap");
-        maps.is_some_and(|maps| maps.get(&key, &shard_map(cluster)).is_some())
+        world
+            .child("ConfigMap", &key, &shard_map(cluster))
+            .is_some()
     })
 }

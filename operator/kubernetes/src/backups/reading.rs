@@ -35,7 +35,7 @@ pub(super) async fn poll(
     latest: watch::Sender<Option<Result<Outcomes, String>>>,
 ) {
     let version = || {
-        let cached = world.children.get("CronJob")?.get(&key, &name)?;
+        let cached = world.child("CronJob", &key, &name)?;
         cached.metadata.resource_version.clone()
     };
     loop {

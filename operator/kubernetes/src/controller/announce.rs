@@ -84,10 +84,7 @@ pub(super) async fn publish(
 
 /// Truncates a text at a character boundary.
 fn cut(text: &str, max_bytes: usize) -> String {
-    let end = (0..=max_bytes.min(text.len()))
-        .rev()
-        .find(|at| text.is_char_boundary(*at));
-    text.get(..end.unwrap_or(0)).unwrap_or_default().to_string()
+    text[..text.floor_char_boundary(max_bytes)].to_string()
 }
 
 #[cfg(test)]

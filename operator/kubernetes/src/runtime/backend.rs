@@ -295,11 +295,8 @@ impl Runtime for KubernetesRuntime {
 
     async fn claim(&self, step: &ClaimStep) -> Result<Claimed, Error> {
         let (world, desired) = (&self.world, &*self.desired());
-        let target = Target {
-            kind: "Lease",
-            name: names::claim(&desired.valid.name, &step.group),
-            part: Part::Whole,
-        };
+        let name = names::claim(&desired.valid.name, &step.group);
+        let target = Target::new("Lease", name, Part::Whole);
         let outcome = Claims { world, desired }.compare_and_swap(step).await;
         self.writes.record(&target, outcome)
     }

@@ -1,12 +1,11 @@
 //! The certificate for connections to the instances, read from the Secret that is mounted into their pods.
 
 use k8s_openapi::ByteString;
-use k8s_openapi::api::core::v1::Secret;
-use kube::Api;
 use tandem_operator_core::instance_client::{AUTHORITIES_KEY, Identity};
 
 use super::backend::KubernetesRuntime;
 use super::owned::Owned;
+use super::secret;
 use crate::cache::store::Key;
 use crate::error::Error;
 
@@ -41,9 +40,7 @@ impl Certificate {
         if version.is_some() && version == self.version {
             return Ok(None);
         }
-        let api: Api<Secret> = world.api(Some(namespace));
-        let found = api.get_opt(name).await;
-        let secret = found.map_err(Error::api("get secret", name))?;
+        let secret = secret::read(world, namespace, name).await?;
         let secret = secret.ok_or_else(|| Error::NoCertificate {
             secret: name.clone(),
         })?;

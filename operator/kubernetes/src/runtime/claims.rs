@@ -10,7 +10,6 @@ use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::MicroTime;
 use k8s_openapi::jiff::Timestamp;
 use kube::Api;
-use kube::api::PostParams;
 use tandem_api::labels;
 use tandem_api::{GroupName, InstanceName};
 use tandem_operator_core::runtime::Claimed;
@@ -19,9 +18,7 @@ use tandem_plan::outcome::ClaimStep;
 
 use crate::desired::Desired;
 use crate::error::Error;
-use crate::names::{
-    self, BY_SILENCE, CLAIMED_AT, CLAIMED_FROM, FIELD_OWNER, PASSED_OVER, VOTERS, slot_labels,
-};
+use crate::names::{self, BY_SILENCE, CLAIMED_AT, CLAIMED_FROM, PASSED_OVER, VOTERS, slot_labels};
 use crate::ownership;
 use crate::watch::world::World;
 
@@ -165,10 +162,7 @@ impl Claims<'_> {
     /// Replaces a claim if the stored one equals `step.expected`.
     pub async fn compare_and_swap(&self, step: &ClaimStep) -> Result<Claimed, Error> {
         let name = names::claim(&self.desired.valid.name, &step.group);
-        let params = PostParams {
-            field_manager: Some(FIELD_OWNER.into()),
-            ..PostParams::default()
-        };
+        let params = names::create_params();
         let written = match self.lease(&step.group).await? {
             Some(lease) => {
                 self.keep(&lease);

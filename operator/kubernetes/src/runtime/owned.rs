@@ -104,8 +104,7 @@ impl Owned<'_> {
     }
 
     pub(crate) fn service(self, name: &str) -> Option<Arc<DynamicObject>> {
-        let services = self.world.children.get("Service")?;
-        services.get(&self.desired.key, name)
+        self.world.child("Service", &self.desired.key, name)
     }
 
     /// Returns where external clients reach the server of a pod.

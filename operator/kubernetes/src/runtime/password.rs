@@ -10,7 +10,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use k8s_openapi::api::core::v1::Secret;
 use serde_json::json;
 use tandem_config::deployment::password_in;
 use tandem_operator_core::error::chain;
@@ -353,9 +352,7 @@ async fn published_password(
     desired: &Desired,
 ) -> Result<Option<String>, Error> {
     let name = names::connection(&desired.valid.name);
-    let api = runtime.world().api::<Secret>(Some(&desired.key.namespace));
-    let found = api.get_opt(&name).await;
-    let found = found.map_err(Error::api("get secret", &name))?;
+    let found = secret::read(runtime.world(), &desired.key.namespace, &name).await?;
     let own = found.filter(|found| ownership::check("Secret", &found.metadata, desired).is_ok());
     Ok(own.and_then(|own| secret::text(&own, "password")))
 }

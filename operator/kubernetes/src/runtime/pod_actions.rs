@@ -1,8 +1,8 @@
 //! Creates and deletes pods and the objects that they need.
 
-use k8s_openapi::api::core::v1::{Pod, Secret};
-use kube::Api;
+use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Patch, PatchParams};
+use kube::{Api, ResourceExt as _};
 use serde_json::Map;
 use serde_json::json;
 use tandem_api::InstanceName;
@@ -115,11 +115,7 @@ impl PodActions<'_> {
             annotations
                 .extend((!can_follow).then(|| (RETIRED.into(), json!(format!("left {from}")))));
             annotations.extend((!is_lost).then(|| (MOVED_AT.into(), json!(unix_ms().to_string()))));
-            let target = Target {
-                kind: "PersistentVolumeClaim",
-                name: claim.metadata.name.clone().unwrap_or_default(),
-                part: Part::Metadata,
-            };
+            let target = Target::new("PersistentVolumeClaim", claim.name_any(), Part::Metadata);
             let change = json!({"metadata": {"annotations": annotations}});
             self.writes
                 .merge(self.own.desired, &target, &claim.metadata, change)
@@ -132,9 +128,7 @@ impl PodActions<'_> {
     async fn check_successor(self, instance: &DesiredInstance) -> Result<(), Error> {
         let Owned { world, desired } = self.own;
         if let Some(name) = &desired.valid.secret_name {
-            let secrets: Api<Secret> = world.api(Some(&desired.key.namespace));
-            let found = secrets.get_opt(name).await;
-            let found = found.map_err(Error::api("get secret", name))?;
+            let found = secret::read(world, &desired.key.namespace, name).await?;
             let key = desired.valid.auth.key();
             if found.is_none_or(|found| secret::text(&found, key).is_none()) {
                 let (secret, key) = (name.clone(), key.into());
@@ -188,11 +182,7 @@ impl PodActions<'_> {
             }
             Err(error) => return Err(Error::api("resize", &name)(error)),
         };
-        let target = Target {
-            kind: "Pod",
-            name,
-            part: Part::Metadata,
-        };
+        let target = Target::new("Pod", name, Part::Metadata);
         let change = json!({"metadata": {"annotations": annotations}});
         self.writes
             .merge(desired, &target, &pod.metadata, change)
@@ -241,8 +231,7 @@ impl PodActions<'_> {
         let Owned { world, desired } = self.own;
         for child in children::needed_by_pods(desired) {
             let (kind, name) = (child.kind, child.name().to_string());
-            let live = world.children.get(kind);
-            let live = live.and_then(|cache| cache.get(&desired.key, &name));
+            let live = world.child(kind, &desired.key, &name);
             if live.is_some_and(|live| ownership::check(kind, &live.metadata, desired).is_ok()) {
                 continue;
             }
@@ -264,19 +253,14 @@ impl PodActions<'_> {
         name: String,
         object: &impl serde::Serialize,
     ) -> Result<(), Error> {
-        let part = Part::Whole;
         let object =
             serde_json::to_value(object).map_err(|source| Error::Encode { what: kind, source })?;
-        let target = Target { kind, name, part };
+        let target = Target::new(kind, name, Part::Whole);
         self.writes.create(self.own.desired, &target, object).await
     }
 
     async fn delete(self, pod: &Pod, grace_seconds: Option<u32>) -> Result<(), Error> {
-        let target = Target {
-            kind: "Pod",
-            name: pod.metadata.name.clone().unwrap_or_default(),
-            part: Part::Whole,
-        };
+        let target = Target::new("Pod", pod.name_any(), Part::Whole);
         let deleted = self
             .writes
             .delete(self.own.desired, &target, &pod.metadata, grace_seconds);

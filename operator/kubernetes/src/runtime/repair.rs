@@ -110,11 +110,8 @@ impl Repairer {
             self.begin(&desired, target, write, &mut next);
         }
         if let Some(change) = self.runtime.archiver_change(&desired) {
-            let target = Target {
-                kind: "Pod",
-                name: crate::names::archiver(&desired.valid.name),
-                part: Part::Whole,
-            };
+            let name = crate::names::archiver(&desired.valid.name);
+            let target = Target::new("Pod", name, Part::Whole);
             self.begin(&desired, target, Write::Archiver(change), &mut next);
         }
         next
@@ -166,8 +163,7 @@ impl Repairer {
         let mut found = Vec::new();
         for child in &all {
             let (kind, name) = (child.kind, child.name().to_string());
-            let live = world.children.get(kind);
-            let live = live.and_then(|cache| cache.get(&desired.key, &name));
+            let live = world.child(kind, &desired.key, &name);
             let is_config = name == crate::names::config(&desired.valid.name);
             if is_config && desired.refused_config.is_some() {
                 continue;

@@ -52,11 +52,7 @@ impl ReportMap {
         on_report: OnReport,
     ) -> Result<(Self, Recent, impl Future<Output = ()> + Send + 'static), Error> {
         let name = names::failovers(&runtime.desired().valid.name);
-        let target = Target {
-            kind: "ConfigMap",
-            name: name.clone(),
-            part: Part::Reports,
-        };
+        let target = Target::new("ConfigMap", &name, Part::Reports);
         let data = match runtime.writes().read(&runtime.desired(), &target).await {
             Ok(found) => found.map(|map| data(&map)).unwrap_or_default(),
             // The status reports the conflict, and reports are queued until the name is free.

@@ -15,6 +15,7 @@ use crate::desired::Desired;
 use crate::error::Error;
 use crate::names::create_params;
 use crate::patch::{Tie, entries, metadata};
+use crate::watch::world::World;
 use crate::write::failures::{Part, Target};
 use crate::write::writer::Writes;
 use crate::{objects, ownership};
@@ -60,9 +61,7 @@ impl SecretValue {
             return Ok(());
         }
         self.read_for = None;
-        let api: Api<Secret> = world.api(Some(&desired.key.namespace));
-        let found = api.get_opt(name).await;
-        let found = found.map_err(Error::api("get secret", name))?;
+        let found = read(world, &desired.key.namespace, name).await?;
         let secret = match (found, replacement) {
             (Some(secret), None) => secret,
             (Some(secret), Some(replacement)) => {
@@ -76,6 +75,7 @@ impl SecretValue {
                 };
                 let all = secret.metadata.annotations.get_or_insert_default();
                 all.extend(annotations);
+                let api: Api<Secret> = world.api(Some(&desired.key.namespace));
                 let created = api.create(&create_params(), &secret).await;
                 let created = created.map_err(Error::api("create secret", name))?;
                 tracing::info!(resource = %desired.key, secret = name, "secret created");
@@ -99,6 +99,16 @@ impl SecretValue {
         self.meta.managed_fields = None;
         Ok(())
     }
+}
+
+/// Reads a Secret from the API server, because the cache has only its metadata.
+pub(crate) async fn read(
+    world: &World,
+    namespace: &str,
+    name: &str,
+) -> Result<Option<Secret>, Error> {
+    let found = world.api::<Secret>(Some(namespace)).get_opt(name).await;
+    found.map_err(Error::api("get secret", name))
 }
 
 /// Returns the value under a key, if a server can start with it as an environment variable.
@@ -128,11 +138,7 @@ pub(crate) fn metadata_change(
 
 /// Returns the target of a write to a Secret.
 pub(crate) fn target(name: &str) -> Target {
-    Target {
-        kind: "Secret",
-        name: name.into(),
-        part: Part::Whole,
-    }
+    Target::new("Secret", name, Part::Whole)
 }
 
 /// Restores the value and the metadata of a Secret that the resource owns.

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use futures::future::join_all;
-use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use k8s_openapi::api::core::v1::ConfigMap;
 use kube::ResourceExt as _;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use parking_lot::Mutex;
@@ -76,11 +76,6 @@ pub(crate) struct KubernetesShards {
     applied: Mutex<BTreeMap<u32, Applied>>,
 }
 
-fn target(kind: &'static str, name: String) -> Target {
-    let part = Part::Whole;
-    Target { kind, name, part }
-}
-
 fn parse(object: &DynamicObject) -> Result<Map, Error> {
     let text = object.data["data"][MAP_KEY].as_str().unwrap_or_default();
     let map = serde_json::from_str(text).ok().filter(Map::is_valid);
@@ -125,11 +120,7 @@ impl KubernetesShards {
 
     /// Returns a cached object of the cluster.
     fn cached(&self, cluster: &Cluster, kind: &str, name: &str) -> Option<Arc<DynamicObject>> {
-        let object = self
-            .world
-            .children
-            .get(kind)?
-            .get(&cluster.shared.key, name)?;
+        let object = self.world.child(kind, &cluster.shared.key, name)?;
         let check = ownership::check(kind, &object.metadata, &cluster.shared);
         check.is_ok().then_some(object)
     }
@@ -198,9 +189,7 @@ impl KubernetesShards {
     async fn published_password(&self, cluster: &Cluster) -> Result<Option<String>, Error> {
         let Key { namespace, name } = &cluster.shared.key;
         let of_shard = format!("{}-connection", cluster.wanted.shard_name(0));
-        let api = self.world.api::<Secret>(Some(namespace));
-        let found = api.get_opt(&of_shard).await;
-        let found = found.map_err(Error::api("get secret", &of_shard))?;
+        let found = secret::read(&self.world, namespace, &of_shard).await?;
         let own = found.filter(|it| it.labels().get(labels::CLUSTER) == Some(name));
         Ok(own.and_then(|it| secret::text(&it, "password")))
     }
@@ -246,9 +235,8 @@ impl KubernetesShards {
             }
         }
         // This updates the cache, and fails if the name belongs to another owner.
-        self.writes
-            .read(desired, &target("ConfigMap", name))
-            .await?;
+        let target = Target::new("ConfigMap", name, Part::Whole);
+        self.writes.read(desired, &target).await?;
         Ok(claimed)
     }
 
@@ -300,7 +288,8 @@ impl KubernetesShards {
         let Some(seed) = cluster.seed() else {
             return Ok(());
         };
-        let (desired, target) = (&cluster.shared, target(seed.kind, seed.name().into()));
+        let desired = &cluster.shared;
+        let target = Target::new(seed.kind, seed.name(), Part::Whole);
         let Some(live) = self.cached(cluster, seed.kind, seed.name()) else {
             return self.writes.create(desired, &target, seed.value).await;
         };
@@ -383,7 +372,7 @@ impl ShardRuntime for KubernetesShards {
         let Some(live) = self.own(&cluster).await.remove(&shard) else {
             return Ok(());
         };
-        let target = target(cluster.shard_kind(), live.name_any());
+        let target = Target::new(cluster.shard_kind(), live.name_any(), Part::Whole);
         let deleted = self
             .writes
             .delete(&cluster.shared, &target, &live.metadata, None);

@@ -187,6 +187,11 @@ impl World {
         }
     }
 
+    /// Returns a cached object of one of the kinds in `children`.
+    pub(crate) fn child(&self, kind: &str, key: &Key, name: &str) -> Option<Arc<DynamicObject>> {
+        self.children.get(kind)?.get(key, name)
+    }
+
     /// Caches the response to a write, to avoid planning from stale data.
     pub(crate) fn cache_response(&self, key: &Key, kind: &str, object: DynamicObject) {
         fn put<K>(cache: &Cache<K>, key: &Key, object: DynamicObject)

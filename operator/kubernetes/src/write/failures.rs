@@ -38,6 +38,11 @@ impl fmt::Display for Target {
 }
 
 impl Target {
+    pub(crate) fn new(kind: &'static str, name: impl Into<String>, part: Part) -> Self {
+        let name = name.into();
+        Self { kind, name, part }
+    }
+
     /// Returns the longest backoff. It is short for selectors and labels, because clients and drains wait for them.
     fn backoff_max(&self) -> Duration {
         match self.part {
@@ -154,14 +159,6 @@ fn obstacle(target: &Target, error: &Error) -> Obstacle {
 mod tests {
     use super::*;
 
-    fn target(kind: &'static str, name: &str, part: Part) -> Target {
-        Target {
-            kind,
-            name: name.into(),
-            part,
-        }
-    }
-
     fn taken(name: &str) -> Error {
         Error::NameTaken {
             kind: "Service".into(),
@@ -177,8 +174,8 @@ mod tests {
     #[test]
     fn the_backoff_doubles_with_each_failure_up_to_a_limit() {
         let begun = Instant::now();
-        let selector = target("Service", "dm-rw", Part::Selector);
-        let whole = target("Service", "dm-rw", Part::Whole);
+        let selector = Target::new("Service", "dm-rw", Part::Selector);
+        let whole = Target::new("Service", "dm-rw", Part::Whole);
         let mut failures = Failures::default();
         let failed = Err(&Error::NotStored);
         assert_eq!(failures.backoff_until(&selector, begun), None);
@@ -216,7 +213,7 @@ mod tests {
     #[test]
     fn an_object_that_is_reverted_repeatedly_is_written_more_slowly() {
         let begun = Instant::now();
-        let budget = target("PodDisruptionBudget", "dm-primary", Part::Whole);
+        let budget = Target::new("PodDisruptionBudget", "dm-primary", Part::Whole);
         let mut failures = Failures::default();
         for _ in 0..WITHOUT_BACKOFF {
             failures.note(budget.clone(), Ok(()), begun);
@@ -241,12 +238,9 @@ mod tests {
     fn a_name_conflict_is_reported_at_once_and_other_failures_if_they_persist() {
         let now = Instant::now();
         let mut failures = Failures::default();
-        failures.note(
-            target("Service", "dm-a", Part::Whole),
-            Err(&taken("dm-a")),
-            now,
-        );
-        let budget = target("PodDisruptionBudget", "dm-primary", Part::Whole);
+        let service = Target::new("Service", "dm-a", Part::Whole);
+        failures.note(service.clone(), Err(&taken("dm-a")), now);
+        let budget = Target::new("PodDisruptionBudget", "dm-primary", Part::Whole);
         failures.note(budget.clone(), Err(&Error::NotStored), now);
         let reported = failures.obstacles(now);
         let [one] = reported.as_slice() else {
@@ -262,7 +256,7 @@ mod tests {
         }
         assert_eq!(failures.obstacles(now).len(), 2);
         failures.note(budget, Ok(()), now);
-        failures.note(target("Service", "dm-a", Part::Whole), Ok(()), now);
+        failures.note(service, Ok(()), now);
         assert_eq!(failures.obstacles(now), []);
     }
 
@@ -270,11 +264,8 @@ mod tests {
     fn a_name_conflict_of_the_rw_service_cuts_off_clients() {
         let now = Instant::now();
         let mut failures = Failures::default();
-        failures.note(
-            target("Service", "dm-rw", Part::Whole),
-            Err(&taken("dm-rw")),
-            now,
-        );
+        let service = Target::new("Service", "dm-rw", Part::Whole);
+        failures.note(service, Err(&taken("dm-rw")), now);
         assert!(failures.obstacles(now)[0].cuts_off);
     }
 }

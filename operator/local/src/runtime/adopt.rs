@@ -86,12 +86,7 @@ async fn is_as_expected(
         return false;
     };
     let known_id = published
-        .and_then(|published| {
-            let members = &published.status.members;
-            members
-                .iter()
-                .find(|member| member.name == expected.name.as_str())
-        })
+        .and_then(|published| published.status.member(expected.name.as_str()))
         .and_then(|member| member.instance_id.as_ref());
     status.pid == id.pid && known_id.is_none_or(|known| *known == status.instance_id)
 }
