@@ -88,15 +88,8 @@ pub struct ClaimHistory<'a> {
 impl ClaimHistory<'_> {
     /// Returns the next claim, with `instance` as its holder.
     pub fn next_claim(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
-        let mut next = Claim {
-            epoch: self.highest_epoch.saturating_add(1),
-            instance,
-            at_ms: now_ms,
-            by_silence: false,
-            from: None,
-            passed: Vec::new(),
-            electorate: self.electorate.cloned(),
-        };
+        let mut next = Claim::new(self.highest_epoch.saturating_add(1), instance, now_ms);
+        next.electorate = self.electorate.cloned();
         let Some(claim) = self.claim else {
             return next;
         };
@@ -132,6 +125,19 @@ impl ClaimHistory<'_> {
 }
 
 impl Claim {
+    /// Creates a claim without a predecessor and without voters.
+    pub fn new(epoch: u64, instance: InstanceName, at_ms: u64) -> Self {
+        Self {
+            epoch,
+            instance,
+            at_ms,
+            by_silence: false,
+            from: None,
+            passed: Vec::new(),
+            electorate: None,
+        }
+    }
+
     /// Returns the failed promotions that are still remembered.
     pub fn recent_failed_promotions(&self, now_ms: u64, timing: &Timing) -> Vec<FailedPromotion> {
         let is_recent = |passed: &&FailedPromotion| passed.is_recent(now_ms, timing);

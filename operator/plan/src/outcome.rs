@@ -275,15 +275,7 @@ mod tests {
     use super::*;
 
     fn claim(instance: &str, epoch: u64) -> Claim {
-        Claim {
-            epoch,
-            instance: InstanceName::parse(instance).unwrap(),
-            at_ms: 0,
-            by_silence: false,
-            from: None,
-            passed: Vec::new(),
-            electorate: None,
-        }
+        Claim::new(epoch, InstanceName::parse(instance).unwrap(), 0)
     }
 
     /// Returns a plan that promotes the holder of `claim` and makes no claim itself.

@@ -14,15 +14,7 @@ use super::desired;
 use super::server::Server;
 
 fn claim(epoch: u64, instance: &str) -> Claim {
-    Claim {
-        epoch,
-        instance: InstanceName::parse(instance).unwrap(),
-        at_ms: epoch,
-        by_silence: false,
-        from: None,
-        passed: Vec::new(),
-        electorate: None,
-    }
+    Claim::new(epoch, InstanceName::parse(instance).unwrap(), epoch)
 }
 
 async fn swap(server: &Server, expected: Option<Claim>, claim: Claim) -> Claimed {

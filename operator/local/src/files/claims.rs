@@ -93,15 +93,7 @@ mod tests {
     use super::*;
 
     fn claim(epoch: u64, instance: &str) -> Claim {
-        Claim {
-            epoch,
-            instance: InstanceName::parse(instance).unwrap(),
-            at_ms: epoch,
-            by_silence: false,
-            from: None,
-            passed: Vec::new(),
-            electorate: None,
-        }
+        Claim::new(epoch, InstanceName::parse(instance).unwrap(), epoch)
     }
 
     #[test]

@@ -163,15 +163,7 @@ mod tests {
         let valid = validate(&object(r#"{"replicasPerMaster": 0}"#)).unwrap();
         let group = &valid.groups[0];
         let holder = valid.name.instance(&group.name, 2);
-        let claim = Claim {
-            epoch: 4,
-            instance: holder.clone(),
-            at_ms: 0,
-            by_silence: false,
-            from: None,
-            passed: Vec::new(),
-            electorate: None,
-        };
+        let claim = Claim::new(4, holder.clone(), 0);
         let lowest = valid.name.instance(&group.name, 0);
         assert_eq!(
             valid.instances(group, Some(&claim)),

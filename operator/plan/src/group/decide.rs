@@ -188,13 +188,10 @@ fn adopt_newer_primary(
         epoch,
     });
     let adopted = Claim {
-        epoch,
-        instance: name.clone(),
-        at_ms: clock.now_ms,
-        by_silence: false,
         from: Some(name.clone()),
         passed: claim.map_or_else(Vec::new, |claim| claim.passed.clone()),
         electorate: adopted_electorate(group, status, observed, clock),
+        ..Claim::new(epoch, name.clone(), clock.now_ms)
     };
     decision.claim = Some(ClaimStep::new(group.name, claim, adopted));
     Some(decision)
