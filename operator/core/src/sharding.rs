@@ -159,7 +159,7 @@ impl<R: ShardRuntime> ShardController<R> {
                 .filter(|it| sharding::has_lost_data(map, &seen, *it))
                 .collect();
         }
-        let status = sharding::status(&wanted, &plan, &seen, (&self.conditions, unix_ms()));
+        let status = sharding::status(&wanted, &plan, &seen, &self.conditions, unix_ms());
         let mut awaited = status
             .conditions
             .iter()
@@ -263,7 +263,8 @@ impl<R: ShardRuntime> ShardController<R> {
                 let asked = ask(
                     &view,
                     &mut line,
-                    (assignment, is_newcomer),
+                    assignment,
+                    is_newcomer,
                     &directory,
                     &mut seen,
                 )
@@ -301,7 +302,8 @@ fn are_names_checked(views: &BTreeMap<u32, ShardView>) -> bool {
 async fn ask(
     view: &ShardView,
     line: &mut Option<Line>,
-    (assignment, is_newcomer): (Option<Assignment>, bool),
+    assignment: Option<Assignment>,
+    is_newcomer: bool,
     directory: &Directory,
     seen: &mut SeenShard,
 ) -> Result<(), Error> {

@@ -85,13 +85,9 @@ impl Backups {
                 }
                 let (_, latest) = polling.get_or_insert_with(|| {
                     let ((sender, latest), mut running) = (watch::channel(None), JoinSet::new());
-                    let jobs = ((task.cron_job)(&desired.key.name), task.label);
-                    running.spawn(reading::poll(
-                        Arc::clone(world),
-                        desired.key.clone(),
-                        jobs,
-                        sender,
-                    ));
+                    let (world, key) = (Arc::clone(world), desired.key.clone());
+                    let name = (task.cron_job)(&key.name);
+                    running.spawn(reading::poll(world, key, name, task.label, sender));
                     (running, latest)
                 });
                 let (latest, mut outcome) = (latest.borrow(), known.clone().unwrap_or_default());

@@ -30,7 +30,8 @@ pub(crate) fn metadata(
     live: &ObjectMeta,
     labels: &Entries,
     mut annotations: Entries,
-    (owner, tie): (&OwnerReference, Tie),
+    owner: &OwnerReference,
+    tie: Tie,
 ) -> Map<String, Value> {
     annotations.insert(OWNER.into(), Some(owner.uid.clone()));
     let mut change = missing(live, labels, &annotations);
@@ -191,11 +192,11 @@ mod tests {
         let own = owner("u", true);
         let mut labels = entries(&[("role", "primary")]);
         labels.insert("reader".into(), None);
-        let change = metadata(&live, &labels, Entries::new(), (&own, Tie::Owned));
+        let change = metadata(&live, &labels, Entries::new(), &own, Tie::Owned);
         let desired =
             json!({"labels": {"role": "primary"}, "ownerReferences": [owner("x", false), own]});
         assert_eq!(Value::Object(change), desired);
-        let free = metadata(&live, &Entries::new(), Entries::new(), (&own, Tie::Free));
+        let free = metadata(&live, &Entries::new(), Entries::new(), &own, Tie::Free);
         assert!(free.is_empty(), "{free:?}");
     }
 
@@ -207,7 +208,7 @@ mod tests {
             annotations: Some([(OWNER.to_string(), "u".to_string())].into()),
             ..ObjectMeta::default()
         };
-        let change = |tie| metadata(&live, &Entries::new(), Entries::new(), (&own, tie));
+        let change = |tie| metadata(&live, &Entries::new(), Entries::new(), &own, tie);
         assert!(change(Tie::Owned).is_empty());
         assert_eq!(
             Value::Object(change(Tie::Free)),

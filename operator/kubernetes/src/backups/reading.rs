@@ -31,7 +31,8 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) async fn poll(
     world: Arc<World>,
     key: Key,
-    (name, label): (String, &'static str),
+    name: String,
+    label: &'static str,
     latest: watch::Sender<Option<Result<Outcomes, String>>>,
 ) {
     let version = || {
@@ -40,7 +41,7 @@ pub(super) async fn poll(
     };
     loop {
         let polled = version();
-        let found = timeout(READ_TIMEOUT, Box::pin(read(&world, &key, (&name, label)))).await;
+        let found = timeout(READ_TIMEOUT, Box::pin(read(&world, &key, &name, label))).await;
         let found = found.unwrap_or_else(|_| {
             let (kind, name) = ("CronJob", name.clone());
             Err(Error::Timeout { kind, name })
@@ -56,7 +57,7 @@ pub(super) async fn poll(
     }
 }
 
-async fn read(world: &World, key: &Key, (name, label): (&str, &str)) -> Result<Box<Found>, Error> {
+async fn read(world: &World, key: &Key, name: &str, label: &str) -> Result<Box<Found>, Error> {
     let mut found = Box::<Found>::default();
     // Read before the Jobs, so that their list includes the Job of the last schedule time.
     let schedules = world.api::<CronJob>(Some(&key.namespace));

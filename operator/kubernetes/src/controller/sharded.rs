@@ -134,9 +134,9 @@ impl Running {
         let about = decoded.object_ref(&());
         self.tasks
             .spawn(announce::publish(shared.recorder.clone(), about, events));
-        let caches = (Arc::clone(&shared.world), Arc::clone(shards));
-        let runtime =
-            KubernetesShards::new(caches, inputs.1.subscribe(), self.report.clone(), announcer);
+        let (world, shards) = (Arc::clone(&shared.world), Arc::clone(shards));
+        let (cluster, report) = (inputs.1.subscribe(), self.report.clone());
+        let runtime = KubernetesShards::new(world, shards, cluster, report, announcer);
         let conditions = self.report.borrow().status.conditions.clone();
         let mut controller =
             ShardController::new(inputs.0.subscribe(), Arc::new(runtime), conditions);

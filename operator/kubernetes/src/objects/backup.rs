@@ -40,12 +40,7 @@ pub(super) fn schedule(desired: &Desired) -> Option<CronJob> {
     let arguments = ["backup".into(), format!("--keep={}", backup.keep)];
     let pod = pod_template(desired, backup, SUFFIX_RW, &arguments)?;
     let name = names::backup(desired.valid.name.as_str());
-    cron_job(
-        desired,
-        (&name, BACKUP_OF),
-        backup.schedule.as_deref(),
-        &pod,
-    )
+    cron_job(desired, &name, BACKUP_OF, backup.schedule.as_deref(), &pod)
 }
 
 pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
@@ -82,18 +77,15 @@ pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
         pod["spec"]["containers"][0]["resources"]["limits"]["memory"] = "1Gi".into();
     }
     let name = names::verification(desired.valid.name.as_str());
-    cron_job(
-        desired,
-        (&name, VERIFICATION_OF),
-        verify.schedule.as_deref(),
-        &pod,
-    )
+    let schedule = verify.schedule.as_deref();
+    cron_job(desired, &name, VERIFICATION_OF, schedule, &pod)
 }
 
 /// Builds a `CronJob` whose Jobs have the name of the resource in `label`.
 fn cron_job(
     desired: &Desired,
-    (name, label): (&str, &str),
+    name: &str,
+    label: &str,
     schedule: Option<&str>,
     pod: &Value,
 ) -> Option<CronJob> {

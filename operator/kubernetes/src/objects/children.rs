@@ -60,7 +60,7 @@ impl Child {
             };
             change.extend(missing.map(|missing| (field.clone(), missing)));
         }
-        let missing = metadata(&live.metadata, &labels, annotations, (owner, Tie::Owned));
+        let missing = metadata(&live.metadata, &labels, annotations, owner, Tie::Owned);
         if !missing.is_empty() {
             change.insert("metadata".into(), missing.into());
         }

@@ -131,8 +131,8 @@ pub(crate) fn pods(
         if let Some(role) = role(name, groups.iter().find(|plan| plan.group == group)) {
             entries.insert(labels::ROLE.into(), Some(role.into()));
         }
-        let owner = (&desired.owner, Tie::Owned);
-        Repair::of_metadata("Pod", live, &metadata(live, &entries, annotations, owner))
+        let change = metadata(live, &entries, annotations, &desired.owner, Tie::Owned);
+        Repair::of_metadata("Pod", live, &change)
     };
     pods.iter().filter_map(repair).collect()
 }
@@ -188,7 +188,7 @@ pub(crate) fn volumes(
             ReclaimPolicy::Delete => Tie::Owned,
             ReclaimPolicy::Retain => Tie::Free,
         };
-        let change = metadata(live, &entries, annotations, (&desired.owner, tie));
+        let change = metadata(live, &entries, annotations, &desired.owner, tie);
         let storage = &desired.template(&instance.group).storage;
         let grown = || sizes::growth(volume, storage, group?.wanted_volume_bytes?);
         let size = sizes::change(volume, storage).or_else(grown);
@@ -228,7 +228,7 @@ pub(crate) fn leases(desired: &Desired, leases: &BTreeMap<String, Arc<Lease>>) -
         let live = &lease.metadata;
         let (mut entries, annotations) = entries(&meta(desired, name), live);
         entries.extend(present(slot_labels(&desired.valid.name, &group.name)));
-        let change = metadata(live, &entries, annotations, (&desired.owner, Tie::Owned));
+        let change = metadata(live, &entries, annotations, &desired.owner, Tie::Owned);
         Repair::of_metadata("Lease", live, &change)
     };
     leases.values().filter_map(repair).collect()

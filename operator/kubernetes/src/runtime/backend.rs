@@ -212,7 +212,7 @@ impl KubernetesRuntime {
         let node = self.own(desired).node_of(pod);
         let mut found = observe_pod(pod, node, volume.as_deref(), revision);
         self.pins
-            .locate(&self.world, (pod, volume.as_ref()), &mut found.placement);
+            .locate(&self.world, pod, volume.as_ref(), &mut found.placement);
         found.placement.external = self.own(desired).external_contact(name, pod);
         let mut seen = self.runs.note(name, found);
         if desired.refused_config.is_some() {

@@ -125,7 +125,8 @@ impl Pins {
     pub(crate) fn locate(
         &self,
         world: &Arc<World>,
-        (pod, claim): (&Pod, Option<&Arc<PersistentVolumeClaim>>),
+        pod: &Pod,
+        claim: Option<&Arc<PersistentVolumeClaim>>,
         placement: &mut Placement,
     ) -> Option<()> {
         world.nodes()?;

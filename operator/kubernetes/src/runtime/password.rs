@@ -165,13 +165,9 @@ impl Passwords {
                 annotations: BTreeMap::new(),
             })
         };
+        let (own, writes) = (runtime.own(desired), runtime.writes());
         self.password
-            .refresh(
-                runtime.own(desired),
-                runtime.writes(),
-                (name, auth.key()),
-                replacement,
-            )
+            .refresh(own, writes, name, auth.key(), replacement)
             .await?;
         let value = self.password.value.clone();
         if let Some(password) = value.as_deref().map(password_in)
@@ -226,13 +222,9 @@ impl Passwords {
             value: in_use.clone().map_or_else(random, Ok)?,
             annotations: mark.into_iter().collect(),
         };
+        let (own, writes) = (runtime.own(desired), runtime.writes());
         self.link
-            .refresh(
-                runtime.own(desired),
-                runtime.writes(),
-                (name, LINK_SECRET_KEY),
-                Some(replacement),
-            )
+            .refresh(own, writes, name, LINK_SECRET_KEY, Some(replacement))
             .await?;
         let annotations = self.link.meta.annotations.as_ref();
         self.is_link_changed |= (in_use.is_some() && in_use != self.link.value)

@@ -52,7 +52,8 @@ impl SecretValue {
         &mut self,
         Owned { world, desired }: Owned<'_>,
         writes: &Writes,
-        (name, key): (&str, &str),
+        name: &str,
+        key: &str,
         replacement: Option<Replacement>,
     ) -> Result<(), Error> {
         let version = world.secret_version(&Key::new(desired.key.namespace.clone(), name));
@@ -129,7 +130,7 @@ pub(crate) fn metadata_change(
         None => Tie::Free,
     };
     let (labels, annotations) = entries(expected, live);
-    let change = metadata(live, &labels, annotations, (&desired.owner, tie));
+    let change = metadata(live, &labels, annotations, &desired.owner, tie);
     if change.is_empty() {
         return Value::Null;
     }

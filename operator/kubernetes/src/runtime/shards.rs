@@ -84,7 +84,8 @@ fn parse(object: &DynamicObject) -> Result<Map, Error> {
 
 impl KubernetesShards {
     pub(crate) fn new(
-        (world, shards): (Arc<World>, Arc<Shards>),
+        world: Arc<World>,
+        shards: Arc<Shards>,
         cluster: watch::Receiver<Arc<Cluster>>,
         report: watch::Sender<Report>,
         announcer: Announcer,
@@ -167,10 +168,9 @@ impl KubernetesShards {
             annotations: BTreeMap::new(),
         };
         let replacement = Some(replacement).filter(|_| !is_users && !valid.pause);
-        let place = (name.as_str(), valid.auth.key());
         known
             .password
-            .refresh(own, &self.writes, place, replacement)
+            .refresh(own, &self.writes, name, valid.auth.key(), replacement)
             .await?;
         // The shards take over a new password one by one.
         if let Some(value) = known.password.value.as_deref().map(password_in)

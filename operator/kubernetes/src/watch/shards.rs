@@ -95,7 +95,7 @@ impl Shards {
     pub(crate) async fn watch(&self, world: &World, scope: &Scope) {
         let watches = self.by_kind.iter().flat_map(|(kind, cache)| {
             let streams = scope.streams().into_iter();
-            streams.map(move |only| self.follow(world, (kind, only), cache))
+            streams.map(move |only| self.follow(world, kind, only, cache))
         });
         join_all(watches).await;
     }
@@ -103,7 +103,8 @@ impl Shards {
     async fn follow(
         &self,
         world: &World,
-        (kind, only): (&'static str, Option<String>),
+        kind: &'static str,
+        only: Option<String>,
         cache: &Cache<ShardObject>,
     ) {
         let api = dynamic::<ShardObject>(world, &World::resource(kind), only.as_deref());

@@ -26,8 +26,9 @@ pub(super) fn route(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
     observed: &Observed,
-    (mut services, mut rw): (Services, Vec<Step>),
-) -> (Services, Vec<Step>) {
+    services: &mut Services,
+    rw: &mut Vec<Step>,
+) {
     if is_restoring(observed) {
         services.values_mut().for_each(Vec::clear);
         rw.clear();
@@ -43,7 +44,6 @@ pub(super) fn route(
         });
         services.insert(name, Vec::from_iter(primary.cloned()));
     }
-    (services, rw)
 }
 
 /// Ends the archive after `spec.backup.archive` was removed, and returns whether that is still to be done. The condition

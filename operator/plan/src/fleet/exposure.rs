@@ -33,7 +33,8 @@ pub(super) fn needed(group: &GroupState<'_>) -> usize {
 /// masters.
 pub(super) fn of<'a>(
     fleet: &Fleet,
-    (groups, group): (&'a [GroupState<'_>], &'a GroupState<'_>),
+    groups: &'a [GroupState<'_>],
+    group: &'a GroupState<'_>,
     observed: &'a Observed,
 ) -> Option<Exposure<'a>> {
     let names: Vec<&InstanceName> = match group.spec.kind {
@@ -71,7 +72,7 @@ pub(super) fn describe(
 ) -> Option<(&'static str, String)> {
     let (group, found) = groups
         .iter()
-        .find_map(|it| Some((it, of(fleet, (groups, it), observed)?)))?;
+        .find_map(|it| Some((it, of(fleet, groups, it, observed)?)))?;
     let names: Vec<&str> = found.instances.iter().map(|it| it.as_str()).collect();
     let moves =
         fleet.timing.spread_delay_ms > 0 && observed.free_nodes.contains_key(&group.spec.name);

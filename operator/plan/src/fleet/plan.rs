@@ -73,8 +73,8 @@ fn plan_fleet(
         let (cause, next) = (Cause::Outdated { what }, StepDownAction::MoveClients);
         group.step_down(StepDown { cause, next });
     }
-    let for_clients = plan_services(fleet, &groups, observed);
-    let (services, mut shared) = archive::route(fleet, &groups, observed, for_clients);
+    let (mut services, mut shared) = plan_services(fleet, &groups, observed);
+    archive::route(fleet, &groups, observed, &mut services, &mut shared);
     let is_ending = archive::plan_end(fleet, &groups, observed, previous, &mut shared);
     let is_restore_settled = archive::is_restore_settled(fleet, &groups, observed);
     let replace = rollout.replace.as_ref();

@@ -87,7 +87,7 @@ pub(super) fn of_exposed(
     let delay_ms = Some(fleet.timing.spread_delay_ms).filter(|it| *it > 0)?;
     let plan = |group: &GroupState<'_>| {
         let free = observed.free_nodes.get(&group.spec.name)?;
-        let found = exposure::of(fleet, (groups, group), observed)?;
+        let found = exposure::of(fleet, groups, group, observed)?;
         let is_new_place = |node: &FreeNode| match found.place {
             Place::Zone(_) => node
                 .zone

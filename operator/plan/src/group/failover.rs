@@ -63,7 +63,7 @@ pub(super) fn elect_primary(
         .cloned()
         .collect();
     let has_history = highest_epoch(group, claim, observed) > 0;
-    let electorate = next_electorate(group, (claim, has_history), observed, clock);
+    let electorate = next_electorate(group, claim, has_history, observed, clock);
     let input = ElectionInput {
         candidates: &eligible,
         group: group.instances,
@@ -95,7 +95,7 @@ pub(super) fn elect_primary(
         vacancy.old.clone_from(&new.from);
     }
     let start = failover_start(group, claim, &new, vacancy, election.candidates, observed);
-    open_epoch(group, (claim, new), start, observed, clock)
+    open_epoch(group, claim, new, start, observed, clock)
 }
 
 /// Promotes a healthy primary again, in the mode of the specification.
@@ -114,13 +114,14 @@ pub(super) fn change_mode(
         old: Some(claim.instance.clone()),
     };
     let start = failover_start(group, Some(claim), &new, vacancy, Vec::new(), observed);
-    open_epoch(group, (Some(claim), new), start, observed, clock)
+    open_epoch(group, Some(claim), new, start, observed, clock)
 }
 
 /// Replaces a claim, and plans the promotion of the new holder.
 pub(super) fn open_epoch(
     group: Group<'_>,
-    (claim, new): (Option<&Claim>, Claim),
+    claim: Option<&Claim>,
+    new: Claim,
     start: FailoverStart,
     observed: &Observed,
     clock: Clock<'_>,

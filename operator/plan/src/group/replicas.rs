@@ -91,7 +91,7 @@ pub(super) fn reconcile_replicas(
             }
         }
     }
-    reconcile_voters(group, (claim, &streaming), &mut decision, observed, clock);
+    reconcile_voters(group, claim, &streaming, &mut decision, observed, clock);
     decision.merged = merged_followers(group, &decision, observed, clock);
     decision
 }

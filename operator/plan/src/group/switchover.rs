@@ -93,11 +93,5 @@ pub fn switch_over(
         start.loss = Loss::default();
         start.lost_ms_ago = 0;
     }
-    Ok(open_epoch(
-        group,
-        (Some(claim), new),
-        start,
-        observed,
-        clock,
-    ))
+    Ok(open_epoch(group, Some(claim), new, start, observed, clock))
 }

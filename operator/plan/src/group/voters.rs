@@ -41,7 +41,8 @@ pub(super) fn first_seats(group: Group<'_>, observed: &Observed, clock: Clock<'_
 /// [while it is healthy](wants_other_mode). `has_history` says whether the group has had a primary.
 pub(super) fn next_electorate(
     group: Group<'_>,
-    (claim, has_history): (Option<&Claim>, bool),
+    claim: Option<&Claim>,
+    has_history: bool,
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Electorate> {
@@ -113,7 +114,8 @@ pub(super) fn wants_other_mode(
 /// linked replicas.
 pub(super) fn reconcile_voters(
     group: Group<'_>,
-    (claim, streaming): (&Claim, &[InstanceName]),
+    claim: &Claim,
+    streaming: &[InstanceName],
     decision: &mut Decision,
     observed: &Observed,
     clock: Clock<'_>,
@@ -126,7 +128,7 @@ pub(super) fn reconcile_voters(
     else {
         return;
     };
-    let seats = wanted_seats(group, (electorate, leader), streaming, observed, clock);
+    let seats = wanted_seats(group, electorate, leader, streaming, observed, clock);
     let next = if seats != electorate.seats {
         electorate.with_seats(seats)
     } else if leader.voters.version < electorate.version {
@@ -161,7 +163,8 @@ pub(super) fn reconcile_voters(
 /// stops writes.
 fn wanted_seats(
     group: Group<'_>,
-    (electorate, leader): (&Electorate, &LeaderStatus),
+    electorate: &Electorate,
+    leader: &LeaderStatus,
     streaming: &[InstanceName],
     observed: &Observed,
     clock: Clock<'_>,

@@ -22,7 +22,8 @@ pub fn status(
     wanted: &Sharding,
     plan: &MapPlan,
     seen: &SeenShards,
-    (previous, now_ms): (&[Condition], u64),
+    previous: &[Condition],
+    now_ms: u64,
 ) -> ShardedClusterStatus {
     let none = Map::default();
     let map = plan.map.as_ref().unwrap_or(&none);
@@ -54,10 +55,7 @@ pub fn status(
     };
     let mut conditions = vec![
         condition("Ready", ready(wanted, plan, seen, moves_left)),
-        condition(
-            "Balanced",
-            balanced(wanted, plan, seen, (&moves, moves_left)),
-        ),
+        condition("Balanced", balanced(wanted, plan, seen, &moves, moves_left)),
     ];
     for kind in ["Writable", "Redundant"] {
         conditions.push(condition(kind, of_all(wanted, plan, seen, kind)));
@@ -247,7 +245,8 @@ fn balanced(
     wanted: &Sharding,
     plan: &MapPlan,
     seen: &SeenShards,
-    (moves, moves_left): (&[MoveStatus], u32),
+    moves: &[MoveStatus],
+    moves_left: u32,
 ) -> Verdict<'static> {
     if let Some(conflict) = &plan.conflict {
         return (false, "Conflict", conflict.clone());

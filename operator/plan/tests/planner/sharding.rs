@@ -178,7 +178,7 @@ fn combined(kind: &str, of_shards: [(bool, &str); 2]) -> String {
         shard.is_ready = is_ready(&shard.conditions);
     }
     let plan = plan(&world.wanted, world.stored.as_ref(), &seen);
-    let all = status(&world.wanted, &plan, &seen, (&[], 0)).conditions;
+    let all = status(&world.wanted, &plan, &seen, &[], 0).conditions;
     let found = all.iter().filter(|it| it.kind == kind);
     let texts = found.map(|it| format!("{:?} {}: {}", it.status, it.reason, it.message));
     texts.collect::<Vec<_>>().join("\n")
@@ -228,7 +228,7 @@ fn a_shard_without_its_data_gets_no_map_until_that_loss_is_accepted() {
     for stored in [world.stored.as_ref(), None] {
         let planned = plan(&world.wanted, stored, &seen);
         assert!(newcomers(&world.wanted, &planned, &seen).is_empty());
-        let ready = &status(&world.wanted, &planned, &seen, (&[], 0)).conditions[0];
+        let ready = &status(&world.wanted, &planned, &seen, &[], 0).conditions[0];
         assert_eq!(ready.reason, "DataLost");
         assert!(
             ready

@@ -23,13 +23,9 @@ pub(crate) async fn backup(cluster: &Cluster, options: Backup) -> Result<(), Err
         .map(String::from)
         .into_iter()
         .chain(options.from);
-    run(
-        cluster,
-        (&options.name, options.verify),
-        options.list.then(|| list.collect()),
-        options.timeout,
-    )
-    .await
+    let arguments = options.list.then(|| list.collect());
+    let (name, verifies) = (&options.name, options.verify);
+    run(cluster, name, verifies, arguments, options.timeout).await
 }
 
 pub(crate) async fn restore(cluster: &Cluster, options: Restore) -> Result<(), Error> {
@@ -37,25 +33,21 @@ pub(crate) async fn restore(cluster: &Cluster, options: Restore) -> Result<(), E
         .into_iter()
         .chain(options.from)
         .chain(options.selection.arguments());
-    run(
-        cluster,
-        (&options.name, false),
-        Some(words.collect()),
-        options.timeout,
-    )
-    .await
+    let arguments = Some(words.collect());
+    run(cluster, &options.name, false, arguments, options.timeout).await
 }
 
 /// Runs a Job, with other arguments if there are any, and prints its output.
 async fn run(
     cluster: &Cluster,
-    (resource, verifies): (&str, bool),
+    resource: &str,
+    verifies: bool,
     arguments: Option<Vec<String>>,
     timeout: Duration,
 ) -> Result<(), Error> {
     // The Job of the first shard follows the map to all others.
     let resource = cluster.resource_or_first_shard(resource).await?;
-    let name = create(cluster, (&resource, verifies), arguments).await?;
+    let name = create(cluster, &resource, verifies, arguments).await?;
     view::complain(&format!("waiting for job/{name}\n"));
     let (jobs, pods, begun) = (cluster.api::<Job>(), cluster.pods(), Instant::now());
     let has_succeeded = loop {
@@ -91,7 +83,8 @@ async fn run(
 
 async fn create(
     cluster: &Cluster,
-    (resource, verifies): (&Resource, bool),
+    resource: &Resource,
+    verifies: bool,
     arguments: Option<Vec<String>>,
 ) -> Result<String, Error> {
     let (uid, resource) = (resource.uid(), resource.name_any());

@@ -168,7 +168,7 @@ impl World {
         }
         self.work();
         self.check();
-        status(&self.wanted, &plan, &seen, (&[], 0))
+        status(&self.wanted, &plan, &seen, &[], 0)
     }
 
     fn remove(&mut self, number: u32) {
