@@ -51,7 +51,7 @@ impl EventSnapshot {
     }
 }
 
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, Default, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Snapshot {
     /// Name of the resource.
@@ -129,6 +129,10 @@ impl Snapshot {
         Ok(snapshot)
     }
 
+    pub(crate) fn claim(&self, slot: &str) -> Option<&ClaimSnapshot> {
+        self.claims.iter().find(|claim| claim.slot == slot)
+    }
+
     /// Returns a warning if no operator manages the resource.
     pub(crate) fn warning(&self) -> Option<String> {
         let seen = &self.status.observed_at;
@@ -166,12 +170,7 @@ impl Snapshot {
             pause: object.spec.pause,
             replicas_per_master: object.spec.replicas_per_master,
             status,
-            no_operator_since: None,
-            is_stale: false,
-            claims: Vec::new(),
-            last_failover_report: None,
-            earlier_failure_report: None,
-            events: Vec::new(),
+            ..Self::default()
         })
     }
 }

@@ -4,11 +4,11 @@ use kube::ResourceExt as _;
 use serde::Serialize;
 use tandem_api::Duplication;
 use tandem_api::duplication::DatabaseStatus;
-use tandem_operator_core::resource::yaml;
 use tandem_operator_core::view;
 use tandem_proto::status::duplication::Phase;
 
-use crate::args::{Dups, Output};
+use super::status::print;
+use crate::args::Dups;
 use crate::cluster::api::Cluster;
 use crate::error::Error;
 
@@ -46,12 +46,7 @@ struct Listing<'a> {
 
 pub(crate) async fn run(cluster: &Cluster, options: &Dups) -> Result<(), Error> {
     let objects = cluster.duplications().await?;
-    let listing = list(&objects, options);
-    view::put(&match options.output {
-        Output::Table => render(&listing),
-        Output::Json => serde_json::to_string_pretty(&listing).map_err(Error::Json)? + "\n",
-        Output::Yaml => yaml::to_string(&listing).map_err(Error::Yaml)?,
-    });
+    print(&list(&objects, options), options.output, render)?;
     let problems: Vec<String> = objects.iter().filter_map(problem).collect();
     if problems.is_empty() {
         return Ok(());
@@ -126,6 +121,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::args::Output;
 
     #[test]
     fn a_database_is_unfinished_beyond_the_gap_or_before_the_log_phase() {

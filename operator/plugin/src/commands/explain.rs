@@ -141,7 +141,7 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
         .iter()
         .filter(|member| member.slot == slot)
         .collect();
-    let claim = snapshot.claims.iter().find(|claim| claim.slot == slot);
+    let claim = snapshot.claim(slot);
     let owner = claim.map(|claim| claim.instance.as_str());
     let _ = write!(text, "\nSLOT {slot}  ");
     match claim {

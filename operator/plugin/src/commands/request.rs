@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use k8s_openapi::api::core::v1::Event;
+use tandem_api::GroupName;
 use tandem_api::instances::{FleetStatus, LinkSummary};
-use tandem_api::{GroupName, labels};
+use tandem_kubernetes::desired::request_annotation;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::view;
 use tandem_plan::events::Reason;
@@ -54,12 +55,8 @@ impl Action {
     }
 
     fn annotation(&self) -> String {
-        annotation(self.request().kind)
+        request_annotation(self.request().kind)
     }
-}
-
-fn annotation(kind: RequestKind) -> String {
-    format!("{}/{}", labels::PREFIX, kind.as_str())
 }
 
 /// Progress of a request.
@@ -235,7 +232,7 @@ fn check(action: &Action, object: &Resource) -> Result<(), Error> {
         );
     }
     for kind in RequestKind::ALL {
-        if let Some(text) = asked_of(object, &annotation(kind)) {
+        if let Some(text) = asked_of(object, &request_annotation(kind)) {
             return invalid(
                 format!(
                     "there is already a request for `{name}`: `{} {text}`",
@@ -308,11 +305,8 @@ fn slot_of(action: &Action) -> Option<&str> {
 }
 
 fn epoch(action: &Action, snapshot: &Snapshot) -> u64 {
-    snapshot
-        .claims
-        .iter()
-        .find(|claim| Some(claim.slot.as_str()) == slot_of(action))
-        .map_or(0, |claim| claim.epoch)
+    let claim = slot_of(action).and_then(|slot| snapshot.claim(slot));
+    claim.map_or(0, |claim| claim.epoch)
 }
 
 fn links_of<'a>(action: &Action, status: &'a FleetStatus) -> &'a [LinkSummary] {
@@ -344,7 +338,7 @@ fn judge(action: &Action, before: &Before, pending: bool, snapshot: &Snapshot) -
         };
     }
     let slot = slot_of(action).unwrap_or_default();
-    let Some(claim) = snapshot.claims.iter().find(|claim| claim.slot == slot) else {
+    let Some(claim) = snapshot.claim(slot) else {
         return unserved;
     };
     let member = status.member(&claim.instance);
@@ -389,9 +383,7 @@ fn ending(action: &Action, snapshot: &Snapshot) -> String {
         .as_ref()
         .filter(|report| report.start.group.as_str() == slot);
     let writer = snapshot
-        .claims
-        .iter()
-        .find(|claim| claim.slot == slot)
+        .claim(slot)
         .map_or("no instance", |claim| claim.instance.as_str());
     match report {
         Some(report) => format!("done: {}\n", report.headline()),

@@ -17,28 +17,21 @@ pub(crate) async fn run(cluster: &Cluster, name: &str, output: Output) -> Result
         let overview = Overview::take(cluster, &object).await?;
         return print(&overview, output, Overview::render);
     }
-    print(
-        &Snapshot::take_with_operator(cluster, name).await?,
-        output,
-        render,
-    )
+    let snapshot = Snapshot::take_with_operator(cluster, name).await?;
+    print(&snapshot, output, render)
 }
 
-fn print<T: Serialize>(
-    snapshot: &T,
+/// Prints a value in the chosen format. `render` makes its table.
+pub(super) fn print<T: Serialize>(
+    value: &T,
     output: Output,
-    render: fn(&T) -> String,
+    render: impl FnOnce(&T) -> String,
 ) -> Result<(), Error> {
-    let text = match output {
-        Output::Table => render(snapshot),
-        Output::Json => {
-            let mut text = serde_json::to_string_pretty(snapshot).map_err(Error::Json)?;
-            text.push('\n');
-            text
-        }
-        Output::Yaml => yaml::to_string(snapshot).map_err(Error::Yaml)?,
-    };
-    view::put(&text);
+    view::put(&match output {
+        Output::Table => render(value),
+        Output::Json => serde_json::to_string_pretty(value).map_err(Error::Json)? + "\n",
+        Output::Yaml => yaml::to_string(value).map_err(Error::Yaml)?,
+    });
     Ok(())
 }
 
@@ -84,7 +77,6 @@ mod tests {
             name: "demo".into(),
             namespace: "prod".into(),
             generation: 3,
-            pause: false,
             replicas_per_master: Some(1),
             status: FleetStatus {
                 observed_generation: 3,
@@ -99,16 +91,12 @@ mod tests {
                 }],
                 ..FleetStatus::default()
             },
-            no_operator_since: None,
-            is_stale: false,
             claims: vec![ClaimSnapshot {
                 slot: "a".into(),
                 instance: "demo-a-0".into(),
                 epoch: 2,
             }],
-            last_failover_report: None,
-            earlier_failure_report: None,
-            events: Vec::new(),
+            ..Snapshot::default()
         }
     }
 

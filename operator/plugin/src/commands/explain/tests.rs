@@ -42,7 +42,6 @@ fn snapshot() -> Snapshot {
         name: "demo".into(),
         namespace: "prod".into(),
         generation: 2,
-        pause: false,
         replicas_per_master: Some(1),
         status: FleetStatus {
             observed_generation: 2,
@@ -58,16 +57,12 @@ fn snapshot() -> Snapshot {
             waits_for: vec!["demo-b-0 (just started)".into()],
             ..FleetStatus::default()
         },
-        no_operator_since: None,
-        is_stale: false,
         claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: "demo-a-1".into(),
             epoch: 3,
         }],
-        last_failover_report: None,
-        earlier_failure_report: None,
-        events: Vec::new(),
+        ..Snapshot::default()
     }
 }
 

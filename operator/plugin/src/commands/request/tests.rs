@@ -109,19 +109,14 @@ fn snapshot(epoch: u64, holder: &str) -> Snapshot {
         name: "demo".into(),
         namespace: "prod".into(),
         generation: 1,
-        pause: false,
         replicas_per_master: Some(1),
         status,
-        no_operator_since: None,
-        is_stale: false,
         claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: holder.into(),
             epoch,
         }],
-        last_failover_report: None,
-        earlier_failure_report: None,
-        events: Vec::new(),
+        ..Snapshot::default()
     }
 }
 
