@@ -5,7 +5,9 @@ use tandem_api::HubCluster;
 use tandem_plan::fleet::FleetPlan;
 use tandem_plan::{Kind as _, Step};
 
-use super::fixture::{HEALTHY_PAIR, plan_of};
+use super::fixture::plan_of;
+use super::inspect::reason;
+use super::pair::{HEALTHY_PAIR, pair};
 
 const ARCHIVED: &str = "spec: {backup: {url: 's3://b', archive: true}}";
 const RESTORING: &str = "
@@ -13,20 +15,12 @@ spec: {restoreFrom: {url: 's3://b'}, sentinel: {enabled: true}}
 obstacles: [{kind: Restoring, message: 'Wait.', cutsOff: true}]";
 
 /// Plans for a healthy pair. The arguments add fields to the instances.
-fn pair(head: &str, instances: [&str; 4]) -> FleetPlan {
+fn planned(head: &str, instances: [&str; 4]) -> FleetPlan {
     plan_of(&fixture(head, instances))
 }
 
-fn fixture(head: &str, [a0, a1, b0, b1]: [&str; 4]) -> String {
-    format!(
-        "{head}{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, {a0}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, {a1}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, {b0}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, {b1}}}
-"
-    )
+fn fixture(head: &str, instances: [&str; 4]) -> String {
+    pair(&format!("{head}{HEALTHY_PAIR}"), instances)
 }
 
 fn routes(plan: &FleetPlan) -> Vec<String> {
@@ -48,40 +42,40 @@ fn the_archiver_stays_with_its_group_when_the_clients_leave_it() {
 
 #[test]
 fn only_the_restore_reaches_a_resource_that_is_being_restored() {
-    let plan = pair(RESTORING, [""; 4]);
+    let plan = planned(RESTORING, [""; 4]);
     assert_eq!(routes(&plan), ["dm-archive: dm-a-0"]);
     for kind in ["Ready", "Writable", "Restored"] {
-        assert_eq!(plan.status.condition(kind).unwrap().reason, "Restoring");
+        assert_eq!(reason(&plan, kind), "Restoring");
         assert!(!plan.status.holds(kind), "{kind}");
     }
 }
 
 #[test]
 fn a_restore_ends_only_when_every_instance_has_its_data() {
-    let all = "holds: {7: 100, 1: 2}";
+    let all = ", holds: {7: 100, 1: 2}";
     for (instances, is_settled) in [
         ([all; 4], true),
-        ([all, all, all, "holds: {1: 2}"], false),
-        ([all, "holds: {7: 100, 1: 1}", all, all], false),
-        (["holds: {1: 2}", all, all, all], false),
-        ([all, all, all, "holds: {7: 100, 1: 2}, exited: 5"], false),
+        ([all, all, all, ", holds: {1: 2}"], false),
+        ([all, ", holds: {7: 100, 1: 1}", all, all], false),
+        ([", holds: {1: 2}", all, all, all], false),
+        ([all, all, all, ", holds: {7: 100, 1: 2}, exited: 5"], false),
     ] {
-        let plan = pair(RESTORING, instances);
+        let plan = planned(RESTORING, instances);
         assert_eq!(plan.is_restore_settled, is_settled, "{instances:?}");
     }
 }
 
 #[test]
 fn the_status_has_the_latest_report_in_whole_seconds() {
-    let old = "archive: {earliest_ms: 1200, latest_ms: 5000}";
-    let new = "archive: {earliest_ms: 1200, latest_ms: 9900}";
+    let old = ", archive: {earliest_ms: 1200, latest_ms: 5000}";
+    let new = ", archive: {earliest_ms: 1200, latest_ms: 9900}";
     let period =
         json!({"earliestAt": "1970-01-01T00:00:02.000Z", "latestAt": "1970-01-01T00:00:09.000Z"});
     assert_eq!(
-        json!(pair(ARCHIVED, [old, new, "", ""]).status.archive),
+        json!(planned(ARCHIVED, [old, new, "", ""]).status.archive),
         period
     );
-    assert_eq!(pair("", [old, new, "", ""]).status.archive, None);
+    assert_eq!(planned("", [old, new, "", ""]).status.archive, None);
 }
 
 #[test]
@@ -89,8 +83,8 @@ fn only_an_archive_that_was_removed_from_the_specification_is_ended() {
     let was = "conditions: [{type: Archived, status: 'True', reason: r, message: '', observedGeneration: 1, \
                lastTransitionTime: ''}]";
     let still = format!("{ARCHIVED}\n{was}");
-    let stopped = "archive: {earliest_ms: 1, latest_ms: 5000}";
-    let running = "archive: {earliest_ms: 1, latest_ms: 999999000}";
+    let stopped = ", archive: {earliest_ms: 1, latest_ms: 5000}";
+    let running = ", archive: {earliest_ms: 1, latest_ms: 999999000}";
     for (head, report, expected) in [
         (was, running, (false, true)),
         (was, stopped, (true, true)),
@@ -98,7 +92,7 @@ fn only_an_archive_that_was_removed_from_the_specification_is_ended() {
         (&still, stopped, (false, false)),
         ("", stopped, (false, false)),
     ] {
-        let plan = pair(head, [report, "", "", ""]);
+        let plan = planned(head, [report, "", "", ""]);
         let mut steps = plan.groups[0].steps.iter();
         let ends = steps.any(|step| matches!(step, Step::EndArchive { .. }));
         let is_remembered = plan.status.condition("Archived").is_some();

@@ -5,7 +5,9 @@ use std::fmt::Write as _;
 use expect_test::expect;
 use tandem_plan::state::State;
 
-use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
+use super::fixture::{plan_of, text_of};
+use super::inspect::{state, target};
+use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, pair};
 
 /// A primary that does not answer the operator, and one that has just refused its connection.
 const SILENT: &str = "age: 700, missed: 3";
@@ -17,9 +19,7 @@ fn verdict(primary: &str, replicas: u8, observers: &str) -> String {
     let mut yaml = format!(
         "
 spec: {{replicasPerMaster: {replicas}}}
-claims:
-  a: {{epoch: 1, instance: dm-a-0}}
-  b: {{epoch: 1, instance: dm-b-0}}
+{FIRST_CLAIMS}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, {primary}, holds: {{1: 9}}}}
 "
@@ -179,15 +179,7 @@ fn an_operator_that_was_suspended_starts_no_failover() {
         waits for others to confirm that dm-a-0 is lost (operator: contact 9000 ms ago; dm-a-1: does not answer; dm-b-0: does not answer)
         waits for others to confirm that dm-b-0 is lost (operator: contact 9000 ms ago; dm-b-1: does not answer; dm-a-0: does not answer)
         requeue after 250 ms
-    "#]].assert_eq(&text_of(&format!(
-        "{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, age: 9000}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, age: 9000}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, age: 9000}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, age: 9000}}
-"
-    )));
+    "#]].assert_eq(&text_of(&pair(HEALTHY_PAIR, [", age: 9000"; 4])));
 }
 
 #[test]
@@ -209,52 +201,26 @@ instances:
     };
     let quiet = plan_of(&yaml(true));
     assert_eq!(
-        quiet.groups[0].state.to_string(),
+        state(&quiet),
         "lost: dm-a-0 does not answer, soon after a failover for the same reason"
     );
-    let rw = |plan: &tandem_plan::fleet::FleetPlan| plan.services.clone();
-    assert_eq!(
-        format!("{:?}", rw(&quiet).into_values().next_back()),
-        "Some([dm-b-0])"
-    );
-    assert_eq!(
-        plan_of(&yaml(false)).groups[0].state.to_string(),
-        "opening dm-a-1 epoch 2"
-    );
+    let rw = quiet.services.values().next_back();
+    assert_eq!(format!("{rw:?}"), "Some([dm-b-0])");
+    assert_eq!(state(&plan_of(&yaml(false))), "opening dm-a-1 epoch 2");
 }
 
 #[test]
 fn a_broken_link_alone_causes_no_failover() {
-    let yaml = "
-claims:
-  a: {epoch: 1, instance: dm-a-0}
-  b: {epoch: 1, instance: dm-b-0}
-instances:
-  dm-a-0: {role: double_master, epoch: 1, peer: dm-b-0}
-  dm-a-1: {role: replica, epoch: 1, follows: dm-a-0, contact: 9000, link: connecting}
-  dm-b-0: {role: double_master, epoch: 1, peer: dm-a-0, contact: 9000, link: connecting}
-  dm-b-1: {role: replica, epoch: 1, follows: dm-b-0}
-";
-    assert_eq!(
-        plan_of(yaml).groups[0].state.to_string(),
-        "serving dm-a-0 epoch 1"
-    );
+    let broken = ", contact: 9000, link: connecting";
+    let plan = plan_of(&pair(FIRST_CLAIMS, ["", broken, broken, ""]));
+    assert_eq!(state(&plan), "serving dm-a-0 epoch 1");
 }
 
 #[test]
 fn a_hung_disk_is_detected_by_writes_that_are_not_durable() {
-    let yaml = "
-claims:
-  a: {epoch: 1, instance: dm-a-0}
-  b: {epoch: 1, instance: dm-b-0}
-instances:
-  dm-a-0: {role: double_master, epoch: 1, peer: dm-b-0, unsynced: 10500, holds: {1: 4}}
-  dm-a-1: {role: replica, epoch: 1, follows: dm-a-0, holds: {1: 4}}
-  dm-b-0: {role: double_master, epoch: 1, peer: dm-a-0}
-  dm-b-1: {role: replica, epoch: 1, follows: dm-b-0}
-";
-    let plan = plan_of(yaml);
-    assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
+    let (hung, healthy) = (", unsynced: 10500, holds: {1: 4}", ", holds: {1: 4}");
+    let plan = plan_of(&pair(FIRST_CLAIMS, [hung, healthy, "", ""]));
+    assert_eq!(state(&plan), "opening dm-a-1 epoch 2");
     let cause = plan.groups[0]
         .failover
         .as_ref()
@@ -262,7 +228,7 @@ instances:
     assert_eq!(cause.unwrap().to_string(), "disk hung for 10500 ms");
 
     // Shared storage hangs for all instances. The claim must not move with every reconcile.
-    let plan = plan_of(&yaml.replace("follows: dm-a-0,", "follows: dm-a-0, unsynced: 10500,"));
+    let plan = plan_of(&pair(FIRST_CLAIMS, [hung, hung, "", ""]));
     let text = plan.to_string();
     assert!(plan.groups[0].failover.is_none(), "{text}");
     assert!(text.contains("has a hung disk"), "{text}");
@@ -270,12 +236,10 @@ instances:
 
 #[test]
 fn a_new_operator_trusts_the_other_witnesses() {
-    let state = |running: u64, predates_operator: bool, contact: u64| {
+    let first_word = |running: u64, predates_operator: bool, contact: u64| {
         let plan = plan_of(&format!(
             "
-claims:
-  a: {{epoch: 1, instance: dm-a-0}}
-  b: {{epoch: 1, instance: dm-b-0}}
+{FIRST_CLAIMS}
 instances:
   dm-a-0: {{never_answered: true, running: {running}, missed: 5, predates_operator: {predates_operator}}}
   dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: {contact}, holds: {{1: 4}}}}
@@ -283,21 +247,17 @@ instances:
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "
         ));
-        let text = plan.groups[0].state.to_string();
-        text.split(' ')
-            .next()
-            .map(ToString::to_string)
-            .unwrap_or_default()
+        state(&plan).split(' ').take(1).collect::<String>()
     };
     // The primary was lost with its node. Replica and peer confirm it, which cuts startupGraceMs short.
-    assert_eq!(state(1100, true, 9000), "assembling,");
-    assert_eq!(state(1200, true, 9000), "opening");
+    assert_eq!(first_word(1100, true, 9000), "assembling,");
+    assert_eq!(first_word(1200, true, 9000), "opening");
     // A process that has just started gets the whole grace period.
-    assert_eq!(state(1200, false, 9000), "assembling,");
-    assert_eq!(state(3000, false, 9000), "opening");
+    assert_eq!(first_word(1200, false, 9000), "assembling,");
+    assert_eq!(first_word(3000, false, 9000), "opening");
     // The other witnesses reach it, so the operator is partitioned.
-    assert_eq!(state(1200, true, 30), "assembling,");
-    assert_eq!(state(3000, true, 30), "suspect");
+    assert_eq!(first_word(1200, true, 30), "assembling,");
+    assert_eq!(first_word(3000, true, 30), "suspect");
 }
 
 #[test]
@@ -306,9 +266,7 @@ fn rw_leaves_an_unreachable_primary_although_its_role_stays() {
         let plan = plan_of(&format!(
             "
 spec: {{replicasPerMaster: 2}}
-claims:
-  a: {{epoch: 1, instance: dm-a-0}}
-  b: {{epoch: 1, instance: dm-b-0}}
+{FIRST_CLAIMS}
 services: {{dm-rw: [dm-a-0]}}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, age: 700, missed: 3, holds: {{1: 9}}}}
@@ -318,9 +276,8 @@ instances:
 "
         ));
         assert!(plan.groups[0].claim.is_none(), "{plan}");
-        let state = plan.groups[0].state.to_string();
-        assert!(state.starts_with("suspect dm-a-0"), "{plan}");
-        plan.services.into_values().next_back().unwrap()[0].to_string()
+        assert!(state(&plan).starts_with("suspect dm-a-0"), "{plan}");
+        target(&plan, "dm-rw")
     };
     let silent = "follows: dm-a-0, age: 9000, missed: 9";
     assert_eq!(rw("", silent), "dm-b-0");

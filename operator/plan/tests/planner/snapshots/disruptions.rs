@@ -1,56 +1,25 @@
 //! Voluntary disruptions and their order: switchovers, drains, rollouts and scaling.
 
-use tandem_plan::Step;
 use tandem_plan::failover_start::FailoverKind;
 use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::plan_of;
+use super::inspect::{steps, target};
+use super::pair::{ALL_WRITES, FIRST_CLAIMS, SWITCHOVER, pair, world};
 
-/// Plans for two healthy slots with one replica each. `a0` to `b1` add fields to the instances, `rest` to the fixture.
-pub(crate) fn world(rest: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
-    plan_of(&format!(
-        "
-{rest}
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
-services: {{dm-rw: [dm-a-0], dm-ro: [dm-a-1, dm-b-1], dm-a: [dm-a-0], dm-b: [dm-b-0]}}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9, 2: 9}}{a0}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 9, 2: 9}}{a1}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, holds: {{1: 9, 2: 9}}{b0}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, holds: {{1: 9, 2: 9}}{b1}}}
-"
-    ))
-}
-
-/// The same without replicas.
+/// Plans for a healthy pair without replicas. `rest` adds entries to the fixture, `a0` and `b0` fields to the masters.
 fn bare(rest: &str, rw: &str, [a0, b0]: [&str; 2]) -> FleetPlan {
     plan_of(&format!(
         "
 spec: {{replicasPerMaster: 0}}
 {rest}
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
+{FIRST_CLAIMS}
 services: {{dm-rw: [{rw}], dm-ro: [dm-a-0, dm-b-0], dm-a: [dm-a-0], dm-b: [dm-b-0]}}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9, 2: 9}}{a0}}}
   dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, holds: {{1: 9, 2: 9}}{b0}}}
 "
     ))
-}
-
-pub(crate) fn steps(plan: &FleetPlan) -> Vec<String> {
-    plan.steps().map(Step::to_string).collect()
-}
-
-pub(crate) fn target(plan: &FleetPlan, service: &str) -> String {
-    let found = plan
-        .services
-        .iter()
-        .find(|(name, _)| name.as_str() == service);
-    found.map_or_else(String::new, |(_, targets)| {
-        targets
-            .first()
-            .map_or_else(String::new, ToString::to_string)
-    })
 }
 
 fn condition<'a>(plan: &'a FleetPlan, kind: &str) -> (&'a str, &'a str) {
@@ -60,6 +29,7 @@ fn condition<'a>(plan: &'a FleetPlan, kind: &str) -> (&'a str, &'a str) {
     })
 }
 
+const ASKED: &str = "requests: [{kind: switchover, text: a}]";
 const HEALTHY: &str = "";
 const OUTDATED: &str = ", placement: {outdated: image}";
 const LEAVING: &str = ", placement: {leaving: node n1 is cordoned}";
@@ -74,11 +44,8 @@ fn a_healthy_resource_is_idle_and_up_to_date() {
 
 #[test]
 fn a_switchover_moves_rw_first_and_collects_from_the_old_primary() {
-    let plan = world("requests: [{kind: switchover, text: a}]", [HEALTHY; 4]);
-    assert_eq!(
-        steps(&plan),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    let plan = world(ASKED, [HEALTHY; 4]);
+    assert_eq!(steps(&plan), [SWITCHOVER]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
     assert_eq!(
         target(&plan, "dm-a"),
@@ -92,29 +59,25 @@ fn a_switchover_moves_rw_first_and_collects_from_the_old_primary() {
     assert!(plan.replies[0].done, "{plan}");
 }
 
-const ASKED: &str = "requests: [{kind: switchover, text: a}]";
-
 /// Plans a switchover of slot `a` whose Services moved `left_ms` ago. `a0` adds fields to its primary.
 fn leaving(left_ms: u64, a0: &str) -> FleetPlan {
     let services = if left_ms == 0 { "dm-a-0" } else { "dm-b-0" };
-    plan_of(&format!(
+    let head = format!(
         "
 {ASKED}
+{FIRST_CLAIMS}
 since_routed_ms: {{dm-a-0: {left_ms}, dm-b-0: 0}}
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
-services: {{dm-rw: [{services}], dm-ro: [dm-a-1, dm-b-1], dm-a: [{services}], dm-b: [dm-b-0]}}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9, 2: 9}}{a0}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 9, 2: 9}}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, holds: {{1: 9, 2: 9}}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, holds: {{1: 9, 2: 9}}}}
-"
+services: {{dm-rw: [{services}], dm-ro: [dm-a-1, dm-b-1], dm-a: [{services}], dm-b: [dm-b-0]}}"
+    );
+    let a0 = format!("{ALL_WRITES}{a0}");
+    plan_of(&pair(
+        &head,
+        [a0.as_str(), ALL_WRITES, ALL_WRITES, ALL_WRITES],
     ))
 }
 
 #[test]
 fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
-    let promotion = "promote dm-a-1 epoch 2 collecting from dm-a-0";
     let connected = ", clients_gone: 0";
     // The Services move to the other master first, and nodes need time to apply that.
     for left_ms in [0, 1199] {
@@ -131,13 +94,13 @@ fn a_primary_that_hands_over_takes_writes_until_no_node_sends_it_clients() {
         let back = leaving(left_ms, ", clients_gone: 499");
         assert_eq!(steps(&back), ["disconnect dm-a-0"]);
     }
-    assert_eq!(steps(&leaving(1200, ", clients_gone: 500")), [promotion]);
+    assert_eq!(steps(&leaving(1200, ", clients_gone: 500")), [SWITCHOVER]);
     // An older release does not report its clients, and gets the time that nodes usually need.
-    assert_eq!(steps(&leaving(1200, "")), [promotion]);
+    assert_eq!(steps(&leaving(1200, "")), [SWITCHOVER]);
     // A pod that is being deleted ends soon, even with connected clients.
     let ending = ", clients_gone: 0, placement: {terminating: true}";
     assert_eq!(steps(&leaving(1499, ending)), ["disconnect dm-a-0"]);
-    assert_eq!(steps(&leaving(1500, ending)), [promotion]);
+    assert_eq!(steps(&leaving(1500, ending)), [SWITCHOVER]);
 }
 
 #[test]
@@ -175,10 +138,7 @@ fn a_switchover_does_not_wait_for_clients_that_no_other_master_can_take() {
     let reached = "since_routed_ms: {dm-a-0: 0}";
     // The other slot cannot take the clients, so waiting gains nothing.
     let both = world(reached, [LEAVING, HEALTHY, ", read_only: true", HEALTHY]);
-    assert_eq!(
-        steps(&both),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&both), [SWITCHOVER]);
     let forced = "requests: [{kind: failover, text: a}]";
     let plan = world(&format!("{forced}\n{reached}"), [HEALTHY; 4]);
     assert_eq!(plan.replies.len(), 1, "{plan}");
@@ -207,8 +167,7 @@ fn a_request_that_cannot_be_done_is_refused_with_the_reason() {
         assert!(!reply.done && reply.message.contains(wanted), "{plan}");
     }
     let lagging = ", link: connecting";
-    let request = "requests: [{kind: switchover, text: a}]";
-    let plan = world(request, [HEALTHY, lagging, HEALTHY, HEALTHY]);
+    let plan = world(ASKED, [HEALTHY, lagging, HEALTHY, HEALTHY]);
     assert!(
         plan.replies[0].message.contains("has not caught up"),
         "{plan}"
@@ -223,10 +182,7 @@ fn a_request_that_cannot_be_done_is_refused_with_the_reason() {
 #[test]
 fn a_cordoned_node_makes_its_primary_hand_over() {
     let plan = world("", [LEAVING, HEALTHY, HEALTHY, HEALTHY]);
-    assert_eq!(
-        steps(&plan),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&plan), [SWITCHOVER]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
     let replica = world("", [HEALTHY, LEAVING, HEALTHY, HEALTHY]);
     assert!(steps(&replica).is_empty(), "{replica}");
@@ -267,10 +223,7 @@ fn two_healthy_primaries_on_one_node_are_separated_after_the_spread_delay() {
     );
     // If its replica is on the same node, the primary of slot a moves instead.
     let other = world(&after(60_000), [ON_1, ON_2, ON_1, ON_1]);
-    assert_eq!(
-        steps(&other),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&other), [SWITCHOVER]);
     for (why, spec, nodes) in [
         (
             "the roles changed recently",
@@ -350,7 +303,7 @@ fn a_deleted_volume_is_given_up_only_when_another_instance_has_its_writes() {
     assert_eq!(steps(&world("", [deleted; 4])), ["replace dm-a-1 (volume)"]);
     assert_eq!(
         steps(&world("", [deleted, HEALTHY, HEALTHY, HEALTHY])),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
+        [SWITCHOVER]
     );
     let cut_off = format!("{deleted}, link: connecting");
     let crashing = ", never_answered: true, running: 50, placement: {outdated: volume, volume_deleted: true, \
@@ -403,10 +356,7 @@ fn progressing_ends_when_the_last_updated_instance_answers() {
 #[test]
 fn an_outdated_primary_hands_over_to_a_replica_that_is_current() {
     let plan = world("", [OUTDATED, HEALTHY, HEALTHY, HEALTHY]);
-    assert_eq!(
-        steps(&plan),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&plan), [SWITCHOVER]);
     let alone = bare("", "dm-a-0", [OUTDATED, HEALTHY]);
     assert!(steps(&alone).is_empty(), "{alone}");
     assert_eq!(target(&alone, "dm-rw"), "dm-b-0");

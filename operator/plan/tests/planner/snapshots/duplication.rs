@@ -265,7 +265,7 @@ fn a_standby_says_where_the_writer_is_and_whether_it_is_connected() {
         world.database().writer.cluster = Some("tj".into());
         world.cluster().remotes[0].is_connected = is_connected;
         world.after(1);
-        let mut status = super::disruptions::world("", [""; 4]).status;
+        let mut status = super::pair::world("", [""; 4]).status;
         tandem_plan::duplication::add_summary(&mut status, world.last.summary, &[]);
         assert_eq!(status.condition("Writable").unwrap().reason, reason);
         assert_eq!(status.holds("Writable"), is_connected);

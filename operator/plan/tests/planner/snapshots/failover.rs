@@ -3,7 +3,9 @@
 use expect_test::expect;
 use tandem_api::InstanceName;
 
-use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
+use super::fixture::{plan_of, text_of};
+use super::inspect::{state, target};
+use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, pair};
 
 #[test]
 fn a_healthy_pair_needs_no_action() {
@@ -16,15 +18,7 @@ fn a_healthy_pair_needs_no_action() {
         service dm-rw -> dm-a-0
         requeue after 1000 ms
     "#]]
-    .assert_eq(&text_of(&format!(
-        "{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
-"
-    )));
+    .assert_eq(&text_of(&pair(HEALTHY_PAIR, [""; 4])));
 }
 
 #[test]
@@ -162,6 +156,7 @@ instances:
 
 #[test]
 fn a_failed_fsync_causes_a_failover_without_a_vote() {
+    let (poisoned, holds) = (", poisoned: true, holds: {1: 9}", ", holds: {1: 9}");
     expect![[r#"
         group a: opening dm-a-1 epoch 2
           claim epoch 1 => 2 dm-a-1
@@ -178,15 +173,7 @@ fn a_failed_fsync_causes_a_failover_without_a_vote() {
         event Warning SlotLost: dm-a has no target: no instance is available
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0
         requeue after 1000 ms
-    "#]].assert_eq(&text_of(&format!(
-        "{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, poisoned: true, holds: {{1: 9}}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, holds: {{1: 9}}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, holds: {{1: 9}}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
-"
-    )));
+    "#]].assert_eq(&text_of(&pair(HEALTHY_PAIR, [poisoned, holds, holds, ""])));
 }
 
 /// The operator has just started, or all instances reject its password. The previous operator's targets stay.
@@ -260,16 +247,8 @@ instances:
   dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
 "
         ));
-        let (_, targets) = plan
-            .services
-            .into_iter()
-            .find(|(name, _)| name.as_str() == "dm-rw")
-            .expect("it is planned");
-        assert_eq!(
-            plan.groups[0].state.to_string(),
-            "assembling, waits for dm-a-0"
-        );
-        targets[0].to_string()
+        assert_eq!(state(&plan), "assembling, waits for dm-a-0");
+        target(&plan, "dm-rw")
     };
     assert_eq!(rw(4000, ""), "dm-b-0");
     assert_eq!(rw(1500, ""), "dm-a-0", "a link may be idle for that long");
@@ -282,6 +261,7 @@ instances:
 
 #[test]
 fn a_full_disk_moves_rw_if_the_replica_has_no_room_either() {
+    let full = ", volume_full: true";
     expect![[r#"
         group a: serving dm-a-0 epoch 1
         group b: serving dm-b-0 epoch 1
@@ -293,15 +273,7 @@ fn a_full_disk_moves_rw_if_the_replica_has_no_room_either() {
         event Normal WriterSwitched: dm-rw now routes to dm-b-0 instead of dm-a-0, whose volume is full
         requeue after 1000 ms
     "#]]
-    .assert_eq(&text_of(&format!(
-        "{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, volume_full: true}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, volume_full: true}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
-"
-    )));
+    .assert_eq(&text_of(&pair(HEALTHY_PAIR, [full, full, "", ""])));
 }
 
 #[test]
@@ -413,9 +385,7 @@ fn a_replica_that_has_purged_reserved_log_ranks_after_one_that_is_caught_up() {
     let chosen = |ahead: u64| {
         let text = text_of(&format!(
             "
-claims:
-  a: {{epoch: 1, instance: dm-a-0}}
-  b: {{epoch: 1, instance: dm-b-0}}
+{FIRST_CLAIMS}
 spec: {{replicasPerMaster: 2}}
 instances:
   dm-a-0: {{exited: 5, role: double_master, epoch: 1, holds: {{1: 100000}}}}

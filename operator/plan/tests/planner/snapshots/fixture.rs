@@ -37,14 +37,6 @@ use tandem_proto::status::{ReceiverStatus, VolumeStatus};
 const NOW_MS: u64 = 1_000_000_000;
 const RUNNING_MS: u64 = 60_000;
 
-/// Claims and Services of a healthy pair with one replica per slot.
-pub(crate) const HEALTHY_PAIR: &str = "
-claims:
-  a: {epoch: 1, instance: dm-a-0}
-  b: {epoch: 1, instance: dm-b-0}
-services: {dm-rw: [dm-a-0], dm-ro: [dm-a-1, dm-b-1], dm-a: [dm-a-0], dm-b: [dm-b-0]}
-";
-
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fixture<S> {

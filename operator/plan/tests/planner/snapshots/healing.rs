@@ -2,8 +2,9 @@
 
 use tandem_plan::fleet::FleetPlan;
 
-use super::disruptions::steps;
-use super::fixture::{HEALTHY_PAIR, plan_of, single_plan_of};
+use super::fixture::{plan_of, single_plan_of};
+use super::inspect::{claimant, message, reason, steps};
+use super::pair::HEALTHY_PAIR;
 
 const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
 
@@ -26,14 +27,6 @@ instances:
   sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}{third}}}
 "
     ))
-}
-
-fn reason<'p>(plan: &'p FleetPlan, kind: &str) -> &'p str {
-    &plan.status.condition(kind).expect("a condition").reason
-}
-
-fn claimed(plan: &FleetPlan) -> Option<&str> {
-    Some(plan.groups[0].claim.as_ref()?.claim.instance.as_str())
 }
 
 #[test]
@@ -71,13 +64,7 @@ instances:
 "
         ));
         assert_eq!(!steps(&plan).is_empty(), is_replaced, "{plan}");
-        assert!(
-            plan.status
-                .condition("Ready")
-                .unwrap()
-                .message
-                .contains("rebuild --force")
-        );
+        assert!(message(&plan, "Ready").contains("rebuild --force"));
     }
 }
 
@@ -128,21 +115,21 @@ fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
         (", damage: bit", "DataDamaged"),
         (", volume_full: true, volume: [0, 99]", "VolumeFull"),
     ] {
-        assert_eq!(claimed(&voters("", [defect, defect, ""])), Some("sm-a-2"));
+        assert_eq!(claimant(&voters("", [defect, defect, ""])), Some("sm-a-2"));
         assert_eq!(
-            claimed(&voters("", [defect, defect, ", volume: [9, 99]"])),
+            claimant(&voters("", [defect, defect, ", volume: [9, 99]"])),
             None
         );
         let plan = voters("", [defect; 3]);
-        assert_eq!((claimed(&plan), reason(&plan, "Ready")), (None, ready));
+        assert_eq!((claimant(&plan), reason(&plan, "Ready")), (None, ready));
         let plan = voters("", ["", "", defect]);
         assert!(!plan.status.holds("Redundant"));
         assert!(!plan.status.members[2].eligible);
 
         let crashed = ", exited: 5";
-        assert_eq!(claimed(&voters("", [crashed, defect, ""])), Some("sm-a-2"));
+        assert_eq!(claimant(&voters("", [crashed, defect, ""])), Some("sm-a-2"));
         assert_eq!(
-            claimed(&voters("", [crashed, defect, defect])),
+            claimant(&voters("", [crashed, defect, defect])),
             Some("sm-a-1")
         );
     }
@@ -160,8 +147,7 @@ instances:
   dm-b-0: {{unknown: true, age: 9000, missed: 9}}
 "
         ));
-        let ready = plan.status.condition("Ready").unwrap();
-        assert!(ready.message.contains(remedy), "{mode}: {plan}");
+        assert!(message(&plan, "Ready").contains(remedy), "{mode}: {plan}");
     }
 }
 

@@ -73,16 +73,17 @@ instances:
   shop-b-0: {role: double_master, epoch: 1, members: MEMBERS, peer: shop-hub-0, holds: {1: 9000, 2: 9000}}
 ";
 
+/// Adds the claim of a third member to a fixture that begins with [`RUNNING`].
+fn with_claim_of_c(more: &str) -> String {
+    format!("  c: {{epoch: 1, instance: shop-c-0}}{more}")
+}
+
 #[test]
 fn a_new_member_is_known_to_all_before_it_is_linked() {
     let more = RUNNING.replace("MEMBERS", "[1, 2, 3]")
         + "  shop-hub-0: {role: double_master, epoch: 1, members: [1, 2, 3], peers: [shop-a-0, shop-b-0], holds: {1: 9000, 2: 9000}}
   shop-c-0: {role: primary, epoch: 1, members: []}
 ";
-    let more = more.replace(
-        "\nservices",
-        "  c: {epoch: 1, instance: shop-c-0}\nservices",
-    );
     expect![[r#"
         group a: serving shop-a-0 epoch 1
           step  members shop-a-0: 1 2 3 4
@@ -99,7 +100,7 @@ fn a_new_member_is_known_to_all_before_it_is_linked() {
         service shop-rw -> shop-a-0
         requeue after 1000 ms
     "#]]
-    .assert_eq(&cluster(ABC, &more));
+    .assert_eq(&cluster(ABC, &with_claim_of_c(&more)));
 }
 
 #[test]
@@ -109,11 +110,7 @@ fn a_new_member_has_no_clients_until_it_has_the_data() {
             + "  shop-hub-0: {role: double_master, epoch: 1, members: [1, 2, 3, 4], peers: [shop-a-0, shop-b-0, shop-c-0], holds: {1: 9000, 2: 9000}}
   shop-c-0: {role: double_master, epoch: 1, members: [1, 2, 3, 4], peer: shop-hub-0, holds: HELD}
 ";
-        let more = more.replace("HELD", held);
-        more.replace(
-            "\nservices",
-            "  c: {epoch: 1, instance: shop-c-0}\nservices",
-        )
+        with_claim_of_c(&more.replace("HELD", held))
     };
     expect![[r#"
         group a: serving shop-a-0 epoch 1
@@ -151,11 +148,7 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
             + "  shop-hub-0: {role: double_master, epoch: 1, members: OF_HUB, peers: PEERS, holds: {1: 9000, 2: 9000}}
   shop-c-0: {role: double_master, epoch: 1, members: [1, 2, 3, 4], peer: shop-hub-0, holds: {1: 9000, 2: 9000}}
 ";
-        let more = more.replace("OF_HUB", of_hub).replace("PEERS", peers);
-        more.replace(
-            "\nservices",
-            "  c: {epoch: 1, instance: shop-c-0}\nservices",
-        )
+        with_claim_of_c(&more.replace("OF_HUB", of_hub).replace("PEERS", peers))
     };
     let leaving = with("[1, 2, 3, 4]", "[shop-a-0, shop-b-0, shop-c-0]");
     expect![[r#"

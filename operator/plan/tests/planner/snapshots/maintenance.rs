@@ -1,7 +1,8 @@
 //! Fences, hibernation, paused failover, and the pace of a rollout.
 
-use super::disruptions::{steps, target, world};
 use super::fixture::plan_of;
+use super::inspect::{reason, steps, target};
+use super::pair::{SWITCHOVER, world};
 
 const HEALTHY: [&str; 4] = [""; 4];
 
@@ -26,10 +27,7 @@ fn a_fenced_replica_is_stopped_and_neither_started_nor_promoted() {
 #[test]
 fn a_fenced_master_is_stopped_only_after_its_last_writes_are_merged() {
     let spec = "spec: {maintenance: {fenced: [dm-a-0]}}";
-    assert_eq!(
-        steps(&world(spec, HEALTHY)),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&world(spec, HEALTHY)), [SWITCHOVER]);
     for (merged, is_stopped) in [(8, false), (9, true)] {
         let plan = plan_of(&format!(
             "
@@ -67,7 +65,7 @@ fn hibernation_stops_the_masters_first_and_promotes_no_replica() {
         steps(&plan).is_empty() && plan.waits_for.is_empty(),
         "{plan}"
     );
-    assert_eq!(plan.status.condition("Ready").unwrap().reason, "Hibernated");
+    assert_eq!(reason(&plan, "Ready"), "Hibernated");
 }
 
 #[test]
@@ -126,14 +124,7 @@ fn a_paced_rollout_waits_until_the_updated_instance_has_run_long_enough() {
 
 #[test]
 fn a_master_is_resized_without_a_switchover() {
-    let plan = world(
-        "",
-        [
-            ", placement: {outdated: resources, resizable: true}",
-            "",
-            "",
-            "",
-        ],
-    );
+    let resizable = ", placement: {outdated: resources, resizable: true}";
+    let plan = world("", [resizable, "", "", ""]);
     assert_eq!(steps(&plan), ["resize dm-a-0"]);
 }

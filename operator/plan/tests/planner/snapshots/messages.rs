@@ -2,14 +2,12 @@
 
 use tandem_plan::fleet::FleetPlan;
 
-use super::fixture::{HEALTHY_PAIR, plan_of};
+use super::fixture::plan_of;
+use super::inspect::{message, reason};
+use super::pair::HEALTHY_PAIR;
 
 fn ready(plan: &FleetPlan) -> String {
-    let conditions = &plan.status.conditions;
-    let ready = conditions.iter().find(|one| one.kind == "Ready");
-    ready.map_or_else(String::new, |one| {
-        format!("{}: {}", one.reason, one.message)
-    })
+    format!("{}: {}", reason(plan, "Ready"), message(plan, "Ready"))
 }
 
 fn member<'p>(plan: &'p FleetPlan, name: &str) -> &'p str {

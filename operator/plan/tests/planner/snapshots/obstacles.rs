@@ -2,19 +2,14 @@
 
 use expect_test::expect;
 
-use super::fixture::{HEALTHY_PAIR, plan_of};
-
-const ALL_RUN: &str = "
-instances:
-  dm-a-0: {role: double_master, epoch: 1, peer: dm-b-0}
-  dm-a-1: {role: replica, epoch: 1, follows: dm-a-0}
-  dm-b-0: {role: double_master, epoch: 1, peer: dm-a-0}
-  dm-b-1: {role: replica, epoch: 1, follows: dm-b-0}
-";
+use super::fixture::plan_of;
+use super::inspect::{message, reason};
+use super::pair::{HEALTHY_PAIR, pair};
 
 /// Returns the conditions of a resource with healthy instances, one per line.
 fn conditions(obstacles: &str) -> String {
-    let plan = plan_of(&format!("{HEALTHY_PAIR}{ALL_RUN}obstacles: {obstacles}\n"));
+    let head = format!("{HEALTHY_PAIR}obstacles: {obstacles}");
+    let plan = plan_of(&pair(&head, [""; 4]));
     let lines = plan.status.conditions.iter().map(|condition| {
         let (kind, status) = (&condition.kind, condition.status.as_str());
         format!(
@@ -67,20 +62,8 @@ fn a_volume_that_cannot_grow_leaves_the_resource_ready() {
 #[test]
 fn a_possible_cause_is_reported_before_the_missing_instances() {
     let plan = plan_of("obstacles: [{kind: ConfigRefused, message: 'No key `x`.'}]\n");
-    let conditions = &plan.status.conditions;
-    let ready = conditions
-        .iter()
-        .find(|condition| condition.kind == "Ready");
-    let ready = ready.unwrap();
-    assert_eq!(ready.reason, "InvalidSpecification");
-    assert!(
-        ready.message.starts_with("No key `x`. "),
-        "{}",
-        ready.message
-    );
-    assert!(
-        ready.message.len() > "No key `x`. ".len(),
-        "{}",
-        ready.message
-    );
+    assert_eq!(reason(&plan, "Ready"), "InvalidSpecification");
+    let message = message(&plan, "Ready");
+    assert!(message.starts_with("No key `x`. "), "{message}");
+    assert!(message.len() > "No key `x`. ".len(), "{message}");
 }

@@ -6,6 +6,7 @@ use tandem_plan::failover_start::FailoverKind;
 use tandem_plan::fleet::FleetPlan;
 
 use super::fixture::{plan_of, text_of};
+use super::inspect::{claimant, reason, state};
 
 /// Returns a fixture in which `dm-a-1` holds the claim and answers, but its promotion fails. `a0` and `a2` add fields
 /// to the other instances.
@@ -35,14 +36,6 @@ const LIVES: &str = ", role: double_master, peer: dm-b-0";
 
 fn steps(plan: &FleetPlan) -> Vec<String> {
     plan.groups[0].steps.iter().map(Step::to_string).collect()
-}
-
-fn blocked(plan: &FleetPlan) -> &str {
-    let conditions = &plan.status.conditions;
-    let found = conditions
-        .iter()
-        .find(|condition| condition.kind == "FailoverBlocked");
-    found.map_or("", |condition| condition.reason.as_str())
 }
 
 #[test]
@@ -138,11 +131,10 @@ instances:
 "
         ))
     };
-    let state = |plan: FleetPlan| plan.groups[0].state.to_string();
-    assert!(state(plan(5000, 30)).starts_with("suspect dm-a-1"));
-    assert_eq!(state(plan(5200, 30)), "opening dm-a-0 epoch 4");
+    assert!(state(&plan(5000, 30)).starts_with("suspect dm-a-1"));
+    assert_eq!(state(&plan(5200, 30)), "opening dm-a-0 epoch 4");
     assert!(
-        state(plan(5200, 0)).starts_with("suspect dm-a-1"),
+        state(&plan(5200, 0)).starts_with("suspect dm-a-1"),
         "an operator that was suspended must not enforce the timeout"
     );
 }
@@ -151,16 +143,13 @@ instances:
 fn without_another_candidate_the_claim_stays_and_failover_is_reported_as_blocked() {
     let plan = plan_of(&claimed(60_000, "", GONE, ", not_eligible: holes"));
     assert!(plan.groups[0].claim.is_none(), "{plan}");
-    assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
-    assert_eq!(blocked(&plan), "ClaimNotOpened");
+    assert_eq!(state(&plan), "opening dm-a-1 epoch 2");
+    assert_eq!(reason(&plan, "FailoverBlocked"), "ClaimNotOpened");
     let open = claimed(60_000, "", GONE, "").replace(
         "role: replica, epoch: 1, follows: dm-a-0, holds: {1: 98}",
         "role: double_master, epoch: 2",
     );
-    assert_eq!(
-        plan_of(&open).groups[0].state.to_string(),
-        "serving dm-a-1 epoch 2"
-    );
+    assert_eq!(state(&plan_of(&open)), "serving dm-a-1 epoch 2");
 }
 
 #[test]
@@ -196,16 +185,11 @@ instances:
     };
     let just = 999_990_000;
     let leaving = ", placement: {leaving: node n1 is cordoned}";
-    let chosen = |plan: &FleetPlan| {
-        plan.groups[0]
-            .claim
-            .as_ref()
-            .map_or_else(String::new, |step| step.claim.instance.to_string())
-    };
+    let chosen = |plan: &FleetPlan| claimant(plan).unwrap_or_default().to_owned();
     assert_eq!(chosen(&world(leaving, "", just, "")), "dm-a-2");
     let alone = world(leaving, "", just, ", link: connecting");
     assert_eq!(chosen(&alone), "", "{alone}");
-    assert_eq!(blocked(&alone), "NoSwitchoverCandidate");
+    assert_eq!(reason(&alone, "FailoverBlocked"), "NoSwitchoverCandidate");
     assert!(
         alone
             .to_string()

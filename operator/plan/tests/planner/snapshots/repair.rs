@@ -2,7 +2,8 @@
 
 use expect_test::expect;
 
-use super::fixture::{HEALTHY_PAIR, plan_of, text_of};
+use super::fixture::{plan_of, text_of};
+use super::pair::{HEALTHY_PAIR, pair};
 
 #[test]
 fn an_old_primary_that_returns_is_fenced() {
@@ -65,6 +66,7 @@ instances:
 
 #[test]
 fn two_links_that_need_purged_log_are_resynced_one_after_the_other() {
+    let lost = ", link: lost_place";
     expect![[r#"
         group a: serving dm-a-0 epoch 1
           step! full resync dm-a-0 <- dm-b-0
@@ -76,15 +78,7 @@ fn two_links_that_need_purged_log_are_resynced_one_after_the_other() {
         event Warning ResyncRequested: dm-a-0 missed writes that the log of dm-b-0 no longer contains: it merges all data (`slaveof` in Pika)
         waits for a chance to merge all data of dm-a-0 into dm-b-0 (another full resync is running)
         requeue after 250 ms
-    "#]].assert_eq(&text_of(&format!(
-        "{HEALTHY_PAIR}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, link: lost_place}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, link: lost_place}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
-"
-    )));
+    "#]].assert_eq(&text_of(&pair(HEALTHY_PAIR, [lost, "", lost, ""])));
 }
 
 #[test]

@@ -2,23 +2,15 @@
 
 use tandem_plan::fleet::FleetPlan;
 
-use super::disruptions::steps;
 use super::fixture::plan_of;
+use super::inspect::steps;
+use super::pair::{ALL_WRITES, HEALTHY_PAIR, pair};
 
 /// Plans a resync request for two healthy slots with one replica each. `a0` to `b1` add fields to the instances.
 fn asked(instance: &str, [a0, a1, b0, b1]: [&str; 4]) -> FleetPlan {
-    plan_of(&format!(
-        "
-requests: [{{kind: resync, text: {instance}}}]
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
-services: {{dm-rw: [dm-a-0], dm-ro: [dm-a-1, dm-b-1], dm-a: [dm-a-0], dm-b: [dm-b-0]}}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9, 2: 9}}{a0}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0{a1}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, holds: {{1: 9, 2: 9}}{b0}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, holds: {{1: 9, 2: 9}}{b1}}}
-"
-    ))
+    let head = format!("{HEALTHY_PAIR}requests: [{{kind: resync, text: {instance}}}]");
+    let [a0, b0, b1] = [a0, b0, b1].map(|more| format!("{ALL_WRITES}{more}"));
+    plan_of(&pair(&head, [a0, a1.to_owned(), b0, b1]))
 }
 
 /// Returns the reply, prefixed with `done` or `refused`; empty while the request is pending.
@@ -30,11 +22,10 @@ fn answer(plan: &FleetPlan) -> String {
 }
 
 const HEALTHY: &str = "";
-const HOLDS: &str = ", holds: {1: 9, 2: 9}";
 
 #[test]
 fn a_requested_resync_replaces_the_data_of_a_replica() {
-    let plan = asked("dm-a-1", [HEALTHY, HOLDS, HEALTHY, HEALTHY]);
+    let plan = asked("dm-a-1", [HEALTHY, ALL_WRITES, HEALTHY, HEALTHY]);
     let step = "full resync dm-a-1 <- dm-a-0, replacing its own state";
     assert_eq!(steps(&plan), [step]);
     assert_eq!(
@@ -55,7 +46,7 @@ fn a_requested_resync_replaces_the_data_of_a_replica() {
 
 #[test]
 fn a_requested_resync_merges_the_data_of_its_peer_into_a_primary() {
-    let plan = asked("dm-a-0", [HEALTHY, HOLDS, HEALTHY, HEALTHY]);
+    let plan = asked("dm-a-0", [HEALTHY, ALL_WRITES, HEALTHY, HEALTHY]);
     assert_eq!(steps(&plan), ["full resync dm-a-0 <- dm-b-0"]);
     assert_eq!(
         answer(&plan),
@@ -71,7 +62,7 @@ fn a_harmful_or_redundant_resync_is_not_started_and_the_reply_says_why() {
                 "dm-a-0",
                 [
                     HEALTHY,
-                    HOLDS,
+                    ALL_WRITES,
                     ", exited: 9, quick_exits: 9",
                     ", not_eligible: holes",
                 ],
@@ -137,7 +128,10 @@ fn a_request_is_answered_once_its_step_is_taken() {
         (String::new(), 0),
         "{busy}"
     );
-    let elsewhere = asked("dm-a-1", [HEALTHY, HOLDS, ", link: full_resync", HEALTHY]);
+    let elsewhere = asked(
+        "dm-a-1",
+        [HEALTHY, ALL_WRITES, ", link: full_resync", HEALTHY],
+    );
     assert_eq!(answer(&elsewhere), "", "{elsewhere}");
     assert!(
         elsewhere
@@ -152,20 +146,20 @@ fn a_link_without_traffic_does_not_count_as_paired() {
     let paired = |contact: u64| {
         let plan = asked(
             "dm-a-7",
-            [&format!(", contact: {contact}"), HOLDS, HEALTHY, HEALTHY],
+            [
+                &format!(", contact: {contact}"),
+                ALL_WRITES,
+                HEALTHY,
+                HEALTHY,
+            ],
         );
-        let found = plan.status.condition("Paired");
-        let found = found.expect("a condition").clone();
-        (
-            found.status.as_str().to_string(),
-            plan.groups[0].paired,
-            plan.to_string(),
-        )
+        let status = plan.status.condition("Paired").expect("a condition").status;
+        (status.as_str(), plan.groups[0].paired, plan.to_string())
     };
     // An idle link is pinged once a second, and an answer may be as old as a probe.
     assert_eq!(paired(1500).0, "True");
     let (status, is_paired, text) = paired(20_000);
-    assert_eq!((status.as_str(), is_paired), ("False", false));
+    assert_eq!((status, is_paired), ("False", false));
     assert!(
         text.contains("the connection is open, but no data arrives"),
         "{text}"

@@ -1,7 +1,8 @@
 //! Moves of `-rw` between instances that have a port for its clients.
 
-use super::disruptions::{steps, target, world};
 use super::fixture::plan_of;
+use super::inspect::{state, steps, target};
+use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, SWITCHOVER, pair, world};
 
 const HOLDS: &str = ", rw: {port: 5379, is_open: true, route: {term: 4, holder: dm-a-0}}";
 const FORWARDS: &str = ", rw: {port: 5379, is_open: false, route: {term: 4, holder: dm-a-0, address: {host: h, port: 5379}}}";
@@ -34,10 +35,7 @@ fn if_the_other_master_cannot_catch_up_the_clients_wait_for_the_replica() {
         failed,
         [&[HOLDS, LEAVING].concat(), FORWARDS, FORWARDS, FORWARDS],
     );
-    assert_eq!(
-        steps(&plan),
-        ["promote dm-a-1 epoch 2 collecting from dm-a-0"]
-    );
+    assert_eq!(steps(&plan), [SWITCHOVER]);
     assert_eq!(target(&plan, "dm-rw"), "dm-a-0");
 }
 
@@ -61,7 +59,7 @@ fn without_another_master_the_service_moves_with_the_claim_if_the_holder_has_end
     let target_after = |fault: &str, replica: &str| {
         let gone = ", exited: 5000";
         let plan = world("", [&[HOLDS, fault].concat(), replica, gone, gone]);
-        assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
+        assert_eq!(state(&plan), "opening dm-a-1 epoch 2");
         target(&plan, "dm-rw")
     };
     assert_eq!(
@@ -83,7 +81,7 @@ fn a_replica_that_restarts_changes_no_role() {
         "",
         [HOLDS, &[FORWARDS, REFUSING].concat(), FORWARDS, FORWARDS],
     );
-    assert_eq!(plan.groups[0].state.to_string(), "serving dm-a-0 epoch 1");
+    assert_eq!(state(&plan), "serving dm-a-0 epoch 1");
     assert_eq!(steps(&plan), [""; 0]);
     assert_eq!(target(&plan, "dm-ro"), "dm-b-1");
 }
@@ -113,18 +111,14 @@ fn a_holder_that_wakes_up_does_not_get_the_service_back_from_an_earlier_release(
 #[test]
 fn after_a_crash_clients_wait_for_the_replica_if_the_other_master_is_behind() {
     let steps_if_b_holds = |records: u64| {
-        let plan = plan_of(&format!(
-            "
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
-services: {{dm-rw: [dm-a-0], dm-ro: [dm-a-1, dm-b-1], dm-a: [dm-a-0], dm-b: [dm-b-0]}}
-instances:
-  dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9}}{HOLDS}{SILENT}}}
-  dm-a-1: {{role: replica, epoch: 1, follows: dm-a-0, contact: 5000, holds: {{1: 9}}{FORWARDS}}}
-  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: 5000, holds: {{1: {records}}}{FORWARDS}}}
-  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0, holds: {{1: {records}}}{FORWARDS}}}
-"
-        ));
-        assert_eq!(plan.groups[0].state.to_string(), "opening dm-a-1 epoch 2");
+        let fields = [
+            format!(", holds: {{1: 9}}{HOLDS}{SILENT}"),
+            format!(", contact: 5000, holds: {{1: 9}}{FORWARDS}"),
+            format!(", contact: 5000, holds: {{1: {records}}}{FORWARDS}"),
+            format!(", holds: {{1: {records}}}{FORWARDS}"),
+        ];
+        let plan = plan_of(&pair(HEALTHY_PAIR, fields));
+        assert_eq!(state(&plan), "opening dm-a-1 epoch 2");
         steps(&plan)
     };
     let take = "take -rw: dm-b-0".to_owned();
@@ -138,7 +132,7 @@ fn a_fenced_master_without_replicas_keeps_running_while_the_other_cannot_catch_u
         "
 spec: {{replicasPerMaster: 0, maintenance: {{fenced: [dm-a-0]}}}}
 attempts: {{'hand over -rw: dm-b-0': {{age_ms: 900, failures: 1, error: behind}}}}
-claims: {{a: {{epoch: 1, instance: dm-a-0}}, b: {{epoch: 1, instance: dm-b-0}}}}
+{FIRST_CLAIMS}
 services: {{dm-rw: [dm-a-0], dm-ro: [dm-a-0, dm-b-0], dm-a: [dm-a-0], dm-b: [dm-b-0]}}
 instances:
   dm-a-0: {{role: double_master, epoch: 1, peer: dm-b-0, holds: {{1: 9}}{HOLDS}}}

@@ -5,8 +5,8 @@ use tandem_plan::Kind as _;
 use tandem_plan::fleet::{Fleet, FleetPlan};
 use tandem_plan::report::{FailoverReport, Phase};
 
-use super::disruptions::steps;
 use super::fixture::single_plan_of;
+use super::inspect::{message, steps};
 
 fn validate(spec: &str) -> Result<Fleet, String> {
     let object = SingleMaster::new("sm", serde_json::from_str(spec).expect("a specification"));
@@ -123,7 +123,7 @@ fn a_replica_that_is_down_leaves_the_services_and_is_counted() {
             "sm-sentinel: sm-a-0 sm-a-1"
         ]
     );
-    let message = &plan.status.condition("Ready").unwrap().message;
+    let message = message(&plan, "Ready");
     assert!(
         message.starts_with("1 of 2 replicas are in sync"),
         "{message}"
@@ -190,9 +190,6 @@ instances:
 
     let hopeless = plan("{directory: new-1, members: [1]}");
     assert_eq!(steps(&hopeless), [""; 0]);
-    let blocked = hopeless.status.condition("FailoverBlocked").unwrap();
-    assert!(
-        blocked.message.contains("spec.sync.mode: Async"),
-        "{hopeless}"
-    );
+    let blocked = message(&hopeless, "FailoverBlocked");
+    assert!(blocked.contains("spec.sync.mode: Async"), "{hopeless}");
 }
