@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::operating::{resource, with_operator};
+use super::operating::{operate_until, resource, with_operator};
 use super::server::Server;
 
 const PLURALS: [&str; 8] = [
@@ -39,10 +39,7 @@ async fn orphans() -> Server {
         ];
         counts.map(|plural| it.names(plural).len()) == [6, 3, 2, 5, 1]
     };
-    with_operator(&server, async |_| {
-        server.wait("all objects", is_complete).await;
-    })
-    .await;
+    operate_until(&server, "all objects", is_complete).await;
     server.delete("doublemasters", "dm");
     for (plural, name, _) in objects(&server) {
         server.change(

@@ -4,12 +4,11 @@ use k8s_openapi::api::core::v1::Pod;
 use serde_json::{Value, from_value, json};
 use tandem_api::FleetStatus;
 use tandem_kubernetes::archive::{Change, change, report};
-use tandem_kubernetes::objects::revision;
 use tandem_operator_core::runtime::Runtime as _;
 
-use super::desired;
 use super::repair::Fixture;
 use super::server::Server;
+use super::{desired, revision};
 
 fn archived(keep: u16) -> Value {
     json!({"backup": {"url": "s3://b", "secretName": "s3", "archive": true, "keep": keep}, "networkPolicy": {"egress": {}}})
@@ -31,9 +30,7 @@ async fn the_archiver_follows_the_specification_and_is_not_an_instance() {
                 && server.get("networkpolicies", "dm.backup").is_some()
         }
     };
-    fixture
-        .wait(&server, "it runs", runs_with("--keep=3"))
-        .await;
+    fixture.wait("it runs", runs_with("--keep=3")).await;
     let pod = archiver(&server);
     let address = json!({"name": "TANDEM_SERVER", "value": "dm-archive:6379"});
     assert_eq!(pod["spec"]["containers"][0]["env"][0], address);
@@ -61,34 +58,25 @@ async fn the_archiver_follows_the_specification_and_is_not_an_instance() {
         }
     };
     fixture
-        .wait(&server, "an evicted one is replaced", differs_from(pod))
+        .wait("an evicted one is replaced", differs_from(pod))
         .await;
     let is_new = differs_from(archiver(&server));
     server.put("secrets", "s3", json!({}));
-    fixture
-        .wait(&server, "it gets new credentials", is_new)
-        .await;
+    fixture.wait("it gets new credentials", is_new).await;
 
-    fixture.runtime.set_desired(desired(&archived(5)));
-    fixture
-        .wait(&server, "it is updated", runs_with("--keep=5"))
-        .await;
+    fixture.specify(&archived(5));
+    fixture.wait("it is updated", runs_with("--keep=5")).await;
 
-    fixture
-        .runtime
-        .set_desired(desired(&json!({"backup": {"url": "s3://b"}})));
+    fixture.specify(&json!({"backup": {"url": "s3://b"}}));
     let is_gone = |server: &Server| {
         archiver(server).is_null() && server.get("services", "dm-archive").is_none()
     };
-    fixture.wait(&server, "it is removed", is_gone).await;
+    fixture.wait("it is removed", is_gone).await;
 }
 
 #[test]
 fn no_server_is_replaced_for_the_archive() {
-    let of = |spec: &Value| {
-        let desired = desired(spec);
-        revision(&desired, &desired.valid.groups[0].template)
-    };
+    let of = |spec: &Value| revision(&desired(spec));
     assert_eq!(of(&archived(3)), of(&json!({})));
 }
 

@@ -5,14 +5,13 @@ use tandem_api::{DoubleMaster, HubCluster};
 use tandem_kubernetes::controller::{Metrics, Shared, dispatch};
 use tandem_kubernetes::watch::world::{Scope, World};
 
+use super::scope;
 use super::server::Server;
 
 /// Sets up an operator for the namespace `ns`.
 fn shared(server: &Server) -> (Shared, Scope, tandem_kubernetes::watch::tasks::Watching) {
     let world = World::new(server.client());
-    let scope = Scope {
-        namespaces: vec!["ns".into()],
-    };
+    let scope = scope();
     let watching = world.watch(&scope);
     let shared = Shared::new(world, "tandem:1".into(), Metrics::new().into(), None);
     (shared, scope, watching)

@@ -26,9 +26,11 @@ mod single_master;
 mod validation;
 mod watches;
 
-use tandem_api::DoubleMaster;
 use tandem_api::double_master::ServerIds;
+use tandem_api::{DoubleMaster, InstanceName};
 use tandem_kubernetes::desired::Desired;
+use tandem_kubernetes::watch::world::Scope;
+use tandem_plan::outcome::DesiredInstance;
 
 /// A resource `dm` in namespace `ns` with this specification.
 fn object(spec: &serde_json::Value) -> DoubleMaster {
@@ -45,4 +47,26 @@ fn object(spec: &serde_json::Value) -> DoubleMaster {
 /// Returns the desired state for a specification.
 fn desired(spec: &serde_json::Value) -> Desired {
     Desired::read(&object(spec), "tandem:operator").unwrap().1
+}
+
+fn instance(desired: &Desired, name: &str) -> DesiredInstance {
+    let name = InstanceName::parse(name).unwrap();
+    desired.instance(&name).unwrap()
+}
+
+/// Returns the pod of an instance, as JSON.
+fn pod_of(desired: &Desired, name: &str) -> serde_json::Value {
+    let pod = tandem_kubernetes::objects::pod(desired, &instance(desired, name));
+    serde_json::json!(pod)
+}
+
+/// Returns the revision of the pods of the first group.
+fn revision(desired: &Desired) -> String {
+    tandem_kubernetes::objects::revision(desired, &desired.valid.groups[0].template)
+}
+
+/// Returns the scope of an operator for the namespace `ns`.
+fn scope() -> Scope {
+    let namespaces = vec!["ns".into()];
+    Scope { namespaces }
 }

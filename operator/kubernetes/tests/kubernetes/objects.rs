@@ -5,24 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use expect_test::{expect, expect_file};
 use serde_json::{Value, json};
 use tandem_api::names::SERVICE_SUFFIXES;
-use tandem_api::{DoubleMaster, InstanceName, labels};
+use tandem_api::{DoubleMaster, labels};
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::names;
-use tandem_kubernetes::objects::{self, children, pod, volume};
+use tandem_kubernetes::objects::{children, pod, volume};
 use tandem_operator_core::resource::yaml;
-use tandem_plan::outcome::DesiredInstance;
 
-use super::desired;
-
-fn instance(desired: &Desired, name: &str) -> DesiredInstance {
-    desired
-        .instance(&InstanceName::parse(name).unwrap())
-        .unwrap()
-}
-
-fn revision(desired: &Desired) -> String {
-    objects::revision(desired, &desired.valid.groups[0].template)
-}
+use super::{desired, instance, pod_of, revision};
 
 fn yaml(value: &impl serde::Serialize) -> String {
     yaml::to_string(value).unwrap()
@@ -47,7 +36,7 @@ fn pod_settings_of_the_specification_reach_the_pod() {
             "podLabels": {"team": "x"}, "nodeSelector": {"disk": "fast"}, "topologySpread": [],
             "tolerations": [{"key": "k", "operator": "Exists"}], "priorityClassName": "high"},
     }));
-    let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-b-1"))).unwrap();
+    let pod = pod_of(&desired, "dm-b-1");
     let spec = &pod["spec"];
     let container = &spec["containers"][0];
     assert_eq!(container["image"], "tandem:7");
@@ -88,7 +77,7 @@ fn a_new_resource_has_a_password_and_a_link_secret() {
         let annotation = (labels::SECURED.to_string(), is_secured.to_string());
         object.metadata.annotations = Some([annotation].into());
         let (_, desired) = Desired::read(&object, "tandem:operator").unwrap();
-        let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap();
+        let pod = pod_of(&desired, "dm-a-0");
         let container = &pod["spec"]["containers"][0];
         let from = |variable: &Value| {
             let reference = &variable["valueFrom"]["secretKeyRef"];
@@ -115,8 +104,7 @@ fn a_new_resource_has_a_password_and_a_link_secret() {
 #[test]
 fn default_requests_apply_without_a_request_or_a_limit() {
     let resources = |spec: Value| {
-        let desired = desired(&spec);
-        let pod = json!(pod(&desired, &instance(&desired, "dm-a-0")));
+        let pod = pod_of(&desired(&spec), "dm-a-0");
         pod["spec"]["containers"][0]["resources"].clone()
     };
     assert_eq!(
@@ -135,7 +123,7 @@ fn default_requests_apply_without_a_request_or_a_limit() {
 fn with_tls_a_pod_has_no_port_that_is_not_encrypted() {
     let tls = json!({"secretName": "words", "clientCertificates": "Optional"});
     let desired = desired(&json!({ "tls": tls }));
-    let pod = serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap();
+    let pod = pod_of(&desired, "dm-a-0");
     let spec = &pod["spec"];
     let arguments = spec["containers"][0]["args"].to_string();
     for setting in [
@@ -154,10 +142,7 @@ fn with_tls_a_pod_has_no_port_that_is_not_encrypted() {
 
 #[test]
 fn the_secret_with_users_is_the_acl_file_of_new_pods() {
-    let pod_with = |auth| {
-        let desired = desired(&json!({ "auth": auth }));
-        serde_json::to_value(pod(&desired, &instance(&desired, "dm-a-0"))).unwrap()
-    };
+    let pod_with = |auth| pod_of(&desired(&json!({ "auth": auth })), "dm-a-0");
     let (before, pod) = (
         pod_with(json!({})),
         pod_with(json!({"usersSecretName": "people"})),

@@ -3,22 +3,20 @@
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tandem_api::{DoubleMaster, InstanceName, SingleMaster, labels};
+use tandem_api::{DoubleMaster, SingleMaster, labels};
 use tandem_kubernetes::controller::{
     Candidate, Dispatch, Metrics, Shared, dispatch, manage, watch_duplications,
 };
 use tandem_kubernetes::desired::Desired;
-use tandem_kubernetes::objects::pod;
-use tandem_kubernetes::watch::world::{Scope, World};
+use tandem_kubernetes::watch::world::World;
 use tandem_operator_core::resource::kinds;
 
-use super::object;
 use super::server::Server;
+use super::{object, pod_of, scope};
 
 /// Runs an operator until `story` is over.
 pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&Metrics) -> T) -> T {
-    let namespaces = vec!["ns".into()];
-    let (world, scope) = (World::new(server.client()), Scope { namespaces });
+    let (world, scope) = (World::new(server.client()), scope());
     let mut watching = world.watch(&scope);
     for kind in kinds::resources() {
         watching.check_resources(&world, &scope, &kind);
@@ -38,6 +36,11 @@ pub(crate) async fn with_operator<T>(server: &Server, story: impl AsyncFnOnce(&M
     // Spare the next operator the wait for its expiry.
     server.delete("leases", "leader");
     outcome
+}
+
+/// Runs an operator until `holds` is true.
+pub(crate) async fn operate_until(server: &Server, what: &str, holds: impl Fn(&Server) -> bool) {
+    with_operator(server, async |_| server.wait(what, holds).await).await;
 }
 
 /// Returns a resource with secrets, as JSON that need not be valid.
@@ -60,12 +63,11 @@ pub(crate) fn readiness(server: &Server, plural: &str, name: &str) -> String {
 }
 
 /// Returns a pod of the resource `dm`, with or without secrets.
-fn pod_of(is_secured: bool) -> Value {
+fn own_pod(is_secured: bool) -> Value {
     let mut resource = object(&json!({}));
     resource.metadata.annotations = Some([(labels::SECURED.into(), is_secured.to_string())].into());
     let (_, desired) = Desired::read(&resource, "image").unwrap();
-    let instance = desired.instance(&InstanceName::parse("dm-a-0").unwrap());
-    json!(pod(&desired, &instance.unwrap()))
+    pod_of(&desired, "dm-a-0")
 }
 
 /// Returns the value of the `secured` annotation that the operator gives a resource whose only object is `left`.
@@ -78,32 +80,29 @@ async fn decision(plural: &str, name: &str, left: Value) -> Value {
         resource["metadata"]["annotations"][labels::SECURED].clone()
     };
     let is_decided = |server: &Server| !annotation(server).is_null();
-    with_operator(&server, async |_| {
-        server.wait("a decision", is_decided).await;
-    })
-    .await;
+    operate_until(&server, "a decision", is_decided).await;
     annotation(&server)
 }
 
 #[tokio::test]
 async fn only_its_own_pods_without_secrets_keep_a_resource_open() {
-    assert_eq!(decision("pods", "dm-a-0", pod_of(false)).await, "false");
+    assert_eq!(decision("pods", "dm-a-0", own_pod(false)).await, "false");
 
-    let mut orphan = pod_of(false);
+    let mut orphan = own_pod(false);
     orphan["metadata"]["ownerReferences"] = json!([]);
     orphan["metadata"]["annotations"][labels::OWNER] = json!("deleted");
     assert_eq!(decision("pods", "dm-a-0", orphan).await, "false");
 
-    let lease = json!({"metadata": pod_of(true)["metadata"], "spec": {}});
+    let lease = json!({"metadata": own_pod(true)["metadata"], "spec": {}});
     let hibernated = decision("leases", "dm-a", lease).await;
     assert_eq!(hibernated, "true", "hibernated and replaced");
 
-    let mut stripped = pod_of(true);
+    let mut stripped = own_pod(true);
     stripped["metadata"]["annotations"] = json!({});
     let stripped = decision("pods", "dm-a-0", stripped).await;
     assert_eq!(stripped, "true", "the pod has lost its annotations, too");
 
-    let mut former = pod_of(false);
+    let mut former = own_pod(false);
     former["metadata"]["annotations"] = json!({});
     former["metadata"]["ownerReferences"][0]["uid"] = json!("deleted");
     let former = decision("pods", "dm-a-0", former).await;

@@ -2,18 +2,15 @@
 
 use kube::api::DynamicObject;
 use serde_json::{Value, json};
-use tandem_api::InstanceName;
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::objects;
 use tandem_kubernetes::objects::children::{Child, children};
 
-use super::desired;
+use super::{desired, instance, pod_of, revision};
 
 fn pod_and_volume(desired: &Desired) -> [Value; 2] {
-    let name = InstanceName::parse("dm-a-0").unwrap();
-    let instance = desired.instance(&name).unwrap();
-    let volume = objects::volume(desired, &instance, "1Gi".into());
-    [json!(objects::pod(desired, &instance)), json!(volume)]
+    let volume = objects::volume(desired, &instance(desired, "dm-a-0"), "1Gi".into());
+    [pod_of(desired, "dm-a-0"), json!(volume)]
 }
 
 fn child(desired: &Desired, kind: &str, name: &str) -> Child {
@@ -26,9 +23,9 @@ fn backup_pod(desired: &Desired) -> Value {
     child(desired, "CronJob", "dm-backup").value["spec"]["jobTemplate"]["spec"]["template"].clone()
 }
 
-fn revision(spec: &Value) -> String {
-    let desired = desired(spec);
-    objects::revision(&desired, &desired.valid.groups[0].template)
+/// Whether a specification has other pods than the empty one.
+fn replaces_pods(desired: &Desired) -> bool {
+    revision(desired) != revision(&super::desired(&json!({})))
 }
 
 /// Returns the patch for an object that is stored with this generation.
@@ -60,7 +57,7 @@ fn every_object_has_the_common_metadata_and_no_pod_is_replaced_for_it() {
         assert_eq!(meta["labels"]["team"], "shop", "{meta}");
         assert_eq!(meta["annotations"]["owner"], "ann", "{meta}");
     }
-    assert_eq!(revision(&spec), revision(&json!({})));
+    assert!(!replaces_pods(&desired));
 }
 
 #[test]
@@ -98,7 +95,7 @@ fn the_ids_of_all_pods_can_be_chosen_or_left_to_the_cluster() {
                 assert_eq!(context[id], ids[id], "{id}");
             }
         }
-        assert_ne!(revision(&spec), revision(&json!({})));
+        assert!(replaces_pods(&desired));
     }
 }
 
@@ -254,5 +251,5 @@ fn with_consolidation_any_one_pod_can_be_evicted() {
         annotations["cluster-autoscaler.kubernetes.io/safe-to-evict"],
         "true"
     );
-    assert_eq!(revision(&spec), revision(&json!({})));
+    assert!(!replaces_pods(&desired));
 }

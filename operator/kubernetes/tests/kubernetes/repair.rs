@@ -19,14 +19,15 @@ use tandem_plan::outcome::GroupPlan;
 use tandem_plan::state::State;
 use tokio::task::JoinHandle;
 
-use super::desired;
 use super::server::Server;
+use super::{desired, instance, scope};
 
 /// The runtime and the repair task of one resource, connected to an in-memory API server.
 pub(crate) struct Fixture {
     pub(crate) runtime: Arc<KubernetesRuntime>,
     /// Value of `is_restore_settled` in the plan.
     pub(crate) is_settled: bool,
+    server: Server,
     repairer: JoinHandle<()>,
     _watching: Watching,
 }
@@ -45,8 +46,7 @@ impl Fixture {
             json!({"metadata": {"uid": desired.owner.uid}}),
         );
         let world = World::new(server.client());
-        let namespaces = vec!["ns".into()];
-        let watching = world.watch(&Scope { namespaces });
+        let watching = world.watch(&scope());
         world.listed("ns").await;
         let listener = Listener {
             changed: Arc::default(),
@@ -64,6 +64,7 @@ impl Fixture {
             repairer: tokio::spawn(repairer.run()),
             runtime,
             is_settled: false,
+            server: server.clone(),
             _watching: watching,
         }
     }
@@ -106,16 +107,21 @@ impl Fixture {
     }
 
     /// Reapplies the plan until `holds` is true.
-    pub(crate) async fn wait(&self, server: &Server, what: &str, holds: impl Fn(&Server) -> bool) {
+    pub(crate) async fn wait(&self, what: &str, holds: impl Fn(&Server) -> bool) {
         let holds = |server: &Server| {
             self.round().now_or_never().unwrap();
             holds(server)
         };
-        server.wait(what, holds).await;
+        self.server.wait(what, holds).await;
     }
 
-    pub(crate) async fn start(&self, instance: &str) -> Result<(), String> {
-        let instance = self.runtime.desired().instance(&name(instance)).unwrap();
+    /// Replaces the specification.
+    pub(crate) fn specify(&self, spec: &Value) {
+        self.runtime.set_desired(desired(spec));
+    }
+
+    pub(crate) async fn start(&self, name: &str) -> Result<(), String> {
+        let instance = instance(&self.runtime.desired(), name);
         let started = self.runtime.start(&instance).await;
         started.map_err(|error| error.to_string())
     }
@@ -129,6 +135,12 @@ impl Fixture {
 
 fn name(name: &str) -> InstanceName {
     InstanceName::parse(name).unwrap()
+}
+
+/// Whether a Service exists and selects the pod `dm-a-0`.
+fn selects_primary(server: &Server, service: &str) -> bool {
+    let service = server.get("services", service);
+    service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
 }
 
 const CHILDREN: [(&str, &str); 11] = [
@@ -158,18 +170,13 @@ async fn settled(server: &Server) -> Fixture {
         let all = CHILDREN
             .iter()
             .all(|(plural, name)| server.get(plural, name).is_some());
-        let pointed = |service| {
-            let service = server.get("services", service);
-            service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
-        };
+        let pointed = |service| selects_primary(server, service);
         let role = server.get("pods", "dm-a-0");
         let has_role =
             role.is_some_and(|it| it["metadata"]["labels"]["tandem.dev/role"] == "primary");
         all && pointed("dm-rw") && pointed("dm-a") && has_role
     };
-    fixture
-        .wait(server, "all objects are up to date", is_pointed)
-        .await;
+    fixture.wait("all objects are up to date", is_pointed).await;
     fixture
 }
 
@@ -222,7 +229,7 @@ async fn every_change_to_an_owned_object_is_reverted() {
             server.change(plural, name, &change);
             let what = format!("{plural}/{name} after {change}");
             let is_back = |server: &Server| server.get(plural, name).as_ref() == Some(&before);
-            fixture.wait(&server, &what, is_back).await;
+            fixture.wait(&what, is_back).await;
         }
     }
 }
@@ -234,13 +241,10 @@ async fn a_deleted_object_is_recreated() {
     for (plural, name) in CHILDREN.into_iter().filter(|(plural, _)| *plural != "pods") {
         server.delete(plural, name);
         let is_back = |server: &Server| {
-            let back = server.get(plural, name);
-            back.is_some_and(|back| {
-                name != "dm-rw" || back["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0"
-            })
+            server.get(plural, name).is_some() && (name != "dm-rw" || selects_primary(server, name))
         };
         fixture
-            .wait(&server, &format!("{plural}/{name} is back"), is_back)
+            .wait(&format!("{plural}/{name} is back"), is_back)
             .await;
     }
 }
@@ -296,11 +300,9 @@ async fn foreign_objects_are_reported_and_never_touched() {
     // Everything else works: the pod is created, and `-rw` selects it.
     fixture.start("dm-a-0").await.unwrap();
     let leads = |server: &Server| {
-        let rw = server.get("services", "dm-rw");
-        rw.is_some_and(|rw| rw["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
-            && fixture.problems(ObstacleKind::NameTaken).len() >= 5
+        selects_primary(server, "dm-rw") && fixture.problems(ObstacleKind::NameTaken).len() >= 5
     };
-    fixture.wait(&server, "-rw selects the pod", leads).await;
+    fixture.wait("-rw selects the pod", leads).await;
     let reported = fixture.problems(ObstacleKind::NameTaken).join("\n");
     for desired in [
         "Service `dm` was not made by the operator, and is left alone. Delete or rename it",
@@ -314,12 +316,9 @@ async fn foreign_objects_are_reported_and_never_touched() {
     assert_eq!(current(&server), before);
 
     server.delete("services", "dm-a");
-    let is_ours = |server: &Server| {
-        let service = server.get("services", "dm-a");
-        service.is_some_and(|it| it["spec"]["selector"]["tandem.dev/pod"] == "dm-a-0")
-    };
+    let is_ours = |server: &Server| selects_primary(server, "dm-a");
     fixture
-        .wait(&server, "the operator uses the freed name", is_ours)
+        .wait("the operator uses the freed name", is_ours)
         .await;
     assert!(
         !fixture
@@ -370,7 +369,7 @@ async fn a_pod_without_its_labels_does_not_count_as_deleted() {
         assert!(fixture.runtime.instance(&name("dm-a-0")).is_some());
         server.get("pods", "dm-a-0").as_ref() == Some(&before)
     };
-    fixture.wait(&server, "its labels are back", is_back).await;
+    fixture.wait("its labels are back", is_back).await;
 }
 
 #[tokio::test]
@@ -378,22 +377,15 @@ async fn a_service_that_cannot_be_written_is_reported_and_blocks_no_other() {
     let server = Server::new();
     let fixture = settled(&server).await;
     server.refuse(|call| (call.verb == "PATCH" && call.name == "dm-rw").then_some(500));
-    server.change(
-        "services",
-        "dm-rw",
-        &json!({"spec": {"selector": {"mine": "1"}}}),
-    );
-    server.change(
-        "services",
-        "dm-a",
-        &json!({"spec": {"selector": {"mine": "1"}}}),
-    );
+    let changed = json!({"spec": {"selector": {"mine": "1"}}});
+    server.change("services", "dm-rw", &changed);
+    server.change("services", "dm-a", &changed);
     let is_reported = |server: &Server| {
         let other = server.get("services", "dm-a").unwrap();
         other["spec"]["selector"]["mine"].is_null() && !fixture.runtime.obstacles().is_empty()
     };
     fixture
-        .wait(&server, "the other service is repaired", is_reported)
+        .wait("the other service is repaired", is_reported)
         .await;
     let [reported] = &fixture.runtime.obstacles()[..] else {
         panic!("{:?}", fixture.runtime.obstacles());
@@ -414,7 +406,7 @@ async fn a_service_that_cannot_be_written_is_reported_and_blocks_no_other() {
         let service = server.get("services", "dm-rw").unwrap();
         service["spec"]["selector"]["mine"].is_null() && fixture.runtime.obstacles().is_empty()
     };
-    fixture.wait(&server, "-rw is repaired", is_repaired).await;
+    fixture.wait("-rw is repaired", is_repaired).await;
 }
 
 #[tokio::test]
@@ -445,15 +437,13 @@ async fn an_invalid_configuration_creates_no_pods_and_keeps_the_running_ones() {
     let server = Server::new();
     let fixture = settled(&server).await;
     let config = server.get("configmaps", "dm-config");
-    fixture.runtime.set_desired(desired(
-        &json!({"config": {"maxmemry": "1gb", "databases": "4"}}),
-    ));
+    fixture.specify(&json!({"config": {"maxmemry": "1gb", "databases": "4"}}));
     fixture.round().await;
     let seen = fixture.runtime.instance(&name("dm-a-0")).unwrap();
     assert_eq!((seen.placement.outdated, seen.settings), (None, None));
     server.delete("pods", "dm-a-0");
     let is_gone = |_: &Server| fixture.runtime.instance(&name("dm-a-0")).is_none();
-    fixture.wait(&server, "the pod is gone", is_gone).await;
+    fixture.wait("the pod is gone", is_gone).await;
     fixture.start("dm-a-0").await.unwrap();
     assert_eq!(server.get("configmaps", "dm-config"), config);
 }
@@ -462,24 +452,15 @@ async fn an_invalid_configuration_creates_no_pods_and_keeps_the_running_ones() {
 async fn a_typo_in_a_sidecar_is_reported_and_the_resource_stays_managed() {
     let server = Server::new();
     let fixture = settled(&server).await;
-    fixture.runtime.set_desired(desired(
-        &json!({"extras": {"sidecars": [{"name": "agent", "imag": "x"}]}}),
-    ));
+    fixture.specify(&json!({"extras": {"sidecars": [{"name": "agent", "imag": "x"}]}}));
     fixture.round().await;
     let reported = fixture.problems(ObstacleKind::ConfigRefused).join(" ");
     assert!(
         reported.contains("spec.extras.sidecars[agent]: unknown field `imag`"),
         "{reported}"
     );
-    assert_eq!(
-        fixture
-            .runtime
-            .instance(&name("dm-a-0"))
-            .unwrap()
-            .placement
-            .outdated,
-        None
-    );
+    let seen = fixture.runtime.instance(&name("dm-a-0")).unwrap();
+    assert_eq!(seen.placement.outdated, None);
 }
 
 #[tokio::test]
@@ -491,7 +472,7 @@ async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
     let orphaned = json!({"metadata": {"ownerReferences": null}});
     server.change("services", "dm-ro", &orphaned);
     let has_tried = |_: &Server| !fixture.problems(ObstacleKind::WriteFailed).is_empty();
-    fixture.wait(&server, "it has tried", has_tried).await;
+    fixture.wait("it has tried", has_tried).await;
     let service = server.get("services", "dm-ro").unwrap();
     assert_eq!(service["metadata"]["ownerReferences"], Value::Null);
 }
@@ -500,10 +481,8 @@ async fn nothing_is_adopted_for_a_resource_that_is_being_deleted() {
 async fn a_pod_is_not_replaced_if_the_new_secret_is_missing() {
     let server = Server::new();
     let fixture = settled(&server).await;
-    fixture
-        .runtime
-        .set_desired(desired(&json!({"auth": {"secretName": "late"}})));
-    let instance = fixture.runtime.desired().instance(&name("dm-a-0")).unwrap();
+    fixture.specify(&json!({"auth": {"secretName": "late"}}));
+    let instance = instance(&fixture.runtime.desired(), "dm-a-0");
     let refused = fixture.runtime.replace(&instance).await.unwrap_err();
     assert!(refused.to_string().contains("`late`"), "{refused}");
     assert!(server.get("pods", "dm-a-0").is_some());
@@ -513,7 +492,7 @@ async fn a_pod_is_not_replaced_if_the_new_secret_is_missing() {
 async fn a_pod_is_not_replaced_if_the_dry_run_fails() {
     let server = Server::new();
     let fixture = settled(&server).await;
-    let instance = fixture.runtime.desired().instance(&name("dm-a-0")).unwrap();
+    let instance = instance(&fixture.runtime.desired(), "dm-a-0");
     server.refuse(|call| (call.verb == "POST" && call.plural == "pods").then_some(422));
     fixture.runtime.replace(&instance).await.unwrap_err();
     assert!(server.get("pods", "dm-a-0").is_some());

@@ -7,7 +7,7 @@ use tandem_operator_core::runtime::Runtime as _;
 use tandem_plan::ObstacleKind::{self, RestoreFailed, Restoring};
 
 use super::desired;
-use super::operating::{resource, with_operator};
+use super::operating::{operate_until, resource};
 use super::repair::Fixture;
 use super::server::Server;
 
@@ -47,9 +47,9 @@ fn delete(server: &Server, fixture: Fixture) {
     }
 }
 
-async fn wait_for(server: &Server, fixture: &Fixture, kind: ObstacleKind, text: &str) {
+async fn wait_for(fixture: &Fixture, kind: ObstacleKind, text: &str) {
     let is_reported = |_: &Server| fixture.problems(kind).concat().contains(text);
-    fixture.wait(server, text, is_reported).await;
+    fixture.wait(text, is_reported).await;
 }
 
 fn is_open(fixture: &Fixture) -> bool {
@@ -85,9 +85,9 @@ fn later_objects(server: &Server) -> [bool; 3] {
 async fn a_new_resource_restores_once() {
     let server = Server::new();
     let mut fixture = start(&server, desired(&spec(UNTIL))).await;
-    wait_for(&server, &fixture, Restoring, "when all instances run").await;
+    wait_for(&fixture, Restoring, "when all instances run").await;
     fixture.is_settled = true;
-    wait_for(&server, &fixture, Restoring, "restores the data").await;
+    wait_for(&fixture, Restoring, "restores the data").await;
     let job = server.get("jobs", &server.names("jobs")[0]).unwrap();
     let container = &job["spec"]["template"]["spec"]["containers"][0];
     assert_eq!(
@@ -105,11 +105,11 @@ async fn a_new_resource_restores_once() {
 
     fixture.is_settled = false;
     end_job(&server, "Complete");
-    wait_for(&server, &fixture, Restoring, "being copied").await;
+    wait_for(&fixture, Restoring, "being copied").await;
     assert_eq!(later_objects(&server), [false; 3]);
     fixture.is_settled = true;
     let has_ended = |server: &Server| is_open(&fixture) && later_objects(server) == [true; 3];
-    fixture.wait(&server, "the restore ends", has_ended).await;
+    fixture.wait("the restore ends", has_ended).await;
     let published = status(&fixture);
     assert!(published.holds("Restored"));
 
@@ -133,19 +133,17 @@ async fn a_failure_is_explained_and_a_deleted_job_is_created_again() {
     server.refuse(|call| ((call.verb, call.plural) == ("POST", "jobs")).then_some(403));
     let mut fixture = start(&server, desired(&spec(UNTIL))).await;
     fixture.is_settled = true;
-    wait_for(&server, &fixture, RestoreFailed, "Forbidden").await;
+    wait_for(&fixture, RestoreFailed, "Forbidden").await;
     server.refuse(|_| None);
-    wait_for(&server, &fixture, Restoring, "restores the data").await;
+    wait_for(&fixture, Restoring, "restores the data").await;
     end_job(&server, "Failed");
-    wait_for(&server, &fixture, RestoreFailed, "failed: limit. Correct").await;
+    wait_for(&fixture, RestoreFailed, "failed: limit. Correct").await;
     let name = server.names("jobs").remove(0);
     server.delete("jobs", &name);
-    wait_for(&server, &fixture, Restoring, "restores the data").await;
+    wait_for(&fixture, Restoring, "restores the data").await;
 
     end_job(&server, "Complete");
-    fixture
-        .wait(&server, "it ends", |_| is_open(&fixture))
-        .await;
+    fixture.wait("it ends", |_| is_open(&fixture)).await;
 }
 
 #[tokio::test]
@@ -154,7 +152,7 @@ async fn volumes_with_other_data_are_never_restored_into() {
     delete(&server, start(&server, desired(&spec(UNTIL))).await);
     let fixture = start(&server, successor(&spec("2027-01-01T02:00:00Z"))).await;
     fixture.start("dm-a-1").await.unwrap();
-    wait_for(&server, &fixture, RestoreFailed, "restore of other data").await;
+    wait_for(&fixture, RestoreFailed, "restore of other data").await;
     delete(&server, fixture);
 
     let fixture = start(&server, successor(&json!({}))).await;
@@ -164,9 +162,7 @@ async fn volumes_with_other_data_are_never_restored_into() {
             volume["metadata"]["annotations"]["tandem.dev/restore"].is_null()
         })
     };
-    fixture
-        .wait(&server, "clients may write", is_unmarked)
-        .await;
+    fixture.wait("clients may write", is_unmarked).await;
     delete(&server, fixture);
 
     let fixture = start(&server, successor(&spec(UNTIL))).await;
@@ -187,9 +183,6 @@ async fn the_operator_reports_a_pending_restore_from_the_start() {
                 .is_some_and(|it| it.reason == "Restoring")
         }) && server.names(VOLUMES).len() == 4
     };
-    with_operator(&server, async |_| {
-        server.wait("it is pending", is_pending).await;
-    })
-    .await;
+    operate_until(&server, "it is pending", is_pending).await;
     assert_eq!(server.names("jobs"), [""; 0], "no instance has answered");
 }

@@ -3,14 +3,14 @@
 use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 
-use super::operating::{readiness, resource, with_operator};
+use super::operating::{operate_until, readiness, resource, with_operator};
 use super::server::Server;
 
 fn secret(key: &str, value: &str) -> Value {
     json!({"data": {key: ByteString(value.into())}})
 }
 
-fn value(server: &Server, name: &str, key: &str) -> Option<String> {
+pub(crate) fn value(server: &Server, name: &str, key: &str) -> Option<String> {
     let bytes = server.get("secrets", name)?["data"][key].clone();
     String::from_utf8(serde_json::from_value::<ByteString>(bytes).ok()?.0).ok()
 }
@@ -81,11 +81,6 @@ async fn own_secrets_are_restored_with_the_values_in_use() {
     .await;
 
     server.delete("secrets", "dm-auth");
-    with_operator(&server, async |_| {
-        let is_back = |it: &Server| value(it, "dm-auth", "password") == password;
-        server
-            .wait("a new operator restores the password", is_back)
-            .await;
-    })
-    .await;
+    let is_back = |it: &Server| value(it, "dm-auth", "password") == password;
+    operate_until(&server, "a new operator restores the password", is_back).await;
 }

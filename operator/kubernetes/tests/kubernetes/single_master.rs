@@ -1,14 +1,14 @@
 //! A `SingleMaster` from its specification to its objects, and their adoption by a `DoubleMaster`.
 
-use k8s_openapi::ByteString;
 use serde_json::{Value, json};
 use tandem_api::{SingleMaster, labels};
 use tandem_kubernetes::desired::Desired;
-use tandem_kubernetes::objects::{self, children};
+use tandem_kubernetes::objects::children;
 
 use super::adoption::objects as all_objects;
-use super::operating::{resource, with_operator};
+use super::operating::{operate_until, resource};
 use super::server::Server;
+use super::{revision, secrets};
 use crate::cel::validate_cel;
 
 fn object(spec: Value) -> SingleMaster {
@@ -46,10 +46,7 @@ async fn deployed() -> Server {
             && plurals.map(|plural| it.names(plural).len()) == [3, 4, 2, 1]
             && it.get("singlemasters", "dm").unwrap()["status"]["syncMode"] == "Quorum"
     };
-    with_operator(&server, async |_| {
-        server.wait("all objects", is_complete).await;
-    })
-    .await;
+    operate_until(&server, "all objects", is_complete).await;
     server
 }
 
@@ -96,16 +93,15 @@ fn a_drain_evicts_one_replica_of_a_quorum_group_at_a_time() {
 
 #[test]
 fn sentinel_is_on_only_for_a_single_master_by_default_and_is_part_of_the_revision() {
-    let revision =
-        |desired: Desired| objects::revision(&desired, &desired.valid.groups[0].template);
-    let pair = |spec: Value| revision(super::desired(&spec));
+    let single = |spec: Value| revision(&desired(spec));
+    let pair = |spec: Value| revision(&super::desired(&spec));
     let (on, off) = (
         json!({"sentinel": {"enabled": true}}),
         json!({"sentinel": {"enabled": false}}),
     );
-    assert_eq!(revision(desired(json!({}))), pair(on));
-    assert_eq!(revision(desired(off)), pair(json!({})));
-    assert_ne!(revision(desired(json!({}))), pair(json!({})));
+    assert_eq!(single(json!({})), pair(on));
+    assert_eq!(single(off), pair(json!({})));
+    assert_ne!(single(json!({})), pair(json!({})));
 }
 
 #[tokio::test]
@@ -127,10 +123,7 @@ async fn sentinel_clients_reach_every_ready_instance() {
     assert!(arguments.contains(wanted), "{arguments}");
     let policy = server.get("networkpolicies", "dm").unwrap();
     assert!(policy["spec"]["ingress"][0].to_string().contains("26379"));
-    let secret = server.get("secrets", "dm-connection").unwrap();
-    let nodes: ByteString =
-        serde_json::from_value(secret["data"]["sentinel.nodes"].clone()).unwrap();
-    let nodes = String::from_utf8(nodes.0).unwrap();
+    let nodes = secrets::value(&server, "dm-connection", "sentinel.nodes").unwrap();
     let hosts: Vec<&str> = nodes
         .split(',')
         .filter_map(|it| it.split('.').next())
@@ -198,10 +191,7 @@ async fn a_double_master_adopts_the_objects_that_were_handed_to_it() {
         let owner = &it.get("pods", "dm-a-0").unwrap()["metadata"]["ownerReferences"][0];
         it.names("pods").len() == 6 && owner["kind"] == "DoubleMaster"
     };
-    with_operator(&server, async |_| {
-        server.wait("both slots", has_grown).await;
-    })
-    .await;
+    operate_until(&server, "both slots", has_grown).await;
     for (plural, name, old) in &before {
         let now = server.get(plural, name).unwrap();
         assert_eq!(now["metadata"]["uid"], old["metadata"]["uid"], "{name}");

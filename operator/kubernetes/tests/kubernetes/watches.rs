@@ -11,6 +11,7 @@ use tandem_kubernetes::watch::world::{Scope, World};
 use tandem_operator_core::resource::kinds;
 
 use super::operating::{readiness, resource, with_operator};
+use super::scope;
 use super::server::Server;
 
 fn too_skewed() -> Value {
@@ -87,11 +88,6 @@ fn a_list_survives_any_number_of_bad_values_and_any_nesting() {
     let soon = "spec.scheduling.tolerations.0.tolerationSeconds cannot be read: invalid type: string \"soon\", expected i64";
     let nested = "a value is nested more than 64 levels deep";
     assert_eq!(problems, [Some(nested), Some(soon), None]);
-}
-
-fn scope() -> Scope {
-    let namespaces = vec!["ns".into()];
-    Scope { namespaces }
 }
 
 #[tokio::test]
