@@ -18,8 +18,6 @@ use serde::{Deserialize, Serialize};
 use crate::instances::{self, Resources, Scheduling, Service, SharedServices, Storage};
 use crate::spec::resource;
 
-pub use crate::instances::FleetStatus as HubClusterStatus;
-
 /// Name of the group that relays writes. No member can have it.
 pub const HUB: &str = "hub";
 

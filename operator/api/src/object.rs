@@ -1,4 +1,4 @@
-//! Traits that all custom resources implement.
+//! The trait that all custom resources implement.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -15,7 +15,7 @@ use crate::instances::{Extras, FleetStatus, SharedFields};
 pub trait Object:
     Resource<DynamicType = (), Scope = NamespaceResourceScope>
     + CustomResourceExt
-    + HasStatus<Status: Status>
+    + HasStatus<Status = FleetStatus>
     + Clone
     + Debug
     + Serialize
@@ -35,35 +35,4 @@ pub trait Object:
 
     /// Returns the additions to the pods.
     fn extras_mut(&mut self) -> &mut Extras;
-}
-
-/// Status of a kind: [`FleetStatus`] or a type that contains one.
-pub trait Status:
-    AsRef<FleetStatus>
-    + AsMut<FleetStatus>
-    + Clone
-    + Debug
-    + Default
-    + PartialEq
-    + Serialize
-    + DeserializeOwned
-    + Send
-    + Sync
-    + 'static
-{
-}
-
-impl<T> Status for T where
-    T: AsRef<FleetStatus>
-        + AsMut<FleetStatus>
-        + Clone
-        + Debug
-        + Default
-        + PartialEq
-        + Serialize
-        + DeserializeOwned
-        + Send
-        + Sync
-        + 'static
-{
 }

@@ -9,8 +9,8 @@ mod steps;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use tandem_plan::outcome::{DesiredInstance, GroupPlan};
-use tandem_plan::{Plan, Step};
+use tandem_plan::Step;
+use tandem_plan::outcome::{DesiredInstance, FleetPlan, GroupPlan};
 
 use crate::error::chain;
 use crate::journal::Journal;
@@ -47,7 +47,7 @@ impl<R: Runtime> Actor<R> {
     ///
     /// # Errors
     /// Returns the first failure, after everything has been attempted.
-    pub async fn act<S>(&self, plan: &Plan<S>, now_ms: u64, span: &Span) -> Result<(), R::Error> {
+    pub async fn act(&self, plan: &FleetPlan, now_ms: u64, span: &Span) -> Result<(), R::Error> {
         let before = self.runtime.services();
         let switched = self.runtime.switch(&plan.services, &plan.rw_ports).await;
         let groups = plan.groups.iter().map(|group| async {

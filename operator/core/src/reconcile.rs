@@ -3,9 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tandem_api::Condition;
+use tandem_api::{Condition, FleetStatus};
+use tandem_plan::Observed;
 use tandem_plan::duplication::add_summary;
-use tandem_plan::{Kind, Observed, Plan};
+use tandem_plan::fleet::{Fleet, FleetPlan};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -21,9 +22,9 @@ use crate::traces::Span;
 use crate::view::Announcer;
 
 /// Receiver of the result of each reconcile.
-pub trait Publish<S>: Send + Sync + 'static {
+pub trait Publish: Send + Sync + 'static {
     /// Completes the status with what only the runtime knows, and publishes it.
-    fn publish(&self, status: &mut S);
+    fn publish(&self, status: &mut FleetStatus);
 
     /// Records the duration and the outcome of a reconcile.
     fn round(&self, took: Duration, failed: bool) {
@@ -31,9 +32,13 @@ pub trait Publish<S>: Send + Sync + 'static {
     }
 }
 
+/// The planner of a kind; see [`tandem_plan::Kind::plan`].
+pub type PlanFn = fn(&Fleet, &Observed, &[Condition], u64) -> FleetPlan;
+
 /// Controller of one resource.
-pub struct Controller<K: Kind, R, P> {
-    specification: watch::Receiver<Arc<K::Valid>>,
+pub struct Controller<R, P> {
+    plan: PlanFn,
+    specification: watch::Receiver<Arc<Fleet>>,
     runtime: Arc<R>,
     tracker: Arc<Tracker>,
     journal: Arc<Journal>,
@@ -54,9 +59,10 @@ const ROUND_PAUSE: Duration = Duration::from_millis(2);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(10);
 
 /// Dependencies of a controller.
-pub struct Parts<K: Kind, R, P> {
+pub struct Parts<R, P> {
+    pub plan: PlanFn,
     /// The specification. An update takes effect with the next reconcile.
-    pub specification: watch::Receiver<Arc<K::Valid>>,
+    pub specification: watch::Receiver<Arc<Fleet>>,
     pub runtime: Arc<R>,
     pub journal: Arc<Journal>,
     pub announcer: Announcer,
@@ -67,10 +73,11 @@ pub struct Parts<K: Kind, R, P> {
     pub conditions: Vec<Condition>,
 }
 
-impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
+impl<R: Runtime, P: Publish> Controller<R, P> {
     /// Creates a controller without observations.
-    pub fn new(parts: Parts<K, R, P>) -> Self {
+    pub fn new(parts: Parts<R, P>) -> Self {
         let Parts {
+            plan,
             specification,
             runtime,
             journal,
@@ -82,6 +89,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         let changed = runtime.changed();
         let tracker = Arc::new(Tracker::new(Arc::clone(&changed)));
         Self {
+            plan,
             specification,
             runtime,
             tracker,
@@ -119,8 +127,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
                 Ok(plan) => Duration::from_millis(plan.requeue_after_ms),
                 Err(error) => {
                     tracing::error!(error = %chain(&error), "reconcile failed, retrying");
-                    let valid = Arc::clone(&self.specification.borrow());
-                    Duration::from_millis((*valid).as_ref().timing.probe_interval_ms)
+                    Duration::from_millis(self.specification.borrow().timing.probe_interval_ms)
                 }
             };
             tokio::time::sleep(self.pause.saturating_sub(began.elapsed())).await;
@@ -134,9 +141,8 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         }
     }
 
-    pub async fn reconcile(&mut self) -> Result<Plan<K::Status>, R::Error> {
-        let valid = Arc::clone(&self.specification.borrow_and_update());
-        let fleet = (*valid).as_ref();
+    pub async fn reconcile(&mut self) -> Result<FleetPlan, R::Error> {
+        let fleet = Arc::clone(&self.specification.borrow_and_update());
         self.prober.sync(&self.runtime, &self.tracker, fleet.timing);
         self.tracker.set_timing(fleet.timing);
         let syncs = fleet
@@ -146,7 +152,7 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         self.tracker.set_syncs(syncs);
         let now_ms = unix_ms();
         let observed = observe(self.runtime.as_ref(), &self.tracker).await?;
-        let mut plan = K::plan(&valid, &observed, &self.conditions, now_ms);
+        let mut plan = (self.plan)(&fleet, &observed, &self.conditions, now_ms);
         let violations = plan.disarm(&observed);
         debug_assert!(violations.is_empty(), "{violations:?}:\n{plan}");
         if !violations.is_empty() {
@@ -171,9 +177,9 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         let (runtime, tracker, announcer) = (&self.runtime, &self.tracker, &self.announcer);
         let summary = self
             .duplicator
-            .reconcile(runtime, tracker, announcer, fleet, &plan.groups, &observed)
+            .reconcile(runtime, tracker, announcer, &fleet, &plan.groups, &observed)
             .await;
-        add_summary(plan.status.as_mut(), summary, &self.conditions);
+        add_summary(&mut plan.status, summary, &self.conditions);
         self.journal
             .advance(&plan.groups, &self.runtime.services_in_force());
         // Keep the status of the previous operator until the instances have answered this one.
@@ -185,12 +191,11 @@ impl<K: Kind, R: Runtime, P: Publish<K::Status>> Controller<K, R, P> {
         acted.map(|()| plan)
     }
 
-    fn status(&mut self, plan: &Plan<K::Status>, observed: &Observed) {
+    fn status(&mut self, plan: &FleetPlan, observed: &Observed) {
         let mut status = plan.status.clone();
-        let fleet_status = status.as_mut();
-        self.journal.summarize(fleet_status);
+        self.journal.summarize(&mut status);
         self.publisher.publish(&mut status);
-        self.conditions.clone_from(&status.as_mut().conditions);
-        self.panel.update(std::mem::take(status.as_mut()), observed);
+        self.conditions.clone_from(&status.conditions);
+        self.panel.update(status, observed);
     }
 }

@@ -9,7 +9,7 @@ use opentelemetry_otlp::{SpanExporter, WithHttpConfig as _};
 use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::trace::SdkTracerProvider;
 use reqwest::Certificate;
-use tandem_plan::Plan;
+use tandem_plan::fleet::FleetPlan;
 
 use crate::error::chain;
 
@@ -84,7 +84,7 @@ pub struct Span(Context);
 
 impl Span {
     /// Begins the trace of a reconcile that started at `began_ms`, unless its plan changes nothing.
-    pub fn reconcile<S>(resource: &str, began_ms: u64, plan: &Plan<S>) -> Self {
+    pub fn reconcile(resource: &str, began_ms: u64, plan: &FleetPlan) -> Self {
         if plan.is_idle() {
             return Self(Context::new());
         }

@@ -36,8 +36,8 @@ pub struct Desired {
 }
 
 impl Desired {
-    /// Validates a resource. `image` is the default image. Also returns the specification of the kind.
-    pub fn read<K: Kind>(object: &K, image: &str) -> Result<(K::Valid, Self), Error> {
+    /// Validates a resource. `image` is the default image.
+    pub fn read<K: Kind>(object: &K, image: &str) -> Result<Self, Error> {
         let mut usable = object.clone();
         let config = usable.config_mut();
         config.retain(|key, value| !had_no_effect(key, value));
@@ -50,12 +50,11 @@ impl Desired {
             *usable.extras_mut() = Extras::default();
         }
         let valid = usable.validate()?;
-        let fleet = valid.as_ref().clone();
-        let (live, at_start) = split_config(&fleet);
+        let (live, at_start) = split_config(&valid);
         let namespace = object.meta().namespace.clone().unwrap_or_default();
         let owner = object.controller_owner_ref(&()).ok_or(Error::NotStored)?;
-        let desired = Self {
-            key: Key::new(namespace, fleet.name.to_string()),
+        Ok(Self {
+            key: Key::new(namespace, valid.name.to_string()),
             kind: K::KIND,
             owner,
             image: image.to_string(),
@@ -63,9 +62,8 @@ impl Desired {
             at_start,
             refused_config: (!refused.is_empty()).then(|| refused.join(" ")),
             requests: requests(object.meta()),
-            valid: fleet,
-        };
-        Ok((valid, desired))
+            valid,
+        })
     }
 
     /// Returns the name of the `ShardedCluster` that the resource is a shard of.
@@ -145,7 +143,7 @@ mod tests {
     #[test]
     fn settings_are_split_by_whether_they_need_a_restart() {
         let spec = serde_json::json!({"config": {"maxmemory": "1gb", "databases": "4"}, "sync": {"durableAcks": 1}});
-        let (_, desired) = Desired::read(&object(&spec), "tandem:1").unwrap();
+        let desired = Desired::read(&object(&spec), "tandem:1").unwrap();
         let live: Vec<&str> = desired.live.keys().map(String::as_str).collect();
         assert_eq!(live, ["maxmemory", "min-replicas-to-write"]);
         assert!(desired.at_start.contains_key("databases"));
@@ -156,7 +154,7 @@ mod tests {
     fn invalid_keys_are_reported_and_the_valid_ones_are_kept() {
         let spec =
             serde_json::json!({"config": {"maxmemry": "1gb", "port": "1", "databases": "4"}});
-        let (_, desired) = Desired::read(&object(&spec), "tandem:1").unwrap();
+        let desired = Desired::read(&object(&spec), "tandem:1").unwrap();
         assert_eq!(desired.at_start.len(), 1);
         let text = desired.refused_config.unwrap();
         assert!(text.contains("did you mean `maxmemory`? "), "{text}");
@@ -171,7 +169,7 @@ mod tests {
         let mut object = object(&serde_json::json!({}));
         let asked = ("tandem.dev/switchover".to_string(), "a=dm-a-1".to_string());
         object.metadata.annotations = Some([asked].into());
-        let (_, desired) = Desired::read(&object, "tandem:1").unwrap();
+        let desired = Desired::read(&object, "tandem:1").unwrap();
         assert_eq!(
             desired.requests,
             [Request {

@@ -86,7 +86,7 @@ mod tests {
         let mut object = DoubleMaster::new("dm", serde_json::from_str("{}").unwrap());
         object.metadata.namespace = Some("ns".into());
         object.metadata.uid = Some("u".into());
-        let (_, desired) = Desired::read(&object, "image").unwrap();
+        let desired = Desired::read(&object, "image").unwrap();
         let mut meta: ObjectMeta = serde_json::from_value(meta).unwrap();
         meta.name = Some("dm-config".into());
         check("ConfigMap", &meta, &desired)

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde_json::Value;
+use tandem_api::FleetStatus;
 use tandem_api::instances::Failover;
-use tandem_api::{FleetStatus, Status};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::journal::Journal;
 use tandem_operator_core::page::Board;
@@ -29,22 +29,22 @@ use crate::runtime::backend::ProcessRuntime;
 const STATUS_PAUSE: Duration = Duration::from_millis(100);
 
 /// The handle of a running resource.
-pub(crate) struct Resource<K: Kind> {
+pub(crate) struct Resource {
     pub(crate) runtime: Arc<ProcessRuntime>,
     pub(crate) status: watch::Receiver<FleetStatus>,
-    desired: watch::Sender<Arc<K::Valid>>,
+    desired: watch::Sender<Arc<Fleet>>,
     announcer: Announcer,
 }
 
-impl<K: Kind> Resource<K> {
+impl Resource {
     /// Also returns the future that manages the resource until it is dropped. No process starts before it is polled.
-    pub(crate) fn new(
+    pub(crate) fn new<K: Kind>(
         runtime: ProcessRuntime,
-        specification: K::Valid,
+        specification: Fleet,
         board: &Board,
         announcer: Announcer,
     ) -> Result<(Self, impl Future<Output = ()> + Send + use<K>), Error> {
-        let (runtime, name) = (Arc::new(runtime), specification.as_ref().name.clone());
+        let (runtime, name) = (Arc::new(runtime), specification.name.clone());
         let failovers = runtime.layout().failovers();
         let journal = Journal::new(
             name.clone(),
@@ -54,7 +54,8 @@ impl<K: Kind> Resource<K> {
         );
         let (status, latest) = watch::channel(FleetStatus::default());
         let (desired, specification) = watch::channel(Arc::new(specification));
-        let mut controller = Controller::<K, _, _>::new(Parts {
+        let mut controller = Controller::new(Parts {
+            plan: K::plan,
             specification,
             runtime: Arc::clone(&runtime),
             panel: board.add(K::KIND, name.as_str(), &journal),
@@ -78,32 +79,30 @@ impl<K: Kind> Resource<K> {
     }
 
     /// Returns the specification in effect.
-    pub(crate) fn specification(&self) -> Arc<K::Valid> {
+    pub(crate) fn specification(&self) -> Arc<Fleet> {
         Arc::clone(&self.desired.borrow())
     }
 
     /// Applies the parts of a changed resource that need no restart. `invalid` makes the error for a change that
     /// cannot be applied.
-    pub(crate) async fn apply(
+    pub(crate) async fn apply<K: Kind>(
         &self,
         mut object: K,
         invalid: impl FnOnce(String) -> Error,
     ) -> Result<(), Error> {
-        let mut next = K::Valid::clone(&self.specification());
-        let fleet = next.as_mut();
+        let mut fleet = Fleet::clone(&self.specification());
         object.meta_mut().uid = Some(fleet.uid.clone());
-        let valid = object.validate()?;
-        let new = valid.as_ref();
-        if let Some(change) = needs_restart(fleet, new) {
+        let new = object.validate()?;
+        if let Some(change) = needs_restart(&fleet, &new) {
             return Err(invalid(format!("{change}; {UNDO_OR_RESTART}")));
         }
-        (fleet.maintenance, fleet.pause) = (new.maintenance.clone(), new.pause);
-        (fleet.groups, fleet.edges) = (new.groups.clone(), new.edges.clone());
-        fleet.external.clone_from(&new.external);
-        for (name, address) in self.runtime.update(fleet, &to_json(&object)?).await? {
+        (fleet.maintenance, fleet.pause) = (new.maintenance, new.pause);
+        (fleet.groups, fleet.edges) = (new.groups, new.edges);
+        fleet.external = new.external;
+        for (name, address) in self.runtime.update(&fleet, &to_json(&object)?).await? {
             self.announcer.say(format!("{name} on {address}"));
         }
-        self.desired.send_replace(Arc::new(next));
+        self.desired.send_replace(Arc::new(fleet));
         self.runtime.changed().notify_one();
         Ok(())
     }
@@ -140,9 +139,8 @@ pub(crate) fn needs_restart(running: &Fleet, new: &Fleet) -> Option<String> {
 
 /// Validates the manifest. Failures are detected sooner on one machine than across a network, so a manifest
 /// with the default settings gets shorter timeouts.
-pub(crate) fn validate<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Valid, Error> {
-    let mut valid = object.validate()?;
-    let fleet = valid.as_mut();
+pub(crate) fn validate<K: Kind>(object: &K, timeout_factor: u64) -> Result<Fleet, Error> {
+    let mut fleet = object.validate()?;
     if fleet.backup.is_some() {
         return Err(Error::BackupNeedsKubernetes);
     }
@@ -171,7 +169,7 @@ pub(crate) fn validate<K: Kind>(object: &K, timeout_factor: u64) -> Result<K::Va
     ] {
         *interval_ms = interval_ms.saturating_mul(timeout_factor.max(1));
     }
-    Ok(valid)
+    Ok(fleet)
 }
 
 /// Completes the status with what only the runtime knows.
@@ -180,9 +178,8 @@ struct Publisher {
     status: watch::Sender<FleetStatus>,
 }
 
-impl<S: Status> Publish<S> for Publisher {
-    fn publish(&self, status: &mut S) {
-        let status = status.as_mut();
+impl Publish for Publisher {
+    fn publish(&self, status: &mut FleetStatus) {
         add_addresses(status, &self.runtime);
         self.status.send_if_modified(|current| {
             let is_new = current != status;

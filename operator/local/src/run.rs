@@ -61,14 +61,10 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
     // From here on, a signal must not end this process before the servers.
     let end = shutdown_signal();
     let mut object: K = manifest.object()?;
-    let name = validate(&object, local.timeout_factor)?
-        .as_ref()
-        .name
-        .clone();
+    let name = validate(&object, local.timeout_factor)?.name;
     let root = local.root(name.as_str());
     object.meta_mut().uid = Some(uid_in(&root, &local, &object)?);
-    let specification = validate(&object, local.timeout_factor)?;
-    let valid = specification.as_ref().clone();
+    let valid = validate(&object, local.timeout_factor)?;
     let declared = manifest.duplications()?;
     let stored = to_json(&object)?;
     let options = Options {
@@ -88,11 +84,11 @@ pub async fn run<K: Kind>(local: Local, manifest: Manifest) -> Result<(), Error>
 
     let board = Board::default();
     let (resource, managing) =
-        Resource::<K>::new(runtime, specification, &board, announcer.clone())?;
+        Resource::new::<K>(runtime, valid.clone(), &board, announcer.clone())?;
     let showing = tokio::spawn(view::show(lines, resource.status.clone(), view::render));
     let runtime = Arc::clone(&resource.runtime);
     let apply = async |manifest: &Manifest| {
-        let (object, declared) = (manifest.object()?, manifest.duplications()?);
+        let (object, declared): (K, _) = (manifest.object()?, manifest.duplications()?);
         resource.apply(object, |why| manifest.invalid(why)).await?;
         runtime.declare(declared);
         Ok("members, replicas, sync.mode, fencing, hibernation, pause, Duplications and Secrets")

@@ -95,7 +95,7 @@ pub(crate) fn read_state(layout: &Layout) -> Result<State, Error> {
 /// Prints the status of the runtime in `root`.
 pub async fn run<K: Kind>(root: PathBuf, format: Format) -> Result<(), Error> {
     let report = gather::<K>(&root).await?;
-    print(&report, format, |status| view::render(status.as_ref()))
+    print(&report, format, view::render)
 }
 
 /// Prints a report. `render` makes the table of its status.
@@ -152,7 +152,7 @@ fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
 }
 
 /// Queries all instances.
-pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Error> {
+pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, Error> {
     let layout = Layout::new(root);
     let state = read_state(&layout)?;
     let object: K =
@@ -160,22 +160,21 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<K::Status>, Er
             path: layout.state(),
             source,
         })?;
-    let mut specification = object.validate()?;
-    let valid = specification.as_mut();
+    let mut valid = object.validate()?;
     valid.timing.hang_ms = u64::MAX;
     let is_paused = valid.pause;
     let published = PublishedStatus::read(&layout)?.unwrap_or_default();
     let is_running = state.runtime.is_alive();
-    let observed = observe(&layout, &state, valid, &published, is_running).await?;
+    let observed = observe(&layout, &state, &valid, &published, is_running).await?;
     // Reading the status must not change anything.
     valid.pause = true;
     let previous = &published.status.conditions;
     let now_ms = unix_ms();
-    let mut status = K::plan(&specification, &observed, previous, now_ms).status;
-    restore(status.as_mut(), &published, is_running, is_paused);
+    let mut status = K::plan(&valid, &observed, previous, now_ms).status;
+    restore(&mut status, &published, is_running, is_paused);
     let mut recent = recent_reports(&layout.failovers())?;
     let location = |name: &str| layout.failovers().join(name).display().to_string();
-    summarize(&recent, location, status.as_mut());
+    summarize(&recent, location, &mut status);
     Ok(Report {
         name: state.resource,
         directory: layout.root().into(),

@@ -29,12 +29,13 @@ mod status_input;
 mod steps;
 mod switchovers;
 
+pub use crate::outcome::FleetPlan;
 pub use bounds::check_config;
 pub(crate) use bounds::check_size;
 pub(crate) use groups::LAGGING_MS;
 pub use invalid::InvalidSpec;
 pub(crate) use members::hub_members;
-pub use plan::{FleetPlan, plan};
+pub use plan::plan;
 pub(crate) use server_ids::assign;
 pub(crate) use settings::{Topology, check_count};
 pub use specification::{

@@ -11,26 +11,18 @@ mod leaving;
 mod links;
 mod validate;
 
-use tandem_api::{Condition, FleetStatus, HubCluster};
+use tandem_api::{Condition, HubCluster};
 
-use crate::fleet::{self, Fleet, InvalidSpec};
+use crate::fleet::{self, Fleet, FleetPlan, InvalidSpec};
 use crate::kind::Kind;
 use crate::observed::Observed;
-use crate::outcome::Plan;
 
 impl Kind for HubCluster {
-    type Valid = Fleet;
-
     fn validate(&self) -> Result<Fleet, InvalidSpec> {
         validate::validate(self)
     }
 
-    fn plan(
-        fleet: &Fleet,
-        observed: &Observed,
-        previous: &[Condition],
-        now_ms: u64,
-    ) -> Plan<FleetStatus> {
+    fn plan(fleet: &Fleet, observed: &Observed, previous: &[Condition], now_ms: u64) -> FleetPlan {
         let fleet = leaving::with_leaving(fleet, observed);
         fleet::plan(&fleet, observed, previous, now_ms)
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! spec ── validate ──▶ Fleet     ┐
-//!                     Observed  ─┼─▶ plan ─▶ Plan { claims, steps, services, status, events, waits_for }
+//!                     Observed  ─┼─▶ plan ─▶ FleetPlan { claims, steps, services, status, events }
 //!                         now   ─┘
 //! ```
 //!
@@ -47,7 +47,6 @@ pub use observed::{
     Address, Answer, Attempt, InstanceObservation, Observed, Process, VolumeIdentity,
 };
 pub use obstacle::{Obstacle, ObstacleKind};
-pub use outcome::Plan;
 pub use placement::{Placement, Trouble};
 pub use request::{Reply, Request, RequestKind};
 pub use step::{Peer, Resync, Step, StepKey};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_api::{FleetStatus, GroupName, InstanceName, ServiceName};
 
 use crate::claim::Claim;
 use crate::events::Event;
@@ -17,7 +17,7 @@ use crate::step::Step;
 /// All actions of one reconcile. Executing a plan takes no further decisions. An idle plan has no claims, steps or
 /// events, and its Services equal the observed ones.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Plan<S> {
+pub struct FleetPlan {
     /// Instances that should exist.
     pub instances: Vec<DesiredInstance>,
     /// One entry per group, in the order of their names.
@@ -27,7 +27,7 @@ pub struct Plan<S> {
     /// The instances that answer, each with its port for the clients of `-rw` if it has one.
     pub rw_ports: BTreeMap<InstanceName, Option<u16>>,
     /// Status to publish.
-    pub status: S,
+    pub status: FleetStatus,
     /// Announcements of the planned changes.
     pub events: Vec<Event>,
     /// Outcomes of user requests, which the runtime removes after executing this plan. Pending requests are absent.
@@ -194,7 +194,7 @@ impl fmt::Display for Waiting {
     }
 }
 
-impl<S> Plan<S> {
+impl FleetPlan {
     /// Whether the plan has no claims, steps or events.
     pub fn is_idle(&self) -> bool {
         self.events.is_empty()
@@ -210,7 +210,7 @@ impl<S> Plan<S> {
     }
 }
 
-impl<S> fmt::Display for Plan<S> {
+impl fmt::Display for FleetPlan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for group in &self.groups {
             writeln!(f, "group {}: {}", group.group, group.state)?;

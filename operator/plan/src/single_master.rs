@@ -6,19 +6,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use tandem_api::instances::SyncMode;
-use tandem_api::{Condition, FleetStatus, GroupName, Object as _, SingleMaster};
+use tandem_api::{GroupName, Object as _, SingleMaster};
 
-use crate::fleet::{self, Fleet, GroupKind, GroupSpec, InvalidSpec, Template, Topology, assign};
+use crate::fleet::{Fleet, GroupKind, GroupSpec, InvalidSpec, Template, Topology, assign};
 use crate::kind::Kind;
-use crate::observed::Observed;
-use crate::outcome::Plan;
 
 /// Fewest replicas with which a group keeps its majority while one instance is down.
 const QUORUM_REPLICAS_MIN: u8 = 2;
 
 impl Kind for SingleMaster {
-    type Valid = Fleet;
-
     fn validate(&self) -> Result<Fleet, InvalidSpec> {
         let spec = &self.spec;
         let mut groups = vec![GroupSpec {
@@ -42,14 +38,5 @@ impl Kind for SingleMaster {
             ..Topology::default()
         };
         topology.fleet(self, |_| "spec.replicas".into())
-    }
-
-    fn plan(
-        fleet: &Fleet,
-        observed: &Observed,
-        previous: &[Condition],
-        now_ms: u64,
-    ) -> Plan<FleetStatus> {
-        fleet::plan(fleet, observed, previous, now_ms)
     }
 }

@@ -2,11 +2,11 @@
 //! in [`GroupPlan`].
 
 use crate::observed::Observed;
-use crate::outcome::{GroupPlan, Plan};
+use crate::outcome::{FleetPlan, GroupPlan};
 use crate::request::Target;
 use crate::step::Step;
 
-impl<S> Plan<S> {
+impl FleetPlan {
     /// Returns the violated invariants. Any violation is a bug in the planner.
     pub fn violations(&self, observed: &Observed) -> Vec<String> {
         self.groups

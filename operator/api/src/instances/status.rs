@@ -94,18 +94,6 @@ pub struct FleetStatus {
     pub archive: Option<ArchivePeriod>,
 }
 
-impl AsRef<Self> for FleetStatus {
-    fn as_ref(&self) -> &Self {
-        self
-    }
-}
-
-impl AsMut<Self> for FleetStatus {
-    fn as_mut(&mut self) -> &mut Self {
-        self
-    }
-}
-
 impl FleetStatus {
     /// Returns the condition of this type.
     pub fn condition(&self, kind: &str) -> Option<&Condition> {

@@ -1,6 +1,7 @@
 //! Starts, updates and stops one controller per resource.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +9,7 @@ use futures::{StreamExt as _, TryStreamExt as _};
 use kube::runtime::events::Reporter;
 use kube::runtime::watcher::Event;
 use kube::{Api, Resource as _, ResourceExt};
+use tandem_api::FleetStatus;
 use tandem_api::instances::is_secured;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::journal::Journal;
@@ -100,11 +102,11 @@ impl Shared {
     }
 
     /// Validates a resource, with the settings of the operator applied.
-    fn read<K: Kind>(&self, object: &K) -> Result<(K::Valid, Desired), Error> {
-        let (mut valid, mut desired) = Desired::read(object, &self.image)?;
+    fn read<K: Kind>(&self, object: &K) -> Result<(Fleet, Desired), Error> {
+        let mut desired = Desired::read(object, &self.image)?;
+        let mut valid = desired.valid.clone();
         if !self.is_duplication_enabled {
-            let fleet: &mut Fleet = valid.as_mut();
-            fleet.derived_config.insert(DUPLICATION_KEY, "no".into());
+            valid.derived_config.insert(DUPLICATION_KEY, "no".into());
             desired.live.insert(DUPLICATION_KEY.into(), "no".into());
         }
         Ok((valid, desired))
@@ -117,6 +119,7 @@ pub async fn dispatch<K: Kind>(shared: Shared, scope: Scope) {
         shared,
         running: BTreeMap::new(),
         writing: BTreeMap::new(),
+        kind: PhantomData,
     };
     dispatcher.run(&scope).await;
 }
@@ -124,18 +127,19 @@ pub async fn dispatch<K: Kind>(shared: Shared, scope: Scope) {
 /// Controllers of one kind.
 struct Dispatcher<K: Kind> {
     shared: Shared,
-    running: BTreeMap<Key, Running<K>>,
+    running: BTreeMap<Key, Running>,
     /// The task that annotates a resource or reports that it is invalid, until the next event of that resource.
     writing: BTreeMap<Key, JoinSet<()>>,
+    kind: PhantomData<K>,
 }
 
 /// A managed resource. Dropping it aborts its tasks.
-struct Running<K: Kind> {
+struct Running {
     uid: String,
     generation: i64,
     requests: Vec<Request>,
     runtime: Arc<KubernetesRuntime>,
-    specification: watch::Sender<Arc<K::Valid>>,
+    specification: watch::Sender<Arc<Fleet>>,
     password: Arc<Notify>,
     _tasks: JoinSet<()>,
 }
@@ -263,7 +267,7 @@ impl<K: Kind> Dispatcher<K> {
             Arc::clone(&listener.changed),
             Arc::clone(&listener.repair_due),
         ));
-        let start = Start::<K> {
+        let start = Start {
             key: key.clone(),
             object: object.object_ref(&()),
             status: object.status().cloned().unwrap_or_default(),
@@ -273,9 +277,9 @@ impl<K: Kind> Dispatcher<K> {
             repair_due: listener.repair_due,
             shared: self.shared.clone(),
         };
-        runtime.resume(start.status.as_ref());
+        runtime.resume(&start.status);
         let mut tasks = JoinSet::new();
-        tasks.spawn(start.run());
+        tasks.spawn(start.run::<K>());
         let running = Running {
             uid,
             generation,
@@ -295,15 +299,15 @@ impl<K: Kind> Dispatcher<K> {
             Ok(object) => object.status().cloned(),
             Err(rest) => serde_json::from_value(rest.data["status"].clone()).ok(),
         };
-        let mut status: K::Status = status.unwrap_or_default();
-        let is_reported = status.as_ref().condition("Ready").is_some_and(|condition| {
+        let mut status: FleetStatus = status.unwrap_or_default();
+        let is_reported = status.condition("Ready").is_some_and(|condition| {
             condition.observed_generation == generation && condition.message == message
         });
         if is_reported {
             return;
         }
         tracing::warn!(resource = %key, error = message, "invalid specification");
-        refuse(status.as_mut(), generation, "InvalidSpecification", message);
+        refuse(&mut status, generation, "InvalidSpecification", message);
         let api: Api<Decoded<K>> = self.shared.world.api(Some(&key.namespace));
         let tasks = self.writing.entry(key.clone()).or_default();
         tasks.spawn(async move {
@@ -334,23 +338,23 @@ pub(super) fn key_of(object: &impl ResourceExt) -> Key {
 }
 
 /// Initial state of the tasks of a resource.
-struct Start<K: Kind> {
+struct Start {
     key: Key,
     object: k8s_openapi::api::core::v1::ObjectReference,
-    status: K::Status,
+    status: FleetStatus,
     runtime: Arc<KubernetesRuntime>,
-    specification: watch::Receiver<Arc<K::Valid>>,
+    specification: watch::Receiver<Arc<Fleet>>,
     repair_due: Arc<Notify>,
     password: Arc<Notify>,
     shared: Shared,
 }
 
-impl<K: Kind> Start<K> {
+impl Start {
     /// Waits for the credentials. Without them all probes fail, which must not trigger a failover.
     async fn wait_for_secrets(
         &self,
         announcer: &Announcer,
-        status: &watch::Sender<K::Status>,
+        status: &watch::Sender<FleetStatus>,
     ) -> Passwords {
         let mut passwords = Passwords::default();
         loop {
@@ -371,7 +375,6 @@ impl<K: Kind> Start<K> {
             };
             let generation = self.runtime.desired().valid.generation;
             status.send_modify(|status| {
-                let status = status.as_mut();
                 status.observed_generation = generation;
                 refuse(status, generation, reason, message);
             });
@@ -382,7 +385,7 @@ impl<K: Kind> Start<K> {
         }
     }
 
-    async fn run(self) {
+    async fn run<K: Kind>(self) {
         // Objects that are not listed yet would be mistaken for missing.
         self.runtime.world().listed(&self.key.namespace).await;
         let mut tasks = JoinSet::new();
@@ -427,7 +430,7 @@ impl<K: Kind> Start<K> {
         tasks.spawn(repairer.run());
         let (status, latest) = watch::channel(self.status.clone());
         let api: Api<Decoded<K>> = self.runtime.world().api(Some(&self.key.namespace));
-        let conditions = self.status.as_ref().conditions.clone();
+        let conditions = self.status.conditions.clone();
         tasks.spawn(patch_all(
             api,
             self.key.name.clone(),
@@ -448,7 +451,8 @@ impl<K: Kind> Start<K> {
             metrics: self.shared.metrics,
             lease: self.shared.lease,
         };
-        let mut controller = Controller::<K, _, _>::new(Parts {
+        let mut controller = Controller::new(Parts {
+            plan: K::plan,
             specification: self.specification,
             runtime: self.runtime,
             journal,

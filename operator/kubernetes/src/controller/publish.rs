@@ -10,7 +10,7 @@ use kube::{Api, Resource};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tandem_api::condition::rfc3339;
-use tandem_api::{Condition, ConditionStatus, FleetStatus, Object, Status};
+use tandem_api::{Condition, ConditionStatus, FleetStatus, Object};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::reconcile::Publish;
 use tandem_operator_core::system::clock::unix_ms;
@@ -34,34 +34,32 @@ const PAUSE: Duration = Duration::from_millis(100);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Receives the status of each reconcile.
-pub(super) struct Publisher<S> {
+pub(super) struct Publisher {
     pub(super) key: Key,
     pub(super) runtime: Arc<KubernetesRuntime>,
-    pub(super) status: watch::Sender<S>,
+    pub(super) status: watch::Sender<FleetStatus>,
     pub(super) metrics: Arc<Metrics>,
     /// Lease of the leading operator, `namespace/name`.
     pub(super) lease: Option<String>,
 }
 
-impl<S: Status> Publish<S> for Publisher<S> {
-    fn publish(&self, status: &mut S) {
-        let fleet_status = status.as_mut();
+impl Publish for Publisher {
+    fn publish(&self, status: &mut FleetStatus) {
         let desired = self.runtime.desired();
-        for service in &mut fleet_status.services {
+        for service in &mut status.services {
             if let Ok(name) = tandem_api::ServiceName::parse(&service.name) {
                 service.address =
                     names::service_address(&desired.valid, &name, &self.key.namespace);
             }
         }
-        self.runtime.report_volumes(fleet_status);
-        fleet_status.operator_lease.clone_from(&self.lease);
-        self.runtime
-            .report_backups(self.status.borrow().as_ref(), fleet_status);
+        self.runtime.report_volumes(status);
+        status.operator_lease.clone_from(&self.lease);
+        self.runtime.report_backups(&self.status.borrow(), status);
         // A resource that was stopped on purpose must not raise alerts.
         if desired.valid.maintenance.hibernate {
             self.metrics.forget(&self.key);
         } else {
-            self.metrics.status(&self.key, fleet_status);
+            self.metrics.status(&self.key, status);
         }
         self.status.send_if_modified(|current| {
             let is_new = current != status;
@@ -79,8 +77,8 @@ impl<S: Status> Publish<S> for Publisher<S> {
 pub(super) async fn patch_all<K: Object>(
     api: Api<Decoded<K>>,
     name: String,
-    mut latest: watch::Receiver<K::Status>,
-    mut published: K::Status,
+    mut latest: watch::Receiver<FleetStatus>,
+    mut published: FleetStatus,
 ) {
     let mut status = published.clone();
     // Spread the status updates of all resources after a change of leader.
@@ -149,13 +147,13 @@ fn share_of(name: &str, whole: Duration) -> Duration {
 
 /// Returns the minimum time between the writes of `published` and `status`. `before` is the status of the previous
 /// reconcile.
-fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
+fn pause(published: &FleetStatus, before: &FleetStatus, status: &FleetStatus) -> Duration {
     if material(status) != material(published) {
         return PAUSE;
     }
     // Under write load, some records are always in flight.
-    let positions = |status: &S| -> Vec<String> {
-        let members = status.as_ref().members.iter();
+    let positions = |status: &FleetStatus| -> Vec<String> {
+        let members = status.members.iter();
         members.map(|member| member.position.clone()).collect()
     };
     let is_still = positions(before) == positions(status);
@@ -163,7 +161,7 @@ fn pause<S: Status>(published: &S, before: &S, status: &S) -> Duration {
         small if small < IN_FLIGHT_RECORDS_MAX && !is_still => 0,
         rounded => rounded,
     };
-    if significant(status.as_ref().lag_records) == significant(published.as_ref().lag_records) {
+    if significant(status.lag_records) == significant(published.lag_records) {
         HEARTBEAT
     } else {
         LAG_PAUSE
@@ -192,10 +190,9 @@ pub(super) fn refuse(status: &mut FleetStatus, generation: i64, reason: &str, me
     status.observed_at = rfc3339(unix_ms());
 }
 
-/// Returns the status without values that change constantly. Fields that a kind adds are always compared.
-fn material<S: Status>(status: &S) -> S {
-    let mut all = status.clone();
-    let status = all.as_mut();
+/// Returns the status without values that change constantly.
+fn material(status: &FleetStatus) -> FleetStatus {
+    let mut status = status.clone();
     status.lag_records = 0;
     status.observed_at.clear();
     if let Some(period) = &mut status.archive {
@@ -230,7 +227,7 @@ fn material<S: Status>(status: &S) -> S {
             link.reason = without_numbers(&link.reason);
         }
     }
-    all
+    status
 }
 
 /// Masks ages and counts in a text, but keeps digits that are part of a name.

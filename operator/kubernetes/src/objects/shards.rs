@@ -41,7 +41,7 @@ impl Cluster {
         ) -> Result<Desired, Error> {
             of.meta_mut().clone_from(&object.metadata);
             of.meta_mut().annotations = Some([(labels::SECURED.into(), "true".into())].into());
-            Ok(Desired::read(&of, image)?.1)
+            Desired::read(&of, image)
         }
         let mut shared = match wanted.template.clone() {
             ShardSpec::Single(spec) => read(SingleMaster::new("", spec), object, image),

@@ -207,7 +207,7 @@ mod tests {
         let mut object = DoubleMaster::new("dm", serde_json::from_str("{}").unwrap());
         object.metadata.namespace = Some("ns".into());
         object.metadata.uid = Some("u".into());
-        let (_, desired) = Desired::read(&object, "image").unwrap();
+        let desired = Desired::read(&object, "image").unwrap();
         let claim = Claim {
             epoch: 1 << 40,
             instance: InstanceName::parse("dm-a-1").unwrap(),

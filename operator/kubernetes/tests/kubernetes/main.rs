@@ -46,7 +46,7 @@ fn object(spec: &serde_json::Value) -> DoubleMaster {
 
 /// Returns the desired state for a specification.
 fn desired(spec: &serde_json::Value) -> Desired {
-    Desired::read(&object(spec), "tandem:operator").unwrap().1
+    Desired::read(&object(spec), "tandem:operator").unwrap()
 }
 
 fn instance(desired: &Desired, name: &str) -> DesiredInstance {

@@ -76,7 +76,7 @@ fn a_new_resource_has_a_password_and_a_link_secret() {
         let mut object = super::object(&spec);
         let annotation = (labels::SECURED.to_string(), is_secured.to_string());
         object.metadata.annotations = Some([annotation].into());
-        let (_, desired) = Desired::read(&object, "tandem:operator").unwrap();
+        let desired = Desired::read(&object, "tandem:operator").unwrap();
         let pod = pod_of(&desired, "dm-a-0");
         let container = &pod["spec"]["containers"][0];
         let from = |variable: &Value| {
@@ -372,7 +372,7 @@ fn object_names_of_different_resources_never_collide() {
         let spec = serde_json::from_value(json!({"replicasPerMaster": 2, "auth": {}})).unwrap();
         let mut object = DoubleMaster::new(&resource, spec);
         object.metadata.uid = Some(resource.clone());
-        let (_, desired) = Desired::read(&object, "tandem:operator").unwrap();
+        let desired = Desired::read(&object, "tandem:operator").unwrap();
         let children = children::children(&desired).into_iter();
         let mut names: Vec<_> = children
             .map(|child| (child.kind, child.name().to_string()))

@@ -66,7 +66,7 @@ pub(crate) fn readiness(server: &Server, plural: &str, name: &str) -> String {
 fn own_pod(is_secured: bool) -> Value {
     let mut resource = object(&json!({}));
     resource.metadata.annotations = Some([(labels::SECURED.into(), is_secured.to_string())].into());
-    let (_, desired) = Desired::read(&resource, "image").unwrap();
+    let desired = Desired::read(&resource, "image").unwrap();
     pod_of(&desired, "dm-a-0")
 }
 

@@ -68,7 +68,7 @@ fn egress_rules_let_instances_and_backups_reach_the_other_shards() {
     let mut shard: SingleMaster =
         serde_json::from_value(cluster(&template).shard(0, None)).unwrap();
     shard.metadata.uid = Some("v".into());
-    let mut policies = children(&Desired::read(&shard, "image").unwrap().1);
+    let mut policies = children(&Desired::read(&shard, "image").unwrap());
     policies.retain(|it| it.kind == "NetworkPolicy");
     assert_eq!(policies.len(), 2);
     for policy in policies {

@@ -18,7 +18,7 @@ fn object(spec: Value) -> SingleMaster {
 }
 
 fn desired(spec: Value) -> Desired {
-    Desired::read(&object(spec), "tandem:operator").unwrap().1
+    Desired::read(&object(spec), "tandem:operator").unwrap()
 }
 
 /// Returns the name of each disruption budget, and how many of its pods must stay.

@@ -114,7 +114,7 @@ fn check<K: Kind>(
         return Err(manifest.invalid(problem));
     }
     let last: K = template::shard(&wanted, wanted.shards - 1)?;
-    let fleet = validate(&last, 1)?.as_ref().clone();
+    let fleet = validate(&last, 1)?;
     Ok((wanted, fleet))
 }
 
@@ -150,13 +150,12 @@ fn changed<K: Kind>(
         return refuse("metadata.name has changed");
     }
     for running in shards.specifications() {
-        let running: &Fleet = (*running).as_ref();
         // A new shard would start with credentials that the others do not have.
         if (&running.secret_name, &running.users_secret) != (&new.secret_name, &new.users_secret) {
             return refuse("auth has changed");
         }
         new.name.clone_from(&running.name);
-        if let Some(change) = needs_restart(running, &new) {
+        if let Some(change) = needs_restart(&running, &new) {
             return refuse(&change);
         }
     }

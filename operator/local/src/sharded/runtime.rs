@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
+use std::marker::PhantomData;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -16,6 +17,7 @@ use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Kind;
 use tandem_plan::duplication::Declared;
+use tandem_plan::fleet::Fleet;
 use tandem_plan::sharding::{self, ShardInstances, ShardSpec, Sharding};
 use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::{self, Map};
@@ -46,15 +48,16 @@ pub(super) struct Setting {
 /// Runs the shards of one cluster, which are of the kind `K`.
 pub(super) struct Shards<K: Kind> {
     setting: Setting,
-    running: Mutex<BTreeMap<u32, Arc<Shard<K>>>>,
+    running: Mutex<BTreeMap<u32, Arc<Shard>>>,
     panel: Arc<ClusterPanel>,
     status: watch::Sender<ShardedClusterStatus>,
     /// The failure of `keep` that was announced last.
     failure: Mutex<Option<String>>,
+    kind: PhantomData<K>,
 }
 
-struct Shard<K: Kind> {
-    resource: Resource<K>,
+struct Shard {
+    resource: Resource,
     /// The template that was applied last.
     template: Mutex<ShardSpec>,
     managing: Mutex<Option<JoinHandle<()>>>,
@@ -74,6 +77,7 @@ impl<K: Kind> Shards<K> {
             running: Mutex::default(),
             status: watch::Sender::default(),
             failure: Mutex::default(),
+            kind: PhantomData,
         };
         shards.add(wanted, numbers).await?;
         Ok(shards)
@@ -85,7 +89,7 @@ impl<K: Kind> Shards<K> {
     }
 
     /// Returns the specification in effect for each shard.
-    pub(super) fn specifications(&self) -> Vec<Arc<K::Valid>> {
+    pub(super) fn specifications(&self) -> Vec<Arc<Fleet>> {
         let running = self.running.lock();
         let all = running.values();
         all.map(|shard| shard.resource.specification()).collect()
@@ -128,7 +132,7 @@ impl<K: Kind> Shards<K> {
         &self,
         wanted: &Sharding,
         number: u32,
-    ) -> Result<(Resource<K>, impl Future<Output = ()> + Send + use<K>), Error> {
+    ) -> Result<(Resource, impl Future<Output = ()> + Send + use<K>), Error> {
         let (setting, name) = (&self.setting, wanted.shard_name(number));
         let layout = Layout::new(setting.layout.shard(&name));
         let (root, secrets) = (layout.root(), layout.secrets());
@@ -145,7 +149,7 @@ impl<K: Kind> Shards<K> {
             base_port: Some(template::base_port(setting.base_port, number)),
             reset: false,
         };
-        let (fleet, stored) = (valid.as_ref().clone(), to_json(&object)?);
+        let (fleet, stored) = (valid.clone(), to_json(&object)?);
         let (runtime, opened) = ProcessRuntime::open(root, fleet, stored, &options).await?;
         if number == 0 {
             // A first plan without the objects would discard their status, which remembers the writer.
@@ -155,7 +159,7 @@ impl<K: Kind> Shards<K> {
             let line = format!("{instance} was still running and is managed again");
             setting.announcer.say(line);
         }
-        Resource::new(
+        Resource::new::<K>(
             runtime,
             valid,
             &setting.board,
@@ -169,7 +173,7 @@ impl<K: Kind> Shards<K> {
             if *shard.template.lock() != wanted.template {
                 let path = shard.resource.runtime.layout().root().into();
                 let invalid = |problem| Error::InvalidManifest { path, problem };
-                let object = template::shard(wanted, *number)?;
+                let object: K = template::shard(wanted, *number)?;
                 shard.resource.apply(object, invalid).await?;
                 shard.template.lock().clone_from(&wanted.template);
             }
@@ -197,10 +201,10 @@ impl<K: Kind> Shards<K> {
     }
 }
 
-impl<K: Kind> Shard<K> {
+impl Shard {
     fn view(&self) -> ShardView {
-        let (runtime, valid) = (&self.resource.runtime, self.resource.specification());
-        let (fleet, ports) = ((*valid).as_ref(), runtime.ports());
+        let (runtime, fleet) = (&self.resource.runtime, self.resource.specification());
+        let ports = runtime.ports();
         let [rw, ro] = [SUFFIX_RW, SUFFIX_RO].map(|suffix| fleet.name.service(suffix));
         let (mut addresses, targets) = (ports.services(), runtime.services());
         let has_replicas = fleet.groups.iter().any(|group| group.replicas > 0);
@@ -282,7 +286,7 @@ impl<K: Kind> ShardRuntime for Shards<K> {
         // A crash must not leave half a directory, which the next run would start.
         move_directory(root, &removed)?;
         let valid = shard.resource.specification();
-        let line = format!("shard {} is removed", (*valid).as_ref().name);
+        let line = format!("shard {} is removed", valid.name);
         self.setting.announcer.say(line);
         delete(&removed)
     }
@@ -306,7 +310,7 @@ impl<K: Kind> FaultInjector for Shards<K> {
         fault: Fault,
         instance: &'a InstanceName,
     ) -> BoxFuture<'a, Result<(), BoxError>> {
-        let has_it = |shard: &&Arc<Shard<K>>| shard.resource.runtime.child(instance).is_ok();
+        let has_it = |shard: &&Arc<Shard>| shard.resource.runtime.child(instance).is_ok();
         let shard = self.running.lock().values().find(has_it).cloned();
         Box::pin(async move {
             let shard = shard.ok_or_else(|| Error::UnknownInstance(instance.to_string()))?;

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use futures::future::join_all;
 use serde::Serialize;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
-use tandem_api::{ConditionStatus, DoubleMaster, Object as _, SingleMaster};
+use tandem_api::{ConditionStatus, DoubleMaster, FleetStatus, Object as _, SingleMaster};
 use tandem_operator_core::view;
 use tandem_plan::Kind;
 
@@ -17,11 +17,11 @@ use crate::files::state::{State, read_json};
 use crate::status::{Format, Report, gather, print, read_state};
 
 #[derive(Serialize)]
-struct Status<S> {
+struct Status {
     #[serde(flatten)]
     cluster: ShardedClusterStatus,
     /// The resources of the shards.
-    resources: Vec<Report<S>>,
+    resources: Vec<Report<FleetStatus>>,
 }
 
 /// Prints the status of the cluster in `root`.
@@ -66,7 +66,7 @@ async fn status_with<K: Kind>(layout: &Layout, state: State, format: Format) -> 
     print(&report, format, |status| {
         let mut text = view::render_cluster(&status.cluster);
         for shard in &status.resources {
-            let _ = write!(text, "\n{}", view::render(shard.status.as_ref()));
+            let _ = write!(text, "\n{}", view::render(&shard.status));
         }
         text
     })

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use tandem_api::condition::Condition;
-use tandem_api::{FleetStatus, InstanceName, ServiceName};
+use tandem_api::{InstanceName, ServiceName};
 
 use super::archive;
 use super::joining::hold_back_clients;
@@ -27,13 +27,10 @@ use crate::failover_start::FailoverKind;
 use crate::group::Clock;
 use crate::group::explain;
 use crate::observed::Observed;
-use crate::outcome::{DesiredInstance, GroupPlan, Plan, Waiting};
+use crate::outcome::{DesiredInstance, FleetPlan, GroupPlan, Waiting};
 use crate::report::FailoverReport;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
-
-/// Plan for a resource without additions of its kind.
-pub type FleetPlan = Plan<FleetStatus>;
 
 /// Time until the next reconcile if the plan waits for nothing.
 const IDLE_MS: u64 = 1000;
@@ -123,7 +120,7 @@ fn plan_fleet(
         .collect();
     let released = released(fleet, &groups, &steps, &services, observed);
     let finished = groups.into_iter().zip(steps).zip(released);
-    Plan {
+    FleetPlan {
         instances,
         groups: finished
             .map(|((state, steps), released)| finish(fleet, state, steps, released, observed))

@@ -172,18 +172,6 @@ pub struct Fleet {
     pub pause: bool,
 }
 
-impl AsRef<Self> for Fleet {
-    fn as_ref(&self) -> &Self {
-        self
-    }
-}
-
-impl AsMut<Self> for Fleet {
-    fn as_mut(&mut self) -> &mut Self {
-        self
-    }
-}
-
 impl Fleet {
     /// Returns the desired instances of a group: the ordinals 0 to `replicas`, and the holder of the claim, which stays
     /// until it has switched over. A removed group has none.

@@ -14,7 +14,7 @@ fn desired(spec: Value) -> Desired {
     object.metadata.uid = Some("u".into());
     let asked = ("tandem.dev/switchover".to_string(), "a".to_string());
     object.metadata.annotations = Some([asked].into());
-    Desired::read(&object, "tandem:1").unwrap().1
+    Desired::read(&object, "tandem:1").unwrap()
 }
 
 fn name(name: &str) -> InstanceName {

@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use tandem_api::double_master::ServerIds;
 use tandem_api::{
-    DoubleMaster, DoubleMasterSpec, FleetStatus, GroupName, HubCluster, HubClusterSpec,
-    InstanceName, ServiceName, SingleMaster, SingleMasterSpec,
+    DoubleMaster, DoubleMasterSpec, GroupName, HubCluster, HubClusterSpec, InstanceName,
+    ServiceName, SingleMaster, SingleMasterSpec,
 };
 use tandem_plan::claim::FailedPromotion;
 use tandem_plan::electorate::Electorate;
-use tandem_plan::fleet::{Fleet, FleetPlan};
+use tandem_plan::fleet::FleetPlan;
 use tandem_plan::observed::is_writer;
 use tandem_plan::placement::FreeNode;
 use tandem_plan::stalls::Allowance;
@@ -230,10 +230,7 @@ pub(crate) fn single_plan_of(yaml: &str) -> FleetPlan {
     plan_for(&SingleMaster::new("sm", spec), fixture)
 }
 
-fn plan_for<K, S>(object: &K, fixture: Fixture<S>) -> FleetPlan
-where
-    K: Kind<Valid = Fleet, Status = FleetStatus>,
-{
+fn plan_for<K: Kind, S>(object: &K, fixture: Fixture<S>) -> FleetPlan {
     let mut valid = object.validate().expect("a valid specification");
     let drawn = valid
         .groups
