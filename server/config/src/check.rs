@@ -5,35 +5,51 @@ use crate::error::{ConfigError, Origin};
 use crate::{Address, AuthClients, Config};
 use tandem_acl::DEFAULT_USER;
 
-/// Returns the contradictions between settings. `origin` returns where a key was set.
-pub(crate) fn check(config: &Config, origin: &dyn Fn(&str) -> Option<Origin>) -> Vec<ConfigError> {
-    let refuse = |keys: &[&str], problem: String, remedy: &str| {
-        let origin = keys
-            .iter()
-            .find_map(|key| origin(key))
-            .unwrap_or(Origin::Default);
-        Err(ConfigError::Combination {
-            origin,
-            problem,
-            remedy: remedy.to_owned(),
-        })
-    };
-    let results = [
-        check_clients(config, &refuse),
-        check_ports(config, &refuse),
-        check_external(config, &refuse),
-        check_tls(config, &refuse),
-        check_passwords(config, origin, &refuse),
-        check_pair(config, &refuse),
-        check_primary(config, &refuse),
-    ];
-    results.into_iter().filter_map(Result::err).collect()
+/// Settings that contradict each other.
+struct Contradiction {
+    /// The error is located where the first of these keys was set.
+    keys: Vec<&'static str>,
+    problem: String,
+    remedy: &'static str,
 }
 
-fn check_clients(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+fn refuse(
+    keys: &[&'static str],
+    problem: String,
+    remedy: &'static str,
+) -> Result<(), Contradiction> {
+    Err(Contradiction {
+        keys: keys.to_vec(),
+        problem,
+        remedy,
+    })
+}
+
+/// Returns the contradictions between settings. `origin` returns where a key was set.
+pub(crate) fn check(config: &Config, origin: &dyn Fn(&str) -> Option<Origin>) -> Vec<ConfigError> {
+    let results = [
+        check_clients(config),
+        check_ports(config),
+        check_external(config),
+        check_tls(config),
+        check_passwords(config, origin),
+        check_pair(config),
+        check_primary(config),
+    ];
+    let locate = |found: Contradiction| ConfigError::Combination {
+        origin: found
+            .keys
+            .into_iter()
+            .find_map(origin)
+            .unwrap_or(Origin::Default),
+        problem: found.problem,
+        remedy: found.remedy.to_owned(),
+    };
+    let found = results.into_iter().filter_map(Result::err);
+    found.map(locate).collect()
+}
+
+fn check_clients(config: &Config) -> Result<(), Contradiction> {
     if config.maxclients > config.clients_possible {
         return refuse(
             &["maxclients"],
@@ -47,14 +63,9 @@ fn check_clients(
     Ok(())
 }
 
-fn check_primary(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
-    if let Some(primary) = config
-        .replicaof
-        .as_ref()
-        .filter(|primary| is_self(config, primary))
+fn check_primary(config: &Config) -> Result<(), Contradiction> {
+    if let Some(primary) = &config.replicaof
+        && is_self(config, primary)
     {
         return refuse(
             &["replicaof"],
@@ -65,10 +76,7 @@ fn check_primary(
     Ok(())
 }
 
-fn check_ports(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+fn check_ports(config: &Config) -> Result<(), Contradiction> {
     if config.port == 0 && config.tls_port == 0 && config.unixsocket.is_none() {
         return refuse(
             &["port"],
@@ -113,10 +121,7 @@ fn check_ports(
     Ok(())
 }
 
-fn check_external(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+fn check_external(config: &Config) -> Result<(), Contradiction> {
     const KEY: &str = "external-port-offset";
     let ports = [
         config.client_port(),
@@ -151,10 +156,7 @@ fn has_password(config: &Config) -> bool {
         || default.is_some_and(|user| !user.is_open())
 }
 
-fn check_tls(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+fn check_tls(config: &Config) -> Result<(), Contradiction> {
     let user = if config.tls_port != 0 {
         "tls-port"
     } else if config.tls_replication {
@@ -192,8 +194,7 @@ fn check_tls(
 fn check_passwords(
     config: &Config,
     origin: &dyn Fn(&str) -> Option<Origin>,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+) -> Result<(), Contradiction> {
     let twice = [
         (
             "requirepass",
@@ -224,10 +225,7 @@ fn check_passwords(
     Ok(())
 }
 
-fn check_pair(
-    config: &Config,
-    refuse: &impl Fn(&[&str], String, &str) -> Result<(), ConfigError>,
-) -> Result<(), ConfigError> {
+fn check_pair(config: &Config) -> Result<(), Contradiction> {
     let parts = [
         ("double-master-ip", !config.double_master_ip.is_empty()),
         ("double-master-port", config.double_master_port != 0),
