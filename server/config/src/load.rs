@@ -130,7 +130,10 @@ impl Assembly {
             setting.check()?;
         }
         if let Some(taken) = take(&setting.key, &setting.values.join(" ")) {
-            return taken.map_err(|refusal| refused(setting, refusal));
+            return taken.map_err(|refusal| match refusal {
+                KeyRefusal::Value { found, expected } => setting.wrong_value(found, expected),
+                KeyRefusal::Key(reason) => setting.unsupported(reason),
+            });
         }
         if let Some(key) = keys::find(&setting.key) {
             runtime::apply(&mut self.config, key, &setting)?;
@@ -168,8 +171,7 @@ impl Assembly {
             };
             match foreign.treatment {
                 Treatment::Refused if !value.is_empty() => {
-                    let refusal = KeyRefusal::Key(foreign.reason);
-                    self.errors.push(refused(setting.clone(), refusal));
+                    self.errors.push(setting.unsupported(foreign.reason));
                 }
                 Treatment::Warned if !value.is_empty() => {
                     let warning = format!("{origin}: `{key}` has no effect: {}", foreign.reason);
@@ -303,22 +305,5 @@ impl Assembly {
         let warnings = check::warnings(&self.config);
         self.config.warnings.extend(warnings);
         self.errors.pop().map_or(Ok(self.config), Err)
-    }
-}
-
-fn refused(setting: Setting, refusal: KeyRefusal) -> ConfigError {
-    let Setting { key, origin, .. } = setting;
-    match refusal {
-        KeyRefusal::Value { found, expected } => ConfigError::WrongValue {
-            origin,
-            key,
-            value: found,
-            expected,
-        },
-        KeyRefusal::Key(reason) => ConfigError::UnsupportedKey {
-            origin,
-            key,
-            reason,
-        },
     }
 }

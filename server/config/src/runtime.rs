@@ -139,53 +139,36 @@ fn refuse_unless_settable(key: &Key, written: &str) -> Result<(), ConfigError> {
 
 /// Sets a key to the values of a setting.
 pub(crate) fn apply(config: &mut Config, key: &Key, setting: &Setting) -> Result<(), ConfigError> {
-    let Setting {
-        key: written,
-        values,
-        origin,
-        ..
-    } = setting;
-    let (origin, written) = (origin.clone(), written.clone());
+    let Setting { values, origin, .. } = setting;
     let words = match key.read {
         Read::One(_) => values.clone(),
-        Read::Words(_) => split_again(values, &origin)?,
+        Read::Words(_) => split_again(values, origin)?,
     };
     if values.is_empty() {
         // The error for an empty value describes the valid ones.
         let expected = key.apply(&mut config.clone(), &[""]).err();
         let expected = expected.unwrap_or_else(|| "a value, `\"\"` for none".to_owned());
         return Err(ConfigError::MissingValue {
-            origin,
-            key: written,
+            origin: origin.clone(),
+            key: setting.key.clone(),
             expected,
         });
     }
     if matches!(key.read, Read::One(_)) && words.len() > 1 {
-        let has_comment = words[1].starts_with('#');
-        let count = words.len();
         return Err(ConfigError::SurplusValues {
-            origin,
-            key: written,
-            count,
-            has_comment,
+            origin: origin.clone(),
+            key: setting.key.clone(),
+            count: words.len(),
+            has_comment: words[1].starts_with('#'),
         });
     }
     let given: Vec<&str> = words.iter().map(String::as_str).collect();
     if given == [REDACTED] && is_secret(key.name.as_bytes()) {
-        return Err(ConfigError::WrongValue {
-            origin,
-            key: written,
-            value: REDACTED.to_owned(),
-            expected: "the password itself, which CONFIG GET does not show".to_owned(),
-        });
+        let expected = "the password itself, which CONFIG GET does not show";
+        return Err(setting.wrong_value(REDACTED.to_owned(), expected.to_owned()));
     }
     key.apply(config, &given)
-        .map_err(|expected| ConfigError::WrongValue {
-            origin,
-            key: written,
-            value: given.join(" "),
-            expected,
-        })
+        .map_err(|expected| setting.wrong_value(given.join(" "), expected))
 }
 
 /// Splits values into words. They may come as one argument (`CONFIG SET bind "127.0.0.1 ::1"`) or
@@ -210,7 +193,6 @@ fn split_again(values: &[String], origin: &Origin) -> Result<Vec<String>, Config
 /// changes a running server expects an effect. Hints about encodings are kept for `CONFIG GET`.
 fn set_without_effect(config: &mut Config, setting: &Setting) -> Result<(), ConfigError> {
     let foreign = find_foreign(setting)?;
-    let (key, reason) = (setting.key.clone(), foreign.reason);
     let value = setting.values.join(" ");
     match foreign.treatment {
         Treatment::Advice => {
@@ -221,15 +203,11 @@ fn set_without_effect(config: &mut Config, setting: &Setting) -> Result<(), Conf
             Ok(())
         }
         _ if foreign.holds(&value) => Ok(()),
-        Treatment::Refused => Err(ConfigError::UnsupportedKey {
-            origin: setting.origin.clone(),
-            key,
-            reason,
-        }),
+        Treatment::Refused => Err(setting.unsupported(foreign.reason)),
         Treatment::Harmless | Treatment::Warned => Err(ConfigError::WithoutEffect {
-            key,
+            key: setting.key.clone(),
             held: foreign.shown,
-            reason,
+            reason: foreign.reason,
         }),
     }
 }

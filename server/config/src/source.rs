@@ -61,6 +61,25 @@ impl Setting {
         }
     }
 
+    /// Returns the error for an invalid value, which it shows.
+    pub(crate) fn wrong_value(&self, value: String, expected: String) -> ConfigError {
+        ConfigError::WrongValue {
+            origin: self.origin.clone(),
+            key: self.key.clone(),
+            value,
+            expected,
+        }
+    }
+
+    /// Returns the error for a key that cannot be ignored.
+    pub(crate) fn unsupported(&self, reason: &'static str) -> ConfigError {
+        ConfigError::UnsupportedKey {
+            origin: self.origin.clone(),
+            key: self.key.clone(),
+            reason,
+        }
+    }
+
     /// Returns a warning if Pika would have used the earlier setting of the same key.
     pub(crate) fn pika_precedence_warning(&self, earlier: Option<&Self>) -> Option<String> {
         let earlier = earlier.filter(|one| one.is_pika && one.values != self.values)?;
