@@ -1,29 +1,20 @@
 //! Formatters of values for `CONFIG GET`. Their results can be parsed again.
 
-use crate::{Address, OutputBufferLimit, OutputBufferLimits, Secret};
+use crate::{Address, OutputBufferLimits, Secret};
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// Formats the limits with the class names that tools expect.
 pub(super) fn output_limits(limits: &OutputBufferLimits) -> String {
-    let OutputBufferLimits {
-        normal,
-        replica,
-        pubsub,
-    } = limits;
-    [("normal", normal), ("slave", replica), ("pubsub", pubsub)]
-        .map(|(class, limit)| {
-            let OutputBufferLimit {
-                hard_bytes,
-                soft_bytes,
-                soft_duration,
-            } = limit;
-            format!(
-                "{class} {hard_bytes} {soft_bytes} {}",
-                soft_duration.as_secs()
-            )
-        })
-        .join(" ")
+    let classes = [
+        ("normal", limits.normal),
+        ("slave", limits.replica),
+        ("pubsub", limits.pubsub),
+    ];
+    join(&classes.map(|(class, limit)| {
+        let (hard, soft) = (limit.hard_bytes, limit.soft_bytes);
+        format!("{class} {hard} {soft} {}", seconds(limit.soft_duration))
+    }))
 }
 
 pub(super) fn address(address: Option<&Address>) -> String {
@@ -32,8 +23,8 @@ pub(super) fn address(address: Option<&Address>) -> String {
         .unwrap_or_default()
 }
 
-pub(super) fn join(addresses: &[impl ToString]) -> String {
-    addresses
+pub(super) fn join(values: &[impl ToString]) -> String {
+    values
         .iter()
         .map(ToString::to_string)
         .collect::<Vec<_>>()
