@@ -1,11 +1,11 @@
 //! The commands of the hub: those for administrators, with the replies of `pika_hub`, and `NODE` for the other nodes.
 
-use crate::config::address;
+use crate::config::{address, parse_address};
 use crate::node::Node;
 use crate::registry::{Member, Outcome, not_found};
 use crate::{info, topology};
 use std::net::SocketAddr;
-use tandem_config::{SERVER_ID_MAX, Secret, is_host};
+use tandem_config::{SERVER_ID_MAX, Secret};
 use tandem_proto::Address;
 use tandem_proto::reply::{Protocol, Reply};
 
@@ -156,14 +156,7 @@ fn new_id(node: &Node, text: &str) -> Result<u32, String> {
 }
 
 fn target(host: &str, port: &str) -> Result<Address, String> {
-    let port = port.parse().ok().filter(|port| *port != 0);
-    match port.filter(|_| is_host(host)) {
-        Some(port) => Ok(Address {
-            host: host.to_owned(),
-            port,
-        }),
-        None => Err("ERR give the address as HOST PORT".to_owned()),
-    }
+    parse_address(host, port).ok_or_else(|| "ERR give the address as HOST PORT".to_owned())
 }
 
 fn member(host: &str, port: &str, password: &[&str]) -> Result<Member, String> {

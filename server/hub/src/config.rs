@@ -229,14 +229,17 @@ fn list<T>(text: &str, item: impl Fn(&str) -> Result<T, KeyRefusal>) -> Result<V
 /// Reads `HOST:PORT`.
 pub(crate) fn address(text: &str) -> Result<Address, KeyRefusal> {
     let parts = text.rsplit_once(':');
-    let parts = parts.and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    match parts {
-        Some((host, port)) if port != 0 && is_host(host) => Ok(Address {
-            host: host.to_owned(),
-            port,
-        }),
-        _ => Err(invalid(text, "HOST:PORT")),
-    }
+    let address = parts.and_then(|(host, port)| parse_address(host, port));
+    address.ok_or_else(|| invalid(text, "HOST:PORT"))
+}
+
+/// Returns the address if both of its parts are valid.
+pub(crate) fn parse_address(host: &str, port: &str) -> Option<Address> {
+    let port = port.parse().ok().filter(|port| *port != 0)?;
+    is_host(host).then(|| Address {
+        host: host.to_owned(),
+        port,
+    })
 }
 
 /// Reads `HOST:PORT:SERVER_ID[:PASSWORD]`.
@@ -246,7 +249,7 @@ fn member(text: &str) -> Result<(u32, Member), KeyRefusal> {
     let (host, port, id) = (next(), next(), next());
     let shown = format!("{host}:{port}:{id}");
     let expected = "HOST:PORT:SERVER_ID:PASSWORD for each member";
-    let target = address(&format!("{host}:{port}")).map_err(|_| invalid(&shown, expected))?;
+    let target = parse_address(host, port).ok_or_else(|| invalid(&shown, expected))?;
     let id = id.parse().ok().filter(|id| (1..SERVER_ID_MAX).contains(id));
     let id = id.ok_or_else(|| invalid(&shown, expected))?;
     let password = Secret::new(next());

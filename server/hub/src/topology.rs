@@ -192,7 +192,7 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
                     return Ok(());
                 }
             } else if is_mixed {
-                promote_without_relay(node, registry.clone(), (id, found)).await;
+                promote_without_relay(node, registry.clone(), id, found).await;
             }
         }
         if is_late {
@@ -208,9 +208,9 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
 async fn promote_without_relay(
     node: &Node,
     mut registry: Registry,
-    replica: (u32, InstanceStatus),
+    id: u32,
+    found: InstanceStatus,
 ) {
-    let (id, found) = replica;
     let Some(member) = registry.members.get_mut(&id) else {
         return;
     };

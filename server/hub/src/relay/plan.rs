@@ -147,10 +147,7 @@ fn removals(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let mut orders = Vec::new();
     for (id, (leaving, status)) in round.leaving.iter().filter(|_| round.is_confirmed) {
         if let Some(status) = status.as_ref().filter(|status| is_writer(status)) {
-            let demote = AdminCommand::Demote {
-                epoch: status.epoch,
-            };
-            orders.push(round.order(&leaving.member.target, demote));
+            orders.push(round.order(&leaving.member.target, masters::demotion(status)));
         }
         if peer_links(own).any(|link| link.server_id == *id) {
             orders.push(remove(round, &round.own, *id, leaving.is_forced));

@@ -59,7 +59,7 @@ fn promotion(round: &Round, status: &InstanceStatus) -> Command {
     })
 }
 
-fn demotion(status: &InstanceStatus) -> Command {
+pub(super) fn demotion(status: &InstanceStatus) -> Command {
     Command::Admin(AdminCommand::Demote {
         epoch: status.epoch,
     })
