@@ -42,6 +42,11 @@ impl HttpReply {
             body: body.into(),
         }
     }
+
+    /// Creates a response that gives the reason for a failure in one line.
+    fn unavailable(reason: &str) -> Self {
+        Self::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
+    }
 }
 
 /// Responds to a path.
@@ -51,9 +56,7 @@ pub(super) async fn answer(subject: &Arc<Subject>, path: &str) -> HttpReply {
         "/readyz" => {
             run_blocking(subject, |subject| match readiness(subject) {
                 Ok(role) => HttpReply::plain(StatusCode::OK, format!("{role}\n")),
-                Err(reason) => {
-                    HttpReply::plain(StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n"))
-                }
+                Err(reason) => HttpReply::unavailable(&reason),
             })
             .await
         }
@@ -78,10 +81,7 @@ async fn run_blocking(subject: &Arc<Subject>, find: fn(&Arc<Subject>) -> HttpRep
     let found = tokio::task::spawn_blocking(move || find(&subject));
     match tokio::time::timeout(READ_TIMEOUT, found).await {
         Ok(Ok(answer)) => answer,
-        _ => HttpReply::plain(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "the server does not answer in time\n",
-        ),
+        _ => HttpReply::unavailable("the server does not answer in time"),
     }
 }
 
@@ -101,16 +101,10 @@ async fn is_alive(subject: &Subject) -> HttpReply {
         is_alive
     };
     if !is_alive {
-        return HttpReply::plain(
-            StatusCode::SERVICE_UNAVAILABLE,
-            "an event loop does not respond\n",
-        );
+        return HttpReply::unavailable("an event loop does not respond");
     }
     match server.accepting.failure(ACCEPT_TIMEOUT) {
-        Some(reason) => HttpReply::plain(
-            StatusCode::SERVICE_UNAVAILABLE,
-            format!("connections are not accepted: {reason}\n"),
-        ),
+        Some(reason) => HttpReply::unavailable(&format!("connections are not accepted: {reason}")),
         None => HttpReply::plain(StatusCode::OK, "alive\n"),
     }
 }
@@ -129,16 +123,11 @@ async fn event_loops_respond(server: &Server) -> bool {
 }
 
 /// Returns the role if the instance is ready, or the reason why it is not.
-fn readiness(subject: &Subject) -> Result<&'static str, String> {
-    let Some(server) = subject.server() else {
-        return Err("the log is being recovered".to_owned());
-    };
-    serves(&server)
-}
-
+///
 /// A primary remains ready while it rejects writes for a temporary reason (too few replicas, a full disk), so that
 /// clients can still read and see the error.
-fn serves(server: &Server) -> Result<&'static str, String> {
+fn readiness(subject: &Subject) -> Result<&'static str, String> {
+    let server = subject.server().ok_or("the log is being recovered")?;
     if let Some(reason) = server.accepting.failure(Duration::ZERO) {
         return Err(format!("connections are not accepted: {reason}"));
     }
