@@ -28,7 +28,8 @@ impl Page<'_> {
     /// Writes the samples of a metric under its name, and again under its deprecated names.
     fn write(
         &mut self,
-        (name, help): (&str, &str),
+        name: &str,
+        help: &str,
         kind: MetricType,
         samples: impl Fn(&mut MetricEncoder<'_>) -> Result,
     ) -> Result {
@@ -46,7 +47,7 @@ impl Page<'_> {
         help: &str,
         value: impl EncodeGaugeValue + Copy,
     ) -> Result {
-        self.write((name, help), MetricType::Gauge, |metric| {
+        self.write(name, help, MetricType::Gauge, |metric| {
             metric.encode_gauge(&value)
         })
     }
@@ -59,7 +60,7 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, V)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write((name, help), MetricType::Gauge, |metric| {
+        self.write(name, help, MetricType::Gauge, |metric| {
             samples
                 .iter()
                 .try_for_each(|(labels, value)| metric.encode_family(labels)?.encode_gauge(value))
@@ -73,7 +74,7 @@ impl Page<'_> {
         help: &str,
         value: impl EncodeCounterValue + Copy,
     ) -> Result {
-        self.write((name, help), MetricType::Counter, |metric| {
+        self.write(name, help, MetricType::Counter, |metric| {
             metric.encode_counter::<NoLabelSet, _, u64>(&value, None)
         })
     }
@@ -86,7 +87,7 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, V)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write((name, help), MetricType::Counter, |metric| {
+        self.write(name, help, MetricType::Counter, |metric| {
             samples.iter().try_for_each(|(labels, value)| {
                 metric
                     .encode_family(labels)?
@@ -103,29 +104,22 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, Latencies)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write((name, help), MetricType::Histogram, |metric| {
-            samples
-                .iter()
-                .try_for_each(|(labels, Latencies { buckets, sum })| {
-                    let count = buckets.iter().map(|(_, count)| count).sum();
-                    metric
-                        .encode_family(labels)?
-                        .encode_histogram::<NoLabelSet>(*sum, count, buckets, None)
-                })
+        self.write(name, help, MetricType::Histogram, |metric| {
+            samples.iter().try_for_each(|(labels, latencies)| {
+                encode_histogram(&mut metric.encode_family(labels)?, latencies)
+            })
         })
     }
 
-    /// Writes a histogram from the number of observations in each bucket and the sum of all.
-    pub(super) fn histogram(
-        &mut self,
-        name: &str,
-        help: &str,
-        buckets: &[(f64, u64)],
-        sum: f64,
-    ) -> Result {
-        let count = buckets.iter().map(|(_, count)| count).sum();
-        self.write((name, help), MetricType::Histogram, |metric| {
-            metric.encode_histogram::<NoLabelSet>(sum, count, buckets, None)
+    /// Writes a histogram without labels.
+    pub(super) fn histogram(&mut self, name: &str, help: &str, latencies: &Latencies) -> Result {
+        self.write(name, help, MetricType::Histogram, |metric| {
+            encode_histogram(metric, latencies)
         })
     }
+}
+
+fn encode_histogram(metric: &mut MetricEncoder<'_>, latencies: &Latencies) -> Result {
+    let count = latencies.buckets.iter().map(|(_, count)| count).sum();
+    metric.encode_histogram::<NoLabelSet>(latencies.sum, count, &latencies.buckets, None)
 }

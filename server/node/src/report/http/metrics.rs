@@ -4,7 +4,7 @@ use super::exposition::Page;
 use super::subject::Subject;
 use crate::base::memory;
 use crate::state::server::Server;
-use crate::stats::{Family, LOG_LINES_DROPPED};
+use crate::stats::{Family, LOG_LINES_DROPPED, Latencies};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, text};
 use prometheus_client::registry::Registry;
@@ -403,12 +403,14 @@ fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
         sum_us += us;
     }
     let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6);
-    let buckets: Vec<_> = bounds.chain([f64::INFINITY]).zip(counts).collect();
+    let latencies = Latencies {
+        buckets: bounds.chain([f64::INFINITY]).zip(counts).collect(),
+        sum: sum_us as f64 / 1e6,
+    };
     page.histogram(
         "tandem_fsync_duration_seconds",
         "Duration of an fsync of the log.",
-        &buckets,
-        sum_us as f64 / 1e6,
+        &latencies,
     )?;
     page.gauge(
         "tandem_fsync_age_seconds",
@@ -489,7 +491,8 @@ fn link_labels(kind: &'static str, host: &str, port: u16) -> [(&'static str, Str
 
 /// Writes 1 for the current state of each link and 0 for the others.
 fn link_states(
-    (name, help): (&str, &str),
+    name: &str,
+    help: &str,
     links: impl Iterator<Item = ([(&'static str, String); 2], LinkState)>,
     page: &mut Page<'_>,
 ) -> Result {
@@ -506,10 +509,8 @@ fn link_states(
 fn pulled_links(dialled: &[LinkStatus], page: &mut Page<'_>) -> Result {
     let labels = |link: &LinkStatus| link_labels(link.kind.as_str(), &link.host, link.port);
     link_states(
-        (
-            "tandem_link_state",
-            "Links that this instance pulls over: 1 for the state of each, 0 for the others.",
-        ),
+        "tandem_link_state",
+        "Links that this instance pulls over: 1 for the state of each, 0 for the others.",
         dialled.iter().map(|link| (labels(link), link.state)),
         page,
     )?;
@@ -553,10 +554,8 @@ type OfReceiver = (&'static str, &'static str, fn(&ReceiverStatus) -> f64);
 fn served_links(receivers: &[ReceiverStatus], page: &mut Page<'_>) -> Result {
     let labels = |one: &ReceiverStatus| link_labels(one.kind.as_str(), &one.host, one.port);
     link_states(
-        (
-            "tandem_receiver_state",
-            "Receivers that pull from this instance: 1 for the state of each, 0 for the others.",
-        ),
+        "tandem_receiver_state",
+        "Receivers that pull from this instance: 1 for the state of each, 0 for the others.",
         receivers.iter().map(|one| (labels(one), one.state)),
         page,
     )?;
