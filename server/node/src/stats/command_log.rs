@@ -1,10 +1,11 @@
 //! The logs of slow commands, large requests and large replies, newest commands first.
 
+use crate::base::machine::wall_ms;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 use tandem_config::{Config, is_secret};
 
 /// A logged command.
@@ -171,9 +172,7 @@ impl CommandLog {
         let kept = &mut *self.kept.lock();
         kept.entries.push_front(Entry {
             id: kept.next_id,
-            at: SystemTime::now()
-                .duration_since(UNIX_EPOCH)
-                .map_or(0, |d| d.as_secs()),
+            at: wall_ms() / 1000,
             value,
             args,
             peer,
