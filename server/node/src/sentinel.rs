@@ -57,7 +57,8 @@ pub(crate) fn start(server: &Arc<Server>) -> io::Result<()> {
             {
                 Ok(listener) => server.spawn(connection::listen(
                     Arc::clone(server),
-                    (listener, side),
+                    listener,
+                    side,
                     Arc::clone(&limiter),
                     views.clone(),
                 )),

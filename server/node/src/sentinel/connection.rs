@@ -40,7 +40,8 @@ static FAILURES: LogLimiter = LogLimiter::new();
 /// Accepts connections until the task is dropped.
 pub(super) async fn listen(
     server: Arc<Server>,
-    (listener, side): (TcpListener, Side),
+    listener: TcpListener,
+    side: Side,
     limiter: Arc<ConnectionLimiter>,
     views: watch::Receiver<View>,
 ) {
@@ -99,7 +100,7 @@ async fn serve(
     } else {
         Box::new(socket)
     };
-    let session = Session::new(Arc::clone(&server), (peer, local, side), &views.borrow());
+    let session = Session::new(Arc::clone(&server), peer, local, side, &views.borrow());
     let mut connection = Connection {
         server,
         socket,

@@ -93,22 +93,11 @@ impl Describer {
         );
     }
 
-    pub(super) fn sentinel(
-        &self,
-        Sentinel {
-            member,
-            silent_since_ms,
-        }: &Sentinel,
-        reply: &mut Reply<'_>,
-    ) {
-        let flags = silent_since_ms.map_or("sentinel", |_| "s_down,sentinel,disconnected");
-        self.member(
-            &member.instance_id,
-            member,
-            &[("flags", flags)],
-            *silent_since_ms,
-            reply,
-        );
+    pub(super) fn sentinel(&self, sentinel: &Sentinel, reply: &mut Reply<'_>) {
+        let (member, since_ms) = (&sentinel.member, sentinel.silent_since_ms);
+        let flags = since_ms.map_or("sentinel", |_| "s_down,sentinel,disconnected");
+        let fields = [("flags", flags)];
+        self.member(&member.instance_id, member, &fields, since_ms, reply);
     }
 
     /// Libraries skip a member for `s_down`, for `disconnected` or for `s-down-time`, so one that is down has all three.

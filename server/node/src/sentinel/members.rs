@@ -27,6 +27,14 @@ struct Known {
 }
 
 impl Known {
+    fn member(&self, id: &str, address: Address) -> Member {
+        Member {
+            address,
+            instance_id: id.to_owned(),
+            epoch: self.epoch,
+        }
+    }
+
     /// Whether an answer shows that this silent instance will not come back.
     fn is_gone(
         &self,
@@ -129,11 +137,7 @@ impl Members {
                 Side::External => known.contacts.on(side)?.address(false),
             };
             is_replica.then(|| Replica {
-                member: Member {
-                    address,
-                    instance_id: id.clone(),
-                    epoch: known.epoch,
-                },
+                member: known.member(id, address),
                 down_since_ms: known.down_since_ms,
                 priority: known.priority,
             })
@@ -155,11 +159,7 @@ impl Members {
                 port: contact.sentinel_port,
             };
             Some(Sentinel {
-                member: Member {
-                    address,
-                    instance_id: id.clone(),
-                    epoch: known.epoch,
-                },
+                member: known.member(id, address),
                 silent_since_ms: known.is_silent.then_some(known.heard_ms),
             })
         };

@@ -47,7 +47,9 @@ pub(super) struct Session {
 impl Session {
     pub(super) fn new(
         server: Arc<Server>,
-        (peer, local, side): (SocketAddr, IpAddr, Side),
+        peer: SocketAddr,
+        local: IpAddr,
+        side: Side,
         view: &View,
     ) -> Self {
         let master_name = server.instance.config.read().sentinel_master_name.clone();
@@ -128,8 +130,8 @@ impl Session {
             (b"auth", [_]) if self.server.frontend.users.default_account().user.is_open() => {
                 reply.error(NO_PASSWORD);
             }
-            (b"auth", [password]) => return self.auth((DEFAULT_USER.as_bytes(), password), reply),
-            (b"auth", [user, password]) => return self.auth((user, password), reply),
+            (b"auth", [password]) => return self.auth(DEFAULT_USER.as_bytes(), password, reply),
+            (b"auth", [user, password]) => return self.auth(user, password, reply),
             (b"hello", _) => return self.hello(args, reply),
             (b"client", [what, words @ ..]) => self.client(what, words, reply),
             (b"info", _) => self.describer.info(words, view, reply),
@@ -238,11 +240,7 @@ impl Session {
     }
 
     /// Checks a password as the client port does, or writes the refusal.
-    fn log_in(
-        &mut self,
-        (user, password): (&[u8], &[u8]),
-        reply: &mut Reply<'_>,
-    ) -> Result<(), Next> {
+    fn log_in(&mut self, user: &[u8], password: &[u8], reply: &mut Reply<'_>) -> Result<(), Next> {
         let frontend = &self.server.frontend;
         if authenticate(&frontend.users, &self.server.instance, user, password).is_some() {
             self.needs_password = false;
@@ -260,8 +258,8 @@ impl Session {
         Err(Next::Delay(frontend.failures.note(self.peer, "sentinel")))
     }
 
-    fn auth(&mut self, credentials: (&[u8], &[u8]), reply: &mut Reply<'_>) -> Next {
-        if let Err(next) = self.log_in(credentials, reply) {
+    fn auth(&mut self, user: &[u8], password: &[u8], reply: &mut Reply<'_>) -> Next {
+        if let Err(next) = self.log_in(user, password, reply) {
             return next;
         }
         reply.ok();
@@ -272,7 +270,9 @@ impl Session {
         let Ok(hello) = Hello::parse(args).inspect_err(|refusal| reply.error(refusal)) else {
             return Next::Continue;
         };
-        if let Some(Err(next)) = hello.credentials.map(|it| self.log_in(it, reply)) {
+        if let Some((user, password)) = hello.credentials
+            && let Err(next) = self.log_in(user, password, reply)
+        {
             return next;
         }
         if self.needs_password {
