@@ -176,7 +176,7 @@ impl Machine {
             }
         };
         let name = String::from_utf8_lossy(&script.digest);
-        self.execute(&body, (&name, false), (keys, arguments), host, reply)
+        self.execute(&body, &name, false, (keys, arguments), host, reply)
     }
 
     /// Runs a function, after loading its library if necessary.
@@ -201,13 +201,14 @@ impl Machine {
             reply.error("ERR Function not found");
             return Ended::Done;
         };
-        self.execute(&body, (name, true), (keys, arguments), host, reply)
+        self.execute(&body, name, true, (keys, arguments), host, reply)
     }
 
     fn execute(
         &mut self,
         body: &mlua::Function,
-        (name, is_function): (&str, bool),
+        name: &str,
+        is_function: bool,
         (keys, arguments): (&[&[u8]], &[&[u8]]),
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
@@ -226,7 +227,8 @@ impl Machine {
                 reply::write_result(
                     &result,
                     state.protocol.get(),
-                    (state.bytes_max, &|| state.check_stop()),
+                    state.bytes_max,
+                    &|| state.check_stop(),
                     reply,
                 )
             } else {

@@ -121,7 +121,7 @@ impl Rehearsal<'_> {
                 }
                 _ => match split_item(pattern)? {
                     (item, [repeat @ (b'*' | b'+' | b'-' | b'?'), rest @ ..]) => {
-                        return self.repeated(at, (item, *repeat), rest);
+                        return self.repeated(at, item, *repeat, rest);
                     }
                     (item, rest) => (self.item(at, item)?.then_some(at + 1), rest),
                 },
@@ -142,7 +142,8 @@ impl Rehearsal<'_> {
     fn repeated(
         &mut self,
         at: usize,
-        (item, repeat): (&[u8], u8),
+        item: &[u8],
+        repeat: u8,
         rest: &[u8],
     ) -> Result<Option<usize>, End> {
         let mut end = at;

@@ -109,7 +109,8 @@ fn truncate(number: f64) -> i64 {
 pub(crate) fn write_result(
     value: &Value,
     protocol: Protocol,
-    (bytes_max, must_stop): (usize, &dyn Fn() -> bool),
+    bytes_max: usize,
+    must_stop: &dyn Fn() -> bool,
     reply: &mut Reply<'_>,
 ) -> mlua::Result<()> {
     let output = Output {

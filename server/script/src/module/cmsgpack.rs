@@ -41,11 +41,15 @@ fn pack(call: &Arguments<'_>) -> Results {
     if call.count() == 0 {
         return Err(call.bad_argument(0, "MessagePack pack needs input."));
     }
-    let (mut out, bytes_max) = (Vec::new(), memory::bytes_left(call.lua));
+    let mut encoder = Encoder {
+        call,
+        out: Vec::new(),
+        bytes_max: memory::bytes_left(call.lua),
+    };
     for value in call.values() {
-        write(value, 0, (call, bytes_max), &mut out)?;
+        encoder.value(value, 0)?;
     }
-    call.returning(call.lua.create_string(&out)?)
+    call.returning(call.lua.create_string(&encoder.out)?)
 }
 
 /// Converts the result of a write to a `Vec`, which cannot fail.
@@ -55,65 +59,62 @@ fn done<T, E>(result: Result<T, E>) -> Result<(), CallError> {
         .map_err(|_| CallError("out of memory".to_owned()))
 }
 
-fn write(
-    value: &Value,
-    depth: usize,
-    limits @ (_, bytes_max): (&Arguments<'_>, usize),
-    out: &mut Vec<u8>,
-) -> Result<(), CallError> {
-    memory::check(out.len(), bytes_max)?;
-    match value {
-        Value::String(text) => {
-            let text = text.as_bytes();
-            done(write_str_len(out, text.len() as u32))?;
-            out.extend_from_slice(&text);
-            Ok(())
-        }
-        Value::Boolean(value) => done(write_bool(out, *value)),
-        Value::Integer(value) => done(write_sint(out, *value)),
-        Value::Number(value) => {
-            let short = *value as f32;
-            if *value == 0.0 {
-                done(write_sint(out, 0))
-            } else if f64::from(short).to_bits() == value.to_bits() {
-                done(write_f32(out, short))
-            } else {
-                done(write_f64(out, *value))
-            }
-        }
-        Value::Table(table) if depth < ENCODE_DEPTH_MAX => {
-            write_table(table, depth + 1, limits, out)
-        }
-        _ => done(write_nil(out)),
-    }
+struct Encoder<'c> {
+    call: &'c Arguments<'c>,
+    out: Vec<u8>,
+    bytes_max: usize,
 }
 
-fn write_table(
-    table: &Table,
-    depth: usize,
-    limits @ (call, _): (&Arguments<'_>, usize),
-    out: &mut Vec<u8>,
-) -> Result<(), CallError> {
-    call.check_running()?;
-    let (mut count, mut last, mut is_array) = (0, 0, true);
-    for pair in table.pairs::<Value, Value>() {
-        match pair?.0 {
-            Value::Integer(index) if index > 0 => last = last.max(index),
-            _ => is_array = false,
+impl Encoder<'_> {
+    fn value(&mut self, value: &Value, depth: usize) -> Result<(), CallError> {
+        let out = &mut self.out;
+        memory::check(out.len(), self.bytes_max)?;
+        match value {
+            Value::String(text) => {
+                let text = text.as_bytes();
+                done(write_str_len(out, text.len() as u32))?;
+                out.extend_from_slice(&text);
+                Ok(())
+            }
+            Value::Boolean(value) => done(write_bool(out, *value)),
+            Value::Integer(value) => done(write_sint(out, *value)),
+            Value::Number(value) => {
+                let short = *value as f32;
+                if *value == 0.0 {
+                    done(write_sint(out, 0))
+                } else if f64::from(short).to_bits() == value.to_bits() {
+                    done(write_f32(out, short))
+                } else {
+                    done(write_f64(out, *value))
+                }
+            }
+            Value::Table(table) if depth < ENCODE_DEPTH_MAX => self.table(table, depth + 1),
+            _ => done(write_nil(out)),
         }
-        count += 1;
     }
-    if is_array && last == count {
-        done(write_array_len(out, count as u32))?;
-        return (1..=count).try_for_each(|index| write(&table.raw_get(index)?, depth, limits, out));
+
+    fn table(&mut self, table: &Table, depth: usize) -> Result<(), CallError> {
+        self.call.check_running()?;
+        let (mut count, mut last, mut is_array) = (0, 0, true);
+        for pair in table.pairs::<Value, Value>() {
+            match pair?.0 {
+                Value::Integer(index) if index > 0 => last = last.max(index),
+                _ => is_array = false,
+            }
+            count += 1;
+        }
+        if is_array && last == count {
+            done(write_array_len(&mut self.out, count as u32))?;
+            return (1..=count).try_for_each(|index| self.value(&table.raw_get(index)?, depth));
+        }
+        done(write_map_len(&mut self.out, count as u32))?;
+        for pair in table.pairs::<Value, Value>() {
+            let (key, value) = pair?;
+            self.value(&key, depth)?;
+            self.value(&value, depth)?;
+        }
+        Ok(())
     }
-    done(write_map_len(out, count as u32))?;
-    for pair in table.pairs::<Value, Value>() {
-        let (key, value) = pair?;
-        write(&key, depth, limits, out)?;
-        write(&value, depth, limits, out)?;
-    }
-    Ok(())
 }
 
 /// Decodes up to `limit` values from `offset`. With a limit, the first result is the next offset, or -1 at the end.

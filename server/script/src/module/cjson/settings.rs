@@ -1,8 +1,9 @@
 //! Settings of `cjson`. Changes last until the script ends.
 
 use crate::arguments::{Arguments, CallError, Results, function};
-use mlua::{IntoLua, Lua, MultiValue, Table, Value};
+use mlua::{Lua, MultiValue, Table, Value};
 use std::cell::Cell;
+use std::ops::RangeInclusive;
 use std::rc::Rc;
 
 /// Upper bound of both depth settings, so that the stack cannot overflow.
@@ -55,11 +56,12 @@ fn integer(
     call: &Arguments<'_>,
     index: usize,
     setting: &mut i64,
-    (min, max): (i64, i64),
+    range: RangeInclusive<i64>,
 ) -> Result<Value, CallError> {
     if !call.value(index).is_nil() {
         let value = call.integer(index)?;
-        if !(min..=max).contains(&value) {
+        if !range.contains(&value) {
+            let (min, max) = range.into_inner();
             let reason = format!("expected integer between {min} and {max}");
             return Err(call.bad_argument(1, &reason));
         }
@@ -110,18 +112,18 @@ pub(super) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<T
     let rows: [(&'static str, usize, Change); 7] = [
         ("encode_sparse_array", 3, |call, settings| {
             let converts = switch(call, 1, &mut settings.converts_sparse)?;
-            let ratio = integer(call, 2, &mut settings.sparse_ratio, (0, MAX))?;
-            let safe = integer(call, 3, &mut settings.sparse_safe, (0, MAX))?;
+            let ratio = integer(call, 2, &mut settings.sparse_ratio, 0..=MAX)?;
+            let safe = integer(call, 3, &mut settings.sparse_safe, 0..=MAX)?;
             Ok(MultiValue::from_vec(vec![converts, ratio, safe]))
         }),
         ("encode_max_depth", 1, |call, settings| {
-            call.returning(integer(call, 1, &mut settings.encode_depth_max, (1, MAX))?)
+            call.returning(integer(call, 1, &mut settings.encode_depth_max, 1..=MAX)?)
         }),
         ("decode_max_depth", 1, |call, settings| {
-            call.returning(integer(call, 1, &mut settings.decode_depth_max, (1, MAX))?)
+            call.returning(integer(call, 1, &mut settings.decode_depth_max, 1..=MAX)?)
         }),
         ("encode_number_precision", 1, |call, settings| {
-            call.returning(integer(call, 1, &mut settings.precision, (1, 14))?)
+            call.returning(integer(call, 1, &mut settings.precision, 1..=14)?)
         }),
         ("encode_keep_buffer", 1, |call, settings| {
             call.returning(switch(call, 1, &mut settings.keeps_buffer)?)
@@ -143,7 +145,7 @@ pub(super) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<T
             shared.set(settings);
             Ok(results)
         };
-        module.raw_set(name, function(lua, name, body)?.into_lua(lua)?)?;
+        module.raw_set(name, function(lua, name, body)?)?;
     }
     Ok(module)
 }
