@@ -216,11 +216,7 @@ impl Cells {
         let mut wanted = hashed
             .iter()
             .fold(0u64, |set, (hash, _)| set | 1 << stripe_of(*hash));
-        let mut guards = Guards {
-            list: SmallVec::new(),
-            surveyed: None,
-            stub: None,
-        };
+        let mut guards = Guards::default();
         while wanted != 0 {
             let at = wanted.trailing_zeros() as usize;
             guards.list.push((at, self.stripes[at].lock()));
@@ -238,8 +234,7 @@ impl Cells {
     pub(crate) fn lock_all(&self) -> Guards<'_> {
         Guards {
             list: self.stripes.iter().map(Mutex::lock).enumerate().collect(),
-            surveyed: None,
-            stub: None,
+            ..Guards::default()
         }
     }
 

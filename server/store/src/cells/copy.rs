@@ -89,9 +89,7 @@ impl Cells {
     /// Starts a run. Returns the records whose copies it will contain, which include all that are in the log by now.
     pub(super) fn begin_run(&self) -> Vec<Dot> {
         // A record is appended and applied under the locks of its stripes.
-        for stripe in &self.stripes {
-            drop(stripe.lock());
-        }
+        self.await_records();
         let mut copies = self.copies.lock();
         assert!(copies.run.is_none(), "only one run is written at a time");
         copies.run = Some(Run::default());

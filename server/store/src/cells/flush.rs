@@ -12,7 +12,7 @@ use hashbrown::HashTable;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tandem_merge::{Context, Dot, Effect, Object, Origins, Stamp, Watermarks};
+use tandem_merge::{Context, Effect, Object, Origins, Watermarks};
 
 /// Maximum number of objects that are freed inline, because starting a thread would take longer.
 const FREED_INLINE_MAX: usize = 1_000;
@@ -20,9 +20,7 @@ const FREED_INLINE_MAX: usize = 1_000;
 /// The record that a flush belongs to.
 struct Flush<'a> {
     watermarks: Watermarks<'a>,
-    dot: Dot,
-    stamp: Stamp,
-    context: Context<'a>,
+    record: RecordInfo<'a>,
 }
 
 impl Flush<'_> {
@@ -33,14 +31,15 @@ impl Flush<'_> {
         watermarks: Watermarks<'_>,
         origins: &Origins,
     ) -> Result<bool, StoreError> {
-        let has_seen_all = matches!(self.context, Context::Everything);
+        let record = self.record;
+        let has_seen_all = matches!(record.context, Context::Everything);
         if has_seen_all && !object.is_counted_by(origins.growing()) {
             return Ok(false);
         }
         let effect = Effect::Flush { watermarks };
         // A scope for each object ends the flush at the first unreadable page.
         ReadScope::try_run(|_| {
-            object.apply(&effect, self.dot, self.stamp, self.context, origins)?;
+            object.apply(&effect, record.dot, record.stamp, record.context, origins)?;
             object.detach();
             Ok(!object.is_void())
         })
@@ -54,24 +53,15 @@ impl Cells {
         &self,
         guards: &mut Guards<'_>,
         watermarks: Watermarks<'_>,
-        RecordInfo {
-            dot,
-            stamp,
-            context,
-        }: RecordInfo<'_>,
+        record: RecordInfo<'_>,
         fresh: Arc<Tree>,
     ) -> Result<Arc<Tree>, StoreError> {
         assert!(guards.is_whole(), "a flush holds every stripe");
-        let flush = &Flush {
-            watermarks,
-            dot,
-            stamp,
-            context,
-        };
+        let flush = &Flush { watermarks, record };
         let origins = guards.origins().cloned().unwrap_or_default();
         let owes = self.contributors().meets(origins.growing());
         let survivors =
-            ReadScope::try_run(|scope| match (flush.context, guards.surveyed.take()) {
+            ReadScope::try_run(|scope| match (record.context, guards.surveyed.take()) {
                 (Context::Everything, _) if !owes => Ok(Vec::new()),
                 (_, Some(keys)) => self.survivors_among(scope, &keys, guards, flush, &origins),
                 (Context::Everything, None) if !self.remembers() => {
@@ -155,7 +145,7 @@ impl Cells {
         let parts: HashMap<&[u8], Watermarks<'_>> =
             flush.watermarks.by_key().collect::<Result<_, _>>()?;
         let watermarks = |key: &[u8]| parts.get(key).copied().unwrap_or_default();
-        let has_seen_all = matches!(flush.context, Context::Everything);
+        let has_seen_all = matches!(flush.record.context, Context::Everything);
         let mut left = Vec::new();
         // The tree comes first, so that a failed scan changes nothing.
         let tree = self.tree();

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use tandem_merge::Origins;
 
 /// The locks of the stripes that a command or record touches, taken in order.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Guards<'c> {
     pub(super) list: SmallVec<[(usize, MutexGuard<'c, Stripe>); 2]>,
     /// The sorted keys that may survive a flush, if a survey has found them in advance.
@@ -21,13 +21,9 @@ pub(crate) struct Guards<'c> {
 impl<'c> Guards<'c> {
     /// Wraps the lock of the stripe of `hash`.
     pub(crate) fn one(hash: u64, guard: MutexGuard<'c, Stripe>) -> Self {
-        let mut list = SmallVec::new();
-        list.push((stripe_of(hash), guard));
-        Self {
-            list,
-            surveyed: None,
-            stub: None,
-        }
+        let mut guards = Self::default();
+        guards.list.push((stripe_of(hash), guard));
+        guards
     }
 }
 

@@ -16,6 +16,11 @@ use tandem_merge::{
     VersionVector,
 };
 
+const UNANNOUNCED: DecodeError = DecodeError {
+    what: "announced origin",
+    offset: 0,
+};
+
 /// Maps a link's origin indexes to those of this database.
 #[derive(Debug, Clone, Default)]
 pub struct OriginMap {
@@ -47,13 +52,9 @@ impl OriginMap {
 
     /// Translates the origins of a header. Fails for an unannounced origin.
     pub fn header(&self, mut header: RecordHeader) -> Result<RecordHeader, DecodeError> {
-        let unknown = DecodeError {
-            what: "announced origin",
-            offset: 0,
-        };
-        header.origin = self.get(header.origin).ok_or(unknown)?;
+        header.origin = self.get(header.origin).ok_or(UNANNOUNCED)?;
         for (origin, _) in &mut header.gains {
-            *origin = self.get(*origin).ok_or(unknown)?;
+            *origin = self.get(*origin).ok_or(UNANNOUNCED)?;
         }
         Ok(header)
     }
@@ -63,13 +64,9 @@ impl OriginMap {
         &self,
         rows: impl Iterator<Item = (OriginIndex, &'r Row)>,
     ) -> Result<VersionVector, DecodeError> {
-        let unknown = DecodeError {
-            what: "announced origin",
-            offset: 0,
-        };
         let mut out = VersionVector::new();
         for (origin, row) in rows {
-            out.set_row(self.get(origin).ok_or(unknown)?, row.clone());
+            out.set_row(self.get(origin).ok_or(UNANNOUNCED)?, row.clone());
         }
         Ok(out)
     }
