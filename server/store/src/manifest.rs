@@ -3,6 +3,7 @@
 
 use crate::counts::{Counts, TreeContents};
 use crate::disk::Disk;
+use crate::error::StoreError;
 use std::io;
 use std::path::{Path, PathBuf};
 use tandem_merge::History;
@@ -140,8 +141,9 @@ impl Manifest {
     }
 
     /// Replaces the manifest on disk atomically and durably.
-    pub fn store(&self, disk: &dyn Disk, directory: &Path) -> io::Result<()> {
+    pub fn store(&self, disk: &dyn Disk, directory: &Path) -> Result<(), StoreError> {
         disk.replace(&Self::path(directory), &self.encode())
+            .map_err(StoreError::io("write the manifest"))
     }
 }
 

@@ -56,7 +56,7 @@ pub(super) fn begin(
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
     let (mut from, mut former) = (point.serve_from, None);
     if let (Ok(Some((stored, _))), None) = (&manifest, &found)
-        && let Some(start) = return_to_former(disk, directory, engine, (stored, from), repair)?
+        && let Some(start) = return_to_former(disk, directory, engine, stored, from, repair)?
     {
         return Ok(start);
     }
@@ -69,8 +69,7 @@ pub(super) fn begin(
         Ok(Some((manifest, is_old))) => match resume(manifest.clone(), engine, directory, is_old) {
             Ok(start) => {
                 if is_old {
-                    let stored = start.manifest.store(disk, directory);
-                    stored.map_err(StoreError::io("write the manifest"))?;
+                    start.manifest.store(disk, directory)?;
                 }
                 return Ok(start);
             }
@@ -85,8 +84,7 @@ pub(super) fn begin(
         Ok(None) if is_fresh(disk, directory, point)? => {
             let start = empty("tree-1".to_owned(), 0, engine, directory, None)?;
             // From now on, a missing manifest means that it was lost.
-            let stored = start.manifest.store(disk, directory);
-            stored.map_err(StoreError::io("write the manifest"))?;
+            start.manifest.store(disk, directory)?;
             return Ok(start);
         }
         Ok(None) => format!("`{}` is missing", Manifest::path(directory).display()),
@@ -113,7 +111,8 @@ fn return_to_former(
     disk: &dyn Disk,
     directory: &Path,
     engine: &Engine,
-    (stored, serve_from): (&Manifest, u64),
+    stored: &Manifest,
+    serve_from: u64,
     repair: Repair,
 ) -> Result<Option<ReplayStart>, StoreError> {
     let path = directory.join(FORMER_MANIFEST);
@@ -132,8 +131,7 @@ fn return_to_former(
     let Some(start) = former.and_then(|it| resume(it, engine, directory, false).ok()) else {
         return Ok(None);
     };
-    let stored = start.manifest.store(disk, directory);
-    stored.map_err(StoreError::io("write the manifest"))?;
+    start.manifest.store(disk, directory)?;
     Ok(Some(start))
 }
 

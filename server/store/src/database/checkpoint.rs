@@ -54,8 +54,7 @@ impl Database {
             !tree.is_to_be_deleted(),
             "a manifest never names a deleted tree"
         );
-        let stored = manifest.store(&*self.disk, &self.directory);
-        stored.map_err(StoreError::io("write the manifest"))
+        manifest.store(&*self.disk, &self.directory)
     }
 
     /// Records that a stored manifest names `tree`, and releases the retired trees.
