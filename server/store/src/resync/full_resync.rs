@@ -223,22 +223,18 @@ impl FullResync {
             return Ok(false);
         }
         if self.mode == Mode::Merge {
-            self.database.flush_all()?;
-            let written = self.database.log.written();
             let mut side = self.take_side()?;
-            let replayed = self.replay_local_log(&mut side, written);
-            self.stage = Stage::Records(side);
+            let replayed = self.replay_local_log(&mut side);
+            self.put_back(side);
             replayed?;
         }
         Ok(vv.within(&self.side()?.history.vv))
     }
 
-    /// Replays the local log up to `limit`, which must be written. Returns the number of bytes replayed.
-    pub(super) fn replay_local_log(
-        &mut self,
-        side: &mut Side,
-        limit: u64,
-    ) -> Result<u64, StoreError> {
+    /// Writes the local log, and replays it to its end. Returns the number of bytes replayed.
+    pub(super) fn replay_local_log(&mut self, side: &mut Side) -> Result<u64, StoreError> {
+        self.database.flush_all()?;
+        let limit = self.database.log.written();
         let from = self.own.lsn();
         while let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)? {
             if entry.class != Class::Record {

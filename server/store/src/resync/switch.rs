@@ -75,9 +75,7 @@ impl FullResync {
         self.catch_up_local_log(side)?;
         let guards = database.cells.lock_all();
         let mut commit = loop {
-            database.flush_all()?;
-            let written = database.log.written();
-            self.replay_local_log(side, written)?;
+            self.replay_local_log(side)?;
             let commit = database.commit();
             if commit.head() == self.own.lsn() {
                 break commit;
@@ -100,9 +98,7 @@ impl FullResync {
     /// Replays the local log until little of it remains.
     fn catch_up_local_log(&mut self, side: &mut Side) -> Result<(), StoreError> {
         for _ in 0..ROUNDS_MAX {
-            self.database.flush_all()?;
-            let written = self.database.log.written();
-            if self.replay_local_log(side, written)? <= PAUSE_BYTES {
+            if self.replay_local_log(side)? <= PAUSE_BYTES {
                 break;
             }
         }
