@@ -163,7 +163,7 @@ impl Cells {
 
     /// Reports an effect to the listener, unless it removes a key whose expiry was reported.
     #[inline]
-    fn announce(&self, stripe: &Stripe, (hash, key): (u64, &[u8]), effect: &Effect<'_>) {
+    fn announce(&self, stripe: &Stripe, hash: u64, key: &[u8], effect: &Effect<'_>) {
         if let Some(listener) = self.listener.get()
             && !(matches!(effect, Effect::Expire { .. } | Effect::Clear { .. })
                 && stripe.has_ended(hash))
@@ -178,7 +178,8 @@ impl Cells {
         &self,
         scope: &ReadScope,
         stripe: &Stripe,
-        (hash, key): (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         record: RecordInfo<'_>,
     ) {
         if self.usage.is_on() {
@@ -314,13 +315,10 @@ impl Cells {
         seen: Option<&VersionVector>,
         fresh: &mut dyn FnMut() -> Arc<Tree>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
-        let observation = self.observer().map(|observer| {
-            self.observe(
-                observer,
-                (effects, record.dot),
-                &|hash| guards.stripe(hash),
-                guards.stub.is_some(),
-            )
+        let observation = self.observer().map(|(database, observer)| {
+            let stripe = |hash: u64| guards.stripe(hash);
+            let has_stub = guards.stub.is_some();
+            self.observe(database, observer, effects, record.dot, &stripe, has_stub)
         });
         let applied = ReadScope::try_run(|scope| {
             if let Some(seen) = seen {
@@ -345,12 +343,12 @@ impl Cells {
                 let bucket = match stub {
                     None => stripe.bucket(hash, key),
                     Some(stub) => {
-                        self.admit_replaced(stripe, (hash, key), &stub, (&effect, record.context))?
+                        self.admit_replaced(stripe, hash, key, &stub, &effect, record.context)?
                     }
                 };
-                self.announce(stripe, (hash, key), &effect);
-                stripe.apply(scope, (hash, key), bucket, &effect, record)?;
-                self.note_use(scope, stripe, (hash, key), record);
+                self.announce(stripe, hash, key, &effect);
+                stripe.apply(scope, hash, key, bucket, &effect, record)?;
+                self.note_use(scope, stripe, hash, key, record);
             }
             Ok(old_tree)
         });

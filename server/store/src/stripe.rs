@@ -275,7 +275,8 @@ impl Stripe {
     pub(crate) fn apply(
         &mut self,
         scope: &ReadScope,
-        (hash, key): (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         bucket: Option<Bucket>,
         effect: &Effect<'_>,
         RecordInfo {

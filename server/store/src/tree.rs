@@ -411,7 +411,7 @@ impl Tree {
             Rows::Files { tree, .. } => {
                 let _writeback = Writeback::begin(&self.directory);
                 self.writers
-                    .run((tree, &self.directory), || self.write_run(rows, fill))
+                    .run(tree, &self.directory, || self.write_run(rows, fill))
             }
             Rows::Memory(_) => self.write_run(rows, fill),
         }

@@ -50,7 +50,7 @@ impl Cells {
             };
             let clear = Effect::Clear { key, watermarks };
             self.note(&clear, record.dot.origin);
-            stripe.apply(scope, (hash, key), stripe.bucket(hash, key), &clear, record)?;
+            stripe.apply(scope, hash, key, stripe.bucket(hash, key), &clear, record)?;
             if let Some(mut copy) = copy {
                 if !moves {
                     // A page belongs to one key.
@@ -59,7 +59,7 @@ impl Cells {
                 stripe.join(scope, hash, copy, Object::adopt);
                 stripe.paged.entry(hash).or_default();
             }
-            self.note_use(scope, stripe, (hash, key), record);
+            self.note_use(scope, stripe, hash, key, record);
         }
         Ok(())
     }

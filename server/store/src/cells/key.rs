@@ -127,19 +127,17 @@ impl Cells {
     pub(crate) fn apply_key(
         &self,
         guard: &mut KeyGuard<'_>,
-        key: (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         effects: &[u8],
         record: RecordInfo<'_>,
     ) -> Result<(), StoreError> {
-        let observation = self.observer().map(|observer| {
-            self.observe(
-                observer,
-                (effects, record.dot),
-                &|_| Some(&*guard.stripe),
-                guard.stub.is_some(),
-            )
+        let observation = self.observer().map(|(database, observer)| {
+            let stripe = |_: u64| Some(&*guard.stripe);
+            let has_stub = guard.stub.is_some();
+            self.observe(database, observer, effects, record.dot, &stripe, has_stub)
         });
-        let applied = self.apply_effects(guard, key, effects, record);
+        let applied = self.apply_effects(guard, hash, key, effects, record);
         if let Some(observation) = observation {
             observation.report_key(guard, applied.is_ok());
         }
@@ -155,7 +153,8 @@ impl Cells {
             stub,
             ..
         }: &mut KeyGuard<'_>,
-        (hash, key): (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         effects: &[u8],
         record: RecordInfo<'_>,
     ) -> Result<(), StoreError> {
@@ -167,14 +166,14 @@ impl Cells {
                     "an effect on a key that is not locked"
                 );
                 if let Some(stub) = stub.take() {
-                    let by = (&effect, record.context);
-                    *bucket = self.admit_replaced(stripe, (hash, key), &stub, by)?;
+                    *bucket =
+                        self.admit_replaced(stripe, hash, key, &stub, &effect, record.context)?;
                 }
                 self.note(&effect, record.dot.origin);
-                self.announce(stripe, (hash, key), &effect);
-                *bucket = stripe.apply(scope, (hash, key), *bucket, &effect, record)?;
+                self.announce(stripe, hash, key, &effect);
+                *bucket = stripe.apply(scope, hash, key, *bucket, &effect, record)?;
             }
-            self.note_use(scope, stripe, (hash, key), record);
+            self.note_use(scope, stripe, hash, key, record);
             Ok(())
         })
     }

@@ -31,8 +31,10 @@ impl Cells {
     #[cold]
     pub(super) fn observe<'a, 's>(
         &self,
-        (database, observer): (u32, &'a dyn Observer),
-        (effects, dot): (&'a [u8], Dot),
+        database: u32,
+        observer: &'a dyn Observer,
+        effects: &'a [u8],
+        dot: Dot,
         stripe_of: &dyn Fn(u64) -> Option<&'s Stripe>,
         has_stub: bool,
     ) -> Observation<'a> {

@@ -51,9 +51,11 @@ impl Cells {
     pub(super) fn admit_replaced(
         &self,
         stripe: &mut Stripe,
-        (hash, key): (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         stub: &[u8],
-        (effect, context): (&Effect<'_>, Context<'_>),
+        effect: &Effect<'_>,
+        context: Context<'_>,
     ) -> Result<Option<Bucket>, StoreError> {
         if is_replacement(effect)
             && let Some(stand_in) = Object::from_stub(key, stub, context)

@@ -48,7 +48,8 @@ impl Leaves {
     fn encode(
         &mut self,
         tree: &Tree,
-        (hash, key): (u64, &Slice),
+        hash: u64,
+        key: &Slice,
         object: &Object,
     ) -> Result<Slice, StoreError> {
         let mut state = Vec::new();
@@ -68,7 +69,8 @@ impl Leaves {
         &mut self,
         scope: &ReadScope,
         tree: &Tree,
-        (hash, key): (u64, &Slice),
+        hash: u64,
+        key: &Slice,
     ) -> Result<(), StoreError> {
         if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
             self.replaced
@@ -135,10 +137,10 @@ impl Cells {
                 }
                 for (span, key, mut state) in run {
                     if span.was_paged {
-                        leaves.replace(scope, tree, (span.hash, &key))?;
+                        leaves.replace(scope, tree, span.hash, &key)?;
                     }
                     if let Some(object) = &span.large {
-                        state = Some(leaves.encode(tree, (span.hash, &key), object)?);
+                        state = Some(leaves.encode(tree, span.hash, &key, object)?);
                     }
                     let old_bytes = stubs.note(&key, state.as_deref());
                     if span.was_stored {
@@ -231,7 +233,7 @@ impl Cells {
                 if !Arc::ptr_eq(&self.tree(), tree) {
                     return;
                 }
-                stripe.note_written((*hash, key), pages, tree.pages());
+                stripe.note_written(*hash, key, pages, tree.pages());
             }
         }
     }

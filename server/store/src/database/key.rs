@@ -133,7 +133,8 @@ impl<'d> LockedKey<'d, '_> {
         let receipt = database.append_own(self.own, effects, self.now, false, &[])?;
         let applied = database.cells.apply_key(
             &mut self.guard,
-            (self.hash, self.key),
+            self.hash,
+            self.key,
             effects,
             receipt.record(),
         );

@@ -20,8 +20,8 @@ pub fn digest_keys(
     now: Stamp,
     mut each: impl FnMut(u64, Option<u128>),
 ) -> Result<u64, StoreError> {
-    let range = (first, last.min(scan_end(database, first, STEP_BYTES)));
-    let image = Image::take(database, range, STEP_BYTES, Buffers::default())?;
+    let end = last.min(scan_end(database, first, STEP_BYTES));
+    let image = Image::take(database, first, end, STEP_BYTES, Buffers::default())?;
     let (origins, last) = (database.commit().history.origins.clone(), image.last);
     image.visit(|hash, key, state| {
         let object = if let Some(state) = state {

@@ -50,7 +50,8 @@ impl Image {
     /// `bytes_max` of resident objects are copied.
     pub(super) fn take(
         database: &Database,
-        (first, last): (u64, u64),
+        first: u64,
+        last: u64,
         bytes_max: usize,
         mut buffers: Buffers,
     ) -> Result<Self, TreeError> {
@@ -75,7 +76,7 @@ impl Image {
                 let objects: Vec<&Object> = stripe.slice(scope, slice).collect();
                 let bytes: usize = objects.iter().map(|object| object.heap_bytes()).sum();
                 if begin < first || last < end || bytes > SLICE_PARTS * bytes_max {
-                    if !image.copy_part(&objects, (first, last), bytes_max) {
+                    if !image.copy_part(&objects, first, last, bytes_max) {
                         break;
                     }
                     continue;
@@ -120,12 +121,7 @@ impl Image {
 
     /// Copies the objects of a slice that are in the range, in order. Returns false if the image is full, and then ends
     /// it before the next object.
-    fn copy_part(
-        &mut self,
-        objects: &[&Object],
-        (first, last): (u64, u64),
-        bytes_max: usize,
-    ) -> bool {
+    fn copy_part(&mut self, objects: &[&Object], first: u64, last: u64, bytes_max: usize) -> bool {
         let mut order: Vec<(u64, &Object)> = objects
             .iter()
             .map(|object| (hash_key(object.key()), *object))

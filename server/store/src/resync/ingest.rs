@@ -161,7 +161,7 @@ fn run(
     let side = Side::new(Arc::clone(tree), contents, database.options.large_bytes);
     let mut large = LargeObjects::new(database, mode, side);
     for Postponed { key, theirs, vv } in merging.large {
-        large.merge(&key, (None, None), theirs.as_ref(), &vv)?;
+        large.merge(&key, None, None, theirs.as_ref(), &vv)?;
     }
     loop {
         match waiting.recv() {
@@ -241,7 +241,7 @@ impl Merging<'_> {
                 if let (Some(other), true) = (&other, is_nothing) {
                     let state =
                         (is_same_table && !is_unordered(other.state)).then_some(other.state);
-                    self.put(sink, (other.hash, &other.object), state)?;
+                    self.put(sink, other.hash, &other.object, state)?;
                     continue;
                 }
                 let (mine, other) = (
@@ -249,7 +249,7 @@ impl Merging<'_> {
                     other.map(|other| other.object),
                 );
                 if let Some(object) = merge_objects(mine, &own_vv, other, &vv, &origins) {
-                    self.put(sink, (hash_key(object.key()), &object), None)?;
+                    self.put(sink, hash_key(object.key()), &object, None)?;
                 }
             }
             from = end.checked_add(1);
@@ -265,7 +265,7 @@ impl Merging<'_> {
                 ..LocalRange::default()
             });
         }
-        let mut image = Image::take(self.database, (first, last), OWN_BYTES, Buffers::default())?;
+        let mut image = Image::take(self.database, first, last, OWN_BYTES, Buffers::default())?;
         let (vv, mut end) = (std::mem::take(&mut image.vv), image.last);
         let (mut objects, mut bytes) = (Vec::<LocalObject>::new(), 0);
         let full = 2 * OWN_BYTES + image.copied();
@@ -293,7 +293,8 @@ impl Merging<'_> {
     fn put(
         &mut self,
         sink: &mut Sink<'_>,
-        (hash, object): (u64, &Object),
+        hash: u64,
+        object: &Object,
         state: Option<&[u8]>,
     ) -> Result<(), StoreError> {
         if object.is_void() {

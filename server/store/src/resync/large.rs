@@ -65,7 +65,7 @@ impl<'d> LargeObjects<'d> {
             state => Some(Object::decode(key, state, &map_one)?),
         };
         let vv = map.vector(chunk.vv.rows())?;
-        self.merge(key, (from, end.clone()), theirs.as_ref(), &vv)?;
+        self.merge(key, from, end.as_ref(), theirs.as_ref(), &vv)?;
         self.open = end.map(|end| (key.to_vec(), end));
         Ok(())
     }
@@ -74,20 +74,21 @@ impl<'d> LargeObjects<'d> {
     pub(super) fn merge(
         &mut self,
         key: &[u8],
-        (mut from, to): (Option<PartEnd>, Option<PartEnd>),
+        mut from: Option<PartEnd>,
+        to: Option<&PartEnd>,
         theirs: Option<&Object>,
         their_vv: &VersionVector,
     ) -> Result<(), StoreError> {
         let origins = self.database.commit().history.origins.clone();
         self.side.learn(&origins);
         loop {
-            let range = (from.as_ref(), to.as_ref());
+            let range = (from.as_ref(), to);
             let own = match self.mode {
                 Mode::Merge => copy_part(self.database, key, range, OWN_BYTES)?,
                 Mode::Replace => Part {
                     object: None,
                     vv: VersionVector::new(),
-                    end: to.clone(),
+                    end: to.cloned(),
                 },
             };
             let range = (from.as_ref(), own.end.as_ref());
@@ -98,7 +99,7 @@ impl<'d> LargeObjects<'d> {
                 self.side.cells.absorb(hash_key(key), merged)?;
                 self.side.bound_memory(self.database, bytes)?;
             }
-            if own.end == to {
+            if own.end.as_ref() == to {
                 return Ok(());
             }
             from = own.end;

@@ -121,7 +121,7 @@ impl Source {
         };
         let end = scan_end(&self.database, first, bytes_max);
         let buffers = std::mem::take(&mut self.buffers);
-        let image = Image::take(&self.database, (first, end), bytes_max, buffers)?;
+        let image = Image::take(&self.database, first, end, bytes_max, buffers)?;
         let (vv, mut last) = (self.vector(&image.vv)?, image.last);
         let (begun, mut packed, large) = (out.len(), None, &mut self.large);
         let full = 2 * bytes_max + image.copied();

@@ -36,7 +36,8 @@ impl Stripe {
     /// Notes that the tree has these leaves of an object.
     pub(crate) fn note_written(
         &mut self,
-        (hash, key): (u64, &[u8]),
+        hash: u64,
+        key: &[u8],
         written: &[NewPage],
         pages: &Arc<Pages>,
     ) {

@@ -59,7 +59,7 @@ impl Tree {
             return Ok(());
         }
         let _writeback = Writeback::begin(&self.directory);
-        let compacted = self.writers.run((tree, &self.directory), || {
+        let compacted = self.writers.run(tree, &self.directory, || {
             if is_major {
                 tree.major_compact(TABLE_BYTES, visible.get())
             } else {

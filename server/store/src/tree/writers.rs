@@ -26,7 +26,8 @@ impl Writers {
     /// Runs work that writes tables. After a failure, the last writer to end cleans up.
     pub(super) fn run<T, E>(
         &self,
-        (tree, directory): (&AnyTree, &Path),
+        tree: &AnyTree,
+        directory: &Path,
         work: impl FnOnce() -> Result<T, E>,
     ) -> Result<T, E> {
         let mut state = self.0.lock();
