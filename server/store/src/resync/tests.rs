@@ -11,7 +11,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Barrier};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER, Number};
-use world::{LATE_MS, Link, Resync, Site, open, vector};
+use world::{Link, Resync, Site, checkpoint, digest, open, vector};
 
 /// Seeds of each random test.
 const SEEDS: u64 = 12;
@@ -99,10 +99,10 @@ fn assert_keys_counted(site: &Site, seed: u64) {
 }
 
 fn assert_survives_restart(site: Site, seed: u64) {
-    let (digest, vv) = (site.digest(), site.vector());
+    let (before, vv) = (site.digest(), site.vector());
     let checkpointed = seed.is_multiple_of(2);
     if checkpointed {
-        while !site.database.checkpoint().expect("checkpoints") {}
+        checkpoint(&site.database);
     }
     site.database.flush_all().expect("flushes");
     let Site {
@@ -112,11 +112,10 @@ fn assert_survives_restart(site: Site, seed: u64) {
     } = site;
     drop(database);
     let again = open(directory.path());
-    let late = stamp_of_ms(LATE_MS);
-    assert_eq!(again.digest(late).expect("digests"), digest, "seed {seed}");
+    assert_eq!(digest(&again), before, "seed {seed}");
     assert_eq!(vector(&again), vv, "seed {seed}");
     // A flush in the replayed log has made a tree of its own, which the next manifest names.
-    while !again.checkpoint().expect("checkpoints") {}
+    checkpoint(&again);
     let trees = std::fs::read_dir(directory.path()).expect("lists");
     let trees = trees.filter(|entry| {
         let name = entry.as_ref().expect("an entry").file_name();
@@ -223,16 +222,11 @@ fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
         b.images.armed.store(true, Ordering::Relaxed);
         resync.receiver.switch().expect("switches");
         let taken = b.images.taken.lock().take().expect("a manifest was stored");
-        let late = stamp_of_ms(LATE_MS);
         let before = open(taken.0.path());
-        assert_eq!(before.digest(late).expect("digests"), old, "seed {seed}");
+        assert_eq!(digest(&before), old, "seed {seed}");
         assert_eq!(vector(&before), old_vv, "seed {seed}");
         let after = open(taken.1.path());
-        assert_eq!(
-            after.digest(late).expect("digests"),
-            b.digest(),
-            "seed {seed}"
-        );
+        assert_eq!(digest(&after), b.digest(), "seed {seed}");
         assert_eq!(vector(&after), b.vector(), "seed {seed}");
         assert_eq!(
             after.commit().history.base,
@@ -240,6 +234,19 @@ fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
         );
         assert_eq!(after.serve_from(), b.database.serve_from());
     }
+}
+
+/// Adds to the counter `n`.
+fn add(site: &mut Site, amount: i64) {
+    site.command(|draft| {
+        let _ = draft.add(b"n", Kind::String, &[], Number::Int(amount));
+    });
+}
+
+fn delete(site: &mut Site, key: &[u8]) {
+    site.command(|draft| {
+        draft.delete(key);
+    });
 }
 
 #[test]
@@ -250,14 +257,9 @@ fn keys_that_the_receiver_deleted_stay_deleted() {
         a.command(|draft| draft.set(key.as_bytes(), b"of a", NEVER));
     }
     Link::new(&a.database, 0).apply(&b.database, u64::MAX);
-    b.command(|draft| {
-        draft.delete(b"goes");
-    });
-    let mut resync = Resync::begin(&a, &b, Mode::Merge);
-    while resync.scan(&b, 1 << 16) {}
-    b.command(|draft| {
-        draft.delete(b"again");
-    });
+    delete(&mut b, b"goes");
+    let mut resync = Resync::scanned(&a, &b, Mode::Merge);
+    delete(&mut b, b"again");
     assert!(resync.is_ready());
     resync.receiver.switch().expect("switches");
     assert_eq!(b.string("stays").as_deref(), Some("of a"));
@@ -269,16 +271,10 @@ fn keys_that_the_receiver_deleted_stay_deleted() {
 fn counters_add_up_and_the_later_expiry_wins() {
     let mut a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
-    a.command(|draft| {
-        let _ = draft.add(b"n", Kind::String, &[], Number::Int(5));
-    });
+    add(&mut a, 5);
     Link::new(&a.database, 0).apply(&b.database, u64::MAX);
-    a.command(|draft| {
-        let _ = draft.add(b"n", Kind::String, &[], Number::Int(10));
-    });
-    b.command(|draft| {
-        let _ = draft.add(b"n", Kind::String, &[], Number::Int(100));
-    });
+    add(&mut a, 10);
+    add(&mut b, 100);
     a.command(|draft| draft.set(b"ttl", b"v", stamp_of_ms(1_500_000)));
     Link::new(&a.database, 0).apply(&b.database, u64::MAX);
     a.command(|draft| {
@@ -287,8 +283,7 @@ fn counters_add_up_and_the_later_expiry_wins() {
     b.command(|draft| {
         draft.expire(b"ttl", stamp_of_ms(1_600_000));
     });
-    let mut resync = Resync::begin(&a, &b, Mode::Merge);
-    while resync.scan(&b, 1 << 16) {}
+    let resync = Resync::scanned(&a, &b, Mode::Merge);
     resync.receiver.switch().expect("switches");
     assert_eq!(b.string("n").as_deref(), Some("115"));
     let locked = b.database.lock_one(b"ttl", 0).expect("locks");
@@ -298,22 +293,14 @@ fn counters_add_up_and_the_later_expiry_wins() {
 
 #[test]
 fn a_counter_that_the_source_deleted_stays_deleted_while_the_receiver_adds_to_it() {
-    let add = |site: &mut Site, amount| {
-        site.command(|draft| {
-            let _ = draft.add(b"n", Kind::String, &[], Number::Int(amount));
-        });
-    };
     for mode in [Mode::Merge, Mode::Replace] {
         let mut a = Site::new(1, 1).write_as_master();
         let mut b = Site::new(2, 1).write_as_master();
         let mut to_a = Link::new(&b.database, 0);
         add(&mut b, 100);
         to_a.apply(&a.database, u64::MAX);
-        let mut resync = Resync::begin(&a, &b, mode);
-        while resync.scan(&b, 1 << 16) {}
-        a.command(|draft| {
-            draft.delete(b"n");
-        });
+        let mut resync = Resync::scanned(&a, &b, mode);
+        delete(&mut a, b"n");
         resync.records(&b, u64::MAX);
         // Only the new state has the deletion, so this record carries a total of 101.
         add(&mut b, 1);
@@ -335,8 +322,7 @@ fn a_scan_fails_when_its_source_discards_records_meanwhile() {
     b.command(|draft| draft.set(b"k", b"v", NEVER));
     b.database.end_origin();
     let mut scan = Source::begin(&b.database).expect("begins");
-    let mut overwrite = Resync::begin(&empty, &b, Mode::Replace);
-    while overwrite.scan(&b, 1 << 16) {}
+    let overwrite = Resync::scanned(&empty, &b, Mode::Replace);
     overwrite.receiver.switch().expect("switches");
     // The scan's history has the record, and none of its chunks would have the key.
     let chunk = scan.next_chunk(1 << 16, &mut Vec::new());
@@ -351,8 +337,7 @@ fn keys_that_are_written_after_a_flush_during_the_switch_are_counted_after_a_res
     let a = Site::new(1, 1);
     let mut b = Site::new(2, 1).write_as_master();
     b.command(|draft| draft.set(b"old", b"v", NEVER));
-    let mut resync = Resync::begin(&a, &b, Mode::Merge);
-    while resync.scan(&b, 1 << 16) {}
+    let resync = Resync::scanned(&a, &b, Mode::Merge);
     let barrier = Arc::new(Barrier::new(2));
     *b.images.pause.lock() = Some(Arc::clone(&barrier));
     let receiver = resync.receiver;
@@ -365,7 +350,7 @@ fn keys_that_are_written_after_a_flush_during_the_switch_are_counted_after_a_res
     }
     barrier.wait();
     switching.join().expect("ends").expect("switches");
-    while !b.database.checkpoint().expect("checkpoints") {}
+    checkpoint(&b.database);
     drop((resync.source, resync.link, b.database));
     assert_eq!(open(b.directory.path()).cells.keys(), 100);
 }
@@ -390,7 +375,7 @@ fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
     let mut resync = Resync::begin(&a, &b, Mode::Merge);
     let pinned = b.database.pin.load(Ordering::Relaxed);
     fill(&mut b);
-    while !b.database.checkpoint().expect("checkpoints") {}
+    checkpoint(&b.database);
     let (removed, _) = b.database.purge(u64::MAX, keep).expect("purges");
     assert!(removed > 0, "the log before the pin is purged");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_ok());
@@ -400,7 +385,7 @@ fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
     fill(&mut b);
     resync.receiver.switch().expect("switches");
     fill(&mut b);
-    while !b.database.checkpoint().expect("checkpoints") {}
+    checkpoint(&b.database);
     b.database.purge(u64::MAX, keep).expect("purges");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_err());
     assert!(b.database.replay_from() > pinned);
@@ -425,8 +410,7 @@ fn an_instance_with_holes_can_receive_a_full_resync_but_not_send_one() {
         matches!(&refused, StoreError::Resync(ResyncError::SourceHasHoles)),
         "{refused}"
     );
-    let mut resync = Resync::begin(&a, &b, Mode::Merge);
-    while resync.scan(&b, 1 << 16) {}
+    let mut resync = Resync::scanned(&a, &b, Mode::Merge);
     assert!(resync.is_ready());
     resync.receiver.switch().expect("switches");
     assert!(!b.database.has_holes());
@@ -450,8 +434,7 @@ fn the_state_of_a_writer_is_not_replaced() {
     let a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     b.command(|draft| draft.set(b"k", b"v", NEVER));
-    let mut resync = Resync::begin(&a, &b, Mode::Replace);
-    while resync.scan(&b, 1 << 16) {}
+    let resync = Resync::scanned(&a, &b, Mode::Replace);
     assert!(resync.receiver.switch().is_err());
     assert_eq!(b.string("k").as_deref(), Some("v"));
     b.command(|draft| draft.set(b"k", b"w", NEVER));

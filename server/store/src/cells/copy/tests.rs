@@ -6,9 +6,9 @@ use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
 use crate::resync::Mode;
 use crate::resync::tests::world::{
-    LATE_MS, Link, Resync, Site, copy_directory, evict_all, name, open,
+    LATE_MS, Link, Resync, Site, assert_no_page_is_lost_or_leaked, copy_of, digest, evict_all,
+    name, open,
 };
-use crate::tree::ReadScope;
 use fastrand::Rng;
 use std::path::Path;
 use std::sync::Arc;
@@ -60,26 +60,16 @@ fn change_elements(random: &mut Rng, draft: &mut Draft<'_>, key: &[u8]) {
 
 fn checkpoint(database: &Database) {
     assert!(database.checkpoint().expect("checkpoints"));
-    let tree = database.cells.tree();
-    let mut listed = Vec::new();
-    for stored in tree.scan(0, u64::MAX) {
-        let stored = stored.expect("reads");
-        let object = ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()));
-        let object = object.expect("reads").expect("loads");
-        listed.extend(object.pages().into_iter().map(u64::from));
-    }
-    listed.sort_unstable();
-    assert_eq!(tree.page_numbers(), listed, "each page has one key");
+    assert_no_page_is_lost_or_leaked(database);
 }
 
 /// Asserts that recovery from a copy of this directory gives the data of `site`.
 fn assert_recovers(directory: &Path, site: &Site) {
     site.database.flush_all().expect("flushes");
-    let copy = tempfile::tempdir().expect("a directory");
-    copy_directory(directory, copy.path());
+    let copy = copy_of(directory);
     let again = open(copy.path());
     checkpoint(&again);
-    let digest = again.digest(stamp_of_ms(LATE_MS)).expect("digests");
+    let digest = digest(&again);
     assert_eq!(digest, site.digest());
     assert_eq!(again.cells.keys(), digest.1 as i64);
 }

@@ -3,8 +3,11 @@
 use crate::counts::Counts;
 use crate::database::{Access, Database};
 use crate::hash::hash_key;
-use crate::resync::tests::world::{LATE_MS, Link, Site, copy_directory, evict_all, name, open};
+use crate::resync::tests::world::{
+    LATE_MS, Link, Site, checkpoint, copy_of, digest, evict_all, name, open,
+};
 use crate::tree::{Stubs, Summary};
+use std::path::Path;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
 
@@ -28,8 +31,35 @@ fn replace(site: &mut Site, key: &[u8], value: &[u8], deadline: Stamp) -> bool {
 }
 
 fn cool(database: &Database) {
-    while !database.checkpoint().unwrap() {}
+    checkpoint(database);
     evict_all(database);
+}
+
+/// Returns a master that has this string under [`KEY`], and only in its tree.
+fn with_cold_string(value: &[u8], deadline: Stamp) -> Site {
+    let mut site = Site::new(1, 1).write_as_master();
+    replace(&mut site, KEY, value, deadline);
+    cool(&site.database);
+    site
+}
+
+/// Recovers from a directory, and writes on under a new origin.
+fn restart(site: &mut Site, directory: &Path) {
+    site.database = open(directory);
+    site.origin.incarnation += 1;
+    site.database.begin_origin(site.origin);
+}
+
+/// Writes a run with a changed summary, and no manifest.
+fn rewrite_summary(database: &Database, change: impl FnOnce(&mut Summary)) {
+    let tree = database.cells.tree();
+    let mut summary = tree.summary().unwrap().unwrap();
+    change(&mut summary);
+    let ingested = tree.ingest(|_, sink| {
+        sink.put(0, b"gone", None::<&[u8]>)?;
+        sink.put_summary(&summary)
+    });
+    ingested.unwrap();
 }
 
 fn assert_exact_counts(database: &Database, what: &str) {
@@ -59,9 +89,7 @@ fn a_string_is_replaced_unread_and_counted_once() {
 
 #[test]
 fn a_string_that_loses_its_stub_counts_as_garbage_with_its_old_size() {
-    let mut site = Site::new(1, 1).write_as_master();
-    replace(&mut site, KEY, &[b'v'; 900], NEVER);
-    cool(&site.database);
+    let site = with_cold_string(&[b'v'; 900], NEVER);
     let tree = site.database.cells.tree();
     let old_bytes = Stubs::new(&tree, 512).note(&KEY.into(), Some(b"short"));
     assert!(old_bytes.is_some_and(|bytes| bytes > 900), "{old_bytes:?}");
@@ -69,9 +97,7 @@ fn a_string_that_loses_its_stub_counts_as_garbage_with_its_old_size() {
 
 #[test]
 fn a_lock_without_a_write_leaves_the_string() {
-    let mut site = Site::new(1, 1).write_as_master();
-    replace(&mut site, KEY, VALUE, NEVER);
-    cool(&site.database);
+    let site = with_cold_string(VALUE, NEVER);
     let locked = (site.database).lock_key(hash_key(KEY), KEY, Access::Replace, 0);
     assert!(locked.unwrap().is_unread());
     assert_eq!(site.string("key-1").unwrap().as_bytes(), VALUE);
@@ -88,14 +114,9 @@ fn a_key_that_is_no_plain_string_any_more_is_read_even_after_a_restart() {
         },
     ];
     for change in changes {
-        let mut site = Site::new(1, 1).write_as_master();
-        replace(&mut site, KEY, b"1000000000", NEVER);
-        cool(&site.database);
-        let copy = tempfile::tempdir().unwrap();
-        copy_directory(site.directory.path(), copy.path());
-        site.database = open(copy.path());
-        site.origin.incarnation += 1;
-        site = site.write_as_master();
+        let mut site = with_cold_string(b"1000000000", NEVER);
+        let copy = copy_of(site.directory.path());
+        restart(&mut site, copy.path());
         assert!(site.database.cells.tree().stub(KEY).unwrap().is_some());
         site.command(change);
         cool(&site.database);
@@ -106,26 +127,12 @@ fn a_key_that_is_no_plain_string_any_more_is_read_even_after_a_restart() {
 
 #[test]
 fn stubs_are_not_trusted_after_an_earlier_build_has_written_a_checkpoint() {
-    let mut site = Site::new(1, 1).write_as_master();
-    replace(&mut site, KEY, VALUE, NEVER);
-    cool(&site.database);
+    let mut site = with_cold_string(VALUE, NEVER);
     // That build has crashed between its run and its manifest.
-    let tree = site.database.cells.tree();
-    let summary = Summary {
-        keeps_stubs: false,
-        ..tree.summary().unwrap().unwrap()
-    };
-    let ingested = tree.ingest(|_, sink| {
-        sink.put(0, b"gone", None::<&[u8]>)?;
-        sink.put_summary(&summary)
-    });
-    ingested.unwrap();
-    let copy = tempfile::tempdir().unwrap();
-    copy_directory(site.directory.path(), copy.path());
+    rewrite_summary(&site.database, |summary| summary.keeps_stubs = false);
+    let copy = copy_of(site.directory.path());
     for _ in 0..2 {
-        site.database = open(copy.path());
-        site.origin.incarnation += 1;
-        site = site.write_as_master();
+        restart(&mut site, copy.path());
         assert!(!replace(&mut site, KEY, VALUE, NEVER));
         cool(&site.database);
     }
@@ -164,12 +171,8 @@ fn masters_that_replace_cold_keys_converge_with_exact_counts() {
         }
         assert_eq!(sites[0].digest(), sites[1].digest(), "seed {seed}");
         for site in &sites {
-            site.database.flush_all().unwrap();
-            let copy = tempfile::tempdir().unwrap();
-            copy_directory(site.directory.path(), copy.path());
-            let again = open(copy.path());
-            let digest = again.digest(stamp_of_ms(LATE_MS)).unwrap();
-            assert_eq!(digest, site.digest(), "seed {seed}");
+            let (_directory, again) = site.after_crash();
+            assert_eq!(digest(&again), site.digest(), "seed {seed}");
             assert_exact_counts(&site.database, &format!("seed {seed}"));
             assert_exact_counts(&again, &format!("seed {seed}, after a crash"));
         }
@@ -179,25 +182,15 @@ fn masters_that_replace_cold_keys_converge_with_exact_counts() {
 
 #[test]
 fn expiries_are_counted_again_after_an_earlier_build_has_written_a_checkpoint() {
-    let mut site = Site::new(1, 1).write_as_master();
-    replace(&mut site, KEY, VALUE, stamp_of_ms(LATE_MS));
-    cool(&site.database);
-    let tree = site.database.cells.tree();
-    let summary = Summary {
-        counts: Counts {
+    let site = with_cold_string(VALUE, stamp_of_ms(LATE_MS));
+    rewrite_summary(&site.database, |summary| {
+        summary.counts = Counts {
             keys: 1,
             expires: -5,
-        },
-        knows_rosters: false,
-        ..tree.summary().unwrap().unwrap()
-    };
-    let ingested = tree.ingest(|_, sink| {
-        sink.put(0, b"gone", None::<&[u8]>)?;
-        sink.put_summary(&summary)
+        };
+        summary.knows_rosters = false;
     });
-    ingested.unwrap();
-    let copy = tempfile::tempdir().unwrap();
-    copy_directory(site.directory.path(), copy.path());
+    let copy = copy_of(site.directory.path());
     assert_eq!(
         open(copy.path()).cells.counts(),
         Counts {

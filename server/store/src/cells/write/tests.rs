@@ -3,12 +3,14 @@
 use crate::counts::Counts;
 use crate::database::Database;
 use crate::error::StoreError;
-use crate::hash::hash_key;
-use crate::resync::tests::world::{LATE_MS, Site, copy_directory, evict_all, name, open};
-use crate::tree::ReadScope;
+use crate::resync::tests::world::{
+    LATE_MS, Site, assert_no_page_is_lost_or_leaked, checkpoint, copy_of, digest, evict_all,
+    listed_pages, name, open,
+};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{Kind, Number, Side, is_paged};
+use tandem_merge::{Kind, Number, Side};
 
 const FIELDS: u64 = 2_000;
 
@@ -33,10 +35,6 @@ fn site() -> Site {
     site
 }
 
-fn checkpoint(database: &Database) {
-    while !database.checkpoint().expect("checkpoints") {}
-}
-
 fn field(database: &Database, field: u64) -> Option<String> {
     let (key, field) = (name(1), format!("field-{field}"));
     let locked = database.lock_one(key.as_bytes(), 0).expect("locks");
@@ -45,25 +43,6 @@ fn field(database: &Database, field: u64) -> Option<String> {
         Some(String::from_utf8_lossy(&value).into_owned())
     });
     value.expect("reads").0
-}
-
-/// The pages that the state of the hash lists.
-fn listed(database: &Database) -> Vec<u64> {
-    let (key, tree) = (name(1), database.cells.tree());
-    let state = tree.get(hash_key(key.as_bytes()), key.as_bytes());
-    let Some(state) = state.expect("reads").filter(|state| is_paged(state)) else {
-        return Vec::new();
-    };
-    let object = ReadScope::run(|scope| tree.load(scope, key.as_bytes(), &state));
-    let object = object.expect("reads").expect("loads");
-    let mut pages: Vec<u64> = object.pages().into_iter().map(u64::from).collect();
-    pages.sort_unstable();
-    pages
-}
-
-/// Asserts that the tree has exactly the pages that the hash lists.
-fn assert_no_page_is_lost_or_leaked(database: &Database) {
-    assert_eq!(database.cells.tree().page_numbers(), listed(database));
 }
 
 /// Writes all dirty objects, and runs `meanwhile` before the run becomes visible.
@@ -77,15 +56,6 @@ fn write(
         .ingest_dirty(&tree, &mut Counts::default(), &0.into(), meanwhile);
     database.cells.flushed();
     written
-}
-
-/// Returns the state that recovery would find after a crash at this moment.
-fn after_crash(site: &Site) -> (tempfile::TempDir, Arc<Database>) {
-    site.database.flush_all().expect("flushes");
-    let copy = tempfile::tempdir().expect("a directory");
-    copy_directory(site.directory.path(), copy.path());
-    let database = open(copy.path());
-    (copy, database)
 }
 
 #[test]
@@ -122,7 +92,7 @@ fn a_leaf_that_changes_while_it_is_written_is_not_evicted() {
     assert_eq!(field(&database, 8).as_deref(), Some("old"));
     checkpoint(&database);
     assert_no_page_is_lost_or_leaked(&database);
-    let (_directory, again) = after_crash(&site);
+    let (_directory, again) = site.after_crash();
     assert_eq!(field(&again, 7).as_deref(), Some("new"));
 }
 
@@ -130,11 +100,11 @@ fn a_leaf_that_changes_while_it_is_written_is_not_evicted() {
 fn only_changed_leaves_are_written_again_and_replaced_ones_are_removed() {
     let mut site = site();
     checkpoint(&site.database);
-    let before = listed(&site.database);
+    let before = listed_pages(&site.database);
     assert!(before.len() > 20, "{} leaves", before.len());
     put(&mut site, 7..9, "new");
     checkpoint(&site.database);
-    let after = listed(&site.database);
+    let after = listed_pages(&site.database);
     let kept = after.iter().filter(|page| before.contains(page)).count();
     assert!(kept >= before.len() - 2, "{kept} of {}", before.len());
     assert_no_page_is_lost_or_leaked(&site.database);
@@ -148,11 +118,11 @@ fn only_changed_leaves_are_written_again_and_replaced_ones_are_removed() {
 fn a_failed_run_keeps_the_old_pages() {
     let mut site = site();
     checkpoint(&site.database);
-    let before = listed(&site.database);
+    let before = listed_pages(&site.database);
     put(&mut site, 0..FIELDS / 2, "new");
     let full = || Err(crate::log::LogError::Full.into());
     write(&site.database, full).expect_err("fails");
-    assert_eq!(listed(&site.database), before);
+    assert_eq!(listed_pages(&site.database), before);
     evict_all(&site.database);
     assert_eq!(field(&site.database, 7).as_deref(), Some("new"));
     assert_eq!(field(&site.database, FIELDS - 1).as_deref(), Some("old"));
@@ -166,13 +136,12 @@ fn a_crash_between_the_run_and_the_manifest_neither_loses_nor_leaks_pages() {
     checkpoint(&site.database);
     put(&mut site, 0..FIELDS / 2, "new");
     write(&site.database, || Ok(())).expect("writes");
-    let (_directory, again) = after_crash(&site);
-    let late = stamp_of_ms(LATE_MS);
-    assert_eq!(again.digest(late).expect("digests"), site.digest());
+    let (_directory, again) = site.after_crash();
+    assert_eq!(digest(&again), site.digest());
     checkpoint(&again);
     assert_no_page_is_lost_or_leaked(&again);
     evict_all(&again);
-    assert_eq!(again.digest(late).expect("digests"), site.digest());
+    assert_eq!(digest(&again), site.digest());
 }
 
 #[test]
@@ -181,18 +150,16 @@ fn pages_are_removed_in_the_same_run_as_their_key() {
     checkpoint(&site.database);
     let key = name(1);
     let before = site.digest();
-    let copy = tempfile::tempdir().expect("a directory");
-    copy_directory(site.directory.path(), copy.path());
+    let copy = copy_of(site.directory.path());
     site.command(|draft| assert!(draft.delete(key.as_bytes())));
     assert!(
-        !listed(&site.database).is_empty(),
+        !listed_pages(&site.database).is_empty(),
         "until the next checkpoint"
     );
     // If the removal was not durable, recovery restores the whole key.
     let again = open(copy.path());
-    let late = stamp_of_ms(LATE_MS);
-    assert_eq!(again.digest(late).expect("digests"), before);
-    let (_directory, again) = after_crash(&site);
+    assert_eq!(digest(&again), before);
+    let (_directory, again) = site.after_crash();
     assert_eq!(field(&again, 7), None);
     checkpoint(&site.database);
     assert_eq!(site.database.cells.tree().page_numbers(), [0u64; 0]);
@@ -226,9 +193,7 @@ fn a_crash_between_the_run_and_the_manifest_keeps_the_counts() {
     let mut site = site();
     checkpoint(&site.database);
     site.command(|draft| draft.set(name(2).as_bytes(), b"v", stamp_of_ms(LATE_MS)));
-    site.images
-        .armed
-        .store(true, std::sync::atomic::Ordering::Relaxed);
+    site.images.armed.store(true, Ordering::Relaxed);
     checkpoint(&site.database);
     let (before, after) = site.images.taken.lock().take().expect("a manifest");
     for image in [before, after] {
@@ -282,7 +247,7 @@ fn begin_origin(site: &mut Site, incarnation: u64) {
 
 #[test]
 fn a_list_keeps_its_order_in_a_replay_although_the_manifest_lacks_its_origins() {
-    let (key, late) = (name(1), stamp_of_ms(LATE_MS));
+    let key = name(1);
     for seed in 0..20 {
         let (mut site, mut random) = (Site::new(1, seed), fastrand::Rng::with_seed(seed));
         for _ in 0..4 {
@@ -298,16 +263,10 @@ fn a_list_keeps_its_order_in_a_replay_although_the_manifest_lacks_its_origins() 
                 });
             }
         }
-        site.images
-            .armed
-            .store(true, std::sync::atomic::Ordering::Relaxed);
+        site.images.armed.store(true, Ordering::Relaxed);
         checkpoint(&site.database);
         let (before, _) = site.images.taken.lock().take().expect("a manifest");
-        assert_eq!(
-            open(before.path()).digest(late).expect("digests"),
-            site.digest(),
-            "seed {seed}"
-        );
+        assert_eq!(digest(&open(before.path())), site.digest(), "seed {seed}");
     }
 }
 
@@ -319,7 +278,7 @@ fn scans_and_the_cleanup_of_a_counter_leave_the_leaves_on_disk() {
     begin_origin(&mut site, 7);
     site.command(|draft| assert!(draft.put(key, Kind::Hash, b"n", b"v")));
     checkpoint(&site.database);
-    let (_directory, again) = after_crash(&site);
+    let (_directory, again) = site.after_crash();
     assert!(again.drop_dead(key, &[1, 2]).expect("reads").is_left);
     again.digest(0).expect("digests");
     let locked = again.lock_one(key, 0).expect("locks");

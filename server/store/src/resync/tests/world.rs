@@ -5,8 +5,8 @@ use crate::disk::{Disk, DiskFile, RealDisk};
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
-use crate::resync::{FullResync, Source};
-use crate::tree::Engine;
+use crate::resync::{FullResync, Mode, Source};
+use crate::tree::{Engine, ReadScope};
 use fastrand::Rng;
 use parking_lot::Mutex;
 use std::io;
@@ -17,18 +17,26 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
     Draft, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
 };
+use tempfile::TempDir;
 
 /// A real disk that keeps a copy of the directory from right before and right after each manifest.
 #[derive(Default)]
 pub(crate) struct Images {
     real: RealDisk,
-    pub(crate) taken: Mutex<Option<(tempfile::TempDir, tempfile::TempDir)>>,
+    pub(crate) taken: Mutex<Option<(TempDir, TempDir)>>,
     pub(crate) armed: std::sync::atomic::AtomicBool,
     /// The next manifest waits at this barrier twice, so that a test can act in between.
     pub(crate) pause: Mutex<Option<Arc<Barrier>>>,
 }
 
-pub(crate) fn copy_directory(from: &Path, to: &Path) {
+/// Returns a temporary copy of a directory.
+pub(crate) fn copy_of(directory: &Path) -> TempDir {
+    let copy = tempfile::tempdir().expect("a directory");
+    copy_directory(directory, copy.path());
+    copy
+}
+
+fn copy_directory(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("a directory");
     for entry in std::fs::read_dir(from).expect("lists") {
         let path = entry.expect("an entry").path();
@@ -70,17 +78,12 @@ impl Disk for Images {
             barrier.wait();
         }
         let directory = path.parent().expect("a directory");
-        let image = || {
-            let copy = tempfile::tempdir().expect("a directory");
-            copy_directory(directory, copy.path());
-            copy
-        };
         if !self.armed.load(std::sync::atomic::Ordering::Relaxed) {
             return self.real.replace(path, bytes);
         }
-        let before = image();
+        let before = copy_of(directory);
         self.real.replace(path, bytes)?;
-        *self.taken.lock() = Some((before, image()));
+        *self.taken.lock() = Some((before, copy_of(directory)));
         Ok(())
     }
 }
@@ -107,7 +110,7 @@ fn open_on(directory: &Path, disk: &Arc<dyn Disk>) -> Result<Arc<Database>, Stor
 
 /// A database with its directory, clock and random generator.
 pub(crate) struct Site {
-    pub(crate) directory: tempfile::TempDir,
+    pub(crate) directory: TempDir,
     pub(crate) database: Arc<Database>,
     pub(crate) images: Arc<Images>,
     pub(crate) random: Rng,
@@ -245,7 +248,15 @@ impl Site {
     }
 
     pub(crate) fn digest(&self) -> (u128, u64) {
-        self.database.digest(stamp_of_ms(LATE_MS)).expect("digests")
+        digest(&self.database)
+    }
+
+    /// Returns the state that recovery would find after a crash at this moment.
+    pub(crate) fn after_crash(&self) -> (TempDir, Arc<Database>) {
+        self.database.flush_all().expect("flushes");
+        let copy = copy_of(self.directory.path());
+        let database = open(copy.path());
+        (copy, database)
     }
 
     pub(crate) fn vector(&self) -> Vec<(Origin, u64)> {
@@ -312,6 +323,34 @@ fn change_collection(random: &mut Rng, draft: &mut Draft<'_>) {
             }
         }
     }
+}
+
+/// Returns the digest of the data at [`LATE_MS`].
+pub(crate) fn digest(database: &Database) -> (u128, u64) {
+    database.digest(stamp_of_ms(LATE_MS)).expect("digests")
+}
+
+/// Writes a checkpoint, and repeats it if a flush has overtaken it.
+pub(crate) fn checkpoint(database: &Database) {
+    while !database.checkpoint().expect("checkpoints") {}
+}
+
+/// Returns the pages that the states in the tree list, in ascending order.
+pub(crate) fn listed_pages(database: &Database) -> Vec<u64> {
+    let (tree, mut listed) = (database.cells.tree(), Vec::new());
+    for stored in tree.scan(0, u64::MAX) {
+        let stored = stored.expect("reads");
+        let object = ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()));
+        let object = object.expect("reads").expect("loads");
+        listed.extend(object.pages().into_iter().map(u64::from));
+    }
+    listed.sort_unstable();
+    listed
+}
+
+/// Asserts that the tree has exactly the pages that its states list, and that each page has one key.
+pub(crate) fn assert_no_page_is_lost_or_leaked(database: &Database) {
+    assert_eq!(database.cells.tree().page_numbers(), listed_pages(database));
 }
 
 /// Evicts all clean objects and leaves. A recently used one takes more than one pass.
@@ -404,7 +443,7 @@ pub(crate) struct Resync {
 }
 
 impl Resync {
-    pub(crate) fn begin(from: &Site, to: &Site, mode: super::super::Mode) -> Self {
+    pub(crate) fn begin(from: &Site, to: &Site, mode: Mode) -> Self {
         let source = Source::begin(&from.database).expect("begins");
         let mut link = Link::new(&from.database, source.lsn());
         link.announce(&to.database);
@@ -420,6 +459,13 @@ impl Resync {
             receiver: full_resync.expect("begins"),
             goal: None,
         }
+    }
+
+    /// Begins a full resync, and transfers all chunks.
+    pub(crate) fn scanned(from: &Site, to: &Site, mode: Mode) -> Self {
+        let mut resync = Self::begin(from, to, mode);
+        while resync.scan(to, 1 << 16) {}
+        resync
     }
 
     /// Transfers one chunk. Returns false at the end of the scan.
