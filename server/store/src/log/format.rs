@@ -145,7 +145,7 @@ pub(super) struct Fragment<'a> {
 /// Returns the offset after the entry.
 pub(super) fn append_entry(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u8]; 2]) -> u64 {
     let total = parts[0].len() + parts[1].len();
-    let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
+    let room = block_room(offset);
     if total + FRAGMENT_HEADER <= room {
         let start = out.len();
         out.reserve(FRAGMENT_HEADER + total);
@@ -168,7 +168,7 @@ fn append_in_fragments(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u
     let mut offset = offset;
     let mut first = true;
     loop {
-        let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
+        let room = block_room(offset);
         if room <= FRAGMENT_HEADER {
             out.resize(out.len() + room, 0);
             offset += room as u64;
@@ -197,9 +197,15 @@ fn append_in_fragments(out: &mut Vec<u8>, offset: u64, class: Class, parts: [&[u
     }
 }
 
+/// Returns the number of bytes from this offset to the end of its block.
+#[inline]
+pub(super) fn block_room(offset: u64) -> usize {
+    BLOCK_BYTES - (offset as usize % BLOCK_BYTES)
+}
+
 /// Returns the length of the padding at `offset`, which is 0 if a fragment can start there.
 pub(super) fn block_padding(offset: u64) -> usize {
-    let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
+    let room = block_room(offset);
     if room <= FRAGMENT_HEADER { room } else { 0 }
 }
 
@@ -214,7 +220,7 @@ pub(super) fn read_fragment(bytes: &[u8], offset: u64) -> Result<Fragment<'_>, D
     if stored == 0 && length == 0 && kind == 0 {
         return Err(Damage::Short);
     }
-    let room = BLOCK_BYTES - (offset as usize % BLOCK_BYTES);
+    let room = block_room(offset);
     let (Some(class), Some(part)) = (Class::from_bits(kind), FragmentKind::from_bits(kind)) else {
         return Err(Damage::Header);
     };

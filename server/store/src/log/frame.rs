@@ -1,7 +1,7 @@
 //! The end of the log in memory: frames entries and decides where segments begin. Does no I/O.
 
 use super::buffers;
-use super::format::{BLOCK_BYTES, Class, SYNC_POINT_BYTES, append_entry};
+use super::format::{Class, SYNC_POINT_BYTES, append_entry, block_room};
 use super::recover::Recovered;
 use super::segment::{Position, SegmentHead, SegmentInfo};
 use tandem_merge::{Origins, VersionVector};
@@ -118,12 +118,7 @@ impl Frame {
             origins: origins.clone(),
             vv: vv.clone(),
         };
-        let info = SegmentInfo {
-            number: head.number,
-            base: head.base,
-            vv: head.vv.clone(),
-        };
-        self.rolls.push((self.pending.len(), info));
+        self.rolls.push((self.pending.len(), head.info()));
         self.offset = append_entry(&mut self.pending, 0, Class::Head, [&head.encode(), &[]]);
         self.announced = origins.len();
     }
@@ -131,7 +126,7 @@ impl Frame {
     /// Moves the pending bytes to `batch`. Adds a sync point if `durable` has advanced and the block has room for it,
     /// because recovery only recognises unfragmented ones.
     pub(super) fn take(&mut self, durable: u64, batch: &mut Batch) {
-        let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
+        let room = block_room(self.offset);
         if durable > self.sync_point && !self.pending.is_empty() && room >= SYNC_POINT_BYTES {
             self.append_sync_point(durable);
         }
@@ -159,7 +154,7 @@ impl Frame {
     /// Appends a final sync point on shutdown, so that recovery can distinguish later damage from a torn tail. Does
     /// nothing if the segment is full or the block has no room.
     pub fn seal(&mut self, durable: u64) {
-        let room = BLOCK_BYTES - (self.offset as usize % BLOCK_BYTES);
+        let room = block_room(self.offset);
         let is_announced = self.sync_point + SYNC_POINT_BYTES as u64 >= self.head();
         if durable > self.sync_point
             && !is_announced

@@ -82,11 +82,7 @@ impl LogReader {
                 position: Position::default(),
             });
         };
-        let begin = Position {
-            segment: info.number,
-            offset: 0,
-        };
-        let file = open_segment(&log, begin)?;
+        let file = open_segment(&log, info.number)?;
         Ok(Self {
             log,
             file,
@@ -226,11 +222,7 @@ impl LogReader {
         if base > self.lsn() {
             return Ok(false);
         }
-        let begin = Position {
-            segment: number,
-            offset: 0,
-        };
-        self.file = open_segment(&self.log, begin)?;
+        self.file = open_segment(&self.log, number)?;
         self.segment = number;
         self.base = base;
         self.offset = 0;
@@ -285,8 +277,8 @@ impl LogReader {
     }
 }
 
-fn open_segment(log: &Log, position: Position) -> Result<Arc<dyn DiskFile>, ReadError> {
-    let segment = position.segment;
+fn open_segment(log: &Log, segment: u64) -> Result<Arc<dyn DiskFile>, ReadError> {
+    let position = Position { segment, offset: 0 };
     log.open_segment(segment).map_err(|source| {
         if source.kind() == io::ErrorKind::NotFound {
             ReadError::Purged { position }
