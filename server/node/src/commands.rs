@@ -87,7 +87,7 @@ pub fn run(
 ) -> Flow {
     let before = output.len();
     session.begin_command();
-    let mut reply = Reply::new(output, session.protocol).bounded(turn.output.hard_bytes);
+    let mut reply = Reply::new(output, session.protocol).bounded(turn.limits.output.hard_bytes);
     let mut args: Words<'_> = args.iter().collect();
     let spec = turn.lookup.spec;
     // Transactions and the redaction of passwords use the original name.
@@ -96,8 +96,8 @@ pub fn run(
     {
         args[0] = spec.name.as_bytes();
     }
-    turn.is_quick = false;
-    let is_tracking = session.tracking.is_some();
+    turn.timing.is_quick = false;
+    let is_tracking = session.caching.tracking.is_some();
     let flow = match admit(server, session, spec, &args, &mut reply, turn) {
         Admission::Postponed => {
             session.postpone_command();
@@ -118,8 +118,8 @@ pub fn run(
             } else if let Some(transaction) = &mut session.transaction {
                 transaction.broken = true;
             }
-            if let Some(named) = session.last_command.filter(|_| spec.is_some()) {
-                turn.counts.rejected(named.number());
+            if let Some(named) = session.activity.last_command.filter(|_| spec.is_some()) {
+                turn.timing.counts.rejected(named.number());
             }
             Flow::Next
         }
@@ -131,7 +131,13 @@ pub fn run(
         Admission::Granted(Named { spec, .. })
             if session.transaction.is_some() && !transaction::is_immediate(spec.id) =>
         {
-            transaction::queue(session, spec, &args, &mut reply, turn.request_bytes_max);
+            transaction::queue(
+                session,
+                spec,
+                &args,
+                &mut reply,
+                turn.limits.request_bytes_max,
+            );
             Flow::Next
         }
         Admission::Granted(named) => {
@@ -148,7 +154,7 @@ pub fn run(
                 accounting::ran(server, session, named, &args, sent, turn);
             }
             if reply.written().get(before) == Some(&b'-') {
-                turn.counts.failed(named.number());
+                turn.timing.counts.failed(named.number());
             }
             flow
         }
@@ -204,7 +210,7 @@ fn admit(
         return Admission::Refused;
     };
     let named = Named::of(spec, args);
-    session.last_command = Some(named);
+    session.activity.last_command = Some(named);
     if session.access == Access::Administrator
         && !admin::serves_administrator(server, session, spec)
     {
@@ -218,9 +224,9 @@ fn admit(
     if refuse_subcommand(spec, args, reply) {
         return Admission::Refused;
     }
-    let is_limited = server.rate_limits.is_active() || session.penalty.is_some();
+    let is_limited = server.rate_limits.is_active() || session.activity.penalty.is_some();
     // The second run of `MIGRATE` was counted with the first.
-    if is_limited && session.login.is_valid() && session.migration.is_none() {
+    if is_limited && session.user.login.is_valid() && session.migration.is_none() {
         match throttling::check(server, session, spec, args, turn) {
             Ok(None) => {}
             Ok(Some(wait)) => return Admission::Delayed(wait),
@@ -243,7 +249,7 @@ fn admit(
         data::refuse_long(long, reply);
         return Admission::Refused;
     }
-    if session.login != Login::Unrestricted
+    if session.user.login != Login::Unrestricted
         && refuse_unauthorized(server, session, named, args, reply)
     {
         return Admission::Refused;
@@ -296,7 +302,7 @@ fn admit_now(
         return Admission::Postponed;
     }
     let shows_data = quorum::shows_data(spec, args);
-    match turn.gate {
+    match turn.quorum.gate {
         Gate::Waiting if shows_data => return Admission::Postponed,
         Gate::Shut if shows_data => {
             if let Some(refusal) = quorum::refusal(server, spec) {
@@ -306,7 +312,7 @@ fn admit_now(
         }
         _ => {}
     }
-    if session.doubt.is_some() || turn.clock > turn.stalls_at {
+    if session.writer.doubt.is_some() || turn.timing.clock > turn.stalls_at {
         match stale_writes::judge(server, session, spec, args, turn) {
             WriteVerdict::Run => {}
             WriteVerdict::Wait => return Admission::Postponed,
@@ -336,7 +342,7 @@ fn admit_now(
         return Admission::Refused;
     }
     if shows_data {
-        session.shown.get_or_insert(turn.generation);
+        session.awaited.shown.get_or_insert(turn.quorum.generation);
     }
     Admission::Granted(named)
 }

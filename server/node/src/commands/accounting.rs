@@ -35,7 +35,7 @@ pub(super) fn ran(
     }
     let hotkeys = &server.stats.hotkeys;
     let is_by_key = hotkeys.is_active();
-    if turn.is_quick && turn.slow >= QUICK_MAX && !is_by_key {
+    if turn.timing.is_quick && turn.limits.slow >= QUICK_MAX && !is_by_key {
         turn.ran_quickly(named.number());
         return;
     }
@@ -46,7 +46,7 @@ pub(super) fn ran(
         LatencyEvent::Command
     };
     server.latency.note(event, took);
-    if took >= turn.slow && is_logged {
+    if took >= turn.limits.slow && is_logged {
         logs.slow.note(took.as_micros() as u64, args, sender);
     }
     if is_by_key {

@@ -47,7 +47,7 @@ pub(super) fn run(
         },
         (b"list", _) => write_all(users.all().iter().map(|one| line(one)), reply),
         (b"users", _) => write_all(users.all().iter().map(|one| &one.name), reply),
-        (b"whoami", _) => reply.bulk(session.account.name.as_bytes()),
+        (b"whoami", _) => reply.bulk(session.user.account.name.as_bytes()),
         (b"cat", []) => write_all(Category::ALL.map(|one| one.name), reply),
         (b"cat", [name]) => list_category(name, reply),
         (b"dryrun", [name, command @ ..]) => dry_run(users, name, command, reply),

@@ -11,7 +11,6 @@ use tandem_config::Effect;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
-use tandem_proto::shards::slot_of;
 use tandem_store::StoreError;
 
 /// Whether a command may run in a reserved place: administrative commands, and those that client libraries
@@ -20,7 +19,7 @@ pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &Co
     use CommandId as Id;
     let looks_after =
         spec.flags.contains(Flags::ADMIN) || matches!(spec.id, Id::Tandem | Id::Info | Id::Role);
-    if looks_after && session.login == Login::Unrestricted {
+    if looks_after && session.user.login == Login::Unrestricted {
         server.clients.administers(session.id);
     }
     let is_preliminary = matches!(
@@ -155,7 +154,7 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
             turn.measure(None);
             server.stats.reset();
             // This command is the first one to be counted.
-            server.stats.commands.renew(&mut turn.counts);
+            server.stats.commands.renew(&mut turn.timing.counts);
             reply.ok();
         }
         (b"rewrite", _) => match server.rewrite_config() {
@@ -217,12 +216,8 @@ fn debug(
         }
         (b"object", [key]) => {
             let shards = &server.instance.shards;
-            let number = if shards.is_enabled() {
-                shards.partition_of(slot_of(key))
-            } else {
-                session.database
-            };
-            if !server.instance.shards.shows(number) {
+            let number = shards.database_of(key, session.database);
+            if !shards.shows(number) {
                 reply.error("ERR no such key");
                 return Ok(Flow::Next);
             }

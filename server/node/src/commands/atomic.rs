@@ -107,7 +107,7 @@ pub(super) fn run(
     let answers = answer_server_queries(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
     // A script without keys selects its slot again in each run.
-    let slot = session.hash_slot;
+    let slot = session.route.hash_slot;
     let (mut locks, written, outbox) = loop {
         let locks = lock(server, &needs, turn)?;
         let ran = Locked::read_all(locks.values(), |views| {
@@ -138,13 +138,13 @@ pub(super) fn run(
             Ok(None) => return Ok(Outcome::Changed),
             Err(Stop::Failed(error)) => return Err(error),
             Err(Stop::Slow) => {
-                session.hash_slot = slot;
+                session.route.hash_slot = slot;
                 return Ok(Outcome::Slow);
             }
             Err(Stop::Reach(more)) => {
                 reply.rewind(start);
                 needs.extend(more);
-                session.hash_slot = slot;
+                session.route.hash_slot = slot;
                 continue;
             }
         };
@@ -317,7 +317,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         let (server, sent) = (self.server, answer.len());
         super::accounting::ran(server, self.session, named, step.args, sent, self.turn);
         if answer.first() == Some(&b'-') {
-            self.turn.counts.failed(named.number());
+            self.turn.timing.counts.failed(named.number());
             self.server.stats.commands.answered_error(answer);
         }
     }
@@ -360,7 +360,7 @@ impl AtomicRun<'_, '_, '_, '_> {
     /// Runs a command and collects its keyspace events.
     fn run_step(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
         self.check_size()?;
-        if self.session.tracking.is_some() && caching::reads(step.spec) {
+        if self.session.caching.tracking.is_some() && caching::reads(step.spec) {
             caching::remember(self.server, self.session, step.spec.keys_in(step.args));
         }
         let start = reply.written().len();

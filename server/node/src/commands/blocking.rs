@@ -72,8 +72,8 @@ pub(super) fn run(
         ticket: session.ticket(),
         peer: session.peer,
         name: session.name.clone(),
-        account: Arc::clone(&session.account),
-        is_rw: session.is_rw,
+        account: Arc::clone(&session.user.account),
+        is_rw: session.route.is_rw,
         since_ms: uptime_ms(),
     });
     // The target of a move is not waited for.

@@ -32,6 +32,7 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
         BulkCommand::Backup { .. } | BulkCommand::Restore { .. }
     ) {
         session
+            .awaited
             .shown
             .get_or_insert(server.instance.quorum.generation());
     }

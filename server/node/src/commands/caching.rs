@@ -23,11 +23,11 @@ pub(super) fn remember<'k>(
     session: &Session,
     keys: impl Iterator<Item = &'k [u8]>,
 ) {
-    let is_tracked = match session.tracking.as_ref().map(|one| one.mode) {
+    let is_tracked = match session.caching.tracking.as_ref().map(|one| one.mode) {
         None | Some(Mode::Broadcast) => false,
         Some(Mode::Reads) => true,
-        Some(Mode::OptIn) => session.has_opted,
-        Some(Mode::OptOut) => !session.has_opted,
+        Some(Mode::OptIn) => session.caching.has_opted,
+        Some(Mode::OptOut) => !session.caching.has_opted,
     };
     if is_tracked {
         keys.for_each(|key| server.tracker.remember(session.id, key));
@@ -41,6 +41,7 @@ pub(super) fn begin(server: &Server, session: &Session, spec: &CommandSpec, args
         remember(server, session, spec.keys_in(args));
     }
     let skips = session
+        .caching
         .tracking
         .as_ref()
         .is_some_and(|one| one.skips_own_writes);
@@ -51,7 +52,7 @@ pub(super) fn begin(server: &Server, session: &Session, spec: &CommandSpec, args
 #[inline(never)]
 pub(super) fn end(session: &mut Session, spec: Option<&CommandSpec>) {
     set_writer(None);
-    session.has_opted &=
+    session.caching.has_opted &=
         session.transaction.is_some() || spec.is_some_and(|spec| spec.id == CommandId::Client);
 }
 
@@ -70,7 +71,7 @@ pub(super) fn set_tracking(
     if !switch.eq_ignore_ascii_case(b"on") {
         return Err(SYNTAX.to_owned());
     }
-    if let Some(before) = &session.tracking {
+    if let Some(before) = &session.caching.tracking {
         check_switch(before.mode, tracking.mode)?;
         tracking.prefixes.clone_from(&before.prefixes);
     }
@@ -120,7 +121,7 @@ fn parse<'a>(
         mode,
         skips_own_writes,
         prefixes: BTreeSet::new(),
-        mailbox: Arc::clone(&session.mailbox),
+        mailbox: Arc::clone(&session.caching.mailbox),
         redirect,
     };
     Ok((tracking, prefixes))
@@ -176,14 +177,14 @@ fn add_prefixes(all: &mut BTreeSet<Vec<u8>>, added: &[&[u8]]) -> Result<(), Stri
 
 /// `CLIENT CACHING YES | NO`
 pub(super) fn opt(session: &mut Session, word: &[u8], reply: &mut Reply<'_>) {
-    let mode = session.tracking.as_ref().map(|one| one.mode);
+    let mode = session.caching.tracking.as_ref().map(|one| one.mode);
     match (word.to_ascii_lowercase().as_slice(), mode) {
         (_, None) => reply.error(
             "ERR CLIENT CACHING can be called only when the client is in tracking mode with OPTIN or \
              OPTOUT mode enabled",
         ),
         (b"yes", Some(Mode::OptIn)) | (b"no", Some(Mode::OptOut)) => {
-            session.has_opted = true;
+            session.caching.has_opted = true;
             reply.ok();
         }
         (b"yes", _) => {
@@ -198,8 +199,8 @@ pub(super) fn opt(session: &mut Session, word: &[u8], reply: &mut Reply<'_>) {
 
 /// `CLIENT TRACKINGINFO`
 pub(super) fn describe(session: &Session, reply: &mut Reply<'_>) {
-    let tracking = session.tracking.as_deref();
-    let mut flags = match (tracking.map(|one| one.mode), session.has_opted) {
+    let tracking = session.caching.tracking.as_deref();
+    let mut flags = match (tracking.map(|one| one.mode), session.caching.has_opted) {
         (None, _) => vec!["off"],
         (Some(Mode::Reads), _) => vec!["on"],
         (Some(Mode::Broadcast), _) => vec!["on", "bcast"],

@@ -53,7 +53,9 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
             }
         }
         (b"caching", [word]) => caching::opt(session, word, reply),
-        (b"getredir", _) => reply.integer(Tracking::redirect_id(session.tracking.as_deref())),
+        (b"getredir", _) => {
+            reply.integer(Tracking::redirect_id(session.caching.tracking.as_deref()))
+        }
         (b"trackinginfo", _) => caching::describe(session, reply),
         (b"unblock", [id, reason @ ..]) => unblock(server, id, reason, reply),
         (b"pause", [milliseconds, mode @ ..]) => pause(server, milliseconds, mode, reply),
@@ -64,11 +66,11 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
         (b"kill", words) => kill(server, session, words, reply),
         (b"reply", [mode]) => match mode.to_ascii_lowercase().as_slice() {
             b"on" => {
-                session.replies = Replies::On;
+                session.activity.replies = Replies::On;
                 reply.ok();
             }
-            b"off" => session.replies = Replies::Off,
-            b"skip" => session.replies = Replies::SkipNext,
+            b"off" => session.activity.replies = Replies::Off,
+            b"skip" => session.activity.replies = Replies::SkipNext,
             _ => reply.error(SYNTAX),
         },
         (flag @ (b"no-evict" | b"no-touch"), [mode]) => {

@@ -29,10 +29,10 @@ pub(super) fn run(
         CommandId::Cluster if args[1].eq_ignore_ascii_case(b"keyslot") => {
             reply.integer(slot_of(args[2]).into());
         }
-        CommandId::Cluster => describe(&Topology::of(server, session.side), args, reply),
+        CommandId::Cluster => describe(&Topology::of(server, session.route.side), args, reply),
         CommandId::Asking => reply.ok(),
         _ => {
-            session.reads_replicas = id == CommandId::ReadOnly;
+            session.route.reads_replicas = id == CommandId::ReadOnly;
             reply.ok();
         }
     }

@@ -85,7 +85,7 @@ fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut 
     let denials = &server.frontend.users.denials;
     denials.note(attempt, session.describe(server));
     let delay = server.frontend.failures.note(session.peer, "client");
-    if delay.is_zero() || session.login == Login::Unrestricted {
+    if delay.is_zero() || session.user.login == Login::Unrestricted {
         reply.error(WRONG_PASSWORD);
         return Flow::Next;
     }
@@ -133,7 +133,7 @@ fn hello(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Rep
 }
 
 fn greet(server: &Server, session: &mut Session, hello: &Hello<'_>, reply: &mut Reply<'_>) {
-    if !session.login.is_valid() {
+    if !session.user.login.is_valid() {
         return reply.error(
             "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time",
         );

@@ -65,9 +65,9 @@ pub(super) fn run(
         let object = view.present();
         if !spec.is_write() {
             let counter = if object.is_some() {
-                &mut turn.hits
+                &mut turn.traffic.hits
             } else {
-                &mut turn.misses
+                &mut turn.traffic.misses
             };
             *counter += 1;
         }
@@ -84,7 +84,7 @@ pub(super) fn run(
         if fast(spec, args, object, own, origins, &mut env, effects, reply) {
             let bytes = reply.written().len() - start + effects.bytes().len();
             let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
-            turn.is_quick = is_small && !locked.has_waited();
+            turn.timing.is_quick = is_small && !locked.has_waited();
         } else if spec.id == CommandId::Move || locked.is_unread() {
             // The command also locks a key in another database, or needs the value after all.
             return false;
@@ -133,7 +133,7 @@ fn is_removal(id: CommandId) -> bool {
 /// Registers a write: the log is written at the end of the turn, and replies wait for that.
 #[inline]
 pub(super) fn note(number: u32, receipt: &Receipt, session: &mut Session, turn: &mut Turn) {
-    session.writes.note(number, receipt);
+    session.awaited.writes.note(number, receipt);
     turn.wrote(number, receipt);
 }
 
@@ -342,17 +342,10 @@ fn copy_between(
 
 /// Adds the statistics of a turn to those of the server.
 pub fn flush_stats(server: &Server, turn: &mut Turn) {
-    let stats = &server.stats;
-    stats
-        .hits
-        .fetch_add(std::mem::take(&mut turn.hits), Ordering::Relaxed);
-    stats
-        .misses
-        .fetch_add(std::mem::take(&mut turn.misses), Ordering::Relaxed);
-    stats
-        .input_bytes
-        .fetch_add(std::mem::take(&mut turn.input_bytes), Ordering::Relaxed);
-    stats
-        .output_bytes
-        .fetch_add(std::mem::take(&mut turn.output_bytes), Ordering::Relaxed);
+    let (stats, traffic) = (&server.stats, std::mem::take(&mut turn.traffic));
+    stats.hits.fetch_add(traffic.hits, Ordering::Relaxed);
+    stats.misses.fetch_add(traffic.misses, Ordering::Relaxed);
+    let (input, output) = (&stats.input_bytes, &stats.output_bytes);
+    input.fetch_add(traffic.input_bytes, Ordering::Relaxed);
+    output.fetch_add(traffic.output_bytes, Ordering::Relaxed);
 }

@@ -17,14 +17,14 @@ pub(super) fn configure(session: &mut Session, args: &[&[u8]], reply: &mut Reply
         .is_some_and(|it| it.eq_ignore_ascii_case(b"ack"))
     {
         // An acknowledgement has no reply.
-        if let Some(outlet) = &session.outlet {
+        if let Some(outlet) = &session.feed.outlet {
             outlet.acknowledge();
         }
         return Flow::Next;
     }
-    match parse(session.feed_options, &args[1..]) {
+    match parse(session.feed.options, &args[1..]) {
         Ok(options) => {
-            session.feed_options = options;
+            session.feed.options = options;
             reply.ok();
         }
         Err(error) => reply.error(&error),
@@ -85,8 +85,8 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
             );
         }
     };
-    let (instance, options) = (&server.instance, session.feed_options);
-    if session.outlet.is_some() {
+    let (instance, options) = (&server.instance, session.feed.options);
+    if session.feed.outlet.is_some() {
         return Err("ERR this connection already receives the feed");
     }
     if options.omits_keys && !options.is_snapshot_only {
@@ -117,6 +117,6 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
         return Err("ERR failed to start a thread for the follower; try again");
     }
     // A reply would corrupt the feed.
-    (session.outlet, session.replies) = (Some(outlet), Replies::Off);
+    (session.feed.outlet, session.activity.replies) = (Some(outlet), Replies::Off);
     Ok(())
 }

@@ -104,7 +104,7 @@ fn begin(
             }
         };
         bytes += dumped.payload.len();
-        if bytes > turn.output.hard_bytes {
+        if bytes > turn.limits.output.hard_bytes {
             reply.error("ERR the values are larger than client-output-buffer-limit allows; migrate fewer keys at once, or raise it");
             return Ok(Flow::Next);
         }

@@ -5,7 +5,6 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_proto::shards::slot_of;
 use tandem_store::SYSTEM;
 
 /// Whether a RESP2 client with subscriptions may run a command. RESP2 cannot distinguish replies
@@ -114,7 +113,7 @@ pub(crate) fn end_departed_subscriptions(
     let shards = &server.instance.shards;
     let subscriptions = session.subscriptions.iter();
     let names = subscriptions.flat_map(|all| all.of(Topic::ShardChannel));
-    let departed = names.filter(|name| !shards.serves(shards.partition_of(slot_of(name))));
+    let departed = names.filter(|name| !shards.serves(shards.database_of(name, 0)));
     for name in departed.cloned().collect::<Vec<_>>() {
         let mut reply = Reply::new(output, session.protocol);
         let args = [&b"sunsubscribe"[..], &name];

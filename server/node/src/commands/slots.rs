@@ -70,7 +70,7 @@ pub(super) fn route(
     looked_up: Option<u16>,
     is_writing_script: impl FnOnce() -> bool,
 ) -> Result<(), Detour> {
-    let waiting_since_ms = session.waiting_since_ms.take();
+    let waiting_since_ms = session.route.waiting_since_ms.take();
     if let Some(refusal) = restriction(spec, args) {
         return Err(refusal.into());
     }
@@ -82,7 +82,7 @@ pub(super) fn route(
         CommandId::SUnsubscribe => None,
         _ => only_slot(spec, args, queued)?,
     };
-    session.hash_slot = slot;
+    session.route.hash_slot = slot;
     let shards = &server.instance.shards;
     let Some(slot) = slot else {
         let runs_script = spec.group == Group::Scripting && !spec.keys.is_empty();
@@ -97,16 +97,16 @@ pub(super) fn route(
         return Ok(());
     };
     let partition = shards.partition_of(slot);
-    if !shards.serves(partition) && !has_arrived(server, slot, session.side)? {
+    if !shards.serves(partition) && !has_arrived(server, slot, session.route.side)? {
         let since_ms = waiting_since_ms.unwrap_or_else(uptime_ms);
         if uptime_ms() - since_ms > WAIT_MS_MAX {
             return Err(STUCK.into());
         }
-        session.waiting_since_ms = Some(since_ms);
+        session.route.waiting_since_ms = Some(since_ms);
         return Err(Detour::Wait(RETRY_PERIOD));
     }
-    if server.instance.is_writable() && !session.is_stray {
-        session.expects_primary = true;
+    if server.instance.is_writable() && !session.route.is_stray {
+        session.route.expects_primary = true;
     } else {
         check_on_replica(server, session, spec, slot, is_writing_script)?;
     }
@@ -157,26 +157,28 @@ fn check_on_replica(
     let may_run = match spec.group {
         // Messages flow from the primary to its replicas only.
         Group::PubSub => spec.id != CommandId::SPublish,
-        _ => session.reads_replicas && !spec.is_write() && !is_writing_script(),
+        _ => session.route.reads_replicas && !spec.is_write() && !is_writing_script(),
     };
     // A client of the `rw-port` is at the primary's address already, and is about to be disconnected.
-    let is_writer = || !session.is_stray && server.instance.meta().role == StoredRole::Writer;
-    if may_run || session.is_rw || is_writer() {
+    let is_writer = || !session.route.is_stray && server.instance.meta().role == StoredRole::Writer;
+    if may_run || session.route.is_rw || is_writer() {
         return Ok(());
     }
     let layout = server.instance.shards.layout().ok_or(NO_MAP)?;
     let number = layout.assignment.shard;
-    let master = server.instance.master_of(&layout, number, session.side);
+    let master = server
+        .instance
+        .master_of(&layout, number, session.route.side);
     // If the redirection names the address of this connection, a client would follow it here for ever.
-    session.is_misdirected = match master {
-        Some(_) => session.is_stray && server.instance.routing.serves(),
-        None => std::mem::replace(&mut session.expects_primary, true),
+    session.route.is_misdirected = match master {
+        Some(_) => session.route.is_stray && server.instance.routing.serves(),
+        None => std::mem::replace(&mut session.route.expects_primary, true),
     };
     Err(moved(
         slot,
         master.as_ref(),
         layout.shard(number).ok_or(NO_MAP)?,
-        session.side,
+        session.route.side,
     ))
 }
 
@@ -190,17 +192,18 @@ pub(super) fn route_in_script(
     if let Some(refusal) = restriction(spec, args) {
         return Err(refusal);
     }
-    let slot = only_slot(spec, args, session.hash_slot)
+    let slot = only_slot(spec, args, session.route.hash_slot)
         .map_err(|_| "ERR Script attempted to access keys that do not hash to the same slot")?;
-    if let Some(slot) = slot.filter(|_| session.hash_slot.is_none()) {
+    if let Some(slot) = slot.filter(|_| session.route.hash_slot.is_none()) {
         let shards = &server.instance.shards;
         let partition = shards.partition_of(slot);
         let is_replica = || server.instance.meta().role != StoredRole::Writer;
-        let may_read = server.instance.is_writable() || session.reads_replicas || !is_replica();
+        let may_read =
+            server.instance.is_writable() || session.route.reads_replicas || !is_replica();
         if !shards.serves(partition) || !may_read {
             return Err("ERR Script attempted to access a non local key in a cluster node");
         }
-        (session.hash_slot, session.database) = (Some(slot), partition);
+        (session.route.hash_slot, session.database) = (Some(slot), partition);
     }
     Ok(())
 }

@@ -27,21 +27,30 @@ pub(super) fn judge(
         return WriteVerdict::Run;
     }
     // The next turn notices the stall, and learns which clients have left.
-    let Some(doubt) = session.doubt.filter(|_| turn.clock <= turn.stalls_at) else {
+    let Some(doubt) = session
+        .writer
+        .doubt
+        .filter(|_| turn.timing.clock <= turn.stalls_at)
+    else {
         return WriteVerdict::Wait;
     };
-    match instance.tenure.judge(doubt, session.has_left, uptime_ms()) {
+    match instance
+        .tenure
+        .judge(doubt, session.writer.has_left, uptime_ms())
+    {
         // The check has found another holder. The worker closes the connection.
-        WriteVerdict::Run if session.is_rw && !instance.routing.is_open() => WriteVerdict::Wait,
+        WriteVerdict::Run if session.route.is_rw && !instance.routing.is_open() => {
+            WriteVerdict::Wait
+        }
         WriteVerdict::Run => {
-            session.doubt = None;
+            session.writer.doubt = None;
             WriteVerdict::Run
         }
         WriteVerdict::Wait => WriteVerdict::Wait,
         WriteVerdict::Discard => {
             tracing::warn!(
                 client = session.id,
-                has_left = session.has_left,
+                has_left = session.writer.has_left,
                 "write discarded: it may have waited while this instance was unreachable"
             );
             WriteVerdict::Discard

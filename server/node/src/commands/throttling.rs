@@ -20,7 +20,7 @@ pub(super) fn check(
     args: &[&[u8]],
     turn: &mut Turn,
 ) -> Result<Option<Duration>, &'static str> {
-    if let Some(served) = session.penalty.take() {
+    if let Some(served) = session.activity.penalty.take() {
         return if served.is_rejected {
             Err(REJECTED)
         } else {
@@ -33,10 +33,10 @@ pub(super) fn check(
     );
     let (limits, second) = (&server.rate_limits, uptime_ms() / 1000);
     if spec.is_write() || (is_script && pause::writes(server, spec, args, turn)) {
-        session.penalty =
+        session.activity.penalty =
             limits.count_write(args.iter().map(|word| word.len() as u64).sum(), second);
     } else if is_script || spec.flags.contains(Flags::READONLY) {
-        session.penalty = limits.count_read(second);
+        session.activity.penalty = limits.count_read(second);
     }
-    Ok(session.penalty.map(|one| one.wait))
+    Ok(session.activity.penalty.map(|one| one.wait))
 }

@@ -38,7 +38,7 @@ pub(super) fn queue(
         return;
     };
     // A transaction would let a user guess passwords without any delay.
-    let guesses = session.login == Login::Restricted && spec.flags.contains(Flags::NO_AUTH);
+    let guesses = session.user.login == Login::Restricted && spec.flags.contains(Flags::NO_AUTH);
     // Users and the role are changed before the watched keys are checked.
     let is_conditional = !session.watched.is_empty()
         && (changes_users(Named::of(spec, args)) || changes_role(spec.id));

@@ -133,7 +133,7 @@ fn parse(
         return Err(format!("ERR {name} cannot be used with replica instances."));
     }
     let request = WaitRequest {
-        writes: session.writes.last().into(),
+        writes: session.awaited.writes.last().into(),
         local: local == 1,
         replicas: usize::try_from(replicas).unwrap_or(0),
         durable: is_aof,

@@ -276,6 +276,14 @@ impl Instance {
         meta.groups().first() == Some(&meta.server_id)
     }
 
+    /// Whether a stored database, which a client has selected by this number, was swapped or has left for another shard.
+    pub(crate) fn has_moved(&self, selected: u32, stored: u32) -> bool {
+        if self.shards.is_enabled() {
+            return !self.shards.serves(stored);
+        }
+        self.store.numberings().current().stored(selected) != stored
+    }
+
     /// Reads the map and the marks of moves, and closes the partitions that another shard writes.
     pub(crate) fn refresh_shards(&self) -> Result<(), StoreError> {
         let server_id = self.meta.read().server_id;

@@ -59,8 +59,9 @@ pub(super) fn admit(
         }
         return None;
     };
-    (session.is_rw, session.is_stray) = (entrance == Entrance::Rw, entrance == Entrance::Stray);
-    session.side = side;
+    (session.route.is_rw, session.route.is_stray) =
+        (entrance == Entrance::Rw, entrance == Entrance::Stray);
+    session.route.side = side;
     let mut socket = TcpStream::from_std(socket);
     let interest = Interest::READABLE | Interest::WRITABLE;
     let registered = registry.register(&mut socket, Token(index), interest);

@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::time::Instant;
 use tandem_proto::ProtocolError;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
-use tandem_proto::shards::slot_of;
 use tandem_store::Access;
 use tandem_store::cells::{Cells, ReadAhead};
 
@@ -53,7 +52,7 @@ impl Batch {
         turn: &mut Turn,
         limits: &Limits,
     ) -> bool {
-        if !self.parse(connection, limits, turn.request_bytes_max, server) {
+        if !self.parse(connection, limits, turn.limits.request_bytes_max, server) {
             return false;
         }
         let (instance, mut number) = (&server.instance, connection.session.database);
@@ -75,7 +74,7 @@ impl Batch {
                 self.fetch(instance, &database.cells, connection.parts().0);
             }
         }
-        turn.clock = Instant::now();
+        turn.timing.clock = Instant::now();
         let goes_on = self.run_all(connection, server, inbox, turn);
         turn.measure(None);
         goes_on
@@ -157,10 +156,10 @@ impl Batch {
     ) -> bool {
         let (names, is_sharded) = (&server.names, server.instance.shards.is_enabled());
         let (input, session, output) = connection.parts();
-        session.buffered = input.len();
+        session.activity.buffered = input.len();
         // `AUTH` changes the limits for the requests after it.
         let queued = session.transaction.as_ref().map_or(0, |queue| queue.bytes);
-        let (bounds, most) = if session.login.is_valid() {
+        let (bounds, most) = if session.user.login.is_valid() {
             (*limits, COMMANDS_MAX)
         } else {
             (Limits::unauthenticated(), 1)
@@ -222,11 +221,7 @@ impl Batch {
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
                 for key in spec.keys_in(&words) {
-                    let number = if shards.is_enabled() {
-                        shards.partition_of(slot_of(key))
-                    } else {
-                        session.database
-                    };
+                    let number = shards.database_of(key, session.database);
                     let begin = || {
                         store
                             .get(number)
@@ -247,7 +242,7 @@ impl Batch {
         }
         let lists = lists.into_values().flatten();
         let lists: Vec<_> = lists.filter(|ahead| !ahead.is_empty()).collect();
-        if lists.is_empty() || !session.login.is_valid() {
+        if lists.is_empty() || !session.user.login.is_valid() {
             return false;
         }
         // The list that ends last wakes the connection.

@@ -171,7 +171,7 @@ impl Connection {
     pub(crate) fn awaits_verdict(&self, server: &Server) -> bool {
         self.hold == Hold::Paused
             && self.has_closed()
-            && self.session.doubt.is_some()
+            && self.session.writer.doubt.is_some()
             && server.paused().is_none()
     }
 
@@ -180,8 +180,8 @@ impl Connection {
     pub(crate) fn catch_up(&mut self, server: &Server) {
         let session = &mut self.session;
         session.review(server);
-        self.closing |= session.login == Login::Revoked;
-        if !session.mailbox.has_pending() {
+        self.closing |= session.user.login == Login::Revoked;
+        if !session.caching.mailbox.has_pending() {
             return;
         }
         // An invalidation must not overtake the reply that it concerns.
@@ -189,6 +189,7 @@ impl Connection {
         if !self.runs_script && !is_served {
             let mut reply = Reply::new(&mut self.output, session.protocol);
             session
+                .caching
                 .mailbox
                 .deliver(session.subscriptions.is_some(), &mut reply);
         }
@@ -197,7 +198,7 @@ impl Connection {
     /// Takes the next output for a follower, once the previous one was sent.
     #[inline]
     pub(crate) fn take_feed(&mut self) {
-        if let Some(outlet) = &self.session.outlet
+        if let Some(outlet) = &self.session.feed.outlet
             && self.unsent() == 0
         {
             self.closing |= outlet.take(&mut self.output);
@@ -207,7 +208,11 @@ impl Connection {
     /// Whether output for a follower is waiting.
     #[inline]
     pub(crate) fn has_feed(&self) -> bool {
-        self.session.outlet.as_ref().is_some_and(|it| it.has_news())
+        self.session
+            .feed
+            .outlet
+            .as_ref()
+            .is_some_and(|it| it.has_news())
     }
 
     /// Notes that the client has closed its end. It may still read replies.
@@ -259,7 +264,7 @@ impl Connection {
         let (session, idle) = (&self.session, self.session.idle());
         !self.is_held()
             && session.subscriptions.is_none()
-            && session.outlet.is_none()
+            && session.feed.outlet.is_none()
             && ((!timeout.is_zero() && idle > timeout)
                 || (self.leaving && session.transaction.is_none() && idle > LEAVING_IDLE)
                 || (session.access == Access::Administrator && idle > ADMIN_TIMEOUT))
@@ -293,8 +298,8 @@ impl Connection {
     /// Whether the waiting replies exceed their limits.
     pub(crate) fn is_over(&mut self, turn: &Turn, now: Instant) -> bool {
         let limits = match self.session.subscriptions {
-            Some(_) => turn.pubsub_output,
-            None => turn.output,
+            Some(_) => turn.limits.pubsub_output,
+            None => turn.limits.output,
         };
         let unsent = self.unsent();
         if limits.soft_bytes == 0 || unsent <= limits.soft_bytes {
@@ -308,7 +313,7 @@ impl Connection {
     /// Notes that the kernel has input.
     pub(crate) fn set_readable(&mut self) {
         self.readable = true;
-        if let Some(outlet) = &self.session.outlet {
+        if let Some(outlet) = &self.session.feed.outlet {
             outlet.note_input();
         }
     }
@@ -363,6 +368,7 @@ impl Connection {
         let queued = self.session.transaction.as_ref().map_or(0, |it| it.bytes);
         let output = self
             .session
+            .feed
             .outlet
             .as_ref()
             .map_or(self.output.len(), |_| 0);
@@ -382,7 +388,7 @@ impl Connection {
         self.output.truncate(offset);
         self.output.extend_from_slice(error);
         self.withheld.reset(self.output.len());
-        self.session.shown = None;
+        self.session.awaited.shown = None;
         // A reply that is still on its way is not for the client any more.
         (self.hold, self.closing) = (Hold::Open, true);
     }

@@ -52,7 +52,7 @@ impl StallWatch {
         let has_stalled = now_ms < self.stalled_until_ms;
         self.is_in_doubt = has_stalled || tenure.has_lapsed(now_ms);
         self.is_managed = tenure.is_managed();
-        turn.stalls_at = turn.clock + Duration::from_millis(self.timeout_ms);
+        turn.stalls_at = turn.timing.clock + Duration::from_millis(self.timeout_ms);
         inbox.set_stalls_at_ms(if has_stalled {
             0
         } else {
@@ -64,7 +64,8 @@ impl StallWatch {
     #[inline]
     pub(super) fn review(&self, connection: &mut Connection) {
         let seen_ms = std::mem::replace(&mut connection.reviewed_ms, self.now_ms);
-        if self.is_in_doubt || connection.session.doubt.is_some() || connection.has_closed() {
+        if self.is_in_doubt || connection.session.writer.doubt.is_some() || connection.has_closed()
+        {
             self.review_closely(connection, seen_ms);
         }
     }
@@ -79,15 +80,16 @@ impl StallWatch {
             is_late,
         };
         if self.is_in_doubt && is_old(seen_ms) {
-            session.doubt = Some(doubt(true));
+            session.writer.doubt = Some(doubt(true));
         } else if !has_input {
-            session.doubt.take_if(|doubt| is_old(doubt.since_ms));
+            session.writer.doubt.take_if(|doubt| is_old(doubt.since_ms));
         }
         // A client that closes a new connection with its first request has not waited for a reply.
-        let has_given_up = has_closed && !session.has_left && session.last_command.is_some();
+        let has_given_up =
+            has_closed && !session.writer.has_left && session.activity.last_command.is_some();
         if has_given_up && self.is_managed {
-            session.doubt.get_or_insert(doubt(false));
+            session.writer.doubt.get_or_insert(doubt(false));
         }
-        session.has_left = has_closed;
+        session.writer.has_left = has_closed;
     }
 }

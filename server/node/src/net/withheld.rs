@@ -74,7 +74,7 @@ impl Barriers {
         self.stuck
             .take_if(|it| it.passage(quorum, store) != Passage::Pending);
         if self.stuck.is_some() {
-            turn.gate = Gate::Shut;
+            turn.quorum.gate = Gate::Shut;
         }
     }
 
@@ -96,7 +96,7 @@ impl Barriers {
                 return Err(withheld.start().unwrap_or(start));
             }
             if quorum.is_member() {
-                let begin = || Arc::new(Barrier::new(store, turn.generation, uptime_ms()));
+                let begin = || Arc::new(Barrier::new(store, turn.quorum.generation, uptime_ms()));
                 let barrier = self.current.get_or_insert_with(begin);
                 withheld.parts.push_back((start, Arc::clone(barrier)));
             }
@@ -109,8 +109,8 @@ impl Barriers {
                 Passage::Open => drop(withheld.parts.pop_front()),
                 Passage::Void => return Err(*start),
                 Passage::Pending
-                    if turn.uptime_ms
-                        < barrier.at_ms().max(quorum.progress_ms()) + turn.quorum_timeout_ms =>
+                    if turn.quorum.uptime_ms
+                        < barrier.at_ms().max(quorum.progress_ms()) + turn.quorum.timeout_ms =>
                 {
                     break;
                 }

@@ -131,7 +131,7 @@ impl Worker {
                 let index = event.token().0;
                 if let Some(connection) = self.connections.get_mut(index) {
                     if event.is_read_closed() || event.is_write_closed() {
-                        connection.set_closed(self.turn.clock);
+                        connection.set_closed(self.turn.timing.clock);
                     } else if event.is_readable() {
                         connection.set_readable();
                     }
@@ -170,7 +170,7 @@ impl Worker {
         if reply.first() == Some(&b'-') {
             self.server.stats.commands.answered_error(reply);
             if let Some(command) = blocked_command {
-                self.turn.counts.failed(command);
+                self.turn.timing.counts.failed(command);
             }
         }
         if self.resume(ticket).is_none() {
@@ -183,7 +183,7 @@ impl Worker {
             connection.catch_up(&self.server);
         }
         for write in writes {
-            connection.session.writes.add(write);
+            connection.session.awaited.writes.add(write);
         }
         if connection.session.takes_reply() {
             connection.output.extend_from_slice(reply);
@@ -262,7 +262,7 @@ impl Worker {
         let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
         for ticket in blocked {
             if self.server.frontend.blocked.take(ticket.client).is_some() {
-                self.connections[ticket.index].session.shown = None;
+                self.connections[ticket.index].session.awaited.shown = None;
                 self.unblock(ticket, ROLE_LOST, Vec::new());
             }
         }
@@ -274,10 +274,10 @@ impl Worker {
             return;
         };
         self.stalls.review(connection);
-        let is_dismissed = connection.session.is_rw && !self.server.instance.routing.serves();
+        let is_dismissed = connection.session.route.is_rw && !self.server.instance.routing.serves();
         connection.closing |= is_dismissed && connection.hold != Hold::AwaitingReply;
         connection.borrow(&mut self.input);
-        let bytes_max = self.turn.request_bytes_max;
+        let bytes_max = self.turn.limits.request_bytes_max;
         if connection.should_read(bytes_max) && connection.read().is_err() {
             connection.return_unused(&mut self.input);
             self.close(index);
@@ -288,7 +288,7 @@ impl Worker {
         connection.catch_up(&self.server);
         read_clocks(&self.server, &mut self.turn);
         let unsent = connection.unsent();
-        connection.session.touch_at(self.turn.clock);
+        connection.session.touch_at(self.turn.timing.clock);
         while connection.may_run() && connection.worth_parsing() {
             let goes_on = self.batch.run(
                 connection,
@@ -303,7 +303,7 @@ impl Worker {
         }
         connection.return_unused(&mut self.input);
         connection.catch_up(&self.server);
-        connection.session.buffered = connection.parts().0.len();
+        connection.session.activity.buffered = connection.parts().0.len();
         connection.session.show();
         if connection.hold == Hold::Paused {
             park(&mut self.parked, connection, index);
@@ -316,7 +316,7 @@ impl Worker {
             self.close(index);
             return;
         }
-        connection.leaving |= connection.session.is_misdirected;
+        connection.leaving |= connection.session.route.is_misdirected;
         // Directly after a reply, no request of the client can be lost.
         connection.closing |=
             connection.leaving && connection.unsent() > unsent && connection.is_between_commands();
@@ -359,10 +359,11 @@ impl Worker {
             if connection.hold == Hold::Paused {
                 self.stalls.review(connection);
                 let (session, tenure) = (&connection.session, &self.server.instance.tenure);
-                let judge = |doubt| tenure.judge(doubt, session.has_left, self.stalls.now_ms());
+                let judge =
+                    |doubt| tenure.judge(doubt, session.writer.has_left, self.stalls.now_ms());
                 if self.server.paused().is_some()
-                    || self.turn.gate == Gate::Waiting
-                    || session.doubt.map(judge) == Some(WriteVerdict::Wait)
+                    || self.turn.quorum.gate == Gate::Waiting
+                    || session.writer.doubt.map(judge) == Some(WriteVerdict::Wait)
                 {
                     park(&mut self.parked, connection, index);
                 } else {
@@ -385,9 +386,14 @@ impl Worker {
         // The only place where replies are sent, so none is sent before the log contains its writes, and a majority the
         // data that it shows.
         let session = &mut connection.session;
-        let wrote = session.writes.has_unsent().then_some(self.turn.generation);
-        let shown = session.shown.or(wrote);
+        let wrote = session
+            .awaited
+            .writes
+            .has_unsent()
+            .then_some(self.turn.quorum.generation);
+        let shown = session.awaited.shown.or(wrote);
         session
+            .awaited
             .shown
             .take_if(|_| connection.hold != Hold::AwaitingReply);
         if !connection.is_withheld {
@@ -404,7 +410,12 @@ impl Worker {
             park(&mut self.parked, connection, index);
         }
         let (store, durability) = (&self.server.instance.store, self.server.durability());
-        match connection.session.writes.progress(store, durability) {
+        match connection
+            .session
+            .awaited
+            .writes
+            .progress(store, durability)
+        {
             WriteStatus::Saved => {
                 if std::mem::take(&mut connection.is_withheld) {
                     self.again.push(index);
@@ -412,7 +423,7 @@ impl Worker {
             }
             WriteStatus::Stuck if connection.session.idle() >= STUCK_TIMEOUT => {
                 connection.give_up_replies(connection.unsaved_from, UNSAVED);
-                connection.session.writes.give_up();
+                connection.session.awaited.writes.give_up();
             }
             WriteStatus::Pending | WriteStatus::Stuck => {
                 connection.is_withheld = true;
@@ -429,10 +440,10 @@ impl Worker {
             return;
         }
         let outcome = connection.send();
-        connection.session.unsent = connection.unsent();
+        connection.session.activity.unsent = connection.unsent();
         let (input, output) = connection.take_traffic();
-        self.turn.input_bytes += input;
-        self.turn.output_bytes += output;
+        self.turn.traffic.input_bytes += input;
+        self.turn.traffic.output_bytes += output;
         match outcome {
             Ok(true) if connection.closing => self.close(index),
             Ok(true) => {
@@ -442,7 +453,7 @@ impl Worker {
                 }
             }
             Ok(false) => {
-                if connection.is_over(&self.turn, self.turn.clock) {
+                if connection.is_over(&self.turn, self.turn.timing.clock) {
                     connection.log_output_overflow();
                     self.close(index);
                 }
@@ -471,7 +482,7 @@ impl Worker {
             if let Some(Successor(begin)) = connection.successor {
                 let socket = connection.socket.into_async();
                 self.server.spawn(async { drop(socket.await.map(begin)) });
-            } else if connection.session.is_rw && !connection.has_closed() {
+            } else if connection.session.route.is_rw && !connection.has_closed() {
                 let closed = connection.socket.linger();
                 self.server.spawn(async { drop(closed.await) });
             }
@@ -481,7 +492,7 @@ impl Worker {
     fn housekeeping(&mut self) {
         self.limits.bulk_bytes_max = self.server.bulk_bytes_max();
         let timeout = self.server.idle_timeout();
-        let now = self.turn.clock;
+        let now = self.turn.timing.clock;
         let mut ended = Vec::new();
         for (index, connection) in &mut self.connections {
             let is_idle = connection.has_timed_out(timeout);

@@ -13,7 +13,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::with_time_limit;
-use tandem_proto::command::{CommandId, CommandSpec, Group, Named};
+use tandem_proto::command::{CommandSpec, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::value::encode_command_into;
 use tandem_store::Receipt;

@@ -175,7 +175,7 @@ fn serve_key(
             || (request.spec.is_write()
                 && (!instance.is_writable() || instance.import.is_active()));
         if is_refused
-            || has_moved(instance, &request, locked.number())
+            || instance.has_moved(request.selected, locked.number())
             || !(locked.read(|view| has_content(view, key, request.spec))?
                 || fails_on_removal(request.spec))
         {
@@ -237,7 +237,7 @@ fn serve_key(
             }
             // An error, such as a target of the wrong type.
             Ok((_, reply, None)) => request.answer(reply, None),
-            Err(_) if has_moved(instance, &request, locked.number()) => request.repeat(),
+            Err(_) if instance.has_moved(request.selected, locked.number()) => request.repeat(),
             Err(error @ StoreError::Closed(_)) => {
                 request.answer(format!("-READONLY {error}\r\n").into_bytes(), None);
             }
@@ -245,15 +245,6 @@ fn serve_key(
         }
     }
     Ok(Next::Key)
-}
-
-/// Whether a blocked client's database was swapped, or moved to another shard. Its worker then repeats the command.
-fn has_moved(instance: &Instance, request: &BlockedRequest, database: u32) -> bool {
-    if instance.shards.is_enabled() {
-        return !instance.shards.serves(database);
-    }
-    let numbering = instance.store.numberings().current();
-    numbering.stored(request.selected) != database
 }
 
 /// Tells the worker of a blocked `XREADGROUP` when to retry, because pending entries can be claimed by then.

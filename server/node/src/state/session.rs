@@ -1,123 +1,28 @@
 //! Session of a client: identity, selected database, transaction and subscriptions.
 
+mod parts;
+
+pub use parts::{Delivery, Login, Migration, Replies, Transaction, Watched, Watches};
+
 use super::clients::{Access, Address, Live};
-use super::rate_limits::Penalty;
 use super::server::Server;
 use crate::auth::account::Account;
 use crate::base::inbox::{Inbox, Ticket};
 use crate::base::publication::{Subscriptions, Topic};
-use crate::base::writes::Writes;
-use crate::feed::follower;
-use crate::feed::outlet::Outlet;
-use crate::notify::tracking::{Mailbox, Tracking};
+use crate::notify::tracking::Tracking;
 use crate::replication::backup::Transfer;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use parts::{Activity, Awaited, Caching, Following, Route, User, Writer};
 use std::io::Write;
 use std::net::SocketAddr;
-use std::sync::atomic::AtomicBool;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tandem_link::tenure::Doubt;
-use tandem_proto::Side;
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
 use tandem_store::Numbering;
 
-#[derive(Debug, Default)]
-pub struct Transaction {
-    /// Commands with their arguments.
-    pub commands: Vec<Vec<Vec<u8>>>,
-    /// Whether a command was rejected, so that `EXEC` fails.
-    pub broken: bool,
-    /// Size of the commands in bytes.
-    pub bytes: usize,
-    /// The hash slot of their keys, in a sharded cluster.
-    pub slot: Option<u16>,
-}
-
-/// The keys that are watched by `WATCH`, with the number of their database.
-pub type Watches = BTreeMap<(u32, Vec<u8>), Watched>;
-
-/// State of a watched key.
 #[derive(Debug)]
-pub struct Watched {
-    /// Whether the key existed when the watch began.
-    pub was_shown: bool,
-    /// Set when the key is changed.
-    pub changed: Arc<AtomicBool>,
-    /// In a shard, the stay of the key's partition when the watch began.
-    pub stay: u64,
-}
-
-/// A `MIGRATE` that waits for its target.
-#[derive(Debug)]
-pub struct Migration {
-    /// The keys to remove, watched since their dump.
-    pub watched: Watches,
-    /// Set when the exchange with the target has ended.
-    pub delivery: Arc<OnceLock<Delivery>>,
-}
-
-/// Outcome of the exchange with the target of `MIGRATE`.
-#[derive(Debug, Default)]
-pub struct Delivery {
-    /// The keys that the target has stored.
-    pub acknowledged: Vec<Vec<u8>>,
-    /// The error to reply with, unless it has stored all.
-    pub failure: Option<String>,
-}
-
-/// State of `CLIENT REPLY`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Replies {
-    /// All replies are sent.
-    On,
-    /// No replies are sent.
-    Off,
-    /// The reply to the next command is omitted.
-    SkipNext,
-    /// The reply to the current command is omitted.
-    Skipping,
-}
-
-/// State of authentication.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Login {
-    /// The user may do everything, so commands are not checked.
-    Unrestricted,
-    /// Each command is checked against the rules of the user.
-    Restricted,
-    /// The client has to authenticate first.
-    Required,
-    /// The user was deleted or has lost a subscribed channel. The connection is being closed.
-    Revoked,
-}
-
-impl Login {
-    fn of(account: &Account, is_authenticated: bool) -> Self {
-        match (
-            is_authenticated || account.user.is_open(),
-            account.user.is_unrestricted(),
-        ) {
-            (false, _) => Self::Required,
-            (true, false) => Self::Restricted,
-            (true, true) => Self::Unrestricted,
-        }
-    }
-
-    /// Whether the client has authenticated or need not.
-    pub fn is_valid(self) -> bool {
-        matches!(self, Self::Unrestricted | Self::Restricted)
-    }
-}
-
-#[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "they are independent of each other"
-)]
 pub struct Session {
     /// Unique id, as in `CLIENT ID`.
     pub id: u64,
@@ -134,16 +39,6 @@ pub struct Session {
     pub database: u32,
     /// Whether the server is part of a shard. The client then sees every partition as database 0.
     is_sharded: bool,
-    /// In a shard, the slot of the current command if it has keys. Its partition is the selected database.
-    pub hash_slot: Option<u16>,
-    /// Whether a replica of a shard runs the client's reads (`READONLY`).
-    pub reads_replicas: bool,
-    /// Whether this connection has reached a primary, or was told its address.
-    pub expects_primary: bool,
-    /// Set if the client has to reconnect in order to reach the primary.
-    pub is_misdirected: bool,
-    /// Uptime since which the current command has waited for its partition to arrive.
-    pub waiting_since_ms: Option<u64>,
     /// The numbering for the current command.
     pub numbering: Arc<Numbering>,
     /// Version of the numberings at the last [`Session::follow_swaps`].
@@ -151,57 +46,25 @@ pub struct Session {
     /// Version of the numberings when the client connected.
     pub(crate) first_numbering: u64,
     pub protocol: Protocol,
-    pub login: Login,
-    pub account: Arc<Account>,
-    /// Generation of the users at the last [`Session::review`].
-    reviewed: u64,
-    /// Options of `CLIENT TRACKING`; `None` if it is off.
-    pub tracking: Option<Arc<Tracking>>,
-    /// Whether `CLIENT CACHING` applies to the current command.
-    pub has_opted: bool,
     /// Whether reads leave the idle time and frequency of keys alone (`CLIENT NO-TOUCH`).
     pub is_no_touch: bool,
-    pub mailbox: Arc<Mailbox>,
     pub transaction: Option<Transaction>,
     pub watched: Watches,
     /// Set only between the two runs of one `MIGRATE`.
     pub migration: Option<Box<Migration>>,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
-    /// Whether the client has sent a successful write.
-    pub has_written: bool,
-    /// Whether the client has arrived at the `rw-port`.
-    pub is_rw: bool,
-    /// Whether it has arrived at that port of a shard's former master.
-    pub is_stray: bool,
-    /// The network that the client has come from.
-    pub side: Side,
-    /// Whether the client has closed its end of the connection.
-    pub has_left: bool,
-    /// Set if the next write may have waited while this instance was unreachable.
-    pub doubt: Option<Doubt>,
-    /// Last writes, which replies and `WAIT` depend on.
-    pub writes: Writes,
-    /// Set if a reply that is not judged yet shows data: the generation of the quorum in which its command began.
-    pub shown: Option<u64>,
-    pub replies: Replies,
-    /// Bytes received and not processed yet, including the current command.
-    pub buffered: usize,
-    /// Unsent bytes at the end of the last turn.
-    pub unsent: usize,
-    /// Whether the current command waits for the end of a pause.
-    is_postponed: bool,
-    /// Set while the current command waits because of a rate limit.
-    pub(crate) penalty: Option<Penalty>,
     pub(crate) transfer: Option<Arc<Mutex<Transfer>>>,
-    /// Options of `REPLCONF`.
-    pub(crate) feed_options: follower::Options,
-    /// Set after `PSYNC` or `SYNC`.
-    pub(crate) outlet: Option<Arc<Outlet>>,
-    pub last_command: Option<Named>,
     /// State for readers on other threads.
     pub(crate) live: Arc<Live>,
     last_at: Instant,
+    pub route: Route,
+    pub user: User,
+    pub caching: Caching,
+    pub writer: Writer,
+    pub awaited: Awaited,
+    pub activity: Activity,
+    pub feed: Following,
 }
 
 impl Session {
@@ -237,40 +100,28 @@ impl Session {
             numbered_at,
             first_numbering: numbered_at,
             protocol: Protocol::Resp2,
-            login: Login::of(&account, false),
-            account,
-            reviewed,
-            tracking: None,
-            has_opted: false,
+            user: User {
+                login: Login::of(&account, false),
+                account,
+                reviewed,
+            },
+            caching: Caching {
+                mailbox: client.mailbox,
+                tracking: None,
+                has_opted: false,
+            },
             is_no_touch: false,
-            mailbox: client.mailbox,
             transaction: None,
             watched: Watches::new(),
             migration: None,
             subscriptions: None,
-            has_written: false,
-            is_rw: false,
-            is_stray: false,
-            side: Side::Internal,
-            has_left: false,
-            doubt: None,
-            writes: Writes::default(),
-            shown: None,
-            replies: Replies::On,
-            buffered: 0,
-            unsent: 0,
-            is_postponed: false,
-            penalty: None,
+            route: Route::default(),
+            writer: Writer::default(),
+            awaited: Awaited::default(),
+            activity: Activity::default(),
             transfer: None,
             is_sharded: server.instance.shards.is_enabled(),
-            hash_slot: None,
-            reads_replicas: false,
-            expects_primary: false,
-            is_misdirected: false,
-            waiting_since_ms: None,
-            feed_options: follower::Options::default(),
-            outlet: None,
-            last_command: None,
+            feed: Following::default(),
             last_at: client.live.since,
             live: client.live,
         })
@@ -334,33 +185,33 @@ impl Session {
     /// Changes the user. Unless the client has authenticated, it is only logged in if the user needs no
     /// password.
     pub fn set_account(&mut self, server: &Server, account: Arc<Account>, is_authenticated: bool) {
-        if account.name != self.account.name {
+        if account.name != self.user.account.name {
             server
                 .clients
                 .update(self.id, |client| client.user.clone_from(&account.name));
         }
-        self.login = Login::of(&account, is_authenticated);
-        self.account = account;
+        self.user.login = Login::of(&account, is_authenticated);
+        self.user.account = account;
     }
 
     /// Applies changes of the user.
     #[inline]
     pub fn review(&mut self, server: &Server) {
         let generation = server.frontend.users.generation();
-        if self.reviewed != generation && self.login != Login::Revoked {
-            self.reviewed = generation;
+        if self.user.reviewed != generation && self.user.login != Login::Revoked {
+            self.user.reviewed = generation;
             self.renew_account(server);
         }
     }
 
     #[cold]
     fn renew_account(&mut self, server: &Server) {
-        let current = server.frontend.users.renew(&self.account);
+        let current = server.frontend.users.renew(&self.user.account);
         if let Some(account) = current.filter(|one| self.keeps_subscriptions(one)) {
-            self.set_account(server, account, self.login.is_valid());
+            self.set_account(server, account, self.user.login.is_valid());
         } else {
             self.stop_listening(server);
-            self.login = Login::Revoked;
+            self.user.login = Login::Revoked;
         }
     }
 
@@ -387,11 +238,13 @@ impl Session {
         command: (Named, &[&[u8]]),
         context: &'static str,
     ) -> Result<(), String> {
-        match self.login {
+        match self.user.login {
             Login::Unrestricted => Ok(()),
             Login::Restricted => {
                 let denials = &server.frontend.users.denials;
-                denials.check(&self.account, command, context, || self.describe(server))
+                denials.check(&self.user.account, command, context, || {
+                    self.describe(server)
+                })
             }
             _ if command.0.spec.flags.contains(Flags::NO_AUTH) => Ok(()),
             _ => Err("NOAUTH Authentication required.".to_owned()),
@@ -407,38 +260,38 @@ impl Session {
 
     /// Sets the options of `CLIENT TRACKING`.
     pub fn set_tracking(&mut self, server: &Server, tracking: Option<Arc<Tracking>>) {
-        if self.tracking.is_some() || tracking.is_some() {
+        if self.caching.tracking.is_some() || tracking.is_some() {
             server.tracker.set(self.id, tracking.as_ref());
             server
                 .clients
                 .update(self.id, |client| client.tracking.clone_from(&tracking));
-            (self.tracking, self.has_opted) = (tracking, false);
+            (self.caching.tracking, self.caching.has_opted) = (tracking, false);
         }
     }
 
     /// Notes the start of a command.
     #[inline]
     pub fn begin_command(&mut self) {
-        self.is_postponed = false;
-        if self.replies == Replies::SkipNext {
-            self.replies = Replies::Skipping;
+        self.activity.is_postponed = false;
+        if self.activity.replies == Replies::SkipNext {
+            self.activity.replies = Replies::Skipping;
         }
     }
 
     /// Notes that the current command has to be repeated after the end of a pause.
     pub fn postpone_command(&mut self) {
-        self.is_postponed = true;
-        if self.replies == Replies::Skipping {
-            self.replies = Replies::SkipNext;
+        self.activity.is_postponed = true;
+        if self.activity.replies == Replies::Skipping {
+            self.activity.replies = Replies::SkipNext;
         }
     }
 
     /// Whether the reply to the completed command is sent.
     #[inline]
     pub fn takes_reply(&mut self) -> bool {
-        let takes = self.replies == Replies::On;
-        if self.replies == Replies::Skipping {
-            self.replies = Replies::On;
+        let takes = self.activity.replies == Replies::On;
+        if self.activity.replies == Replies::Skipping {
+            self.activity.replies = Replies::On;
         }
         takes
     }
@@ -446,8 +299,8 @@ impl Session {
     /// Records that the client has sent a write.
     #[inline]
     pub fn mark_writer(&mut self, server: &Server) {
-        if !self.has_written {
-            self.has_written = true;
+        if !self.writer.has_written {
+            self.writer.has_written = true;
             server.clients.wrote(self.id);
         }
     }
@@ -461,16 +314,18 @@ impl Session {
             name: self.name.clone(),
             numbering: Arc::clone(&self.numbering),
             live: Arc::clone(&self.live),
-            account: Arc::clone(&self.account),
-            tracking: self.tracking.clone(),
-            mailbox: Arc::clone(&self.mailbox),
+            user: self.user.clone(),
+            caching: self.caching.clone(),
             transaction: None,
             watched: Watches::new(),
             migration: None,
             subscriptions: None,
-            writes: Writes::default(),
+            awaited: Awaited {
+                shown: self.awaited.shown,
+                ..Awaited::default()
+            },
             transfer: None,
-            outlet: None,
+            feed: Following::default(),
             ..*self
         }
     }
@@ -478,8 +333,8 @@ impl Session {
     /// Releases everything that belongs to the connection.
     pub fn leave(&mut self, server: &Server) {
         self.stop_listening(server);
-        self.mailbox.close();
-        if let Some(outlet) = self.outlet.take() {
+        self.caching.mailbox.close();
+        if let Some(outlet) = self.feed.outlet.take() {
             outlet.close();
         }
         server.clients.leave(self.id);
@@ -522,12 +377,12 @@ impl Session {
         live.queued.store(queued, Relaxed);
         let queued_bytes = transaction.map_or(0, |one| one.bytes as u64);
         live.queued_bytes.store(queued_bytes, Relaxed);
-        live.buffered.store(self.buffered as u64, Relaxed);
-        live.unsent.store(self.unsent as u64, Relaxed);
-        live.is_postponed.store(self.is_postponed, Relaxed);
+        live.buffered.store(self.activity.buffered as u64, Relaxed);
+        live.unsent.store(self.activity.unsent as u64, Relaxed);
+        live.is_postponed.store(self.activity.is_postponed, Relaxed);
         let last = self.last_at.duration_since(live.since);
         live.last_ms.store(last.as_millis() as u64, Relaxed);
-        if let Some(named) = self.last_command {
+        if let Some(named) = self.activity.last_command {
             live.ran(named);
         }
     }
@@ -551,9 +406,9 @@ impl Session {
         self.transaction = None;
         self.watched.clear();
         self.name.clear();
-        (self.is_no_touch, self.reads_replicas) = (false, false);
+        (self.is_no_touch, self.route.reads_replicas) = (false, false);
         self.live.is_no_evict.store(false, Relaxed);
-        self.replies = Replies::On;
+        self.activity.replies = Replies::On;
     }
 }
 

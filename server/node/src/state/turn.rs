@@ -29,6 +29,60 @@ impl OutputLimits {
     };
 }
 
+/// Counts since the statistics of the server were last updated.
+#[derive(Debug, Default)]
+pub struct Traffic {
+    /// Reads that found a key.
+    pub hits: u64,
+    /// Reads that found no key.
+    pub misses: u64,
+    /// Bytes received from clients.
+    pub input_bytes: u64,
+    /// Bytes sent to clients.
+    pub output_bytes: u64,
+}
+
+/// The state of the quorum at the start of a turn.
+#[derive(Debug)]
+pub struct QuorumView {
+    /// Number of the role; see `Quorum::generation`.
+    pub generation: u64,
+    /// Whether commands on data run, in quorum mode.
+    pub gate: Gate,
+    /// Uptime, in quorum mode.
+    pub uptime_ms: u64,
+    /// The setting `quorum-timeout`.
+    pub timeout_ms: u64,
+}
+
+/// The limits that apply during a turn.
+#[derive(Debug)]
+pub struct Limits {
+    /// Threshold for slow commands.
+    pub slow: Duration,
+    /// Limits of replies for ordinary clients.
+    pub output: OutputLimits,
+    /// Limits of replies for clients with subscriptions.
+    pub pubsub_output: OutputLimits,
+    /// Largest size of an incomplete request or a queued transaction.
+    pub request_bytes_max: usize,
+}
+
+/// Measures the commands of a thread.
+#[derive(Debug)]
+pub struct Timing {
+    /// Statistics of each command in this thread.
+    pub counts: Arc<CommandCounts>,
+    /// Numbers of quick commands whose duration was not measured yet; see [`Turn::measure`].
+    quick: SmallVec<[usize; 16]>,
+    /// Recent average duration of a quick command.
+    quick_nanos: u64,
+    /// End of the last measured command.
+    pub clock: Instant,
+    /// Set by commands that are known to be quick.
+    pub is_quick: bool,
+}
+
 /// State of a turn, including the databases whose log has to be written at its end.
 #[derive(Debug)]
 pub struct Turn {
@@ -45,59 +99,33 @@ pub struct Turn {
     pub writer_tag: u32,
     /// Buffer for the effects of a command.
     pub effects: EffectWriter,
-    /// Reads that found a key, since the statistics were last updated.
-    pub hits: u64,
-    /// Reads that found no key, since then.
-    pub misses: u64,
-    /// Bytes received from clients, since then.
-    pub input_bytes: u64,
-    /// Bytes sent to clients, since then.
-    pub output_bytes: u64,
-    /// Statistics of each command in this thread.
-    pub counts: Arc<CommandCounts>,
-    /// Numbers of quick commands whose duration was not measured yet; see [`Turn::measure`].
-    quick: SmallVec<[usize; 16]>,
-    /// Recent average duration of a quick command.
-    quick_nanos: u64,
-    /// End of the last measured command.
-    pub clock: Instant,
     /// Time after which the turn counts as a stall, and runs no more writes.
     pub stalls_at: Instant,
-    /// Generation of the quorum at the start of the turn.
-    pub generation: u64,
-    /// Whether commands on data run, in quorum mode.
-    pub gate: Gate,
-    /// Uptime at the start of the turn, in quorum mode.
-    pub uptime_ms: u64,
-    /// The setting `quorum-timeout`.
-    pub quorum_timeout_ms: u64,
-    /// Threshold for slow commands.
-    pub slow: Duration,
-    /// Limits of replies for ordinary clients.
-    pub output: OutputLimits,
-    /// Limits of replies for clients with subscriptions.
-    pub pubsub_output: OutputLimits,
     /// The caller and the settings that affect the results of data commands.
     pub style: tandem_execute::Style,
-    /// Largest size of an incomplete request or a queued transaction.
-    pub request_bytes_max: usize,
     /// Result of the lookup of the current command.
     pub lookup: Lookup,
-    /// Set by commands that are known to be quick.
-    pub is_quick: bool,
     /// Random generator for commands such as `RANDOMKEY`. Not for secrets.
     pub random: fastrand::Rng,
     /// The Lua interpreter, created on first use.
     pub interpreter: Option<Interpreter>,
+    pub traffic: Traffic,
+    pub quorum: QuorumView,
+    pub limits: Limits,
+    pub timing: Timing,
 }
 
 impl Turn {
     /// Creates the state of a turn without writes.
     pub(crate) fn new(counts: Arc<CommandCounts>) -> Self {
         Self {
-            counts,
-            quick: SmallVec::new(),
-            quick_nanos: 0,
+            timing: Timing {
+                counts,
+                quick: SmallVec::new(),
+                quick_nanos: 0,
+                clock: Instant::now(),
+                is_quick: false,
+            },
             touched: SmallVec::new(),
             touched_at: [0; 256],
             answers: Vec::new(),
@@ -105,23 +133,22 @@ impl Turn {
             wall_ms: 0,
             writer_tag: 0,
             effects: EffectWriter::default(),
-            hits: 0,
-            misses: 0,
-            input_bytes: 0,
-            output_bytes: 0,
-            clock: Instant::now(),
+            traffic: Traffic::default(),
             stalls_at: Instant::now(),
-            generation: 0,
-            gate: Gate::Open,
-            uptime_ms: 0,
-            quorum_timeout_ms: 0,
-            slow: Duration::MAX,
-            output: OutputLimits::NONE,
-            pubsub_output: OutputLimits::NONE,
+            quorum: QuorumView {
+                generation: 0,
+                gate: Gate::Open,
+                uptime_ms: 0,
+                timeout_ms: 0,
+            },
+            limits: Limits {
+                slow: Duration::MAX,
+                output: OutputLimits::NONE,
+                pubsub_output: OutputLimits::NONE,
+                request_bytes_max: usize::MAX,
+            },
             style: tandem_execute::Style::USUAL,
-            request_bytes_max: usize::MAX,
             lookup: Lookup::default(),
-            is_quick: false,
             random: fastrand::Rng::with_seed(crate::base::random::random_u64()),
             interpreter: None,
         }
@@ -130,7 +157,7 @@ impl Turn {
     /// Notes a quick command. Several of them share one reading of the clock.
     #[inline]
     pub fn ran_quickly(&mut self, number: usize) {
-        self.quick.push(number);
+        self.timing.quick.push(number);
     }
 
     /// Reads the clock and updates the statistics of the commands since the last reading. Quick
@@ -138,21 +165,21 @@ impl Turn {
     /// `ended`, and is returned.
     pub fn measure(&mut self, ended: Option<usize>) -> Duration {
         let now = Instant::now();
-        let passed = now.duration_since(self.clock).as_nanos() as u64;
-        self.clock = now;
-        let quick = self.quick.len() as u64;
+        let passed = now.duration_since(self.timing.clock).as_nanos() as u64;
+        self.timing.clock = now;
+        let quick = self.timing.quick.len() as u64;
         let mut each = passed / (quick + u64::from(ended.is_some())).max(1);
         if ended.is_some() {
-            each = each.min(self.quick_nanos);
+            each = each.min(self.timing.quick_nanos);
         } else if quick > 0 {
-            self.quick_nanos = each;
+            self.timing.quick_nanos = each;
         }
-        for number in self.quick.drain(..) {
-            self.counts.called(number, each);
+        for number in self.timing.quick.drain(..) {
+            self.timing.counts.called(number, each);
         }
         let rest = passed - each * quick;
         if let Some(number) = ended {
-            self.counts.called(number, rest);
+            self.timing.counts.called(number, rest);
         }
         Duration::from_nanos(rest)
     }

@@ -16,19 +16,19 @@ pub(crate) fn read_clocks(server: &Server, turn: &mut Turn) {
 pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     read_clocks(server, turn);
     turn.writer_tag = server.instance.writer_tag();
-    turn.clock = Instant::now();
+    turn.timing.clock = Instant::now();
     // Read before anything that depends on the role, so that a later change voids the replies of the turn.
-    turn.generation = server.instance.quorum.generation();
-    turn.gate = server.instance.gate();
+    turn.quorum.generation = server.instance.quorum.generation();
+    turn.quorum.gate = server.instance.gate();
     if server.instance.quorum.is_member() {
-        turn.uptime_ms = uptime_ms();
-        turn.quorum_timeout_ms = server.instance.quorum_timeout_ms();
+        turn.quorum.uptime_ms = uptime_ms();
+        turn.quorum.timeout_ms = server.instance.quorum_timeout_ms();
     }
-    turn.slow = server.command_logs.slow_limit();
-    server.stats.commands.renew(&mut turn.counts);
-    (turn.output, turn.pubsub_output) = server.output_limits();
+    turn.limits.slow = server.command_logs.slow_limit();
+    server.stats.commands.renew(&mut turn.timing.counts);
+    (turn.limits.output, turn.limits.pubsub_output) = server.output_limits();
     turn.style.trim_step = server.trim_step();
-    turn.request_bytes_max = server.request_bytes_max();
+    turn.limits.request_bytes_max = server.request_bytes_max();
 }
 
 /// Flushes the logs once for all writes of the turn, then answers the blocked clients that these writes served. Returns

@@ -69,7 +69,7 @@ fn run(
     session.follow_swaps(server);
     let args: Vec<&[u8]> = busy.command.iter().map(Vec::as_slice).collect();
     let mut bytes = Vec::new();
-    let mut reply = Reply::new(&mut bytes, session.protocol).bounded(turn.output.hard_bytes);
+    let mut reply = Reply::new(&mut bytes, session.protocol).bounded(turn.limits.output.hard_bytes);
     if let Ok(interpreter) = interpreter(turn) {
         interpreter.set_limit(Limit::Asked(is_killed).on(&server.instance));
     }
@@ -103,7 +103,7 @@ fn run(
     write_logs(server, turn);
     flush_stats(server, turn);
     server.scripts.set_busy(None);
-    let writes = session.writes.last().to_vec();
+    let writes = session.awaited.writes.last().to_vec();
     let message = Message::Reply(session.ticket(), bytes, writes);
     session.inbox.send(message);
 }

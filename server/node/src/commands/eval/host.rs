@@ -111,7 +111,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
             }
             return Ok(());
         }
-        if self.running.session.tracking.is_some() && caching::reads(named.spec) {
+        if self.running.session.caching.tracking.is_some() && caching::reads(named.spec) {
             let keys = std::mem::take(&mut self.untracked).iter().copied();
             caching::remember(self.running.server, self.running.session, keys);
         }
@@ -126,7 +126,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
 
 impl Host for ScriptHost<'_, '_, '_, '_, '_> {
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
-        let bytes_max = self.running.turn.output.hard_bytes;
+        let bytes_max = self.running.turn.limits.output.hard_bytes;
         let mut reply = Reply::new(encoded, protocol).bounded(bytes_max);
         let spec = self.running.server.names.lookup(args[0]);
         let Some(spec) = spec.filter(|spec| spec.choose(args) != Chosen::Unknown) else {
@@ -140,7 +140,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
         let named = Named::of(spec, args);
         if let Some(refusal) = self.refusal(named, args) {
             reply.error(&refusal);
-            self.running.turn.counts.rejected(named.number());
+            self.running.turn.timing.counts.rejected(named.number());
             return true;
         }
         if let Some(long) = spec.keys_in(args).find(|key| key.len() > KEY_BYTES_MAX) {
@@ -168,12 +168,14 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
         }
         let took = begun.elapsed();
         let turn = &mut *self.running.turn;
-        turn.counts.called(named.number(), took.as_nanos() as u64);
+        turn.timing
+            .counts
+            .called(named.number(), took.as_nanos() as u64);
         let session = &self.running.session;
         let (logs, sender) = (&server.command_logs, (session.peer, &session.name[..]));
         logs.note_result((took, encoded.len()), args, sender);
         if encoded.first() == Some(&b'-') {
-            turn.counts.failed(named.number());
+            turn.timing.counts.failed(named.number());
         }
         true
     }
@@ -181,7 +183,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
     fn allows(&self, args: &[&[u8]]) -> Option<bool> {
         let spec = self.running.server.names.lookup(args.first()?);
         let spec = spec.filter(|spec| spec.accepts(args.len()))?;
-        let user = &self.running.session.account.user;
+        let user = &self.running.session.user.account.user;
         Some(user.check(Named::of(spec, args), args).is_ok())
     }
 

@@ -90,7 +90,7 @@ pub(crate) fn whole_database_locks(
     steps: &[Step<'_>],
 ) -> Needs<'static> {
     let mut needs = Needs::default();
-    if server.instance.shards.is_enabled() && session.hash_slot.is_none() {
+    if server.instance.shards.is_enabled() && session.route.hash_slot.is_none() {
         // The first key that a script uses will select the partition.
         return needs;
     }

@@ -61,7 +61,7 @@ impl Worker {
                         .connections
                         .iter_mut()
                         .map(|(_, connection)| connection);
-                    all.for_each(|one| one.leaving |= one.session.has_written);
+                    all.for_each(|one| one.leaving |= one.session.writer.has_written);
                 }
                 Message::Echo(count) => {
                     count.fetch_add(1, Ordering::Release);
@@ -101,7 +101,7 @@ impl Worker {
         }
         let mut blocked = Vec::new();
         let all = self.connections.iter_mut();
-        for (index, connection) in all.filter(|(_, one)| one.session.is_rw) {
+        for (index, connection) in all.filter(|(_, one)| one.session.route.is_rw) {
             connection.leaving = true;
             // A blocked client that is not in the table has a reply on its way.
             if connection.wait.is_some()
@@ -127,7 +127,10 @@ impl Worker {
         self.repeat_moved_waits();
         for (index, connection) in &mut self.connections {
             let (_, session, output) = connection.parts();
-            session.writes.forget(|it| self.server.is_elsewhere(it));
+            session
+                .awaited
+                .writes
+                .forget(|it| self.server.is_elsewhere(it));
             let before = output.len();
             end_departed_subscriptions(&self.server, session, output);
             if output.len() > before {
@@ -139,14 +142,12 @@ impl Worker {
 
     /// Repeats the blocked commands whose database was swapped or has left, oldest first.
     fn repeat_moved_waits(&self) {
-        let numbering = self.server.instance.store.numberings().current();
         let moved = self.connections.iter().filter_map(|(_, one)| {
             let (wait, session) = (one.wait.as_ref()?, &one.session);
-            let has_moved = if self.server.instance.shards.is_enabled() {
-                !self.server.instance.shards.shows(wait.database)
-            } else {
-                numbering.stored(session.selected()) != wait.database
-            };
+            let has_moved = self
+                .server
+                .instance
+                .has_moved(session.selected(), wait.database);
             has_moved.then_some((wait.position, session.id, wait.deadline))
         });
         let mut moved: Vec<_> = moved.collect();
@@ -173,7 +174,11 @@ impl Worker {
                 }
                 let reply = publication.reply_for(subscriptions, session.protocol);
                 connection.output.extend_from_slice(reply);
-                connection.session.shown.get_or_insert(self.turn.generation);
+                connection
+                    .session
+                    .awaited
+                    .shown
+                    .get_or_insert(self.turn.quorum.generation);
             }
             self.count_buffers(ticket.index);
         }
@@ -186,7 +191,7 @@ impl Worker {
             if connection.unsent() == 0 {
                 self.sending.push(ticket.index);
             }
-            connection.session.touch_at(self.turn.clock);
+            connection.session.touch_at(self.turn.timing.clock);
             connection.output.extend_from_slice(line);
         }
         self.count_buffers(ticket.index);
