@@ -205,8 +205,9 @@ impl InstanceClient {
     }
 
     /// Sends [`RwCommand::Open`].
-    pub async fn open_rw(&mut self, term: u64) -> Result<(), Error> {
-        self.run(AdminCommand::Rw(RwCommand::Open { term })).await
+    pub async fn open_rw(&mut self, revision: u64) -> Result<(), Error> {
+        self.run(AdminCommand::Rw(RwCommand::Open { revision }))
+            .await
     }
 
     /// Sends [`AdminCommand::Promote`] or [`QuorumCommand::Lead`].

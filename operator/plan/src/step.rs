@@ -477,7 +477,7 @@ impl fmt::Display for Step {
                 write!(f, "{manner} -rw: {instance}{}", because(&from.join(" ")))
             }
             Self::ForwardRw { instance, route } => {
-                write!(f, "forward -rw: {instance} term {}", route.term)
+                write!(f, "forward -rw: {instance} revision {}", route.revision)
             }
             Self::Configure { instance, settings } => {
                 let words: Vec<String> = settings

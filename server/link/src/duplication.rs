@@ -34,5 +34,5 @@ pub use catalog::{Catalog, Key, Remote};
 pub use command::{Command, CommandError};
 pub use facts::{Facts, Holding, Holdings, Sharding};
 pub use report::{GroupReport, Promise, Stay};
-pub use shards::Extract;
+pub use shards::SharedCatalog;
 pub use summary::{Pace, Summary};

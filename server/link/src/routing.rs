@@ -36,11 +36,11 @@ pub enum Phase {
 
 /// A route that is older than the known one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("STALE the route with term {asked} is not the latest, which has term {seen}")]
+#[error("STALE the route with revision {asked} is not the latest, which has revision {seen}")]
 pub struct StaleRoute {
-    /// Term of the command.
+    /// Revision of the command.
     pub asked: u64,
-    /// Term of the known route.
+    /// Revision of the known route.
     pub seen: u64,
 }
 
@@ -101,7 +101,7 @@ impl Routing {
     pub fn adopt(&mut self, route: Route, is_planned: bool, now_ms: u64) -> Result<(), StaleRoute> {
         let known = self.route.as_ref().map(Route::rank);
         if known > Some(route.rank()) {
-            return Err(self.stale(route.term));
+            return Err(self.stale(route.revision));
         }
         let phase = match self.phase {
             _ if known == Some(route.rank()) => self.phase,
@@ -130,10 +130,10 @@ impl Routing {
         }
     }
 
-    /// Opens the port, if this instance is the holder of that term.
-    pub fn open(&mut self, term: u64) -> Result<(), StaleRoute> {
-        if self.route.as_ref().map(Route::rank) != Some((term, &self.instance_id)) {
-            return Err(self.stale(term));
+    /// Opens the port, if this instance is the holder of that revision.
+    pub fn open(&mut self, revision: u64) -> Result<(), StaleRoute> {
+        if self.route.as_ref().map(Route::rank) != Some((revision, &self.instance_id)) {
+            return Err(self.stale(revision));
         }
         self.set_phase(Phase::Open);
         Ok(())
@@ -170,7 +170,7 @@ impl Routing {
     }
 
     fn stale(&self, asked: u64) -> StaleRoute {
-        let seen = self.route.as_ref().map_or(0, |route| route.term);
+        let seen = self.route.as_ref().map_or(0, |route| route.revision);
         StaleRoute { asked, seen }
     }
 }
@@ -179,10 +179,10 @@ impl Routing {
 mod tests {
     use super::*;
 
-    fn route(term: u64, holder: &str) -> Route {
+    fn route(revision: u64, holder: &str) -> Route {
         let (host, port) = (holder.into(), 5379);
         Route {
-            term,
+            revision,
             holder: holder.into(),
             address: Some(Address { host, port }),
         }

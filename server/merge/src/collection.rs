@@ -1,4 +1,4 @@
-//! The storage of a key's elements: a copy-on-write B+ tree whose leaves can be evicted to disk.
+//! The storage of a key's elements: a copy-on-write B+ tree whose leaves can be unloaded to disk.
 //!
 //! ```text
 //! rows    the tree

@@ -17,7 +17,7 @@
 //! commands      admission and execution of commands
 //! net           listeners, connections and the event loop
 //! sentinel      the port for clients that speak Sentinel
-//! maintenance   checkpoints, expiry, eviction
+//! maintenance   checkpoints, expiry, unloading, eviction
 //! process       start and shutdown
 //! ```
 

@@ -188,7 +188,8 @@ pub struct RwStatus {
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Route {
     /// Increases with each change of the holder.
-    pub term: u64,
+    #[serde(rename = "term")]
+    pub revision: u64,
     /// Instance id of the holder.
     pub holder: String,
     /// Host and `rw-port` of the holder; unknown after a restart.
@@ -196,9 +197,9 @@ pub struct Route {
 }
 
 impl Route {
-    /// Returns the sort key of the route. The holder breaks the tie if two operators have chosen the same term.
+    /// Returns the sort key of the route. The holder breaks the tie if two operators have chosen the same revision.
     pub fn rank(&self) -> (u64, &str) {
-        (self.term, &self.holder)
+        (self.revision, &self.holder)
     }
 }
 

@@ -3,7 +3,6 @@
 //! Both the main state of a database and the side state of a full resync are `Cells`.
 
 mod copy;
-mod evict;
 mod flush;
 mod guards;
 mod key;
@@ -12,6 +11,7 @@ mod read_ahead;
 mod replace;
 mod run;
 mod snapshots;
+mod unload;
 mod write;
 
 pub(crate) use guards::Guards;
@@ -58,7 +58,7 @@ pub struct Cells {
     pub(crate) listener: OnceLock<Arc<dyn Listener>>,
     /// Set, with the stored number of the database, when the first follower connects.
     pub(crate) observer: OnceLock<(u32, Arc<dyn Observer>)>,
-    /// Hash of the most recently used large object, and when the evictor noticed that use.
+    /// Hash of the most recently used large object, and when the unloader noticed that use.
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Minimum size of a collection that is stored leaf by leaf.
     large_bytes: usize,
@@ -267,7 +267,7 @@ impl Cells {
                 ReadScope::try_run(|scope| read_from(scope, &tree, hash, key))
             })?;
             is_read = true;
-            // Meanwhile another thread may have loaded, changed, checkpointed and evicted the key.
+            // Meanwhile another thread may have loaded, changed, checkpointed and unloaded the key.
             let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
             if is_current && stripe.bucket(hash, key).is_none() {
                 return Ok((stored.map(|object| stripe.admit(hash, object)), true));

@@ -77,7 +77,7 @@ pub struct Options {
     pub checkpoint_log_bytes: u64,
     /// Heap bytes of objects that a full resync may change before it writes them to its tree.
     pub side_bytes: usize,
-    /// Minimum size of a collection that is stored and evicted leaf by leaf.
+    /// Minimum size of a collection that is stored and unloaded leaf by leaf.
     pub large_bytes: usize,
     /// Handling of missing or damaged files.
     pub repair: Repair,
@@ -251,7 +251,7 @@ impl Database {
         self.resyncing.load(Ordering::Acquire)
     }
 
-    /// Returns the heap bytes of all objects, including those of a full resync, and the part that cannot be evicted.
+    /// Returns the heap bytes of all objects, including those of a full resync, and the part that cannot be unloaded.
     pub fn memory(&self) -> (usize, Unsaved) {
         let (bytes, unsaved) = self.cells.memory();
         (bytes + self.side_bytes.load(Ordering::Relaxed), unsaved)

@@ -2,7 +2,7 @@
 
 /// The object differs from the tree.
 pub(crate) const DIRTY: u8 = 1;
-/// The object was used since the evictor passed, or since a checkpoint wrote it.
+/// The object was used since the unloader passed, or since a checkpoint wrote it.
 pub(crate) const TOUCHED: u8 = 2;
 /// The tree holds a version of this key.
 pub(crate) const IN_TREE: u8 = 4;

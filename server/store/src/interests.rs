@@ -176,6 +176,7 @@ pub(crate) fn in_order(ready: impl Iterator<Item = HashMap<Vec<u8>, u64>>) -> Ve
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_merge::Kind;
 
     #[test]
     fn a_watch_fires_only_for_its_key_and_is_removed_when_it_ends() {

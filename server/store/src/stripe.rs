@@ -1,6 +1,6 @@
 //! A stripe: the decoded objects under one lock, with one hash table per slice of the hash space.
 //!
-//! A stripe is both memtable and cache. An object stays in it from its first use until it is evicted. A dirty object
+//! A stripe is both memtable and cache. An object stays in it from its first use until it is unloaded. A dirty object
 //! differs from the tree. A void object stays as a tombstone while the tree has an older version.
 
 mod header;
@@ -52,14 +52,14 @@ pub(crate) struct Stripe {
     /// The local origin, and the sequence after which no record was sent to another group. `None` if all records may
     /// have been sent.
     pub(crate) unsent: Option<(OriginIndex, u64)>,
-    /// Hashes of resident keys whose state in the tree may list leaves, each with the element at which eviction
+    /// Hashes of resident keys whose state in the tree may list leaves, each with the element at which unloading
     /// continues.
     pub(crate) paged: HashMap<u64, usize>,
     /// One bit per slice, set if all its keys are in memory, so that a miss need not search the tree.
     whole: u64,
     /// Heap bytes of the objects in the tables.
     pub(crate) bytes: usize,
-    /// The part of `bytes` that cannot be evicted.
+    /// The part of `bytes` that cannot be unloaded.
     pub(crate) unsaved: Unsaved,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
         keys: i64::from(flags & flags::TREE_PRESENT != 0),
         expires: i64::from(flags & flags::TREE_EXPIRES != 0),
     };
-    // A small object becomes evictable at once, unless it is used again.
+    // A small object becomes unloadable at once, unless it is used again.
     let cooled = if object.heap_bytes() > LARGE_BYTES {
         0
     } else {
@@ -169,7 +169,7 @@ fn is_known(object: &Object, unsent: Option<(OriginIndex, u64)>) -> bool {
     unsent.is_some_and(|(origin, sequence)| !object.is_created_after(origin, sequence))
 }
 
-/// Size above which an object is evicted later, since reading and writing it takes long.
+/// Size above which an object is unloaded later, since reading and writing it takes long.
 pub(crate) const LARGE_BYTES: usize = if cfg!(test) { 100_000 } else { 1 << 20 };
 
 /// Size of an object above which a background thread frees it.
@@ -517,8 +517,8 @@ impl Stripe {
         self.objects_mut(slice).map(Header::new)
     }
 
-    /// Evicts the objects of a slice for which `keep` returns false. They must not be dirty.
-    pub(crate) fn evict(&mut self, slice: usize, mut keep: impl FnMut(Header<'_>) -> bool) {
+    /// Unloads the objects of a slice for which `keep` returns false. They must not be dirty.
+    pub(crate) fn unload(&mut self, slice: usize, mut keep: impl FnMut(Header<'_>) -> bool) {
         let Some(Slice { table, .. }) = self.slices.get_mut(slice) else {
             return;
         };
@@ -528,7 +528,7 @@ impl Stripe {
             if !kept {
                 assert!(
                     object.flags() & flags::DIRTY == 0,
-                    "a dirty object is never evicted"
+                    "a dirty object is never unloaded"
                 );
                 is_whole &= object.is_void();
                 due = due.min(next_look_at(object));

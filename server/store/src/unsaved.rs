@@ -11,7 +11,7 @@ const WRITTEN_PER_CHANGED: u64 = 8;
 /// so small that compactions cost more than the writes.
 const LOADED_MAX: usize = 25_000;
 
-/// Heap bytes of objects that cannot be evicted.
+/// Heap bytes of objects that cannot be unloaded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Unsaved {
     /// Bytes of objects that differ from the tree.

@@ -53,7 +53,7 @@ pub(super) async fn take(
             outcome => outcome?,
         }
     }
-    Ok(holder.open_rw(route.term).await?)
+    Ok(holder.open_rw(route.revision).await?)
 }
 
 async fn catch_up(holder: &mut InstanceClient, source: &InstanceStatus) -> Result<(), MoveError> {

@@ -105,7 +105,7 @@ pub(super) fn plan_move(
         None => latest.is_some_and(|route| route.holder == status.instance_id),
     };
     let route = Route {
-        term: latest.map_or(0, |route| route.term) + u64::from(!is_settled),
+        revision: latest.map_or(0, |route| route.revision) + u64::from(!is_settled),
         holder: status.instance_id.clone(),
         address: Some(Address {
             host: seen.address.host.clone(),

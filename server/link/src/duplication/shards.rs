@@ -1,7 +1,7 @@
 //! A sharded cluster as one side of a duplication.
 //!
 //! It is one cluster with one catalog, whose groups are the masters of all shards. The gateway is in shard 0, which
-//! always exists. Every other shard stores an [`Extract`] of the catalog, reports its groups and partitions, and runs
+//! always exists. Every other shard stores an [`SharedCatalog`] of the catalog, reports its groups and partitions, and runs
 //! the sessions of the partitions that it serves. A partition's progress is a version vector, so it needs no handover
 //! when the partition moves.
 //!
@@ -23,7 +23,7 @@ use tandem_proto::status::duplication::Direction;
 
 /// The part of the gateway's catalog that the other shards store. It omits the address book with its secret keys.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Extract {
+pub struct SharedCatalog {
     name: String,
     identity: u64,
     gateway: u32,
@@ -35,8 +35,8 @@ pub struct Extract {
 
 impl Catalog {
     /// Returns the part that all shards store.
-    pub fn extract(&self) -> Extract {
-        Extract {
+    pub fn extract(&self) -> SharedCatalog {
+        SharedCatalog {
             name: self.name.clone(),
             identity: self.identity,
             gateway: self.gateway,
@@ -50,7 +50,7 @@ impl Catalog {
     /// Merges the gateway's catalog into that of another shard. The gateway may have lost changes in a failover, or
     /// have been replaced, so the shard keeps the definitions, removals and appointments that only it has. Returns
     /// whether the gateway lacks something, and has to [`recover`](Self::recover) it.
-    pub fn follow(&mut self, theirs: &Extract) -> bool {
+    pub fn follow(&mut self, theirs: &SharedCatalog) -> bool {
         self.name.clone_from(&theirs.name);
         (self.identity, self.gateway) = (theirs.identity, theirs.gateway);
         self.merge(theirs, true);
@@ -69,7 +69,7 @@ impl Catalog {
     }
 
     /// Restores changes that the gateway has lost, from the catalog of another shard.
-    pub fn recover(&mut self, theirs: &Extract) {
+    pub fn recover(&mut self, theirs: &SharedCatalog) {
         self.merge(theirs, false);
         if let Some(summary) = theirs.summaries.get(&self.name) {
             self.receive_own(summary);
@@ -77,7 +77,7 @@ impl Catalog {
     }
 
     /// Adds definitions, removals and appointments. `overrides` says whose terms count if both sides have a definition.
-    fn merge(&mut self, theirs: &Extract, overrides: bool) {
+    fn merge(&mut self, theirs: &SharedCatalog, overrides: bool) {
         for (id, own) in &mut self.definitions {
             let Some(other) = theirs.definitions.get(id) else {
                 continue;

@@ -57,12 +57,12 @@ impl Marks {
     }
 
     /// Returns the mark that begins a move from a shard with this number of masters.
-    pub(super) fn leave(self, number: u32, to: u32, masters: usize) -> Origin {
+    pub fn leave(self, number: u32, to: u32, masters: usize) -> Origin {
         self.mark(number, masters.max(1) as u32, to)
     }
 
     /// Returns the mark with which a master ends its writes.
-    pub(super) fn closed(self, number: u32, server_id: u32) -> Origin {
+    pub fn closed(self, number: u32, server_id: u32) -> Origin {
         self.mark(number, 0, server_id)
     }
 

@@ -1,4 +1,4 @@
-//! Leaves of large collections on disk. A stored leaf can be evicted from memory, and is loaded again on demand.
+//! Leaves of large collections on disk. A stored leaf can be unloaded from memory, and is loaded again on demand.
 
 use std::num::NonZeroU64;
 use std::sync::atomic::AtomicU32;
@@ -38,7 +38,7 @@ impl Pages {
         })
     }
 
-    /// Returns the heap bytes that evicting all cached leaves would free.
+    /// Returns the heap bytes that unloading all cached leaves would free.
     pub fn held_bytes(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
@@ -175,7 +175,7 @@ impl Page {
         }
     }
 
-    /// Evicts the bytes unless they were used since the last call. Returns how many that frees.
+    /// Unloads the bytes unless they were used since the last call. Returns how many that frees.
     pub(crate) fn cool(&mut self) -> usize {
         let is_unused = |held: &Arc<CachedLeaf>| !held.is_used.swap(false, Ordering::Relaxed);
         if !self.held.get().is_some_and(is_unused) {

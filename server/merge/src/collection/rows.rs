@@ -28,7 +28,7 @@ pub(crate) struct Rows {
     len: usize,
     bytes: usize,
     root: Node,
-    /// The source of evicted leaves; `None` if no leaf is on disk.
+    /// The source of unloaded leaves; `None` if no leaf is on disk.
     pages: Option<Arc<Pages>>,
     /// The record that copied this tree from another key.
     redot: Option<Arc<Redot>>,

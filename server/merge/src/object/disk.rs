@@ -155,7 +155,7 @@ impl Object {
         pages
     }
 
-    /// Marks a leaf as written, so that it can be evicted, unless it has changed since. `pages` must belong to the LSM
+    /// Marks a leaf as written, so that it can be unloaded, unless it has changed since. `pages` must belong to the LSM
     /// tree that has the page.
     pub fn note_written(&mut self, new: &NewPage, pages: &Arc<Pages>, origins: &Origins) {
         let (kind, tree) = new.location;
@@ -173,7 +173,7 @@ impl Object {
         }
     }
 
-    /// Evicts leaves with elements of this range that are on disk, unless they were used since the last call.
+    /// Unloads leaves with elements of this range that are on disk, unless they were used since the last call.
     /// Returns the bytes that this frees.
     pub fn cool(&mut self, range: &Range<usize>) -> usize {
         match &mut self.0 {

@@ -1,4 +1,4 @@
-//! Compares a collection whose leaves are written, evicted and read again with one that stays in memory. Checkpoints
+//! Compares a collection whose leaves are written, unloaded and read again with one that stays in memory. Checkpoints
 //! write a copy while the collection changes; some of them fail, and some processes crash.
 
 use crate::random::Random;

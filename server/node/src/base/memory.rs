@@ -111,10 +111,10 @@ pub(crate) fn object_bytes(total: u64) -> u64 {
     total.saturating_sub(cache_bytes(total) + total / 8)
 }
 
-/// Returns the size at which eviction stops. It is lower than [`object_bytes`] while the process
-/// exceeds its budget: evicted objects leave gaps that objects of other sizes cannot use until
-/// neighbouring objects are evicted, too.
-pub(crate) fn eviction_target(total: u64, resident: u64) -> u64 {
+/// Returns the size at which unloading stops. It is lower than [`object_bytes`] while the process
+/// exceeds its budget: unloaded objects leave gaps that objects of other sizes cannot use until
+/// neighbouring objects are unloaded, too.
+pub(crate) fn unload_target(total: u64, resident: u64) -> u64 {
     let usual = object_bytes(total);
     let above = |limit: u64| resident.saturating_sub(limit + PROGRAM_BYTES);
     let excess = above(total + total / 16) + 4 * above(total + total / 16 * 3);
@@ -159,15 +159,15 @@ mod tests {
     }
 
     #[test]
-    fn more_is_evicted_the_larger_the_process_is() {
+    fn more_is_unloaded_the_larger_the_process_is() {
         let total = 800 * MIB;
-        let target = |resident: u64| eviction_target(total, resident * MIB) / MIB;
+        let target = |resident: u64| unload_target(total, resident * MIB) / MIB;
         assert_eq!(object_bytes(total), 600 * MIB);
         assert_eq!(target(0), 600);
         assert_eq!(target(870), 600);
         assert_eq!(target(970), 500);
         assert_eq!(target(1_020), 250);
         assert_eq!(target(3_000), 75, "never everything");
-        assert_eq!(eviction_target(0, 100 * MIB), 0);
+        assert_eq!(unload_target(0, 100 * MIB), 0);
     }
 }

@@ -35,7 +35,7 @@ fn change(server: &Server, command: Result<RwCommand, ParseError>) -> Result<boo
     let command = command.map_err(|error| error.to_string())?;
     let is_release = matches!(command, RwCommand::Release(_));
     let changed = routing.with(|it| match command {
-        RwCommand::Open { term } => it.open(term),
+        RwCommand::Open { revision } => it.open(revision),
         RwCommand::Set(route) | RwCommand::Release(route) => {
             it.adopt(route, is_release, uptime_ms())
         }

@@ -221,7 +221,7 @@ pub(super) fn refuse_or_redirect(
     if !server.instance.shards.is_enabled() || !may_have_left {
         return refuse(error, reply);
     }
-    match session.and_then(|it| Some(has_arrived(server, it.hash_slot?, it.side))) {
+    match session.and_then(|it| Some(has_arrived(server, it.route.hash_slot?, it.route.side))) {
         Some(Err(Detour::Refuse(redirection))) => reply.error(&redirection),
         _ if has_moved || server.instance.is_writable() => reply.error(INTERRUPTED),
         _ => refuse(error, reply),

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
 use tandem_link::duplication::{
-    Backlog, Catalog, Extract, Flow, GroupReport, Holding, Holdings, Remote,
+    Backlog, Catalog, Flow, GroupReport, Holding, Holdings, Remote, SharedCatalog,
 };
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
@@ -87,7 +87,7 @@ pub(super) struct ShardReport {
     /// The duplications of those partitions.
     pub(super) duplications: Vec<DuplicationStatus>,
     /// Its catalog, if that has changes which the gateway lacks.
-    pub(super) surplus: Option<Extract>,
+    pub(super) surplus: Option<SharedCatalog>,
 }
 
 /// State of the control connection to a cluster or a shard.

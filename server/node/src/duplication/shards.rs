@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_link::duplication::{Extract, Holdings};
+use tandem_link::duplication::{Holdings, SharedCatalog};
 use tokio::task::block_in_place;
 use tokio::time::{sleep, timeout};
 
@@ -30,7 +30,7 @@ const EXTRACT_PERIOD: Duration = Duration::from_secs(1);
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Briefing {
-    extract: Option<Extract>,
+    extract: Option<SharedCatalog>,
     /// For each connected cluster, its contents of this shard's partitions.
     remotes: BTreeMap<String, Holdings>,
 }

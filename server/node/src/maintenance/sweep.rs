@@ -29,7 +29,7 @@ const AWAY_MS: u64 = 10_000;
 const RECHECK: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
 /// Additional interval per remaining key, which limits the checks to a hundredth of a core.
 const RECHECK_PER_KEY: Duration = Duration::from_micros(30);
-/// Number of remaining keys above which a checkpoint is written, so that they can be evicted.
+/// Number of remaining keys above which a checkpoint is written, so that they can be unloaded.
 const RETAINED_MAX: usize = 10_000;
 
 /// Result of a round.
@@ -215,7 +215,7 @@ impl ExpiryPass<'_> {
                 }
             }
             for key in stays {
-                self.database.evict_expired(key, self.now);
+                self.database.unload_expired(key, self.now);
             }
         }
         if self.is_writer && !self.is_passive {

@@ -9,8 +9,8 @@ use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, damage};
-use crate::maintenance::{evict, role_check, schedule};
 use crate::maintenance::{refill, scrub};
+use crate::maintenance::{role_check, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::quorum;
@@ -60,7 +60,7 @@ pub struct Running {
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
     keeping: [JoinHandle<()>; 2],
-    evicting: JoinHandle<()>,
+    unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
 }
@@ -162,7 +162,7 @@ impl Running {
             drop(thread.join());
         }
         self.server.instance.pressure.stop();
-        drop(self.evicting.join());
+        drop(self.unloading.join());
         self.runtime.stop(LINKS_END);
         self.server.instance.syncer.stop();
         drop(self.syncing.join());
@@ -349,9 +349,9 @@ fn serve(
         spawn("tandem-upkeep", move || schedule::run(&scheduler))?,
         spawn("tandem-scrub", move || scrub::run(&scrubber))?,
     ];
-    let evictor = Arc::clone(&server);
-    let evicting = spawn("tandem-memory", move || {
-        evict::run(&evictor);
+    let unloader = Arc::clone(&server);
+    let unloading = spawn("tandem-memory", move || {
+        unload::run(&unloader);
     })?;
     let taker = Arc::clone(&server);
     let take = move |socket, listener_kind| forward::accept(&taker, socket, listener_kind);
@@ -371,7 +371,7 @@ fn serve(
         serving,
         syncing,
         keeping,
-        evicting,
+        unloading,
         http_server,
         _claim: claim,
     })

@@ -254,7 +254,7 @@ fn about_stats(server: &Server, out: &mut String) {
     field(out, "migrate_cached_sockets", 0);
     field(out, "evicted_keys", get(&stats.evicted_keys));
     field(out, "evicted_clients", get(&stats.evicted_clients));
-    field(out, "evicted_objects", get(&stats.evicted));
+    field(out, "evicted_objects", get(&stats.unloaded));
     field(out, "keyspace_hits", get(&stats.hits));
     field(out, "keyspace_misses", get(&stats.misses));
     let names = |topic| server.frontend.pubsub.name_count(topic);

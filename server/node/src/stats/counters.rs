@@ -64,8 +64,8 @@ pub struct Stats {
     pub misses: AtomicU64,
     /// Expired keys that were removed.
     pub expired: AtomicU64,
-    /// Objects that were evicted from memory. They remain on disk.
-    pub evicted: AtomicU64,
+    /// Objects that were unloaded from memory. They remain on disk.
+    pub unloaded: AtomicU64,
     /// Keys that a cache has removed to make room.
     pub evicted_keys: AtomicU64,
     /// Clients that were disconnected because of `maxmemory-clients`.
@@ -109,7 +109,7 @@ impl Stats {
             &self.hits,
             &self.misses,
             &self.expired,
-            &self.evicted,
+            &self.unloaded,
             &self.evicted_keys,
             &self.evicted_clients,
             &self.input_bytes,

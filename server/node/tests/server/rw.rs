@@ -12,13 +12,16 @@ pub(super) fn rw_port(site: &Site) -> u16 {
 }
 
 /// Returns `TANDEM RW` with a route that names `holder`.
-pub(super) fn route(verb: &str, term: u64, holder: &Site) -> String {
+pub(super) fn route(verb: &str, revision: u64, holder: &Site) -> String {
     let (id, port) = (holder.status().instance_id, rw_port(holder));
-    format!("TANDEM RW {verb} {term} {id} 127.0.0.1 {port}")
+    format!("TANDEM RW {verb} {revision} {id} 127.0.0.1 {port}")
 }
 
-pub(super) fn open(site: &Site, term: u64) {
-    let (set, open) = (route("SET", term, site), format!("TANDEM RW OPEN {term}"));
+pub(super) fn open(site: &Site, revision: u64) {
+    let (set, open) = (
+        route("SET", revision, site),
+        format!("TANDEM RW OPEN {revision}"),
+    );
     site.client().expect(&[(&set, "OK"), (&open, "OK")]);
 }
 
@@ -101,8 +104,9 @@ fn the_holder_serves_again_after_a_restart_and_refuses_old_routes() {
     site.wait_for_stored("\"term\"");
     site.restart();
     assert_eq!(served_by(&site), Some(site.port_text()));
-    let stale = "STALE the route with term 6 is not the latest, which has term 7";
-    let usage = "ERR use TANDEM RW SET|RELEASE term instance-id host port, or TANDEM RW OPEN term";
+    let stale = "STALE the route with revision 6 is not the latest, which has revision 7";
+    let usage =
+        "ERR use TANDEM RW SET|RELEASE revision instance-id host port, or TANDEM RW OPEN revision";
     site.client().expect(&[
         ("TANDEM RW SET 6 other 127.0.0.1 1", stale),
         ("TANDEM RW SET 8 other 127.0.0.1 65536", usage),

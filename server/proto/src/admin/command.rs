@@ -100,13 +100,13 @@ pub struct Peer {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum RwCommand {
-    /// `SET term instance-id host port`: names the holder of the `rw-port`.
+    /// `SET revision instance-id host port`: names the holder of the `rw-port`.
     Set(Route),
-    /// `RELEASE term instance-id host port`: like `SET`, but for the previous holder, which replies once no command
+    /// `RELEASE revision instance-id host port`: like `SET`, but for the previous holder, which replies once no command
     /// of its clients can run any more.
     Release(Route),
-    /// `OPEN term`: makes the holder serve the `rw-port`.
-    Open { term: u64 },
+    /// `OPEN revision`: makes the holder serve the `rw-port`.
+    Open { revision: u64 },
 }
 
 /// A subcommand of `TANDEM QUORUM`. Voters are written as their version, and `id,id,id/id,id,id` with the current

@@ -78,7 +78,7 @@ impl AdminCommand {
             Self::Instances(instance_ids) => out.args(instance_ids),
             Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
             Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),
-            Self::Rw(RwCommand::Open { term }) => out.arg("OPEN").arg(term),
+            Self::Rw(RwCommand::Open { revision }) => out.arg("OPEN").arg(revision),
             Self::Quorum(command) => out.quorum(command),
             Self::Import(ImportCommand::Start {
                 source,
@@ -220,6 +220,8 @@ impl Encoder {
 
     fn route(&mut self, route: &Route) -> &mut Self {
         let address = route.address.clone().unwrap_or_default();
-        self.arg(route.term).arg(&route.holder).address(&address)
+        self.arg(route.revision)
+            .arg(&route.holder)
+            .address(&address)
     }
 }

@@ -41,7 +41,9 @@ pub enum ParseError {
     PeersUsage,
     #[error("ERR use TANDEM REMOVE server-id [FORCE]")]
     RemoveUsage,
-    #[error("ERR use TANDEM RW SET|RELEASE term instance-id host port, or TANDEM RW OPEN term")]
+    #[error(
+        "ERR use TANDEM RW SET|RELEASE revision instance-id host port, or TANDEM RW OPEN revision"
+    )]
     RwUsage,
     #[error(
         "ERR use TANDEM QUORUM LEAD epoch version voters timeout-ms [FIRST host:port] [host:port]..., VOTERS epoch \
@@ -193,12 +195,12 @@ fn peers(mut args: &[&[u8]], context: Context) -> Result<Vec<Peer>, ParseError> 
 
 fn rw(args: &[&[u8]]) -> Option<RwCommand> {
     match args {
-        [verb, term] if is(verb, "open") => Some(RwCommand::Open {
-            term: from_str(term)?,
+        [verb, revision] if is(verb, "open") => Some(RwCommand::Open {
+            revision: from_str(revision)?,
         }),
-        [verb, term, holder, host, port] => {
+        [verb, revision, holder, host, port] => {
             let route = Route {
-                term: from_str(term)?,
+                revision: from_str(revision)?,
                 holder: from_str(holder)?,
                 address: Some(Address {
                     host: Some(text(host)).filter(|host| is_host(host))?,

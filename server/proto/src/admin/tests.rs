@@ -41,7 +41,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Resync, Rw, Status,
     };
     let peer = |host, server_id, password| Peer { target: at(host, 1), server_id, password: Secret::new(password) };
-    let route = || Route { term: 4, holder: "00ff".into(), address: Some(at("a", 6380)) };
+    let route = || Route { revision: 4, holder: "00ff".into(), address: Some(at("a", 6380)) };
     let url = Secret::new("redis://r").unwrap();
     let import = |replaces, is_encrypted, credentials: &[&str]| {
         let credentials = credentials.iter().copied().filter_map(Secret::new).collect();
@@ -74,7 +74,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("DISCONNECT", Disconnect),
         ("RW SET 4 00ff a 6380", Rw(RwCommand::Set(route()))),
         ("RW RELEASE 4 00ff a 6380", Rw(RwCommand::Release(route()))),
-        ("RW OPEN 4", Rw(RwCommand::Open { term: 4 })),
+        ("RW OPEN 4", Rw(RwCommand::Open { revision: 4 })),
         ("QUORUM LEAD 7 2 a,b,-/a,b,c 250", lead(None, Vec::new())),
         ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 FIRST a:1 ::1:2", lead(Some(at("a", 1)), vec![at("::1", 2)])),
         ("QUORUM SEAL 7 1 0a 3", Quorum(QuorumCommand::Seal { term, candidate: "0a".into(), server_id: 3 })),
@@ -175,7 +175,7 @@ fn invalid_arguments_have_their_golden_replies() {
         (&["REMOVE 0 x"], "use TANDEM REMOVE server-id [FORCE]"),
         (
             &["RW", "RW OPEN x", "RW SET 4 00ff a/ 1", "RW NEW 4 00ff a 1"],
-            "use TANDEM RW SET|RELEASE term instance-id host port, or TANDEM RW OPEN term",
+            "use TANDEM RW SET|RELEASE revision instance-id host port, or TANDEM RW OPEN revision",
         ),
         (
             &[

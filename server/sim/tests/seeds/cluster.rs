@@ -111,7 +111,7 @@ impl Cluster {
         }
         let seen = std::mem::take(&mut self.seen);
         let plan = sharding::plan(&self.wanted, self.stored.as_ref(), &seen);
-        let status = sharding::status(&self.wanted, &plan, &seen, (&[], 0));
+        let status = sharding::status(&self.wanted, &plan, &seen, &[], 0);
         let mut awaited = status
             .conditions
             .iter()

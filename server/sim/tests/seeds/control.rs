@@ -163,11 +163,11 @@ impl World {
             Command::ReleaseRw(route) => {
                 done = ready!(self.release_rw(at, route, since_ms));
             }
-            Command::OpenRw(term) => {
+            Command::OpenRw(revision) => {
                 done = instance
                     .front
                     .routing
-                    .open(*term)
+                    .open(*revision)
                     .map_err(|stale| stale.to_string());
             }
         }

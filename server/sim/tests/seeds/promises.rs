@@ -86,7 +86,7 @@ impl World {
             return Ok(());
         }
         let route = self.instances[at].front.routing.route();
-        writers.push((at, self.now_ms, route.map(|it| it.term)));
+        writers.push((at, self.now_ms, route.map(|it| it.revision)));
         let turns = writers.last_chunk::<4>();
         let turns = turns.filter(|turns| !turns.is_sorted_by(|old, new| old.2 < new.2));
         let Some(&[(one, ..), (other, since_ms, _), (third, ..), (fourth, ..)]) = turns else {

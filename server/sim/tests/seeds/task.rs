@@ -53,7 +53,7 @@ impl Task {
                 let release = vec![Command::ReleaseRw(route.clone()), Command::Status];
                 subtasks.push_back(subtask(former, release, !is_planned));
             }
-            subtasks.push_back(subtask(at, vec![Command::OpenRw(route.term)], false));
+            subtasks.push_back(subtask(at, vec![Command::OpenRw(route.revision)], false));
         }
         Some(Self {
             at,

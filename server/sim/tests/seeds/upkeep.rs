@@ -45,9 +45,9 @@ impl World {
             drop(database.sync());
         }
         self.observe(at);
-        // Checkpoints and evictions take most of the time of a run.
+        // Checkpoints and unloads take most of the time of a run.
         let is_rare = self.is_healing || self.settings.is_for_application;
-        let (period, eviction_period) = match self.settings.quorum {
+        let (period, unload_period) = match self.settings.quorum {
             Some(_) if is_rare => (400, 1_000),
             Some(_) => (80, 300),
             None if is_rare => (200, 200),
@@ -66,11 +66,11 @@ impl World {
                 Err(error) => return Err(error.into()),
             }
         }
-        if self.random.below(eviction_period) == 0 {
+        if self.random.below(unload_period) == 0 {
             for index in 0..4096 {
                 database
                     .cells
-                    .evict_slice(index / 64, index % 64, usize::MAX);
+                    .unload_slice(index / 64, index % 64, usize::MAX);
             }
         }
         if self.settings.sweeps

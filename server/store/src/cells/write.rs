@@ -3,7 +3,7 @@
 //! ```text
 //! stripe locked   encode small objects, clone large ones in constant time
 //! no lock        write the run: keys and states, stubs, tombstones of replaced pages, new pages
-//! stripe locked   mark the new leaves as evictable, unless they have changed meanwhile
+//! stripe locked   mark the new leaves as unloadable, unless they have changed meanwhile
 //! ```
 //!
 //! The states and pages of a run become visible together, so a state in the tree never lists a missing page.
@@ -223,7 +223,7 @@ impl Cells {
         grown
     }
 
-    /// Marks these leaves as stored, so that they can be evicted.
+    /// Marks these leaves as stored, so that they can be unloaded.
     fn settle_leaves(&self, tree: &Arc<Tree>, written: &[(u64, Slice, Vec<NewPage>)]) {
         for (hash, key, pages) in written {
             for pages in pages.chunks(SETTLED_MAX) {
@@ -238,7 +238,7 @@ impl Cells {
         }
     }
 
-    /// Completes [`Cells::ingest_dirty`], after which its objects can be evicted.
+    /// Completes [`Cells::ingest_dirty`], after which its objects can be unloaded.
     pub(crate) fn flushed(&self) {
         self.settle(|flags| flags);
     }
@@ -269,7 +269,7 @@ impl Cells {
                 }
                 stripe.unsaved.redirty(again);
                 if void {
-                    stripe.evict(slice, |object| {
+                    stripe.unload(slice, |object| {
                         !object.is_void() || object.flags() & flags::DIRTY != 0
                     });
                 }

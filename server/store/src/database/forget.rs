@@ -240,11 +240,11 @@ impl Database {
         }
     }
 
-    /// Evicts an expired key that cannot be removed yet, if it is clean.
-    pub fn evict_expired(&self, key: &[u8], now: Stamp) {
+    /// Unloads an expired key that cannot be removed yet, if it is clean.
+    pub fn unload_expired(&self, key: &[u8], now: Stamp) {
         let hash = hash_key(key);
         let mut stripe = self.cells.lock_stripe(stripe_of(hash));
-        stripe.evict_expired(hash, key, now + stamp_of_ms(RETRY_MS));
+        stripe.unload_expired(hash, key, now + stamp_of_ms(RETRY_MS));
     }
 
     /// Makes all postponed keys due again, and returns their number.

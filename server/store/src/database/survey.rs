@@ -92,7 +92,7 @@ impl Survey {
             }
             Some(())
         };
-        // Memory comes first, because an object that is evicted meanwhile is in the tree.
+        // Memory comes first, because an object that is unloaded meanwhile is in the tree.
         for id in SliceId::all() {
             yield_core();
             let stripe = database.cells.lock_stripe(id.stripe);

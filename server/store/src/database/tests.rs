@@ -4,7 +4,7 @@ use super::Database;
 use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key};
 use crate::log::LogError;
-use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, evict_all, try_open};
+use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, try_open, unload_all};
 use crate::resync::{Mode, Source};
 use crate::tree::ReadScope;
 use crate::{Locked, LockedView};
@@ -35,7 +35,7 @@ fn master() -> Site {
 /// Moves all objects to the tree, and overwrites the pages of the hash that `choose` leaves in the list.
 fn damage_pages(database: &Database, leaf: Option<&[u8]>, choose: impl FnOnce(&mut Vec<u64>)) {
     assert!(database.checkpoint().expect("checkpoints"));
-    evict_all(database);
+    unload_all(database);
     let tree = database.cells.tree();
     let mut pages = tree.page_numbers();
     assert!(pages.len() > 10, "{} pages", pages.len());
@@ -234,7 +234,7 @@ fn a_flush_does_not_drop_concurrent_writes_that_it_cannot_read() {
 }
 
 #[test]
-fn the_sweeper_and_the_evictor_skip_a_key_whose_expiries_are_unreadable() {
+fn the_sweeper_and_the_unloader_skip_a_key_whose_expiries_are_unreadable() {
     let (mut site, late) = (master(), stamp_of_ms(LATE_MS));
     site.command(|draft| {
         for field in 0..FIELDS {
@@ -260,7 +260,7 @@ fn the_sweeper_and_the_evictor_skip_a_key_whose_expiries_are_unreadable() {
     );
     let looks = (0..STRIPES).map(|stripe| database.look(stripe, late));
     assert_eq!(expired(looks.collect()), [b"expired"]);
-    evict_all(&database);
+    unload_all(&database);
     assert!(
         database.cold_due(1).contains(&SliceId::of(hash_key(KEY))),
         "the key is checked again"

@@ -115,7 +115,7 @@ impl Side {
         Ok(true)
     }
 
-    /// Bounds memory by writing dirty objects to the tree and evicting clean ones. Must be called with the size of each
+    /// Bounds memory by writing dirty objects to the tree and unloading clean ones. Must be called with the size of each
     /// record.
     pub(super) fn bound_memory(
         &mut self,
@@ -139,7 +139,7 @@ impl Side {
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {
             for at in 0..STRIPES * SLICES {
-                self.cells.evict_slice(at / SLICES, at % SLICES, wanted);
+                self.cells.unload_slice(at / SLICES, at % SLICES, wanted);
             }
             bytes = self.cells.memory().0;
         }

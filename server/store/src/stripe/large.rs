@@ -15,7 +15,7 @@ impl Stripe {
         hashes.filter(move |hash| slice_of(*hash) == slice)
     }
 
-    /// Advances the eviction cursor of an object by about `count` elements, and evicts the stored leaves that were not
+    /// Advances the unloading cursor of an object by about `count` elements, and unloads the stored leaves that were not
     /// used since its last round. Returns the bytes freed and the number of elements in a round.
     pub(crate) fn cool(&mut self, hash: u64, count: usize) -> Option<(usize, usize)> {
         let from = *self.paged.get(&hash)?;

@@ -93,8 +93,8 @@ impl Stripe {
         stayed.len()
     }
 
-    /// Evicts a clean key, and schedules a walk through its slice no later than `by`.
-    pub(crate) fn evict_expired(&mut self, hash: u64, key: &[u8], by: Stamp) {
+    /// Unloads a clean key, and schedules a walk through its slice no later than `by`.
+    pub(crate) fn unload_expired(&mut self, hash: u64, key: &[u8], by: Stamp) {
         let at = slice_of(hash);
         let Some(slice) = self.slices.get_mut(at) else {
             return;

@@ -116,7 +116,7 @@ fn two_masters(counters: u32) -> (Site, Site) {
         site.database.checkpoint().unwrap();
         for index in (0..STRIPES * SLICES).step_by(2) {
             let cells = &site.database.cells;
-            cells.evict_slice(index / SLICES, index % SLICES, usize::MAX);
+            cells.unload_slice(index / SLICES, index % SLICES, usize::MAX);
         }
     }
     (one, two)

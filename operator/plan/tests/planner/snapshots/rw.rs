@@ -89,7 +89,8 @@ fn a_replica_that_restarts_changes_no_role() {
 #[test]
 fn a_former_holder_that_returns_forwards_and_does_not_get_the_service_back() {
     let plan = world("", [HOLDS, FORWARDS, HAS_TAKEN, FORWARDS]);
-    let reported = ["dm-a-0", "dm-a-1", "dm-b-1"].map(|name| format!("forward -rw: {name} term 5"));
+    let reported =
+        ["dm-a-0", "dm-a-1", "dm-b-1"].map(|name| format!("forward -rw: {name} revision 5"));
     assert_eq!(steps(&plan), reported);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
 }
@@ -97,14 +98,14 @@ fn a_former_holder_that_returns_forwards_and_does_not_get_the_service_back() {
 #[test]
 fn a_master_of_an_earlier_release_gets_the_service_at_once_and_the_others_forward_to_it() {
     let plan = world("", [&[HOLDS, LEAVING].concat(), "", "", ""]);
-    assert_eq!(steps(&plan), ["forward -rw: dm-a-0 term 5"]);
+    assert_eq!(steps(&plan), ["forward -rw: dm-a-0 revision 5"]);
     assert_eq!(target(&plan, "dm-rw"), "dm-b-0");
 }
 
 #[test]
 fn a_holder_that_wakes_up_does_not_get_the_service_back_from_an_earlier_release() {
     let plan = world("", ["", "", HAS_TAKEN, ""]);
-    assert_eq!(steps(&plan), ["forward -rw: dm-b-0 term 6"]);
+    assert_eq!(steps(&plan), ["forward -rw: dm-b-0 revision 6"]);
     assert_eq!(target(&plan, "dm-rw"), "dm-a-0");
 }
 

@@ -8,7 +8,7 @@ use std::cmp::Ordering;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// The source of evicted leaves.
+/// The source of unloaded leaves.
 type PageSource<'a> = Option<&'a Arc<Pages>>;
 
 impl Rows {

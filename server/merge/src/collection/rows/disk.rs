@@ -166,7 +166,7 @@ impl Rows {
         }
     }
 
-    /// Evicts leaves with elements of this range that are on disk, unless they were used since the last call.
+    /// Unloads leaves with elements of this range that are on disk, unless they were used since the last call.
     /// Returns the bytes that this frees.
     pub(crate) fn cool(&mut self, range: Range<usize>) -> usize {
         self.root.cool(range)
@@ -209,7 +209,7 @@ impl Node {
         let Self::Inner(children) = self else {
             return 0;
         };
-        // Evicting from a node that is shared with a copy would free nothing.
+        // Unloading from a node that is shared with a copy would free nothing.
         let Some(children) = Arc::get_mut(children) else {
             return 0;
         };

@@ -215,7 +215,7 @@ impl Table {
         }
     }
 
-    /// Evicts leaves in this range of each tree that are on disk, unless they were used since the last call. Returns
+    /// Unloads leaves in this range of each tree that are on disk, unless they were used since the last call. Returns
     /// the bytes that this frees.
     pub(crate) fn cool(&mut self, range: &Range<usize>) -> usize {
         let trees = [Tree::Shown, Tree::Unseen, Tree::Scores];

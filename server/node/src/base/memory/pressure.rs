@@ -146,7 +146,7 @@ impl Pressure {
         !state.is_stopped
     }
 
-    /// Starts a check, with the size of the objects before any eviction.
+    /// Starts a check, with the size of the objects before any is unloaded.
     pub(crate) fn begin_check(&self, held: u64, budget: u64) {
         self.peak.fetch_max(held, Ordering::Relaxed);
         self.written.store(0, Ordering::Relaxed);

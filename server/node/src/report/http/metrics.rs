@@ -181,8 +181,8 @@ fn clients(server: &Server, page: &mut Page<'_>) -> Result {
         ),
         (
             "tandem_cache_evictions",
-            "Evictions from the in-memory cache. The keys stay on disk.",
-            &stats.evicted,
+            "Times that objects were unloaded from memory. Their keys stay on disk.",
+            &stats.unloaded,
         ),
         (
             "tandem_network_input_bytes",

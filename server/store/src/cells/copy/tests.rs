@@ -6,8 +6,8 @@ use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
 use crate::resync::Mode;
 use crate::resync::tests::world::{
-    LATE_MS, Link, Resync, Site, assert_no_page_is_lost_or_leaked, copy_of, digest, evict_all,
-    name, open,
+    LATE_MS, Link, Resync, Site, assert_no_page_is_lost_or_leaked, copy_of, digest, name, open,
+    unload_all,
 };
 use fastrand::Rng;
 use std::path::Path;
@@ -130,10 +130,10 @@ fn references_have_the_same_result_as_listed_elements() {
                     }
                 }
                 3 => assert_recovers(site.directory.path(), &twin),
-                4 | 5 => evict_all(&site.database),
+                4 | 5 => unload_all(&site.database),
                 6 => {
                     checkpoint(&replica.database);
-                    evict_all(&replica.database);
+                    unload_all(&replica.database);
                 }
                 7 => {
                     merge(&site, &merged);
@@ -200,7 +200,7 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
                 rename(&site, from, to);
             });
         }
-        evict_all(&database);
+        unload_all(&database);
         assert_recovers(site.directory.path(), &site);
         checkpoint(&database);
         assert_recovers(site.directory.path(), &site);

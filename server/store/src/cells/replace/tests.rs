@@ -4,7 +4,7 @@ use crate::counts::Counts;
 use crate::database::{Access, Database};
 use crate::hash::hash_key;
 use crate::resync::tests::world::{
-    LATE_MS, Link, Site, checkpoint, copy_of, digest, evict_all, name, open,
+    LATE_MS, Link, Site, checkpoint, copy_of, digest, name, open, unload_all,
 };
 use crate::tree::{Stubs, Summary};
 use std::path::Path;
@@ -32,7 +32,7 @@ fn replace(site: &mut Site, key: &[u8], value: &[u8], deadline: Stamp) -> bool {
 
 fn cool(database: &Database) {
     checkpoint(database);
-    evict_all(database);
+    unload_all(database);
 }
 
 /// Returns a master that has this string under [`KEY`], and only in its tree.

@@ -4,8 +4,8 @@ use crate::counts::Counts;
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::resync::tests::world::{
-    LATE_MS, Site, assert_no_page_is_lost_or_leaked, checkpoint, copy_of, digest, evict_all,
-    listed_pages, name, open,
+    LATE_MS, Site, assert_no_page_is_lost_or_leaked, checkpoint, copy_of, digest, listed_pages,
+    name, open, unload_all,
 };
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -79,7 +79,7 @@ fn leaves_that_are_copied_during_a_checkpoint_count_as_memory_once() {
 }
 
 #[test]
-fn a_leaf_that_changes_while_it_is_written_is_not_evicted() {
+fn a_leaf_that_changes_while_it_is_written_is_not_unloaded() {
     let mut site = site();
     let database = Arc::clone(&site.database);
     let written = write(&database, || {
@@ -87,7 +87,7 @@ fn a_leaf_that_changes_while_it_is_written_is_not_evicted() {
         Ok(())
     });
     written.expect("writes");
-    evict_all(&database);
+    unload_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     assert_eq!(field(&database, 8).as_deref(), Some("old"));
     checkpoint(&database);
@@ -123,7 +123,7 @@ fn a_failed_run_keeps_the_old_pages() {
     let full = || Err(crate::log::LogError::Full.into());
     write(&site.database, full).expect_err("fails");
     assert_eq!(listed_pages(&site.database), before);
-    evict_all(&site.database);
+    unload_all(&site.database);
     assert_eq!(field(&site.database, 7).as_deref(), Some("new"));
     assert_eq!(field(&site.database, FIELDS - 1).as_deref(), Some("old"));
     checkpoint(&site.database);
@@ -140,7 +140,7 @@ fn a_crash_between_the_run_and_the_manifest_neither_loses_nor_leaks_pages() {
     assert_eq!(digest(&again), site.digest());
     checkpoint(&again);
     assert_no_page_is_lost_or_leaked(&again);
-    evict_all(&again);
+    unload_all(&again);
     assert_eq!(digest(&again), site.digest());
 }
 
@@ -180,10 +180,10 @@ fn writes_after_a_flush_that_overtakes_a_run_stay_in_memory() {
         });
     written.expect("writes");
     database.cells.redirty_flushed();
-    evict_all(&database);
+    unload_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     checkpoint(&database);
-    evict_all(&database);
+    unload_all(&database);
     assert_eq!(field(&database, 7).as_deref(), Some("new"));
     assert_no_page_is_lost_or_leaked(&database);
 }
@@ -235,7 +235,7 @@ fn a_small_stream_is_read_back_from_the_tree() {
     });
     let before = site.digest();
     checkpoint(&site.database);
-    evict_all(&site.database);
+    unload_all(&site.database);
     assert_eq!(site.digest(), before);
 }
 

@@ -232,7 +232,7 @@ impl Site {
                 for id in SliceId::all() {
                     self.database
                         .cells
-                        .evict_slice(id.stripe, id.slice, usize::MAX);
+                        .unload_slice(id.stripe, id.slice, usize::MAX);
                 }
             }
             95..100 => self.command(|draft| change_collection(&mut random, draft)),
@@ -353,10 +353,10 @@ pub(crate) fn assert_no_page_is_lost_or_leaked(database: &Database) {
     assert_eq!(database.cells.tree().page_numbers(), listed_pages(database));
 }
 
-/// Evicts all clean objects and leaves. A recently used one takes more than one pass.
-pub(crate) fn evict_all(database: &Database) {
+/// Unloads all clean objects and leaves. A recently used one takes more than one pass.
+pub(crate) fn unload_all(database: &Database) {
     for id in (0..3).flat_map(|_| SliceId::all()) {
-        database.cells.evict_slice(id.stripe, id.slice, usize::MAX);
+        database.cells.unload_slice(id.stripe, id.slice, usize::MAX);
     }
 }
 

@@ -1,4 +1,4 @@
-//! Memory accounting and eviction.
+//! Memory accounting and unloading.
 
 use super::Cells;
 use crate::background::yield_core;
@@ -15,7 +15,7 @@ const LARGE_KEPT: Duration = Duration::from_secs(10);
 const COOLED_ELEMENTS: usize = 16 << 10;
 
 impl Cells {
-    /// Returns the heap bytes of all objects and tables, and the part that cannot be evicted.
+    /// Returns the heap bytes of all objects and tables, and the part that cannot be unloaded.
     pub fn memory(&self) -> (usize, Unsaved) {
         let (mut bytes, mut unsaved) = (0, Unsaved::default());
         for stripe in &self.stripes {
@@ -29,8 +29,8 @@ impl Cells {
         (bytes + tree.pages().held_bytes() + superseded, unsaved)
     }
 
-    /// Returns the slices of a stripe in which eviction may gain something, one bit each.
-    pub fn evictable(&self, at: usize) -> u64 {
+    /// Returns the slices of a stripe in which unloading may gain something, one bit each.
+    pub fn unloadable(&self, at: usize) -> u64 {
         let stripe = self.stripes[at].lock();
         let is_all_dirty = stripe.bytes > 0 && stripe.bytes == stripe.unsaved.dirty;
         if is_all_dirty && stripe.paged.is_empty() {
@@ -40,13 +40,13 @@ impl Cells {
         }
     }
 
-    /// Evicts clean objects that were not used since the last pass over this slice, and then leaves of the large
+    /// Unloads clean objects that were not used since the last pass over this slice, and then leaves of the large
     /// ones that are left, up to about `wanted` bytes. Returns the bytes gained.
-    pub fn evict_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
+    pub fn unload_slice(&self, at: usize, slice: usize, wanted: usize) -> usize {
         yield_core();
         let mut stripe = self.stripes[at].lock();
         let before = stripe.bytes;
-        stripe.evict(slice, |mut object| {
+        stripe.unload(slice, |mut object| {
             let flags = object.flags();
             if flags & (flags::DIRTY | flags::FLUSHING) != 0 {
                 return true;

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! dirty      0 ── ¼ of the budget: a checkpoint begins, which makes them clean, if ¾ are in use ── ½: in any case
-//! in memory  0 ───────────────────── 1: clean and cold ones are evicted ── 1¼
+//! in memory  0 ───────────────────── 1: clean and cold ones are unloaded ── 1¼
 //!                                       writers slow down, the more the further it is exceeded
 //! ```
 
@@ -43,11 +43,11 @@ pub(crate) fn run(server: &Server) {
         }
         let total = memory::total_bytes(instance.config.read().maxmemory);
         let budget = memory::object_bytes(total);
-        let target = memory::eviction_target(total, memory::resident_bytes());
+        let target = memory::unload_target(total, memory::resident_bytes());
         let (held, writing) = write_dirty(instance, budget as usize, &mut small);
         let held = held + round.index_bytes as usize;
         instance.pressure.begin_check(held as u64, budget);
-        let held = evict(instance, stats, (held, target as usize), &mut hand);
+        let held = unload(instance, stats, (held, target as usize), &mut hand);
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
         let databases = instance.store.opened();
@@ -59,7 +59,7 @@ pub(crate) fn run(server: &Server) {
             // The check of the memory takes at most half of the time.
             begun.elapsed()
         } else if held as u64 > budget || writing > 0 {
-            // If few objects can be evicted, the search takes long, so pauses get longer.
+            // If few objects can be unloaded, the search takes long, so pauses get longer.
             PERIOD_OVER.max(2 * begun.elapsed())
         } else {
             PERIOD
@@ -118,9 +118,9 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
     (held, if is_writing { dirty + flushing } else { 0 })
 }
 
-/// Evicts clean and unused objects until `held` has dropped to the target or none are left. `hand`
+/// Unloads clean and unused objects until `held` has dropped to the target or none are left. `hand`
 /// is the position of the clock algorithm. Returns the remaining size.
-fn evict(
+fn unload(
     instance: &Instance,
     stats: &Stats,
     (mut held, target): (usize, usize),
@@ -139,15 +139,15 @@ fn evict(
         if slice == 0 || occupied.is_empty() {
             let databases = instance.store.opened();
             occupied = databases
-                .map(|one| (one, one.cells.evictable(stripe)))
+                .map(|one| (one, one.cells.unloadable(stripe)))
                 .collect();
         }
         for (database, _) in occupied.iter().filter(|(_, set)| set & (1 << slice) != 0) {
             let (cells, wanted) = (&database.cells, held.saturating_sub(target));
-            let gained = cells.evict_slice(stripe, slice, wanted);
+            let gained = cells.unload_slice(stripe, slice, wanted);
             held = held.saturating_sub(gained);
-            let evicted = &stats.evicted;
-            evicted.fetch_add(u64::from(gained > 0), Ordering::Relaxed);
+            let unloaded = &stats.unloaded;
+            unloaded.fetch_add(u64::from(gained > 0), Ordering::Relaxed);
         }
     }
     held
