@@ -11,6 +11,8 @@ pub enum Rule {
     Seal,
     /// Records that the new leader lacks are discarded, not merged.
     Discard,
+    /// A leader that steps down waits for a majority to have its last writes.
+    StepDown,
     /// An instance that has the mark `Leave` refuses writes, whatever its map says.
     Leave,
     /// A master writes `Closed` only once no instance that could replace it can lack `Leave`.
@@ -21,4 +23,8 @@ pub enum Rule {
     Complete,
     /// A partition comes back only after its old copy was removed.
     Leftover,
+    /// A shard reports its first map only once that is committed.
+    FirstMap,
+    /// A shard remains a quorum while it gives a partition away.
+    Mode,
 }

@@ -42,6 +42,9 @@ pub enum MoveError {
     /// A condition does not hold.
     #[error("{0}")]
     Refused(String),
+    /// A map or a directory was not stored.
+    #[error("it was not stored; send it to the primary")]
+    NotStored(#[source] StoreError),
     /// The store has failed.
     #[error(transparent)]
     Store(#[from] StoreError),

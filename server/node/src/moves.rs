@@ -19,7 +19,7 @@ use crate::replication::shared::Shared;
 use crate::state::pause::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
 use tandem_link::{Endpoint, Now};
 use tandem_merge::Stamp;
@@ -34,6 +34,8 @@ const SWITCH_PERIOD: Duration = Duration::from_millis(1);
 const COPY_PERIOD: Duration = Duration::from_millis(10);
 /// The same if the map orders no move.
 const IDLE_PERIOD: Duration = Duration::from_secs(1);
+/// Longest wait of a status for the first map to be committed.
+const FIRST_MAP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Average interval at which copies of partitions that have left are removed. It varies, because a replica reconnects
 /// afterwards, and a quorum would pause if all did so at once.
 const DISCARD_PERIOD_MS: u64 = 500;
@@ -172,13 +174,19 @@ async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
     }
 }
 
-/// Returns the reply to `TANDEM SHARDS STATUS`.
-pub(crate) fn status(server: &Server, shared: &Shared) -> ShardStatus {
-    let mut status = shards::map::status(shared);
+/// Returns the reply to `TANDEM SHARDS STATUS`, unless no majority gets the first map in time.
+pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStatus> {
+    let deadline = Instant::now() + FIRST_MAP_TIMEOUT;
+    let mut status = loop {
+        match block_in_place(|| shards::map::status(shared)) {
+            None if Instant::now() < deadline => tokio::time::sleep(SWITCH_PERIOD).await,
+            status => break status?,
+        }
+    };
     for (number, arrival) in &mut status.arrivals {
         if arrival.phase == ArrivalPhase::Copying {
             arrival.reason = server.arrivals.reason(*number);
         }
     }
-    status
+    Some(status)
 }

@@ -77,8 +77,7 @@ fn all_instance_ids(
     let volumes = observed.retained.keys().filter(|name| {
         let owner = fleet.group_of(name);
         // A move waits for every listed instance, so a shard does not list one that a scale-down has stopped.
-        owner.is_some_and(|owner| owner.name == group.spec.name)
-            && !fleet.config.contains_key("cluster-enabled")
+        owner.is_some_and(|owner| owner.name == group.spec.name) && !fleet.is_shard()
     });
     let names: BTreeSet<&InstanceName> = group.participants.iter().chain(volumes).collect();
     names

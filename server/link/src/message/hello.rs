@@ -240,3 +240,14 @@ pub struct Welcome {
     /// Role of the source. [`Lead::Unknown`] is not encoded, so that earlier releases can read the message.
     pub lead: Lead,
 }
+
+impl WelcomeDatabase {
+    /// Whether it equals the state in the hello. A source answers so if it has the same records, but also for a
+    /// partition that it does not have.
+    pub(crate) fn repeats(&self, hello: &Hello) -> bool {
+        let is_same = |it: &HelloDatabase| {
+            (it.number, &it.origins, &it.vv) == (self.number, &self.origins, &self.vv)
+        };
+        self.verdict == Verdict::Partial && hello.databases.iter().any(is_same)
+    }
+}

@@ -4,7 +4,7 @@ use super::state::{Quorum, QuorumError, stale, sync_logs};
 use super::tally::{Tally, Vote};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use tandem_proto::status::quorum::{Term, Voters, majority_of};
+use tandem_proto::status::quorum::{Term, Voters};
 use tandem_store::{Database, Store};
 
 /// Time after a beacon for which the leader relies on its votes. The rest of the lease allows for clock drift.
@@ -136,11 +136,10 @@ impl Quorum {
 
     /// Whether this instance leads, and forms a majority with the voters whose ids satisfy a condition.
     pub(crate) fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
-        self.tally.lock().as_ref().is_some_and(|tally| {
-            let seats = &tally.voters().current;
-            let agreeing = seats.iter().filter(|id| **id == self.id || agrees(id));
-            agreeing.count() >= majority_of(seats.len())
-        })
+        self.tally
+            .lock()
+            .as_ref()
+            .is_some_and(|it| it.has_majority(agrees))
     }
 
     /// Returns whether a receiver is a voter and whether it has to sync its records, or `None` if the term is over.

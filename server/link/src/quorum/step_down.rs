@@ -3,6 +3,7 @@
 
 use super::barrier::{Barrier, Passage};
 use super::state::Quorum;
+use crate::Rule;
 use crate::routing::DRAIN_MS;
 use tandem_store::Store;
 
@@ -66,6 +67,7 @@ impl StepDown {
                 return Departure::Wait(until_ms);
             }
             Stage::Draining { .. } if is_writable => (Stage::Stopped, Departure::StopWriting),
+            Stage::Stopped if quorum.omits(Rule::StepDown) => return Departure::Resign,
             Stage::Stopped => {
                 // A failed log never commits, and the wait ends by its timeout.
                 store.opened().for_each(|it| drop(it.flush_all()));

@@ -117,7 +117,17 @@ impl Tally {
             voters: self.voters.clone(),
             in_sync: self.seated.iter().filter(is_in_sync).cloned().collect(),
             has_lost_majority,
+            is_giving: false,
         }
+    }
+
+    /// Whether the leader forms a majority with the voters whose ids satisfy a condition.
+    pub(super) fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
+        let agreeing = self
+            .seated
+            .iter()
+            .filter(|id| **id == self.own_id || agrees(id));
+        agreeing.count() >= majority_of(self.voters.current.len())
     }
 
     fn release_earlier_voters(&mut self) {

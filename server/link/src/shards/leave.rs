@@ -2,13 +2,14 @@
 
 use super::group::{Member, agrees_on};
 use super::layout::Layout;
-use super::{MoveError, require};
-use crate::Hello;
+use super::{MoveError, discard, require};
 use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
+use crate::{Hello, Rule};
 use std::sync::Arc;
 use tandem_merge::Origin;
-use tandem_proto::shards::Move;
+use tandem_proto::shards::{Assignment, Move};
+use tandem_proto::status::quorum::QuorumStatus;
 use tandem_store::{Database, Place, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
@@ -28,6 +29,20 @@ pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), Mov
     })
 }
 
+/// Completes the status of a leader. A majority is enough to close a partition, so the shard has to remain a quorum
+/// until all replicas know. In Async mode, one that does not could be promoted, and would serve the partition again.
+pub fn describe(member: &dyn Member, status: &mut QuorumStatus) {
+    if let Some((leader, layout)) = status.leader.as_mut().zip(member.shards().layout()) {
+        let Assignment { shard, map } = &*layout.assignment;
+        let is_ordered = map
+            .partitions
+            .iter()
+            .any(|it| it.shard == *shard && it.to.is_some());
+        let is_giving = is_ordered || !discard::leftovers(member, &layout, true).is_empty();
+        leader.is_giving = is_giving && !member.shards().omits(Rule::Mode);
+    }
+}
+
 /// Answers the new shard's hello.
 pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDatabase, MoveError> {
     let [theirs, ..] = &hello.databases[..] else {
@@ -37,14 +52,14 @@ pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDat
 }
 
 /// Stops serving a partition, unless its clients would have to wait long for the new shard, which is `receiver`.
-/// `confirm` can object at the last moment. Blocks.
+/// `confirm` can object, early and again at the last moment. Blocks.
 pub fn give(
     member: &dyn Member,
     id: &Move,
     receiver: Option<&Receiver>,
-    confirm: impl FnOnce() -> Result<(), MoveError>,
+    mut confirm: impl FnMut() -> Result<(), MoveError>,
 ) -> Result<(), MoveError> {
-    let ((layout, to), group) = (ordered(member, id)?, member.group());
+    let (layout, to) = ordered(member, id)?;
     if !layout.places[id.partition as usize].is_served() {
         return Ok(());
     }
@@ -57,16 +72,19 @@ pub fn give(
         !database.is_resyncing(),
         "waiting for a copy from another cluster",
     )?;
-    if let Some(name) = group.straggler(database) {
+    if let Some(name) = member.group().straggler(database) {
         return Err(MoveError::Refused(format!("waiting for {name}")));
     }
+    confirm()?;
     // This leaves less to sync while clients wait.
     database.sync()?;
     confirm()?;
     mark(
         member,
         database,
-        layout.marks.leave(id.number, to, group.masters.len()),
+        layout
+            .marks
+            .leave(id.number, to, member.group().masters.len()),
     )?;
     tracing::info!(partition = id.partition, to, "partition leaves");
     Ok(())

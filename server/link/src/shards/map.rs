@@ -3,19 +3,24 @@
 use super::group::Member;
 use super::state::Stored;
 use super::{MoveError, arrive, discard, require};
+use crate::Rule;
 use tandem_proto::shards::{Assignment, Partition, ShardStatus};
+use tandem_store::SYSTEM;
 
-/// Returns the reply to `TANDEM SHARDS STATUS`.
-pub fn status(member: &dyn Member) -> ShardStatus {
-    let Some(layout) = member.shards().layout() else {
-        return ShardStatus::default();
+/// Returns the reply to `TANDEM SHARDS STATUS`, or `None` while a failover could leave the shard without a map. The
+/// operator would take that for a loss of its data, once it has seen one.
+pub fn status(member: &dyn Member) -> Option<ShardStatus> {
+    let shards = member.shards();
+    let Some((layout, system)) = shards.layout().zip(member.store().get(SYSTEM)) else {
+        return Some(ShardStatus::default());
     };
-    ShardStatus {
+    let is_lasting = system.committed() >= shards.first_map_lsn().min(system.last_record());
+    (is_lasting || shards.omits(Rule::FirstMap)).then(|| ShardStatus {
         assignment: Some(Assignment::clone(&layout.assignment)),
         arrivals: arrive::report(member, &layout),
         leftovers: discard::leftovers(member, &layout, true),
-        directory_version: Some(member.shards().directory().map_or(0, |it| it.version)),
-    }
+        directory_version: Some(shards.directory().map_or(0, |it| it.version)),
+    })
 }
 
 /// Whether an entry of the map can follow another. One that goes back would make a shard discard the only copy.
@@ -69,11 +74,7 @@ pub fn assign(member: &dyn Member, new: &Assignment) -> Result<(), MoveError> {
 /// Stores a map or a directory and puts it into effect, unless a newer one is stored. Blocks.
 pub fn keep(member: &dyn Member, new: &impl Stored) -> Result<(), MoveError> {
     let stored = member.shards().store(member.store(), member.stamp(), new);
-    stored.map_err(|error| {
-        MoveError::Refused(format!(
-            "it was not stored; send it to the primary: {error}"
-        ))
-    })?;
+    stored.map_err(MoveError::NotStored)?;
     member.announce();
     Ok(member.refresh()?)
 }

@@ -9,7 +9,7 @@ use crate::Rule;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{Kind, Origin, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
@@ -74,6 +74,8 @@ pub struct Shards {
     directory: RwLock<Option<Arc<Directory>>>,
     /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
     read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
+    /// End of the system database when this process found its first map.
+    first_map_lsn: AtomicU64,
     /// Name of the resource that owns the data.
     deployment: Option<String>,
     omitted: Option<Rule>,
@@ -148,6 +150,11 @@ impl Shards {
         self.layout.read().clone()
     }
 
+    /// Returns the LSN up to which the system database has to be committed for the shard to be sure to have a map.
+    pub(super) fn first_map_lsn(&self) -> u64 {
+        self.first_map_lsn.load(Ordering::Acquire)
+    }
+
     /// Returns the directory as of the last refresh.
     pub fn directory(&self) -> Option<Arc<Directory>> {
         self.directory.read().clone()
@@ -174,6 +181,10 @@ impl Shards {
                 directory.forget_addresses();
             }
             *self.directory.write() = directory.map(Arc::new);
+            if read.1.is_none() {
+                self.first_map_lsn
+                    .store(system.last_record(), Ordering::Release);
+            }
             *read = (vv, assignment.map(Arc::new));
         }
         let Some(assignment) = read.1.clone() else {

@@ -59,10 +59,10 @@ async fn answer(
         "this instance is not part of a shard; start it with `cluster-enabled yes`"
     );
     match command {
-        ShardsCommand::Status => {
-            let status = block_in_place(|| moves::status(server, shared));
-            reply.bulk(&serde_json::to_vec(&status)?);
-        }
+        ShardsCommand::Status => match moves::status(server, shared).await {
+            Some(status) => reply.bulk(&serde_json::to_vec(&status)?),
+            None => reply.error("TRYAGAIN no majority of the shard has confirmed its map yet"),
+        },
         ShardsCommand::Set(new) => {
             block_in_place(|| map::assign(&**shared, &new))?;
             reply.ok();

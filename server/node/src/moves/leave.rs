@@ -80,7 +80,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
 /// Answers the request for a partition. `version` is that of the catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
     shared: &Shared,
-    tunnel: Option<&mut Tunnel>,
+    mut tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
 ) -> Result<()> {
@@ -91,7 +91,7 @@ pub(crate) fn give(
             "waiting until all instances of the new shard have the duplications of shard 0",
         )?;
         require(
-            !tunnel.is_some_and(Tunnel::take_change),
+            !tunnel.as_deref_mut().is_some_and(Tunnel::take_change),
             "users or functions have just changed",
         )
     })?)

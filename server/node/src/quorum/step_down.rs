@@ -5,7 +5,7 @@ use crate::base::machine::uptime_ms;
 use crate::state::pause::{PauseGuard, Paused};
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_link::quorum::{Departure, STEP_DOWN_MS, StepDown};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
@@ -53,6 +53,9 @@ pub(crate) async fn step_down(server: &Arc<Server>) -> Leaving {
 
 /// Waits until each worker has run a whole turn, which is the one after its current one.
 fn finish_turns(server: &Server) {
-    let await_turn = || server.await_commands(Duration::from_millis(STEP_DOWN_MS));
-    block_in_place(|| await_turn() && await_turn());
+    let deadline = Instant::now() + Duration::from_millis(STEP_DOWN_MS);
+    for _ in 0..2 {
+        let left = deadline.saturating_duration_since(Instant::now());
+        block_in_place(|| server.await_commands(left));
+    }
 }

@@ -29,7 +29,10 @@ impl Server {
 
     /// Returns a number that changes when a partition leaves and comes back.
     pub(crate) fn stay_of(&self, number: u32) -> u64 {
-        self.instance.store.place(number).stay()
+        self.instance
+            .store
+            .get(number)
+            .map_or(0, |it| it.place().stay())
     }
 
     /// Whether a partition belongs to another shard. If it was here, all instances of that shard have it on disk.

@@ -112,7 +112,8 @@ impl World {
     }
 
     fn check_equal(&self) -> Result<(), Failure> {
-        for number in 0..self.settings.databases {
+        for number in (0..self.settings.databases).filter(|it| self.instances[0].shards.shows(*it))
+        {
             self.check_database(number)?;
         }
         Ok(())

@@ -6,6 +6,7 @@ use crate::dial::address;
 use crate::failure::Failure;
 use crate::handshake::LinkEnd;
 use crate::tunnel::Tunnel;
+use crate::witness::Records;
 use crate::world::World;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_api::ShardedCluster;
@@ -15,7 +16,7 @@ use tandem_merge::Origin;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, Sharding};
 use tandem_proto::shards::{Assignment, Map, Move};
 use tandem_sim::random::Random;
-use tandem_store::Place;
+use tandem_store::{Place, SYSTEM};
 
 /// Timeout of a command to a shard.
 const TIMEOUT_MS: u64 = 1_000;
@@ -36,8 +37,8 @@ pub(crate) struct Cluster {
     backlog: Option<String>,
     /// By move, and by the origin of the instance that fetches the partition.
     tunnels: BTreeMap<(Move, Origin), Tunnel>,
-    /// For each partition, the highest number of moves after which an instance has served it.
-    served: BTreeMap<u32, u32>,
+    /// For each partition, the highest number of moves after which it was served, and by which shard.
+    served: BTreeMap<u32, (u32, u32)>,
 }
 
 impl Cluster {
@@ -63,14 +64,18 @@ impl Cluster {
         }
     }
 
-    /// Changes the number of shards, loses the stored map, or restores an earlier one.
-    pub(crate) fn fault(&mut self, worlds: &mut [World]) {
+    /// Changes the number of shards, loses the stored map, or restores an earlier one. A switch is short, so it gets
+    /// failovers of its own.
+    pub(crate) fn fault(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
+        if self.tunnels.values().any(|it| it.is_given) && self.random.in_thousand(100) {
+            worlds[self.random.below(worlds.len())].fail_over()?;
+        }
         let is_idle = self
             .stored
             .iter()
             .flat_map(|it| &it.partitions)
             .all(|it| it.to.is_none());
-        if self.random.in_thousand(if is_idle { 100 } else { 5 }) {
+        if self.random.in_thousand(if is_idle { 300 } else { 5 }) {
             self.wanted.shards = 1 + self.random.below(worlds.len()) as u32;
             worlds[0].say(|| format!("the cluster is scaled to {}", self.wanted.shards));
         } else if self.random.in_thousand(5) {
@@ -85,15 +90,19 @@ impl Cluster {
                 )
             });
         } else {
-            return;
+            return Ok(());
         }
         self.backlog = Some(String::new());
+        Ok(())
     }
 
     pub(crate) fn step(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
         self.reconcile(worlds);
         self.move_tunnels(worlds)?;
-        worlds.iter().try_for_each(|it| self.check(it))
+        share_replies(worlds);
+        (0..)
+            .zip(&*worlds)
+            .try_for_each(|(shard, it)| self.check(shard, it))
     }
 
     /// Takes the answers of the shards. Once it has all, it plans, and asks them again.
@@ -164,7 +173,8 @@ impl Cluster {
             let Some((own, layout)) = own.zip(instance.shards.layout()) else {
                 continue;
             };
-            for (id, from) in arrive::wanted(&layout) {
+            for (id, from) in arrive::wanted(&layout).filter(|(_, from)| self.shards.contains(from))
+            {
                 let [old, new] = worlds
                     .get_disjoint_mut([from as usize, shard])
                     .expect("a move has two shards");
@@ -188,18 +198,19 @@ impl Cluster {
         Ok(())
     }
 
-    /// Checks that no shard serves a partition that another one has served since.
-    fn check(&mut self, world: &World) -> Result<(), Failure> {
+    /// Checks that no shard serves a partition that another one has served since, or after it was removed.
+    fn check(&mut self, shard: u32, world: &World) -> Result<(), Failure> {
         for at in (0..world.instances.len()).filter(|at| world.is_latest_writer(*at)) {
             let layout = world.instances[at].shards.layout();
             for (partition, place) in layout.iter().flat_map(|it| it.numbered()) {
                 let Place::Here { moves } = place else {
                     continue;
                 };
-                let latest = self.served.entry(partition).or_default();
-                if moves < std::mem::replace(latest, moves) {
+                let before = self.served.insert(partition, (moves, shard));
+                let is_latest = before.is_none_or(|it| it.0 < moves || it == (moves, shard));
+                if !is_latest || !self.shards.contains(&shard) {
                     let text = format!(
-                        "{} serves partition {partition} after only {moves} moves",
+                        "{} serves partition {partition} after {moves} moves: {before:?}",
                         world.name(at)
                     );
                     return Err(Failure::new("two shards", text));
@@ -219,6 +230,27 @@ impl Cluster {
 
     /// Returns the number of completed moves.
     pub(crate) fn moves(&self) -> u64 {
-        self.served.values().copied().map(u64::from).sum()
+        self.served.values().map(|it| u64::from(it.0)).sum()
+    }
+}
+
+/// Holds each quorum to the records that any shard has shown of a partition.
+fn share_replies(worlds: &mut [World]) {
+    if worlds[0].settings.has_unique_ids() {
+        let mut shown = Records::default();
+        for chronicle in worlds.iter().flat_map(|it| it.witness.groups.values()) {
+            shown.add(
+                &chronicle
+                    .shown
+                    .clone()
+                    .of_databases(|number| number != SYSTEM),
+            );
+        }
+        for chronicle in worlds
+            .iter_mut()
+            .flat_map(|it| it.witness.groups.values_mut())
+        {
+            chronicle.shown.add(&shown);
+        }
     }
 }

@@ -146,11 +146,12 @@ impl World {
                 done = lost.try_for_each(|source| self.request_resync(at, source, FullMode::Merge));
             }
             Command::Shards { map, is_newcomer } => {
-                return Poll::Ready(Ok(Reply::Shard(self.exchange_map(
-                    at,
-                    map.as_ref(),
-                    *is_newcomer,
-                ))));
+                let status = self.exchange_map(at, map.as_ref(), *is_newcomer);
+                return Poll::Ready(
+                    status
+                        .map(Reply::Shard)
+                        .ok_or_else(|| "TRYAGAIN".to_owned()),
+                );
             }
             Command::Disconnect => self.disconnect(at),
             Command::SetRw(route) => {

@@ -95,7 +95,8 @@ impl World {
     }
 
     pub(crate) fn move_links(&mut self) -> Result<(), Failure> {
-        let pair = self.instances.len() == 2;
+        // Both masters of a shard may fetch a partition, one after the other.
+        let pair = self.instances.len() == 2 && self.settings.shard.is_none();
         let mut links = std::mem::take(&mut self.links);
         let mut left = Vec::with_capacity(links.len());
         // These instances have lost records, and reconnect to all their sources at once, as the server does.

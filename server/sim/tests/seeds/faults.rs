@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Makes a failover likely: a writer dies, is cut off from all others, or is replaced on request.
-    fn fail_over(&mut self) -> Result<(), Failure> {
+    pub(crate) fn fail_over(&mut self) -> Result<(), Failure> {
         let at = self.pick_instance();
         match self.random.below(3) {
             0 => {

@@ -147,6 +147,13 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
 }
 
 #[test]
+fn a_leader_that_resigns_at_once_leaves_writes_in_doubt() {
+    let seeds = seeds(|it| it.is_calm && it.quorum.is_some());
+    let sabotage = Sabotage::Without(tandem_link::Rule::StepDown);
+    assert_fails(sabotage, &seeds, 7, |found| found == "uncertain write");
+}
+
+#[test]
 fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, Leave, Leftover};
     let seeds: Vec<u64> = (FIRST_SHARDED..).take(QUORUM_SEEDS).collect();
@@ -173,4 +180,25 @@ fn lost_records_are_found_even_where_gaps_are_let_through() {
     assert_fails(Sabotage::LostRecords, &seeds_of_data(), 2, |class| {
         class != "refused"
     });
+}
+
+#[test]
+fn tmp() {
+    use tandem_link::Rule::*;
+    let n: usize = std::env::var("N").unwrap().parse().unwrap();
+    for rule in [Leave, Agree, Closed, Complete, Leftover, FirstMap, Mode] {
+        if !std::env::var("R").unwrap().contains(&format!("{rule:?}")) {
+            continue;
+        }
+        let mut found = 0;
+        for seed in (FIRST_SHARDED + 1..).take(n) {
+            if let Err(it) = attempt(seed, Sabotage::Without(rule)) {
+                println!("{rule:?} {seed} {:.150}", it.to_string());
+                found += 1;
+                if found == 3 {
+                    break;
+                }
+            }
+        }
+    }
 }

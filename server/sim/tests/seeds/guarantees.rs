@@ -3,6 +3,7 @@
 //! - A record that a reply has shown, or that another group has received, is held by every later leader and at the end.
 //! - A reply of a leader reflects all such records from before its command.
 //! - The records that a leader lacked at its start never return, so that the history of a group is linear.
+//! - A planned change of the leader leaves no write in doubt.
 //! - An instance that has discarded records has the same data as another one with the same records.
 
 use crate::failure::Failure;
@@ -95,6 +96,9 @@ impl World {
         let passage = |reply: &Withheld| instance.passage(&reply.barrier);
         while let Some(reply) = replies.pop_front_if(|it| passage(it) != Passage::Pending) {
             if passage(&reply) == Passage::Void {
+                if self.settings.is_calm && !reply.writes.is_empty() {
+                    return Err(Failure::new("uncertain write", instance.name.clone()));
+                }
                 self.report.uncertain += 1;
                 continue;
             }

@@ -48,6 +48,7 @@ impl From<FeedError> for LinkEnd {
             FeedError::Store(cause) => Self::at_store(cause),
             FeedError::LostPlace
             | FeedError::Replaced
+            | FeedError::Returned
             | FeedError::TermOver
             | FeedError::Read(ReadError::Io { .. }) => Self::Transient(error.to_string()),
             FeedError::Read(_) | FeedError::Decode(_) => Self::broken("read", &error),
@@ -84,7 +85,7 @@ pub(crate) fn answer(
 ) -> Result<Result<Welcome, Refusal>, LinkEnd> {
     let store = running(source)?.store;
     let welcome = Welcome {
-        cluster_id: String::new(),
+        cluster_id: hello.cluster_id.clone(),
         server_id: source.identity.server_id,
         instance_id: source.name.clone(),
         run: source.endpoint.run(),

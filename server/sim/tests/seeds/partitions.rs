@@ -104,8 +104,9 @@ impl World {
         if has_discarded {
             self.instances[at].endpoint.begin_run();
             self.adjust_dials(at);
-            self.links
-                .retain(|it| (it.kind, it.source) != (LinkKind::Peer, at));
+            let is_stale =
+                |it: &Link| it.receiver == at || (it.kind, it.source) == (LinkKind::Peer, at);
+            self.links.retain(|it| !is_stale(it));
             let name = self.name(at);
             self.say(|| format!("{name} removes partitions: {done:?}"));
         }
@@ -121,9 +122,11 @@ impl World {
         at: usize,
         new: Option<&Assignment>,
         is_newcomer: bool,
-    ) -> ShardStatus {
+    ) -> Option<ShardStatus> {
         let member = ShardMember(self, at);
-        let epoch = map::status(&member).assignment.map_or(0, |it| it.map.epoch);
+        let epoch = map::status(&member)?
+            .assignment
+            .map_or(0, |it| it.map.epoch);
         let new = new.filter(|it| (u64::from(!is_newcomer)..it.map.epoch).contains(&epoch));
         let assigned = new.map(|it| (it.map.epoch, map::assign(&member, it)));
         let (status, name) = (map::status(&member), self.name(at));

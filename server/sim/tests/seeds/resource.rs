@@ -65,6 +65,11 @@ impl Resource {
         let mut fleet = fleet.expect("the defaults are valid");
         // The default of ten seconds is longer than most runs.
         fleet.timing.disk_ms = 1_500;
+        if settings.shard.is_some() {
+            fleet
+                .config
+                .insert("cluster-enabled".to_owned(), "yes".to_owned());
+        }
         let (mut groups, mut pods) = (Vec::new(), Vec::new());
         for (index, count) in settings.groups.iter().enumerate() {
             let name = GroupName::parse(&format!("g{}", index + 1));

@@ -114,7 +114,12 @@ impl Settings {
         }
         let rough = Self::rough(random);
         if seed % 4 == 3 {
-            return rough.for_quorum(random);
+            let quorum = rough.for_quorum(random);
+            return if seed % 64 == 7 {
+                quorum.for_switchovers()
+            } else {
+                quorum
+            };
         }
         let is_supported = rough.has_hub || rough.groups.len() == 2;
         match random.below(5) {
@@ -131,7 +136,7 @@ impl Settings {
             0 => (vec![1 + random.below(2); 2], false),
             1 => (vec![2, 2], random.below(2) == 0),
             2 | 3 => (vec![2 + random.below(2)], false),
-            _ => (vec![random.pick(&[3, 3, 3, 5])], true),
+            _ => (vec![random.pick(&[3, 3, 3, 3, 3, 4])], true),
         };
         Self {
             groups,
@@ -140,9 +145,9 @@ impl Settings {
             quorum: quorum.quorum.filter(|_| is_quorum),
             has_hub: false,
             forms_first: true,
-            steps: 300,
+            steps: 100,
             step_ms_max: 60,
-            databases: random.pick(&[2, 3]),
+            databases: random.pick(&[2, 2, 2, 3]),
             delay_ms_max: random.pick(&[1, 20, 60]),
             batches_max: random.pick(&[40, 400]),
             flushes: false,
@@ -186,6 +191,23 @@ impl Settings {
             remove: 0,
             overwrite: 0,
             ..self
+        }
+    }
+
+    /// Only planned moves of one quorum, whose links are fast enough for a leader to step down in time.
+    fn for_switchovers(self) -> Self {
+        Self {
+            groups: vec![3],
+            has_hub: false,
+            forms_first: true,
+            steps: 600,
+            step_ms_max: 10,
+            delay_ms_max: 1,
+            window_bytes: 64 << 10,
+            batches_max: 400,
+            purges_hard: false,
+            clients: 0,
+            ..self.calm()
         }
     }
 

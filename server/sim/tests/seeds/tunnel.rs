@@ -17,7 +17,7 @@ pub(crate) struct Tunnel {
     source: (usize, Arc<Endpoint>),
     /// When the request for the partition reaches it.
     asked_ms: Option<u64>,
-    is_given: bool,
+    pub(crate) is_given: bool,
 }
 
 impl Tunnel {

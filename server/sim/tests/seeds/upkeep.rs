@@ -46,7 +46,8 @@ impl World {
         }
         self.observe(at);
         // Checkpoints and unloads take most of the time of a run.
-        let is_rare = self.is_healing || self.settings.is_for_application;
+        let is_rare =
+            self.is_healing || self.settings.is_for_application || self.settings.shard.is_some();
         let (period, unload_period) = match self.settings.quorum {
             Some(_) if is_rare => (400, 1_000),
             Some(_) => (80, 300),

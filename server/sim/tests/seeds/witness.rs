@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use tandem_link::quorum::Barrier;
 use tandem_merge::Origin;
 use tandem_proto::status::quorum::Term;
+use tandem_store::SYSTEM;
 
 /// The highest sequence by database and origin.
 #[derive(Debug, Clone, Default)]
@@ -22,11 +23,15 @@ impl Records {
         self
     }
 
-    /// Keeps the records of the databases that an instance shows. The others are partitions of another shard.
-    pub(crate) fn shown_by(mut self, instance: &Instance) -> Self {
-        self.0
-            .retain(|(database, _), _| instance.store().place(*database).is_written());
+    /// Keeps the records of some databases.
+    pub(crate) fn of_databases(mut self, is_kept: impl Fn(u32) -> bool) -> Self {
+        self.0.retain(|(database, _), _| is_kept(*database));
         self
+    }
+
+    /// Leaves out the partitions that an instance does not serve.
+    pub(crate) fn shown_by(self, instance: &Instance) -> Self {
+        self.of_databases(|number| number == SYSTEM || instance.shards.shows(number))
     }
 
     pub(crate) fn add(&mut self, other: &Self) {

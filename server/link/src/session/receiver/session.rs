@@ -103,6 +103,13 @@ impl ReceiverSession {
                 let offered = offered.find(|held| held.number == answer.number);
                 let announced = offered.map_or(0, |held| held.origins.len());
                 session.begin_database(host, answer, announced, now)?;
+                // The view also filters what is sent to the source, so it must not have what the source may lack.
+                if !(host.store().is_partitioned() && answer.repeats(hello)) {
+                    let incoming = session.incoming(answer.number)?;
+                    for (index, row) in incoming.source.rows() {
+                        incoming.view.lock().raise_index(index, row.high);
+                    }
+                }
             }
         }
         if session.databases.is_empty()
@@ -135,9 +142,6 @@ impl ReceiverSession {
         let source = map.vector(answer.vv.rows()).map_err(StoreError::from)?;
         let endpoint = &self.endpoint;
         let view = endpoint.view(&self.source_id, self.source_run, answer.number);
-        for (index, row) in source.rows() {
-            view.lock().raise_index(index, row.high);
-        }
         let full_resync = match answer.verdict {
             Verdict::Full(mode) => Some(Box::new(Resync::new(mode, now))),
             _ => None,

@@ -42,6 +42,9 @@ pub enum FeedError {
     /// The state was replaced by another full resync during the scan.
     #[error("the state of the source was replaced; the full resync starts again")]
     Replaced,
+    /// A partition that was absent at the handshake is arriving.
+    #[error("a partition has returned to the source")]
+    Returned,
     /// The source has begun or stopped to lead since the handshake.
     #[error("the primary has changed")]
     TermOver,

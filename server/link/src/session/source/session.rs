@@ -21,17 +21,12 @@ use tandem_store::{Database, Store};
 /// Whether an answer only repeats the receiver's own state, because this instance did not have the partition. If the
 /// partition has returned since, the answer may not match its table of origins.
 fn is_placeholder(store: &Store, hello: &Hello, answer: &WelcomeDatabase) -> bool {
-    let is_repeated = |it: &HelloDatabase| {
-        it.number == answer.number && it.origins == answer.origins && it.vv == answer.vv
-    };
     let can_continue = |database: &Arc<Database>| {
         let (commit, answered) = (database.commit(), &answer.origins);
         let known = commit.history.origins.iter().take(answered.len());
         !database.place().is_absent() && known.eq(answered.iter())
     };
-    answer.verdict == Verdict::Partial
-        && hello.databases.iter().any(is_repeated)
-        && !store.get(answer.number).is_some_and(can_continue)
+    answer.repeats(hello) && !store.get(answer.number).is_some_and(can_continue)
 }
 
 /// The source's session for one connection.
@@ -42,6 +37,8 @@ pub struct SourceSession {
     hello: Arc<Hello>,
     feeds: BTreeMap<u32, Feed>,
     refused: BTreeSet<u32>,
+    /// Absent partitions for which the receiver has got its own origins back. Their records need another handshake.
+    placeholders: BTreeSet<u32>,
     /// Whether databases that the handshake did not name are sent, too.
     sends_all: bool,
     /// Number of the database that was served last.
@@ -85,6 +82,7 @@ impl SourceSession {
             hello: Arc::clone(hello),
             feeds: BTreeMap::new(),
             refused: BTreeSet::new(),
+            placeholders: BTreeSet::new(),
             sends_all: true,
             last: 0,
             reservations: 0,
@@ -108,6 +106,9 @@ impl SourceSession {
             if matches!(answer.verdict, Verdict::Refused(_)) {
                 session.refused.insert(answer.number);
             } else if is_placeholder(store, hello, answer) {
+                if !answer.origins.is_empty() {
+                    session.placeholders.insert(answer.number);
+                }
                 if !answer.vv.is_empty() {
                     receiver.note_leftover(answer.number);
                 }
@@ -211,6 +212,9 @@ impl SourceSession {
     pub fn step(&mut self, store: &Store, now: Now, out: &mut Vec<u8>) -> Result<bool, FeedError> {
         let new: Vec<_> = self.new_databases(store).cloned().collect();
         for database in new {
+            if self.placeholders.contains(&database.number) {
+                return Err(FeedError::Returned);
+            }
             self.begin_database(&database, &Verdict::Partial, 0, now)?;
         }
         let next = self.last.saturating_add(1);
