@@ -1,5 +1,6 @@
 //! `HOTKEYS` and its subcommands.
 
+use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use crate::stats::hotkeys::{Plan, Report};
 use std::sync::Arc;
@@ -34,7 +35,7 @@ pub(super) fn run(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
 
 fn start(server: &Arc<Server>, words: &[&[u8]]) -> Result<(), &'static str> {
     let (plan, duration) = parse(words)?;
-    let ended = server.stats.hotkeys.start(plan, server.wall_ms());
+    let ended = server.stats.hotkeys.start(plan, wall_ms());
     let ended = ended.ok_or(IN_PROGRESS)?;
     if let Some(duration) = duration {
         let shared = Arc::downgrade(server);

@@ -1,5 +1,6 @@
 //! `LATENCY`: slow events and latency histograms.
 
+use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use crate::stats::CommandSummary;
 use crate::stats::latency::{Sample, report};
@@ -8,7 +9,7 @@ use tandem_proto::reply::Reply;
 
 pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
     let latency = &server.latency;
-    let now = server.wall_ms() / 1000;
+    let now = wall_ms() / 1000;
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"latest", _) => {
             let events = latency.events();

@@ -2,6 +2,7 @@
 //! checkpoint, which shortens the next recovery.
 
 use super::flow::Flow;
+use crate::base::machine::wall_ms;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -90,7 +91,7 @@ fn checkpoint(server: &Server) -> Result<(), StoreError> {
         })
     });
     if tried.is_ok() {
-        let now = server.wall_ms() / 1000;
+        let now = wall_ms() / 1000;
         server.stats.last_save.store(now, Ordering::Relaxed);
     }
     server.stats.saving.store(false, Ordering::Release);

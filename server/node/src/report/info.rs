@@ -9,6 +9,7 @@ mod text;
 
 pub use replication::offset;
 
+use crate::base::machine::wall_ms;
 use crate::base::memory;
 use crate::base::publication::Topic;
 use crate::base::version::REDIS_VERSION;
@@ -108,7 +109,7 @@ fn about_server(server: &Server, out: &mut String) {
     field(out, "run_id", format!("{:0>40}", meta.instance_id));
     field(out, "tcp_port", config.client_port());
     field(out, "server_id", meta.server_id);
-    field(out, "server_time_usec", server.wall_ms() * 1000);
+    field(out, "server_time_usec", wall_ms() * 1000);
     field(out, "uptime_in_seconds", uptime);
     field(out, "uptime_in_days", uptime / 86_400);
     field(out, "hz", config.hz);

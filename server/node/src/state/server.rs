@@ -128,7 +128,7 @@ impl Server {
             tuning: Tuning::default(),
             stop: tokio::sync::Notify::new(),
         });
-        let now = server.wall_ms() / 1000;
+        let now = wall_ms() / 1000;
         server.stats.last_save.store(now, Ordering::Relaxed);
         server.retune();
         server.follow_numbering();
@@ -150,11 +150,6 @@ impl Server {
             wake();
         }));
         server
-    }
-
-    /// Returns the Unix milliseconds of the wall clock.
-    pub fn wall_ms(&self) -> u64 {
-        wall_ms()
     }
 
     /// Returns the condition for sending replies to writes.
