@@ -481,31 +481,14 @@ impl Config {
     }
 
     /// Returns the other master of a pair, if one is configured.
-    pub fn double_master(&self) -> Option<DoubleMasterPeer> {
-        (!self.double_master_ip.is_empty()).then(|| DoubleMasterPeer {
-            address: Address {
+    pub fn double_master(&self) -> Option<Peer> {
+        (!self.double_master_ip.is_empty()).then(|| Peer {
+            target: Address {
                 host: self.double_master_ip.clone(),
                 port: self.double_master_port,
             },
             server_id: self.double_master_server_id,
-        })
-    }
-}
-
-/// The other master of a pair, from the `double-master-*` keys.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DoubleMasterPeer {
-    /// Address for clients.
-    pub address: Address,
-    pub server_id: u32,
-}
-
-impl From<DoubleMasterPeer> for Peer {
-    fn from(peer: DoubleMasterPeer) -> Self {
-        Self {
-            target: peer.address,
-            server_id: peer.server_id,
             password: None,
-        }
+        })
     }
 }

@@ -43,7 +43,7 @@ mod value;
 
 pub use address::{Address, BindAddress};
 pub use choices::{AppendFsync, AuthClients, BootRole, LogLevel, OnLostPlace, Supervised};
-pub use config::{Config, DoubleMasterPeer};
+pub use config::Config;
 pub use error::{ConfigError, Origin, SetError};
 pub use events::EventClasses;
 pub use eviction::{Eviction, EvictionOrder, EvictionPolicy};

@@ -9,6 +9,7 @@ use std::error::Error as _;
 use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
+use tandem_proto::admin::Peer;
 
 fn args(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_owned()).collect()
@@ -95,9 +96,10 @@ fn the_pair_of_the_quickstart_is_read() {
     let config = by_args(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
     assert_eq!((config.port, config.server_id), (7001, 1));
     assert_eq!(config.dir, PathBuf::from("d"));
-    let peer = DoubleMasterPeer {
-        address: address("127.0.0.1", 7002),
+    let peer = Peer {
+        target: address("127.0.0.1", 7002),
         server_id: 2,
+        password: None,
     };
     assert_eq!(config.double_master(), Some(peer));
     assert_eq!(config.warnings, [""; 0]);
@@ -429,7 +431,7 @@ fn config_set_changes_all_or_nothing() {
         .set(&[pairs[0], pairs[1], ("double-master-server-id", "2")])
         .unwrap();
     assert!(effect.has("double-master-") && !effect.has("slowlog-"));
-    assert_eq!(config.double_master().unwrap().address, address("h", 1));
+    assert_eq!(config.double_master().unwrap().target, address("h", 1));
     let effect = config.set(&[("repl-timeout", "5")]).unwrap();
     assert_eq!(effect.changed, ["repl-timeout"]);
     assert_eq!(effect.warnings.len(), 1, "{:?}", effect.warnings);

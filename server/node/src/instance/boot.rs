@@ -5,7 +5,7 @@
 //! `replicaof` has a new value.
 
 use super::caller::Caller;
-use super::identity::{Meta, Peer, StoredRole, Target};
+use super::identity::{Meta, StoredRole, Target};
 use super::role::RoleError;
 use super::state::Instance;
 use std::sync::{Arc, Weak};
@@ -144,7 +144,7 @@ fn take_configuration(instance: &Arc<Instance>) -> std::io::Result<()> {
         }
         if let Some(peer) = peer {
             meta.members = vec![meta.server_id, peer.server_id];
-            meta.peers = vec![Peer::from(peer)];
+            meta.peers = vec![peer];
         }
         match &follow {
             Some(primary) if meta.yields_to(primary) => {

@@ -17,7 +17,7 @@ use crate::base::memory;
 use crate::base::writes::Durability;
 use crate::duplication::{self, Gateway};
 use crate::feed::source::Feed;
-use crate::instance::identity::{Peer, StoredRole};
+use crate::instance::identity::StoredRole;
 use crate::instance::{Instance, RoleError};
 use crate::notify::Frontend;
 use crate::notify::monitor::Monitors;
@@ -355,15 +355,13 @@ _ => {
             let config = self.instance.config.read();
             (config.server_id, config.double_master())
         };
-        let is_pair = peer.is_some();
-        let peer = peer.map(Peer::from);
         let joined = if group_too && server_id != 0 {
             self.join_group(server_id)
         } else {
             Ok(())
         };
         let paired = joined.and_then(|()| {
-            if pair_too || is_pair {
+            if pair_too || peer.is_some() {
                 self.instance.pair(peer).map_err(RoleError::Persist)?;
             }
             Ok(())
