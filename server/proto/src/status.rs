@@ -235,6 +235,11 @@ impl Role {
             Self::Waiting => "waiting",
         }
     }
+
+    /// Whether this is a primary, with or without peers.
+    pub fn is_primary(self) -> bool {
+        matches!(self, Self::Primary | Self::DoubleMaster)
+    }
 }
 
 /// One database's state.
@@ -342,6 +347,16 @@ impl LinkState {
             Self::LostPlace => "lost_place",
             Self::Refused => "refused",
         }
+    }
+
+    /// Whether records or a full resync flow.
+    pub fn is_up(self) -> bool {
+        matches!(self, Self::Streaming | Self::FullResync)
+    }
+
+    /// Whether the source has refused the link, so that a retry does not help.
+    pub fn is_stopped(self) -> bool {
+        matches!(self, Self::LostPlace | Self::Refused)
     }
 }
 

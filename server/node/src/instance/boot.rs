@@ -11,7 +11,7 @@ use super::state::Instance;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tandem_config::BootRole;
-use tandem_proto::status::{InstanceStatus, LinkState};
+use tandem_proto::status::InstanceStatus;
 use tandem_store::log::is_out_of_space;
 
 /// Timeout for status requests to other instances.
@@ -209,11 +209,8 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
 
 /// Whether an instance currently pulls from a master with this server id.
 fn is_linked(status: &InstanceStatus, server_id: u32) -> bool {
-    let is_up = |state| matches!(state, LinkState::Streaming | LinkState::FullResync);
-    status
-        .links
-        .iter()
-        .any(|link| link.server_id == server_id && is_up(link.state))
+    let mut links = status.links.iter();
+    links.any(|link| link.server_id == server_id && link.state.is_up())
 }
 
 /// Returns the highest epoch of a group that an instance knows, from its role or from records.

@@ -61,7 +61,7 @@ async fn pull(
                 return Ok(upstream.source());
             }
             upstream.show(ended.state, &ended.reason);
-            if matches!(ended.state, LinkState::Refused | LinkState::LostPlace) {
+            if ended.state.is_stopped() {
                 return Err(ended.reason);
             }
             refusals = if ended.is_gone { refusals + 1 } else { 0 };

@@ -116,8 +116,7 @@ impl Upstream {
     /// Updates the state and its reason, which can be empty. Logs a new refusal.
     pub(crate) fn show(&self, state: LinkState, reason: &str) {
         let mut shown = self.shown.lock();
-        let is_refusal = matches!(state, LinkState::LostPlace | LinkState::Refused);
-        if is_refusal && (shown.state != state || shown.reason != reason) {
+        if state.is_stopped() && (shown.state != state || shown.reason != reason) {
             tracing::warn!(
                 kind = ?self.wanted.kind,
                 target = %self.wanted.target,
@@ -135,8 +134,7 @@ impl Upstream {
     /// Logs the end of a link, unless the reason is the same as before or [`Self::show`] logs it.
     pub(crate) fn tell(&self, state: LinkState, reason: &str) {
         let shown = self.shown.lock();
-        let is_refusal = matches!(state, LinkState::LostPlace | LinkState::Refused);
-        if !is_refusal && (shown.state != state || shown.reason != reason) {
+        if !state.is_stopped() && (shown.state != state || shown.reason != reason) {
             tracing::info!(
                 kind = ?self.wanted.kind,
                 target = %self.wanted.target,
@@ -172,7 +170,7 @@ impl Upstream {
     pub(crate) fn is_linked_to_other(&self, server_id: u32, instance_id: &str, epoch: u64) -> bool {
         let shown = self.shown.lock();
         self.wanted.kind == LinkKind::Peer
-            && matches!(shown.state, LinkState::Streaming | LinkState::FullResync)
+            && shown.state.is_up()
             && shown.server_id == server_id
             && shown.instance_id != instance_id
             && shown.epoch >= epoch

@@ -9,7 +9,7 @@ use std::ops::RangeInclusive;
 use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Health, Roster, SLOTS, slots_of};
-use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::status::LinkKind;
 use tandem_proto::{Address, Side};
 use tandem_script::{Digest, digest};
 
@@ -277,10 +277,9 @@ fn is_cut_off(server: &Server) -> bool {
         return server.instance.gate() == Gate::Shut;
     }
     let links = server.links().map(|it| it.status().0).unwrap_or_default();
-    let is_up = |state| matches!(state, LinkState::Streaming | LinkState::FullResync);
     !links
         .iter()
-        .any(|it| it.kind == LinkKind::Replica && is_up(it.state))
+        .any(|it| it.kind == LinkKind::Replica && it.state.is_up())
 }
 
 /// Returns the slots of a shard, given the owner of each partition.

@@ -1,6 +1,6 @@
 //! The instances that have answered. One that falls silent stays for a while, so that counts do not drop with a failure.
 
-use super::view::{Answer, Member, Replica, Sentinel, is_primary};
+use super::view::{Answer, Member, Replica, Sentinel};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_proto::{Address, Contacts, Side};
@@ -75,7 +75,7 @@ impl Members {
             let mut links = status.links.iter();
             let is_streaming =
                 links.any(|it| it.kind == LinkKind::Replica && it.state == LinkState::Streaming);
-            let is_primary = is_primary(status);
+            let is_primary = status.role.is_primary();
             let known = Known {
                 address: (*address).clone(),
                 contacts: Contacts::clone(&status.contacts),

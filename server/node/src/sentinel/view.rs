@@ -4,7 +4,7 @@
 //! stored or was told may be older than a failover, so one that is cut off or has just started names none.
 
 use crate::instance::boot::known_epoch;
-use tandem_proto::status::{InstanceStatus, Role, Route};
+use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Address, Side};
 
 /// Age from which a view is not shown. A running process derives one twice a second.
@@ -75,10 +75,6 @@ impl View {
     }
 }
 
-pub(super) fn is_primary(status: &InstanceStatus) -> bool {
-    matches!(status.role, Role::Primary | Role::DoubleMaster)
-}
-
 fn route_of(status: &InstanceStatus) -> Option<&Route> {
     status.rw.as_ref()?.route.as_ref()
 }
@@ -95,7 +91,7 @@ pub(super) fn master(own: &InstanceStatus, answers: &[Answer<'_>], side: Side) -
         let is_later =
             |other: &Answer<'_>| known_epoch(other.status, status.server_id) > status.epoch;
         let is_cut_off = status.leader().is_some_and(|it| it.has_lost_majority);
-        is_primary(status) && !is_cut_off && !answers.iter().any(is_later)
+        status.role.is_primary() && !is_cut_off && !answers.iter().any(is_later)
     };
     let mut primaries = answers.iter().filter(|answer| is_current(answer.status));
     if own.rw.is_none() {

@@ -323,9 +323,10 @@ _ => {
                 let good = links.count_in_time(lag);
                 tuning.replicas_good.store(good, Ordering::Relaxed);
             }
+            let is_streaming = |link: &LinkStatus| link.state == LinkState::Streaming;
             stale = !serves_stale
                 && self.instance.meta().role == StoredRole::Replica
-                && !links.status().0.iter().any(is_up);
+                && !links.status().0.iter().any(is_streaming);
         }
         stale |= self.lacks_most_data();
         // A lag of 0 disables the check, as in Redis.
@@ -567,9 +568,4 @@ _ => {
             inbox.wake();
         }
     }
-}
-
-/// Whether a link transfers records.
-fn is_up(link: &LinkStatus) -> bool {
-    link.state == LinkState::Streaming
 }
