@@ -15,11 +15,11 @@ const TEXT_BYTES_MAX: usize = 1024;
 
 /// A denied action. The fields are those of `ACL LOG`.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Attempt {
-    pub reason: &'static str,
-    pub context: &'static str,
-    pub object: String,
-    pub username: String,
+struct Attempt {
+    reason: &'static str,
+    context: &'static str,
+    object: String,
+    username: String,
 }
 
 #[derive(Debug)]
@@ -73,8 +73,19 @@ impl Denials {
         })
     }
 
+    /// Records a wrong password.
+    pub fn note_failed_login(&self, user: &[u8], client: String) {
+        let attempt = Attempt {
+            reason: "auth",
+            context: "toplevel",
+            object: "AUTH".to_owned(),
+            username: String::from_utf8_lossy(user).into_owned(),
+        };
+        self.note(attempt, client);
+    }
+
     /// Records an attempt of a client.
-    pub fn note(&self, mut attempt: Attempt, mut client: String) {
+    fn note(&self, mut attempt: Attempt, mut client: String) {
         for text in [&mut attempt.object, &mut attempt.username, &mut client] {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
             text.shrink_to_fit();

@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::dump_libraries;
 use tandem_link::backup::{BackupError, Head, Restored};
-use tandem_merge::Kind;
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
@@ -197,11 +196,7 @@ fn dump_functions(instance: &Instance) -> Result<Vec<u8>> {
         return Ok(Vec::new());
     };
     let locked = system.lock_one(functions::KEY, instance.clock.now())?;
-    let mut codes: Vec<Vec<u8>> = locked.read(|view| {
-        let draft = view.draft();
-        let codes = draft.elements(functions::KEY, Kind::Hash);
-        codes.map(|(_, code)| code.into_owned()).collect()
-    })?;
+    let mut codes: Vec<_> = functions::stored(&locked)?.into_values().collect();
     if codes.is_empty() {
         return Ok(Vec::new());
     }

@@ -2,7 +2,6 @@
 
 use super::flow::Flow;
 use super::{client, pubsub};
-use crate::auth::denials::Attempt;
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate};
 use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
@@ -76,14 +75,8 @@ pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
 /// Rejects a password, with a delay that grows with the number of failures from the address.
 /// Clients with all permissions get no delay, because they have nothing to gain.
 fn refuse_password(server: &Server, session: &Session, user: &[u8], reply: &mut Reply<'_>) -> Flow {
-    let attempt = Attempt {
-        reason: "auth",
-        context: "toplevel",
-        object: "AUTH".to_owned(),
-        username: String::from_utf8_lossy(user).into_owned(),
-    };
     let denials = &server.frontend.users.denials;
-    denials.note(attempt, session.describe(server));
+    denials.note_failed_login(user, session.describe(server));
     let delay = server.frontend.failures.note(session.peer, "client");
     if delay.is_zero() || session.user.login == Login::Unrestricted {
         reply.error(WRONG_PASSWORD);

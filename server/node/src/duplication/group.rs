@@ -24,13 +24,7 @@ pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, 
         .cloned()
         .unwrap_or_default();
     report.missing = match absent {
-        Some(one) => {
-            let address = one.target.as_ref().map(ToString::to_string);
-            Some(format!(
-                "the replica {}",
-                address.as_ref().unwrap_or(&one.instance_id)
-            ))
-        }
+        Some(one) => Some(format!("the replica {}", one.name())),
         None => absent_peer(shared),
     };
     let promise = catalog.promise();

@@ -164,10 +164,8 @@ fn take_configuration(instance: &Arc<Instance>) -> std::io::Result<()> {
 /// Asks the reachable instances for a higher epoch of this group than the local one. Returns the highest, with the
 /// instance that knows it.
 async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Target)> {
-    let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
-    let peers = meta.peers.iter().map(|peer| peer.target.clone());
-    let questions: Vec<_> = siblings
-        .chain(peers)
+    let questions: Vec<_> = meta
+        .other_addresses()
         .map(|target| {
             let instance = Arc::clone(instance);
             tokio::spawn(async move {

@@ -38,6 +38,14 @@ pub struct Sibling {
     pub target: Option<Target>,
 }
 
+impl Sibling {
+    /// Returns the address for messages, or the id if the address is unknown.
+    pub(crate) fn name(&self) -> String {
+        let address = self.target.as_ref().map(ToString::to_string);
+        address.unwrap_or_else(|| self.instance_id.clone())
+    }
+}
+
 /// An origin under which this instance wrote earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastOrigin {
@@ -190,6 +198,12 @@ impl Meta {
     pub fn peer_ids(&self) -> Vec<u32> {
         let ids = self.peers.iter().map(|peer| peer.server_id);
         ids.filter(|id| *id != 0).collect()
+    }
+
+    /// Returns the known addresses of the siblings and the peers.
+    pub(crate) fn other_addresses(&self) -> impl Iterator<Item = Target> {
+        let siblings = self.siblings.iter().filter_map(|one| one.target.clone());
+        siblings.chain(self.peers.iter().map(|peer| peer.target.clone()))
     }
 
     /// Derives the members from the peers, unless they were set explicitly.

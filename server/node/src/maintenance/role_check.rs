@@ -40,10 +40,8 @@ async fn check(server: &Server, asked_ms: u64) {
     let instance = &server.instance;
     let meta = instance.meta();
     let limit = Duration::from_millis(instance.tenure.with(|it| it.check_timeout_ms()));
-    let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
-    let peers = meta.peers.iter().map(|peer| peer.target.clone());
     let mut questions = JoinSet::new();
-    for target in siblings.chain(peers) {
+    for target in meta.other_addresses() {
         let instance = Arc::clone(instance);
         questions.spawn(async move { ask_status(&instance, &target, limit).await });
     }

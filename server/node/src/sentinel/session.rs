@@ -3,7 +3,6 @@
 use super::describe::{self, Describer};
 use super::subscriptions::{Kind, Subscriptions};
 use super::view::View;
-use crate::auth::denials::Attempt;
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate, check_text};
 use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
@@ -246,14 +245,8 @@ impl Session {
             self.needs_password = false;
             return Ok(());
         }
-        let attempt = Attempt {
-            reason: "auth",
-            context: "toplevel",
-            object: "AUTH".to_owned(),
-            username: String::from_utf8_lossy(user).into_owned(),
-        };
         let client = format!("id={} addr={}", self.id, self.peer);
-        frontend.users.denials.note(attempt, client);
+        frontend.users.denials.note_failed_login(user, client);
         reply.error(WRONG_PASSWORD);
         Err(Next::Delay(frontend.failures.note(self.peer, "sentinel")))
     }

@@ -218,8 +218,6 @@ fn addresses_to_ask(
     meta: &Meta,
     answers: &[Answer<'_>],
 ) -> BTreeSet<Address> {
-    let siblings = meta.siblings.iter().filter_map(|one| one.target.clone());
-    let peers = meta.peers.iter().map(|peer| peer.target.clone());
     let group = answers
         .iter()
         .filter(|it| it.status.server_id == own.server_id);
@@ -246,8 +244,7 @@ fn addresses_to_ask(
     let holder = route.and_then(|route| route.address.clone());
     let all = holder
         .into_iter()
-        .chain(siblings)
-        .chain(peers)
+        .chain(meta.other_addresses())
         .chain(linked);
     all.take(TARGETS_MAX).collect()
 }

@@ -20,6 +20,17 @@ use tandem_store::{Locked, SYSTEM, Store, StoreError};
 /// Key of the hash in the system database.
 pub const KEY: &[u8] = crate::feed::source::LIBRARIES_KEY;
 
+/// Returns the code of each stored library by its name. [`KEY`] must be locked.
+pub(crate) fn stored(locked: &Locked<'_>) -> Result<BTreeMap<Vec<u8>, Vec<u8>>, StoreError> {
+    locked.read(|view| {
+        let draft = view.draft();
+        let codes = draft.elements(KEY, Kind::Hash);
+        codes
+            .map(|(name, code)| (name.to_vec(), code.into_owned()))
+            .collect()
+    })
+}
+
 /// A library that is loaded.
 #[derive(Debug)]
 pub struct KnownLibrary {
@@ -139,15 +150,7 @@ impl Functions {
         let is_changed = locked.watch(KEY);
         let before = self.known();
         let mut libraries = Libraries::default();
-        let mut codes: Vec<(Vec<u8>, Vec<u8>)> = locked.read(|view| {
-            let draft = view.draft();
-            let codes = draft.elements(KEY, Kind::Hash);
-            codes
-                .map(|(name, code)| (name.to_vec(), code.into_owned()))
-                .collect()
-        })?;
-        codes.sort();
-        for (name, code) in codes {
+        for (name, code) in stored(locked)? {
             let name = String::from_utf8_lossy(&name);
             let known = before.all.get(&*name);
             if let Some(known) = known.filter(|known| known.library.digest == digest(&code)) {
