@@ -20,6 +20,13 @@ pub enum Protocol {
     Resp3,
 }
 
+/// Returns the bytes of the reply that `write` produces.
+pub fn encoded(protocol: Protocol, write: impl FnOnce(&mut Reply<'_>)) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write(&mut Reply::new(&mut bytes, protocol));
+    bytes
+}
+
 /// Appends reply values to an output buffer. The methods for aggregates write only the header; the values that are
 /// written next are the elements.
 #[derive(Debug)]
@@ -130,6 +137,14 @@ impl<'a> Reply<'a> {
         self.out.extend_from_slice(b"\r\n");
     }
 
+    /// Writes `+OK`, or the error.
+    pub fn ok_or_error(&mut self, result: Result<(), impl fmt::Display>) {
+        match result {
+            Ok(()) => self.ok(),
+            Err(error) => self.error_display(error),
+        }
+    }
+
     /// Writes an integer.
     #[inline]
     pub fn integer(&mut self, value: i64) {
@@ -146,6 +161,14 @@ impl<'a> Reply<'a> {
         self.head(b'$', bytes.len() as i64);
         self.out.extend_from_slice(bytes);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// Writes an array of byte strings.
+    pub fn bulks(&mut self, items: &[impl AsRef<[u8]>]) {
+        self.array(items.len());
+        for item in items {
+            self.bulk(item.as_ref());
+        }
     }
 
     /// Writes an integer as a byte string, as `GET` returns a counter.

@@ -159,11 +159,7 @@ fn load(server: &Server, reply: &mut Reply<'_>) {
 }
 
 fn write_all(texts: impl IntoIterator<Item = impl AsRef<[u8]>>, reply: &mut Reply<'_>) {
-    let texts: Vec<_> = texts.into_iter().collect();
-    reply.array(texts.len());
-    for text in texts {
-        reply.bulk(text.as_ref());
-    }
+    reply.bulks(&texts.into_iter().collect::<Vec<_>>());
 }
 
 /// Returns a user as a line of an ACL file.

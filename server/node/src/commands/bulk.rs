@@ -123,14 +123,11 @@ fn answer(
             database: db,
             slice,
         } => {
-            let mut all = Vec::new();
+            let mut all: Vec<Vec<u8>> = Vec::new();
             digest_slice(instance, db, slice, |key, digest| {
                 all.extend([key.to_vec(), hex(digest).into()]);
             })?;
-            reply.array(all.len());
-            for word in all {
-                reply.bulk(&word);
-            }
+            reply.bulks(&all);
         }
     }
     Ok(())

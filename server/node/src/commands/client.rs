@@ -47,10 +47,7 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
         (b"info", _) => reply.verbatim(*b"txt", session.describe(server).as_bytes()),
         (b"list", filters) => list(server, session, filters, reply),
         (b"tracking", [switch, options @ ..]) => {
-            match caching::set_tracking(server, session, switch, options) {
-                Ok(()) => reply.ok(),
-                Err(refusal) => reply.error(&refusal),
-            }
+            reply.ok_or_error(caching::set_tracking(server, session, switch, options));
         }
         (b"caching", [word]) => caching::opt(session, word, reply),
         (b"getredir", _) => {

@@ -55,10 +55,7 @@ fn write_entries(log: &CommandLog, count: usize, reply: &mut Reply<'_>) {
         reply.integer(entry.id as i64);
         reply.integer(entry.at as i64);
         reply.integer(entry.value as i64);
-        reply.array(entry.args.len());
-        for arg in &entry.args {
-            reply.bulk(arg);
-        }
+        reply.bulks(&entry.args);
         reply.bulk(entry.peer.to_string().as_bytes());
         reply.bulk(&entry.name);
     }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use tandem_config::is_host;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
 use tandem_proto::command::CommandId;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
 use tandem_store::StoreError;
 
@@ -51,12 +51,12 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
     };
     match Arguments(args[1..].iter()).requests() {
         Ok(DupRequest::Change(command)) => return change(Arc::clone(gateway), command),
-        Ok(DupRequest::List) => lines(&all().iter().map(overview).collect::<Vec<_>>(), reply),
+        Ok(DupRequest::List) => reply.bulks(&all().iter().map(overview).collect::<Vec<_>>()),
         Ok(DupRequest::Detail(database, id)) => match find(database, id) {
             Ok(one) => reply.bulk(detail(&one).as_bytes()),
             Err(error) => reply.error_display(error),
         },
-        Ok(DupRequest::Help) => lines(&USAGE, reply),
+        Ok(DupRequest::Help) => reply.bulks(&USAGE),
         Err(text) => reply.error_display(format_args!("ERR {text}")),
     }
     Flow::Next
@@ -84,23 +84,14 @@ pub(super) fn refuses_write(
 
 fn change(gateway: Arc<Gateway>, command: Command) -> Flow {
     Flow::Spawn(Box::pin(async move {
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        match tokio::task::block_in_place(|| gateway.execute(command)) {
+        let outcome = tokio::task::block_in_place(|| gateway.execute(command));
+        encoded(Protocol::Resp2, |reply| match outcome {
             Ok(Ok(Some(id))) => reply.integer(id as i64),
             Ok(Ok(None)) => reply.ok(),
             Ok(Err(refusal)) => reply.error_display(refusal),
-            Err(error) => refuse(&error, &mut reply),
-        }
-        bytes
+            Err(error) => refuse(&error, reply),
+        })
     }))
-}
-
-fn lines(lines: &[impl AsRef<str>], reply: &mut Reply<'_>) {
-    reply.array(lines.len());
-    for line in lines {
-        reply.bulk(line.as_ref().as_bytes());
-    }
 }
 
 fn confirmed(one: &DuplicationStatus) -> i64 {

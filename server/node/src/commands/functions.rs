@@ -323,8 +323,7 @@ fn stats(server: &Server, libraries: &Libraries, reply: &mut Reply<'_>) {
             reply.bulk(b"name");
             reply.bulk(busy.name.as_bytes());
             reply.bulk(b"command");
-            reply.array(busy.command.len());
-            busy.command.iter().for_each(|word| reply.bulk(word));
+            reply.bulks(&busy.command);
             reply.bulk(b"duration_ms");
             reply.integer(busy.started.elapsed().as_millis() as i64);
         }

@@ -17,10 +17,7 @@ const SLOT_MAX: i64 = 16_383;
 pub(super) fn run(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     let hotkeys = &server.stats.hotkeys;
     match args[1].to_ascii_lowercase().as_slice() {
-        b"start" => match start(server, &args[2..]) {
-            Ok(()) => reply.ok(),
-            Err(refusal) => reply.error(refusal),
-        },
+        b"start" => reply.ok_or_error(start(server, &args[2..])),
         b"stop" if hotkeys.stop(None) => reply.ok(),
         b"stop" => reply.null(),
         b"reset" if hotkeys.reset() => reply.ok(),

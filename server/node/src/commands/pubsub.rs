@@ -193,11 +193,7 @@ fn unsubscribe(
 fn ask(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
     let pubsub = &server.frontend.pubsub;
     let channels = |topic, pattern: Option<&&[u8]>, reply: &mut Reply<'_>| {
-        let names = pubsub.names(topic, pattern.copied());
-        reply.array(names.len());
-        for name in &names {
-            reply.bulk(name);
-        }
+        reply.bulks(&pubsub.names(topic, pattern.copied()));
     };
     let listeners = |topic, reply: &mut Reply<'_>| {
         reply.array((args.len() - 2) * 2);

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tandem_config::is_host;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::{LinkKind, LinkState};
 use tokio::task::block_in_place;
 
@@ -127,15 +127,10 @@ fn failover(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     if let [_, word] = args
         && word.eq_ignore_ascii_case(b"abort")
     {
-        return match server.failover.abort() {
-            Ok(()) => reply.ok(),
-            Err(refusal) => reply.error(refusal),
-        };
+        return reply.ok_or_error(server.failover.abort());
     }
-    match failover_request(&args[1..]).and_then(|request| failover::begin(server, &request)) {
-        Ok(()) => reply.ok(),
-        Err(refusal) => reply.error(refusal),
-    }
+    let request = failover_request(&args[1..]);
+    reply.ok_or_error(request.and_then(|request| failover::begin(server, &request)));
 }
 
 fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
@@ -184,14 +179,6 @@ fn port(word: &[u8]) -> Option<u16> {
         .filter(|port| *port > 0)
 }
 
-/// Replies `OK`, or with the error.
-pub(super) fn ok_or_error<E: std::fmt::Display>(result: Result<(), E>, reply: &mut Reply<'_>) {
-    match result {
-        Ok(()) => reply.ok(),
-        Err(error) => reply.error_display(error),
-    }
-}
-
 fn is_no_one(args: &[&[u8]]) -> bool {
     matches!(args, [_, no, one] if no.eq_ignore_ascii_case(b"no") && one.eq_ignore_ascii_case(b"one"))
 }
@@ -208,10 +195,10 @@ fn slaveof_in_shard(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]]) ->
                 return quorum::encode(Err(ImportError::Sharded.into_reply()));
             }
         }
-        let (args, mut bytes): (Vec<&[u8]>, _) =
-            (words.iter().map(Vec::as_slice).collect(), Vec::new());
-        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        block_in_place(|| slaveof(&server, &links, &args, &mut reply));
+        let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
+        let bytes = encoded(Protocol::Resp2, |reply| {
+            block_in_place(|| slaveof(&server, &links, &args, reply));
+        });
         server.refresh_link_health();
         bytes
     }))
@@ -222,12 +209,9 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
     let is_importing = instance.is_writable() && instance.import.is_active();
     if is_no_one(args) {
         if is_importing {
-            return ok_or_error(
-                import.cut_over(false).map_err(ImportError::into_reply),
-                reply,
-            );
+            return reply.ok_or_error(import.cut_over(false).map_err(ImportError::into_reply));
         }
-        return ok_or_error(links.slaveof_no_one(), reply);
+        return reply.ok_or_error(links.slaveof_no_one());
     }
     let force = match args.get(3) {
         None => false,
@@ -240,9 +224,9 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
                 import.interrupt();
             }
             let started = import.replicate(Target { host, port });
-            ok_or_error(started.map_err(ImportError::into_reply), reply);
+            reply.ok_or_error(started.map_err(ImportError::into_reply));
         }
-        (Some(host), Some(port)) => ok_or_error(links.slaveof(&host, port, force), reply),
+        (Some(host), Some(port)) => reply.ok_or_error(links.slaveof(&host, port, force)),
         (None, _) => reply.error("ERR Invalid master host"),
         (_, None) => reply.error("ERR Invalid master port"),
     }

@@ -1,7 +1,7 @@
 //! `TANDEM`: parses the subcommand, and runs those for the status, roles, links and imports.
 
 use super::flow::Flow;
-use super::replication::{LINKS_NOT_UP, ok_or_error};
+use super::replication::LINKS_NOT_UP;
 use super::{bulk, quorum, rw, shards};
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
@@ -78,7 +78,7 @@ pub(super) fn run(
         }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
-            ok_or_error(links.follow(epoch, primary), reply);
+            reply.ok_or_error(links.follow(epoch, primary));
         }
         (Ok(Command::Peer { address, server_id }), Some(links)) => {
             let peer = Peer {
@@ -86,9 +86,9 @@ pub(super) fn run(
                 server_id,
                 password: None,
             };
-            ok_or_error(links.set_peers(vec![peer]), reply);
+            reply.ok_or_error(links.set_peers(vec![peer]));
         }
-        (Ok(Command::Peers(peers)), Some(links)) => ok_or_error(links.set_peers(peers), reply),
+        (Ok(Command::Peers(peers)), Some(links)) => reply.ok_or_error(links.set_peers(peers)),
         (Ok(Command::Members(ids)), _) => stored(instance.update(|meta| meta.members = ids), reply),
         (
             Ok(Command::Remove {
@@ -98,17 +98,16 @@ pub(super) fn run(
             Some(links),
         ) => return remove(server, links, server_id, is_forced),
         (Ok(Command::Resync { server_id }), Some(links)) => {
-            ok_or_error(links.resync(server_id), reply);
+            reply.ok_or_error(links.resync(server_id));
         }
         (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
         (Ok(Command::Disconnect), _) => {
             server.send_all(&|| Message::Disconnect);
             reply.ok();
         }
-        (Ok(Command::Import(command)), _) => ok_or_error(
-            import(server, command).map_err(ImportError::into_reply),
-            reply,
-        ),
+        (Ok(Command::Import(command)), _) => {
+            reply.ok_or_error(import(server, command).map_err(ImportError::into_reply));
+        }
     }
     Flow::Next
 }
@@ -119,7 +118,7 @@ fn json(status: &InstanceStatus, reply: &mut Reply<'_>) {
 
 /// Replies to a command that has written the identity file.
 fn stored(result: io::Result<()>, reply: &mut Reply<'_>) {
-    ok_or_error(result.map_err(|error| format!("ERR {error}")), reply);
+    reply.ok_or_error(result.map_err(|error| format!("ERR {error}")));
 }
 
 fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportError> {

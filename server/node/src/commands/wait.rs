@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tokio::time::{self, Instant};
 
 /// Interval at which the connection of the client is checked.
@@ -72,13 +72,7 @@ pub(super) fn run(
     let (server, client) = (Arc::clone(server), session.id);
     Flow::Spawn(Box::pin(async move {
         let counts = wait(&server, client, &request, timeout).await;
-        let mut bytes = Vec::new();
-        answer(
-            counts,
-            &request,
-            &mut Reply::new(&mut bytes, Protocol::Resp2),
-        );
-        bytes
+        encoded(Protocol::Resp2, |reply| answer(counts, &request, reply))
     }))
 }
 

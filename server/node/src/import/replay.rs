@@ -15,7 +15,7 @@ use tandem_execute::{
 use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::{SYSTEM, StoreError};
 
 /// Timeout for compiling libraries of functions.
@@ -59,8 +59,7 @@ fn failed(command: &str, reason: &dyn std::fmt::Display) -> ImportError {
 
 /// Runs a command and fails if its reply is an error.
 fn checked(name: &str, run: impl FnOnce(&mut Reply<'_>)) -> Result<(), ImportError> {
-    let mut reply = Vec::new();
-    run(&mut Reply::new(&mut reply, Protocol::Resp2));
+    let reply = encoded(Protocol::Resp2, run);
     match reply.strip_prefix(b"-") {
         Some(error) => Err(failed(name, &String::from_utf8_lossy(error.trim_ascii()))),
         None => Ok(()),

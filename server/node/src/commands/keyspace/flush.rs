@@ -13,7 +13,7 @@ use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_store::hash::{SLICES, STRIPES};
 use tandem_store::{Database, Receipt, StoreError};
 use tokio::task::block_in_place;
@@ -55,13 +55,12 @@ fn run_in_background(server: &Arc<Server>, session: &Session, databases: Vec<Arc
     let (ticket, inbox) = (session.ticket(), Arc::clone(&session.inbox));
     let shared = Arc::clone(server);
     server.spawn(async move {
-        let (mut bytes, mut writes) = (Vec::new(), Vec::new());
+        let mut writes = Vec::new();
         let done = empty_all(&shared, &databases, &mut writes).await;
-        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        match done {
+        let bytes = encoded(Protocol::Resp2, |reply| match done {
             Ok(()) => reply.ok(),
-            Err(error) => refuse_or_redirect(&shared, None, &error, &mut reply),
-        }
+            Err(error) => refuse_or_redirect(&shared, None, &error, reply),
+        });
         inbox.send(Message::Reply(ticket, bytes, writes));
         // The reply waits for a sync if `appendfsync` says so.
         shared.log_grew();

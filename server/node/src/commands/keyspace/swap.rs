@@ -8,7 +8,7 @@ use crate::state::session::Session;
 use crate::state::swap::SwapError;
 use std::sync::Arc;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tokio::task::block_in_place;
 
 /// Starts the swap. The reply arrives through the inbox of the client's worker.
@@ -29,13 +29,11 @@ pub(super) fn run(
     let shared = Arc::clone(server);
     server.spawn(async move {
         let swapped = block_in_place(|| shared.swap_databases(numbers));
-        let mut bytes = Vec::new();
-        let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        match &swapped {
+        let bytes = encoded(Protocol::Resp2, |reply| match &swapped {
             Ok(_) => reply.ok(),
-            Err(SwapError::Store(error)) => refuse(error, &mut reply),
+            Err(SwapError::Store(error)) => refuse(error, reply),
             Err(refusal) => reply.error_display(format_args!("ERR {refusal}")),
-        }
+        });
         inbox.send(Message::Reply(ticket, bytes, swapped.unwrap_or_default()));
     });
     Flow::AwaitReply
