@@ -10,6 +10,11 @@ use std::fmt;
 
 use crate::number;
 
+/// Redis's error for an unknown option or a wrong combination of arguments.
+pub const SYNTAX: &str = "ERR syntax error";
+/// Redis's error for an argument that has to be an integer.
+pub const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
+
 /// The version of RESP that a connection speaks (`HELLO`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum Protocol {

@@ -13,10 +13,8 @@ use tandem_proto::command::{
     Category, CommandId, Named, lookup, refuse_arity, refuse_subcommand, write_help,
 };
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_store::{SYSTEM, StoreError};
-
-const NO_INTEGER: &str = "ERR value is not an integer or out of range";
 
 /// Whether a command writes to the stored users.
 pub(super) fn changes_users(named: Named) -> bool {
@@ -60,7 +58,7 @@ pub(super) fn run(
         }
         (b"log", [count]) => match parse_i64(count) {
             Some(count) => users.denials.write(count.max(0) as usize, reply),
-            None => reply.error(NO_INTEGER),
+            None => reply.error(NOT_INTEGER),
         },
         (b"load", _) => load(server, reply),
         (b"save", _) => {
@@ -235,6 +233,6 @@ fn generate_password(bits: &[u8], reply: &mut Reply<'_>) {
             "ERR ACL GENPASS argument must be the number of bits for the output password, a positive \
              number up to 4096",
         ),
-        None => reply.error(NO_INTEGER),
+        None => reply.error(NOT_INTEGER),
     }
 }

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tandem_config::Effect;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
 use tandem_store::StoreError;
 
 /// Whether a command may run in a reserved place: administrative commands, and those that client libraries
@@ -90,7 +90,7 @@ fn shut_down(server: &Server, options: &[&[u8]], reply: &mut Reply<'_>) -> Flow 
     if options.len() == 1 && has("abort") {
         reply.error("ERR No shutdown in progress.");
     } else if !options.iter().all(is_known) || (has("save") && has("nosave")) {
-        reply.error("ERR syntax error");
+        reply.error(SYNTAX);
     } else {
         server.shut_down();
         return Flow::Close;
@@ -104,7 +104,7 @@ fn lolwut(args: &[&[u8]], reply: &mut Reply<'_>) {
         && option.eq_ignore_ascii_case(b"version")
         && parse_i64(version).is_none()
     {
-        return reply.error("ERR value is not an integer or out of range");
+        return reply.error(NOT_INTEGER);
     }
     let text = format!("Redis ver. {}\n", crate::base::version::REDIS_VERSION);
     reply.verbatim(*b"txt", text.as_bytes());
@@ -130,7 +130,7 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
             }
         }
         (b"set", words) if !words.len().is_multiple_of(2) => {
-            reply.error("ERR syntax error");
+            reply.error(SYNTAX);
         }
         (b"set", words) => {
             let words: Vec<String> = words.iter().map(|word| text(word)).collect();

@@ -8,9 +8,7 @@ use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, Group};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
-
-const SYNTAX: &str = "ERR syntax error";
+use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
 
 /// Whether a command reads its keys for a client. Scripts do so through their commands.
 pub(super) fn reads(spec: &CommandSpec) -> bool {
@@ -128,7 +126,7 @@ fn parse<'a>(
 }
 
 fn find_mailbox(server: &Server, id: &[u8]) -> Result<Arc<Mailbox>, &'static str> {
-    let id = parse_i64(id).ok_or("ERR value is not an integer or out of range")?;
+    let id = parse_i64(id).ok_or(NOT_INTEGER)?;
     let client = server.clients.get(id as u64);
     Ok(client
         .ok_or("ERR The client ID you want redirect to does not exist")?

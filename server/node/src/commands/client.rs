@@ -9,12 +9,12 @@ use crate::notify::tracking::Tracking;
 use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::{Replies, Session};
-use filter::{Action, SYNTAX};
+use filter::Action;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
 
 pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) {
     let sub = args[1].to_ascii_lowercase();
@@ -116,7 +116,7 @@ fn unblock(server: &Server, id: &[u8], reason: &[&[u8]], reply: &mut Reply<'_>) 
         _ => return reply.error("ERR CLIENT UNBLOCK reason should be TIMEOUT or ERROR"),
     };
     let Some(id) = parse_i64(id) else {
-        return reply.error("ERR value is not an integer or out of range");
+        return reply.error(NOT_INTEGER);
     };
     let request = server.frontend.blocked.take(id as u64);
     if let Some(request) = &request {

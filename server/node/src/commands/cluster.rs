@@ -8,11 +8,9 @@ use crate::state::session::Session;
 use tandem_merge::Stamp;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_proto::shards::{SLOTS, slot_of};
 use tandem_store::StoreError;
-
-const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
 
 pub(super) fn run(
     server: &Server,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::{CommandId, refuse_arity};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX};
 
 /// Parses a database number and checks that the database exists.
 pub(super) fn database_number(word: &[u8], count: u32) -> Option<u32> {
@@ -62,7 +62,7 @@ pub(super) fn run(
 pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
     let (least, most) = (i32::MIN, i32::MAX);
     match parse_i64(word).map(i32::try_from) {
-        None => Err("ERR value is not an integer or out of range".to_owned()),
+        None => Err(NOT_INTEGER.to_owned()),
         Some(Err(_)) => Err(format!(
             "ERR value is out of range, value must between {least} and {most}"
         )),
@@ -97,7 +97,7 @@ fn auth(server: &Server, session: &mut Session, words: &[&[u8]], reply: &mut Rep
         [password] => (DEFAULT_USER.as_bytes(), *password),
         [user, password] => (*user, *password),
         _ => {
-            reply.error("ERR syntax error");
+            reply.error(SYNTAX);
             return Flow::Next;
         }
     };

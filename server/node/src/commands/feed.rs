@@ -8,7 +8,7 @@ use crate::state::session::{Replies, Session};
 use std::sync::Arc;
 use tandem_execute::Dialect;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
 
 /// `REPLCONF [option value]...`
 pub(super) fn configure(session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
@@ -35,7 +35,7 @@ pub(super) fn configure(session: &mut Session, args: &[&[u8]], reply: &mut Reply
 fn parse(mut options: Options, words: &[&[u8]]) -> Result<Options, String> {
     for pair in words.chunks(2) {
         let [name, value] = pair else {
-            return Err("ERR syntax error".to_owned());
+            return Err(SYNTAX.to_owned());
         };
         let [name, value] = [name, value].map(|it| it.escape_ascii().to_string().to_lowercase());
         match (name.as_str(), value.as_str()) {
@@ -75,7 +75,7 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
     let request = match args {
         [_] => Request::Sync,
         [_, id, offset] => {
-            let next = parse_i64(offset).ok_or("ERR value is not an integer or out of range")?;
+            let next = parse_i64(offset).ok_or(NOT_INTEGER)?;
             let held = u64::try_from(next).ok().and_then(|it| it.checked_sub(1));
             Request::PSync(held.map(|held| (id.escape_ascii().to_string(), held)))
         }

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{Reply, SYNTAX};
 
 const IN_PROGRESS: &str = "ERR hotkey tracking session already in progress";
-const SYNTAX: &str = "ERR syntax error";
 /// The last slot of Redis Cluster. A report names the range of all slots.
 const SLOT_MAX: i64 = 16_383;
 

@@ -14,7 +14,7 @@ use tandem_merge::Kind;
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
 use tandem_proto::number::{parse_cursor, parse_i64};
-use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX};
 use tandem_store::{Database, StoreError};
 
 /// In a shard, the bits of a cursor from this one on are the partition. The cursors of a database are shorter.
@@ -96,7 +96,7 @@ pub(super) fn refuse_flush(server: &Server, args: &[&[u8]], reply: &mut Reply<'_
     let checked = if is_known {
         check_flush(server)
     } else {
-        Err("ERR syntax error")
+        Err(SYNTAX)
     };
     checked.inspect_err(|refusal| reply.error(refusal)).is_err()
 }
@@ -178,16 +178,15 @@ impl<'a> ScanRequest<'a> {
             if word.eq_ignore_ascii_case(b"novalues") {
                 return Err("ERR NOVALUES option can only be used in HSCAN");
             }
-            let value = words.next().ok_or("ERR syntax error")?;
+            let value = words.next().ok_or(SYNTAX)?;
             match word.to_ascii_lowercase().as_slice() {
                 b"match" => request.pattern = Some(value),
                 b"count" => {
-                    let count =
-                        parse_i64(value).ok_or("ERR value is not an integer or out of range")?;
+                    let count = parse_i64(value).ok_or(NOT_INTEGER)?;
                     request.count = usize::try_from(count)
                         .ok()
                         .filter(|c| *c > 0)
-                        .ok_or("ERR syntax error")?;
+                        .ok_or(SYNTAX)?;
                 }
                 b"type" => {
                     let name = value.to_ascii_lowercase();
@@ -196,7 +195,7 @@ impl<'a> ScanRequest<'a> {
                         .find(|kind| kind.name().as_bytes() == name);
                     request.kind = Some(kind);
                 }
-                _ => return Err("ERR syntax error"),
+                _ => return Err(SYNTAX),
             }
         }
         Ok(request)

@@ -15,7 +15,7 @@ use std::time::Duration;
 use tandem_config::is_host;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply, encoded};
+use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX, encoded};
 use tandem_proto::status::{LinkKind, LinkState};
 use tokio::task::block_in_place;
 
@@ -139,7 +139,7 @@ fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
     while let Some(word) = words.next() {
         match word.to_ascii_lowercase().as_slice() {
             b"to" if request.target.is_none() => {
-                let (host, to) = words.next().zip(words.next()).ok_or("ERR syntax error")?;
+                let (host, to) = words.next().zip(words.next()).ok_or(SYNTAX)?;
                 let port = port(to).ok_or("ERR value is out of range")?;
                 request.target = Some(Target {
                     host: text(host),
@@ -149,12 +149,12 @@ fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
             b"force" if request.target.is_some() => request.force = true,
             b"timeout" if request.timeout.is_none() => {
                 let ms = words.next().and_then(|word| parse_i64(word));
-                let ms = ms.ok_or("ERR value is not an integer or out of range")?;
+                let ms = ms.ok_or(NOT_INTEGER)?;
                 let ms = u64::try_from(ms).ok().filter(|ms| *ms > 0);
                 let ms = ms.ok_or("ERR FAILOVER timeout must be greater than 0")?;
                 request.timeout = Some(Duration::from_millis(ms));
             }
-            _ => return Err("ERR syntax error"),
+            _ => return Err(SYNTAX),
         }
     }
     if request.force && request.timeout.is_none() {

@@ -7,7 +7,7 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_proto::command::CommandId;
-use tandem_proto::reply::Reply;
+use tandem_proto::reply::{Reply, SYNTAX};
 use tandem_store::StoreError;
 use tandem_store::background::run_at_low_priority;
 
@@ -34,7 +34,7 @@ pub(super) fn run(
                 _ => false,
             };
             if !known {
-                reply.error("ERR syntax error");
+                reply.error(SYNTAX);
             } else if begin(server) {
                 in_background(server);
                 reply.simple("Background saving started");

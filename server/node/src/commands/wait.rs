@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Protocol, Reply, encoded};
+use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, encoded};
 use tokio::time::{self, Instant};
 
 /// Interval at which the connection of the client is checked.
@@ -111,7 +111,7 @@ fn parse(
     // Redis accepts a negative number of replicas for `WAIT`, but not for `WAITAOF`.
     let replicas = parse_i64(args[counts - 1]).filter(|n| *n >= 0 || !is_aof);
     let (Some(local), Some(replicas)) = (local, replicas) else {
-        return Err("ERR value is not an integer or out of range".to_owned());
+        return Err(NOT_INTEGER.to_owned());
     };
     if !(0..=1).contains(&local) {
         return Err("ERR value is out of range, must be between 0 and 1".to_owned());

@@ -7,8 +7,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tandem_proto::number::parse_i64;
-
-pub(super) const SYNTAX: &str = "ERR syntax error";
+use tandem_proto::reply::SYNTAX;
 
 /// The flags that Valkey accepts in a filter. Clients of Tandem have only some of them.
 const FLAGS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";

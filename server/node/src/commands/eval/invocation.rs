@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use tandem_merge::Stamp;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
+use tandem_proto::reply::NOT_INTEGER;
 use tandem_script::{Digest, Function, ScriptFlags, digest};
 
 /// Error of EVALSHA for an unknown script.
@@ -111,7 +112,7 @@ impl<'q> Invocation<'q> {
         let refusal = if is_function {
             "ERR Bad number of keys provided"
         } else {
-            "ERR value is not an integer or out of range"
+            NOT_INTEGER
         };
         let count = parse_i64(step.args[2]).ok_or_else(|| refusal.to_owned())?;
         let count = usize::try_from(count)

@@ -4,13 +4,12 @@ use crate::state::session::Delivery;
 use std::time::{Duration, Instant};
 use tandem_client::{Connection, Error, connect};
 use tandem_proto::number::parse_i64;
+use tandem_proto::reply::{NOT_INTEGER, SYNTAX};
 
 /// Timeout of a request that gives none above zero, as in Redis.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
 /// Largest reply of the target, which sends only `OK` and errors.
 const REPLY_BYTES_MAX: usize = 64 << 10;
-
-const NOT_INTEGER: &str = "ERR value is not an integer or out of range";
 
 /// The arguments of `MIGRATE` other than its keys.
 pub(super) struct Request {
@@ -44,7 +43,7 @@ impl Request {
                         "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
                     );
                 }
-                _ => return Err("ERR syntax error"),
+                _ => return Err(SYNTAX),
             }
         }
         let integer = |at: usize| parse_i64(args[at]).ok_or(NOT_INTEGER);
