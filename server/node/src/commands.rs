@@ -265,7 +265,7 @@ fn admit(
     if server.instance.shards.is_enabled() {
         let slot = turn.lookup.slot;
         let is_writing_script = || eval::declares_writes(server, spec, args, turn) == Some(true);
-        match slots::route(server, session, (spec, args), slot, is_writing_script) {
+        match slots::route(server, session, spec, args, slot, is_writing_script) {
             Ok(()) => {}
             Err(Detour::Wait(time)) => return Admission::Delayed(time),
             Err(Detour::Refuse(error)) => {
@@ -361,7 +361,7 @@ fn refuse_unauthorized(
     } else {
         "toplevel"
     };
-    let result = session.authorize(server, (named, args), context);
+    let result = session.authorize(server, named, args, context);
     result
         .inspect_err(|reason| reject(named.spec, reason, reply))
         .is_err()

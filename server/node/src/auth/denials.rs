@@ -57,7 +57,8 @@ impl Denials {
     pub fn check(
         &self,
         account: &Account,
-        (named, args): (Named, &[&[u8]]),
+        named: Named,
+        args: &[&[u8]],
         context: &'static str,
         client: impl FnOnce() -> String,
     ) -> Result<(), String> {

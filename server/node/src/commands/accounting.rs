@@ -51,6 +51,6 @@ pub(super) fn ran(
     }
     if is_by_key {
         let bytes = request_bytes(args) + reply_bytes as u64;
-        hotkeys.note(named.spec.keys_in(args), (took, bytes), &mut turn.random);
+        hotkeys.note(named.spec.keys_in(args), took, bytes, &mut turn.random);
     }
 }

@@ -33,7 +33,7 @@ pub(super) fn run(
         (b"setuser", [name, rules @ ..]) => {
             let channels = server.instance.config.read().acl_pubsub_default;
             change(server, session, reply, turn, |draft, reply| {
-                set_user(users, (name, rules), channels, draft).map(|()| reply.ok())
+                set_user(users, name, rules, channels, draft).map(|()| reply.ok())
             })?;
         }
         (b"deluser", names) => change(server, session, reply, turn, |draft, reply| {
@@ -108,7 +108,8 @@ fn change(
 
 fn set_user(
     users: &Users,
-    (name, rules): (&[u8], &[&[u8]]),
+    name: &[u8],
+    rules: &[&[u8]],
     channels: DefaultChannels,
     draft: &mut Draft<'_>,
 ) -> Result<(), String> {

@@ -45,7 +45,7 @@ pub(super) fn run(
         }
         CommandId::Module => reply.array(0),
         CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => {
-            super::cluster::run(server, session, (id, args), reply, turn.now)?;
+            super::cluster::run(server, session, id, args, reply, turn.now)?;
         }
         CommandId::Info => {
             let sections: Vec<String> = args[1..]

@@ -384,9 +384,9 @@ impl AtomicRun<'_, '_, '_, '_> {
             let restored = Restored::of(step.database, step.args, &reply.written()[start..]);
             self.outbox.extend(restored.map(Outgoing::Restored));
         }
-        if let Some((before, draft)) = before.zip(self.drafts.get(&step.database)) {
+        if let Some(((before, changes), draft)) = before.zip(self.drafts.get(&step.database)) {
             let answer = &reply.written()[start..];
-            let events = events_of(step, self.session, &before, draft, answer);
+            let events = events_of(step, self.session, &before, changes, draft, answer);
             self.outbox.extend(events.into_iter().map(Outgoing::event));
         }
         Ok(())

@@ -43,9 +43,8 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
     Flow::Spawn(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        if let Err(error) = tokio::task::block_in_place(|| {
-            answer(&server, (&transfer, version), command, &mut reply)
-        }) {
+        let respond = || answer(&server, &transfer, version, command, &mut reply);
+        if let Err(error) = tokio::task::block_in_place(respond) {
             reply.rewind(0);
             let is_transient = error.is::<Transient>()
                 || matches!(
@@ -61,7 +60,8 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
 
 fn answer(
     server: &Server,
-    (transfer, version): (&Mutex<Transfer>, u64),
+    transfer: &Mutex<Transfer>,
+    version: u64,
     command: BulkCommand,
     reply: &mut Reply<'_>,
 ) -> Result<()> {
@@ -82,7 +82,7 @@ fn answer(
         } => {
             match transfer
                 .lock()
-                .write(instance, (saved_database, db), &piece)?
+                .write(instance, saved_database, db, &piece)?
             {
                 Restored::Partly => reply.bulk(b"more"),
                 Restored::Already => {

@@ -15,7 +15,8 @@ use tandem_store::StoreError;
 pub(super) fn run(
     server: &Server,
     session: &mut Session,
-    (id, args): (CommandId, &[&[u8]]),
+    id: CommandId,
+    args: &[&[u8]],
     reply: &mut Reply<'_>,
     now: Stamp,
 ) -> Result<(), StoreError> {

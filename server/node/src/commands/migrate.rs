@@ -41,7 +41,7 @@ pub(super) fn run(
         return Ok(Flow::Next);
     }
     match Request::parse(args) {
-        Ok(request) => begin(server, session, (request, args), reply, turn),
+        Ok(request) => begin(server, session, request, args, reply, turn),
         Err(refusal) => {
             reply.error(refusal);
             Ok(Flow::Next)
@@ -83,7 +83,8 @@ fn name_copies(delivery: Option<&Delivery>, reply: &mut Reply<'_>, start: usize)
 fn begin(
     server: &Server,
     session: &mut Session,
-    (request, args): (Request, &[&[u8]]),
+    request: Request,
+    args: &[&[u8]],
     reply: &mut Reply<'_>,
     turn: &mut Turn,
 ) -> Result<Flow, StoreError> {

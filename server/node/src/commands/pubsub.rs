@@ -47,7 +47,7 @@ pub(super) fn run(
         CommandId::SUnsubscribe => unsubscribe(server, session, Topic::ShardChannel, args, reply),
         _ => match published_by(id) {
             Some(topic) => {
-                let listeners = publish(server, session.database, topic, (args[1], args[2]));
+                let listeners = publish(server, session.database, topic, args[1], args[2]);
                 reply.integer(listeners as i64);
             }
             None => ask(server, args, reply),
@@ -60,17 +60,17 @@ pub(super) fn publish(
     server: &Server,
     database: u32,
     topic: Topic,
-    message: (&[u8], &[u8]),
+    channel: &[u8],
+    payload: &[u8],
 ) -> usize {
     let instance = &server.instance;
     if topic == Topic::Channel && instance.shards.is_enabled() {
         // Cluster clients publish on any node. A replica gets its message back from its primary.
         let is_replica = !instance.is_writable();
-        server
-            .relay
-            .forward((instance, &server.runtime), message, is_replica);
+        let (relay, runtime) = (&server.relay, &server.runtime);
+        relay.forward(instance, runtime, channel, payload, is_replica);
         if is_replica {
-            return server.frontend.pubsub.reached(topic, message.0);
+            return server.frontend.pubsub.reached(topic, channel);
         }
     }
     let database = if server.instance.shards.shows(database) {
@@ -78,7 +78,7 @@ pub(super) fn publish(
     } else {
         SYSTEM
     };
-    publish_in_group(server, database, topic, message)
+    publish_in_group(server, database, topic, channel, payload)
 }
 
 /// Delivers a message here, and sends it to replicas and other masters after the records of `database`.
@@ -86,11 +86,12 @@ pub(super) fn publish_in_group(
     server: &Server,
     database: u32,
     topic: Topic,
-    message: (&[u8], &[u8]),
+    channel: &[u8],
+    payload: &[u8],
 ) -> usize {
-    let listeners = server.frontend.pubsub.publish(topic, message.0, message.1);
+    let listeners = server.frontend.pubsub.publish(topic, channel, payload);
     if let Some(links) = server.links() {
-        links.publish(database, topic, message);
+        links.publish(database, topic, channel, payload);
     }
     listeners
 }
@@ -144,14 +145,10 @@ fn subscribe(
         Topic::Pattern => b"psubscribe",
         Topic::ShardChannel => b"ssubscribe",
     };
-    let ticket = session.ticket();
+    let (pubsub, ticket) = (&server.frontend.pubsub, session.ticket());
     for name in &args[1..] {
         let subscriptions = session.subscriptions.get_or_insert_default();
-        let listener = (&session.inbox, ticket);
-        server
-            .frontend
-            .pubsub
-            .subscribe(subscriptions, (topic, name), listener);
+        pubsub.subscribe(subscriptions, topic, name, &session.inbox, ticket);
         answer(verb, Some(name), subscriptions.reported_count(topic), reply);
     }
 }
@@ -168,17 +165,14 @@ fn unsubscribe(
         Topic::Pattern => b"punsubscribe",
         Topic::ShardChannel => b"sunsubscribe",
     };
-    let ticket = session.ticket();
+    let (pubsub, ticket) = (&server.frontend.pubsub, session.ticket());
     let subscriptions = session.subscriptions.get_or_insert_default();
     let names: Vec<Vec<u8>> = match &args[1..] {
         [] => subscriptions.of(topic).iter().cloned().collect(),
         names => names.iter().map(|name| name.to_vec()).collect(),
     };
     for name in &names {
-        server
-            .frontend
-            .pubsub
-            .unsubscribe(subscriptions, (topic, name), ticket);
+        pubsub.unsubscribe(subscriptions, topic, name, ticket);
         answer(verb, Some(name), subscriptions.reported_count(topic), reply);
     }
     if names.is_empty() {

@@ -134,7 +134,7 @@ async fn answer(
             candidate,
             server_id,
         } => {
-            let ballot = cast_ballot(server, (term, &candidate), server_id).await?;
+            let ballot = cast_ballot(server, term, &candidate, server_id).await?;
             Ok(Some(serde_json::json!(ballot).to_string()))
         }
         QuorumCommand::Voters { epoch, voters } => {

@@ -95,7 +95,7 @@ async fn answer(
                 "this instance is not a primary of that cluster; send the messages to one"
             );
             for (channel, payload) in &messages {
-                publish_in_group(server, SYSTEM, Topic::Channel, (channel, payload));
+                publish_in_group(server, SYSTEM, Topic::Channel, channel, payload);
             }
             reply.ok();
         }

@@ -66,7 +66,8 @@ fn only_slot(
 pub(super) fn route(
     server: &Server,
     session: &mut Session,
-    (spec, args): (&CommandSpec, &[&[u8]]),
+    spec: &CommandSpec,
+    args: &[&[u8]],
     looked_up: Option<u16>,
     is_writing_script: impl FnOnce() -> bool,
 ) -> Result<(), Detour> {

@@ -137,11 +137,8 @@ fn exec(
     let has_role_change = steps.iter().any(|step| changes_role(step.spec.id));
     // The role and the permissions may have changed since the commands were queued.
     let admit = |step: &Step<'_>| {
-        session.authorize(
-            server,
-            (Named::of(step.spec, step.args), step.args),
-            "multi",
-        )?;
+        let named = Named::of(step.spec, step.args);
+        session.authorize(server, named, step.args, "multi")?;
         if has_role_change && (step.spec.is_write() || runs_script(step.spec.id)) {
             // The role change would take effect first, regardless of its position in the queue.
             Err("a change of the role beside writes or scripts; send it by itself".into())

@@ -134,8 +134,8 @@ async fn dial_flows(gateway: &Arc<Gateway>, address: &(String, u16), ends: &Ends
         let mut flows = plan.borrow_and_update().flows.clone();
         flows.retain(|flow| flow.remote == ends.remote);
         tasks.follow(flows, |flow| {
-            let route = (address.clone(), ends.clone());
-            dial_flow(Arc::clone(gateway), route, Arc::clone(&turns), flow)
+            let (address, ends) = (address.clone(), ends.clone());
+            dial_flow(Arc::clone(gateway), address, ends, Arc::clone(&turns), flow)
         });
         plan.changed().await?;
     }
@@ -143,7 +143,8 @@ async fn dial_flows(gateway: &Arc<Gateway>, address: &(String, u16), ends: &Ends
 
 async fn dial_flow(
     gateway: Arc<Gateway>,
-    (address, ends): ((String, u16), Ends),
+    address: (String, u16),
+    ends: Ends,
     turns: Arc<Semaphore>,
     flow: Flow,
 ) {

@@ -13,7 +13,8 @@ const LAGGING_MS: u64 = 10_000;
 pub(super) fn sent(
     all: &mut Traffic,
     message: &Message<'_>,
-    sizes: (usize, usize),
+    read_bytes: usize,
+    shipped_bytes: usize,
     now_ms: u64,
 ) -> u64 {
     match message {
@@ -21,8 +22,8 @@ pub(super) fn sent(
         Message::Records { .. } | Message::FullPart { .. } | Message::FullSlice { .. } => {}
         _ => return 0,
     }
-    all.read_bytes += sizes.0 as u64;
-    all.shipped_bytes += sizes.1 as u64;
+    all.read_bytes += read_bytes as u64;
+    all.shipped_bytes += shipped_bytes as u64;
     let before = all.shipped_records;
     for (header, _) in records(message) {
         all.shipped_records += 1;

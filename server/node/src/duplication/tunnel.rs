@@ -78,7 +78,7 @@ pub(super) async fn run(
             let bytes = send(&mut to_line, &payload, timeout).await?;
             let (message, now_ms) = (Message::decode(&payload)?, wall_ms());
             let records = gateway.with_sessions(flow.id, |all| {
-                traffic::sent(&mut all.traffic, &message, (payload.len(), bytes), now_ms)
+                traffic::sent(&mut all.traffic, &message, payload.len(), bytes, now_ms)
             });
             let wait_ms = by_records
                 .take(records, pace.records, uptime_ms())

@@ -137,7 +137,7 @@ impl Follower {
     fn send_writes(&self, id: &str, mut offset: u64) -> Result<(), Error> {
         let begun = Instant::now();
         loop {
-            let commands = self.feed.read(&self.instance, (id, offset), IDLE_PERIOD)?;
+            let commands = self.feed.read(&self.instance, id, offset, IDLE_PERIOD)?;
             self.check_connection()?;
             // As in Redis, a client of `SYNC` knows no offsets and does not acknowledge writes.
             if matches!(self.request, Request::PSync(_)) {

@@ -230,7 +230,8 @@ impl Feed {
     pub(super) fn read(
         &self,
         instance: &Instance,
-        (id, offset): (&str, u64),
+        id: &str,
+        offset: u64,
         timeout: Duration,
     ) -> Result<Vec<u8>, Error> {
         let (store, ping_period) = (

@@ -275,7 +275,7 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
 /// unknown command without it. One whose certificate lacks its name gets no password, and the import reports that.
 pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<bool, ClientError> {
     let is_encrypted = instance.config.read().tls_replication;
-    let socket = socket::dial(instance, (&target.host, target.port), is_encrypted).await?;
+    let socket = socket::dial(instance, &target.host, target.port, is_encrypted).await?;
     let is_named = match &socket {
         Either::Left(_) => true,
         Either::Right(session) => names(

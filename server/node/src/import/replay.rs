@@ -129,7 +129,7 @@ pub(super) fn apply(
             .pubsub
             .publish(topic, args[1], args[2]);
         if let Some(links) = writer.server.links() {
-            links.publish(*database, topic, (args[1], args[2]));
+            links.publish(*database, topic, args[1], args[2]);
         }
     }
     Ok(())

@@ -146,7 +146,7 @@ impl Caller {
         // Use TLS if the plaintext port is disabled.
         let is_encrypted = instance.config.read().port == 0;
         let Target { host, port } = &self.target;
-        let socket = socket::dial(instance, (host, *port), is_encrypted).await?;
+        let socket = socket::dial(instance, host, *port, is_encrypted).await?;
         let password = self
             .password
             .clone()

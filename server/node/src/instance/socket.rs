@@ -45,7 +45,8 @@ pub async fn accept(
 /// Connects to another instance.
 pub async fn dial(
     instance: &Instance,
-    (host, port): (&str, u16),
+    host: &str,
+    port: u16,
     is_encrypted: bool,
 ) -> io::Result<Socket> {
     let certificates = is_encrypted.then(|| certificates(instance)).transpose()?;

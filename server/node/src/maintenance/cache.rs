@@ -202,7 +202,7 @@ impl<'s> Cache<'s> {
             }
             // The empty message tells replicas and peers that started empty not to evict this data either.
             if let Some(links) = self.server.links() {
-                links.publish(0, Topic::ShardChannel, (USES_CHANNEL, &[]));
+                links.publish(0, Topic::ShardChannel, USES_CHANNEL, &[]);
             }
             return None;
         }
@@ -221,7 +221,7 @@ impl<'s> Cache<'s> {
         for database in self.server.instance.store.selectable() {
             let uses = database.cells.usage.take_uses();
             if let Some(links) = self.server.links().filter(|_| !uses.is_empty()) {
-                links.publish(database.number, Topic::ShardChannel, (USES_CHANNEL, &uses));
+                links.publish(database.number, Topic::ShardChannel, USES_CHANNEL, &uses);
             }
         }
     }

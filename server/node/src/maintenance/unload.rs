@@ -47,7 +47,7 @@ pub(crate) fn run(server: &Server) {
         let (held, writing) = write_dirty(instance, budget as usize, &mut small);
         let held = held + round.index_bytes as usize;
         instance.pressure.begin_check(held as u64, budget);
-        let held = unload(instance, stats, (held, target as usize), &mut hand);
+        let held = unload(instance, stats, held, target as usize, &mut hand);
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
         let databases = instance.store.opened();
@@ -123,7 +123,8 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
 fn unload(
     instance: &Instance,
     stats: &Stats,
-    (mut held, target): (usize, usize),
+    mut held: usize,
+    target: usize,
     hand: &mut usize,
 ) -> usize {
     // The slices of the current stripe that may hold clean objects, by database.

@@ -25,7 +25,8 @@ pub(super) fn admit(
         entrance,
         side,
     }: ListenerKind,
-    (inbox, registry): (&Arc<Inbox>, &Registry),
+    inbox: &Arc<Inbox>,
+    registry: &Registry,
     index: usize,
 ) -> Option<Connection> {
     socket.set_nonblocking(true).ok()?;

@@ -86,7 +86,8 @@ impl Barriers {
         &mut self,
         server: &Server,
         turn: &Turn,
-        (withheld, length): (&mut Withheld, usize),
+        withheld: &mut Withheld,
+        length: usize,
         shown: Option<u64>,
     ) -> Result<(), usize> {
         let start = std::mem::replace(&mut withheld.judged, length);

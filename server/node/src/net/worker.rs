@@ -402,8 +402,9 @@ impl Worker {
                 .start()
                 .unwrap_or(connection.withheld.new_from());
         }
-        let output = (&mut connection.withheld, connection.output.len());
-        if let Err(offset) = self.barriers.judge(&self.server, &self.turn, output, shown) {
+        let (server, turn) = (&self.server, &self.turn);
+        let (withheld, length) = (&mut connection.withheld, connection.output.len());
+        if let Err(offset) = self.barriers.judge(server, turn, withheld, length, shown) {
             connection.give_up_replies(offset, UNCERTAIN);
             connection.unsaved_from = connection.unsaved_from.min(offset);
         } else if connection.withheld.start().is_some() {

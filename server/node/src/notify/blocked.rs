@@ -51,9 +51,9 @@ impl BlockedRequest {
         if Arc::ptr_eq(&account, &self.account) {
             return Ok(());
         }
-        let command = (Named::of(self.spec, args), args);
+        let (denials, named) = (&users.denials, Named::of(self.spec, args));
         let client = || format!("id={} addr={}", self.ticket.client, self.peer);
-        users.denials.check(&account, command, "toplevel", client)
+        denials.check(&account, named, args, "toplevel", client)
     }
 
     /// Returns the reply for a timeout.

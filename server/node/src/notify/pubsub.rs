@@ -80,8 +80,10 @@ impl PubSub {
     pub fn subscribe(
         &self,
         subscriptions: &mut Subscriptions,
-        (topic, name): (Topic, &[u8]),
-        (inbox, ticket): (&Arc<Inbox>, Ticket),
+        topic: Topic,
+        name: &[u8],
+        inbox: &Arc<Inbox>,
+        ticket: Ticket,
     ) {
         if !subscriptions.add(topic, name) {
             return;
@@ -96,7 +98,8 @@ impl PubSub {
     pub fn unsubscribe(
         &self,
         subscriptions: &mut Subscriptions,
-        (topic, name): (Topic, &[u8]),
+        topic: Topic,
+        name: &[u8],
         ticket: Ticket,
     ) {
         if !subscriptions.remove(topic, name) {
@@ -183,8 +186,7 @@ mod tests {
             index: 0,
             client: 1,
         };
-        let topic = (Topic::Channel, &b"c"[..]);
-        pubsub.subscribe(&mut subscriptions, topic, (&inbox, ticket));
+        pubsub.subscribe(&mut subscriptions, Topic::Channel, b"c", &inbox, ticket);
         let payload = vec![0; 8 << 20];
         for _ in 0..20 {
             pubsub.publish(Topic::Channel, b"c", &payload);

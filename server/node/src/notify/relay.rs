@@ -58,8 +58,10 @@ impl Relay {
     /// Queues a message for all other shards, and with `includes_own` also for the primary of this one.
     pub(crate) fn forward(
         &self,
-        (instance, runtime): (&Arc<Instance>, &Handle),
-        (channel, payload): (&[u8], &[u8]),
+        instance: &Arc<Instance>,
+        runtime: &Handle,
+        channel: &[u8],
+        payload: &[u8],
         includes_own: bool,
     ) {
         let Some(layout) = instance.shards.layout() else {
@@ -87,8 +89,8 @@ impl Relay {
                 .entry(shard.primary.clone())
                 .or_insert_with_key(|to| {
                     let (sender, receiver) = unbounded_channel();
-                    let route = (map.id.clone(), to.clone());
-                    runtime.spawn(deliver(Arc::clone(instance), route, receiver));
+                    let (cluster, address) = (map.id.clone(), to.clone());
+                    runtime.spawn(deliver(Arc::clone(instance), cluster, address, receiver));
                     let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
                     Queue { sender, room }
                 });
@@ -107,7 +109,8 @@ impl Relay {
 /// Sends the messages of one queue.
 async fn deliver(
     instance: Arc<Instance>,
-    (cluster, address): (String, Address),
+    cluster: String,
+    address: Address,
     mut queue: UnboundedReceiver<Waiting>,
 ) {
     let mut caller = Caller::new(address.clone(), None);

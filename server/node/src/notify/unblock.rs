@@ -34,11 +34,8 @@ impl Answer {
     pub fn log(&self, logs: &CommandLogs) {
         let request = &self.request;
         let args: Vec<&[u8]> = request.args.iter().map(Vec::as_slice).collect();
-        logs.note_result(
-            (self.took, self.reply.len()),
-            &args,
-            (request.peer, &request.name),
-        );
+        let sender = (request.peer, &request.name[..]);
+        logs.note_result(self.took, self.reply.len(), &args, sender);
     }
 
     pub fn send(self) {
@@ -122,7 +119,8 @@ fn serve_keys<'d>(
             instance,
             frontend,
             &mut locked,
-            (&key, &mut position),
+            &key,
+            &mut position,
             answers,
         )?;
         if matches!(next, Next::Key) {
@@ -158,7 +156,8 @@ fn serve_key(
     instance: &Instance,
     frontend: &Frontend,
     locked: &mut Locked<'_>,
-    (key, from): (&[u8], &mut u64),
+    key: &[u8],
+    from: &mut u64,
     answers: &mut Vec<Answer>,
 ) -> Result<Next, StoreError> {
     let was_shown = locked.is_shown(key)?;
@@ -209,7 +208,7 @@ fn serve_key(
                 .map(|(reply, effects)| (before, reply, effects))
         });
         let Some(attempted) = attempted.transpose() else {
-            schedule_retry(instance, locked, (&request, position), &args)?;
+            schedule_retry(instance, locked, &request, position, &args)?;
             continue;
         };
         if frontend.blocked.take(client).is_none() {
@@ -251,7 +250,8 @@ fn serve_key(
 fn schedule_retry(
     instance: &Instance,
     locked: &mut Locked<'_>,
-    (request, position): (&BlockedRequest, u64),
+    request: &BlockedRequest,
+    position: u64,
     args: &[&[u8]],
 ) -> Result<(), StoreError> {
     let wall_ms = instance.clock.present().wall_ms;

@@ -34,7 +34,8 @@ pub(crate) enum PromotionError {
 /// Promises a term to another instance, and gives up the role of primary for it.
 pub(crate) async fn cast_ballot(
     server: &Arc<Server>,
-    (term, candidate): (Term, &str),
+    term: Term,
+    candidate: &str,
     server_id: u32,
 ) -> Result<Ballot, PromotionError> {
     let (theirs, own) = (server_id, server.instance.meta().server_id);

@@ -127,7 +127,7 @@ impl Applier {
                 } else {
                     Topic::Channel
                 };
-                self.publish((publisher, number), database, topic, (channel, payload));
+                self.publish((publisher, number), database, topic, channel, payload);
                 continue;
             }
             let mut answer = Vec::new();
@@ -199,22 +199,22 @@ impl Applier {
     }
 
     /// Delivers a published message to local clients and forwards it.
-    fn publish(&self, name: Name, database: u32, topic: Topic, message: (&[u8], &[u8])) {
+    fn publish(&self, name: Name, database: u32, topic: Topic, channel: &[u8], payload: &[u8]) {
         let mut seen_messages = self.shared.seen_messages.lock();
         if !seen_messages.is_new(name) {
             return;
         }
-        if (topic, message.0) != (Topic::ShardChannel, USES_CHANNEL) {
+        if (topic, channel) != (Topic::ShardChannel, USES_CHANNEL) {
             let pubsub = &self.shared.frontend.pubsub;
-            pubsub.publish(topic, message.0, message.1);
-        } else if message.1.is_empty() {
+            pubsub.publish(topic, channel, payload);
+        } else if payload.is_empty() {
             self.shared.instance.keep_data();
         } else if let Some(used) = self.store().get(database) {
             let now = self.shared.instance.clock.now();
-            used.cells.usage.add_uses(message.1, now);
+            used.cells.usage.add_uses(payload, now);
         }
-        let from = self.upstream.status().server_id;
-        publish::forward(&self.shared, name, database, topic, message, Some(from));
+        let from = Some(self.upstream.status().server_id);
+        publish::forward(&self.shared, name, database, topic, channel, payload, from);
     }
 
     fn sync(&self, number: u32) -> Result<(), ReceiveError> {

@@ -166,7 +166,8 @@ impl Transfer {
     pub(crate) fn write(
         &mut self,
         instance: &Instance,
-        (saved, number): (u32, u32),
+        saved: u32,
+        number: u32,
         piece: &[u8],
     ) -> Result<Restored> {
         let (stay, mut restore) = match std::mem::take(self) {

@@ -59,12 +59,8 @@ pub(crate) fn write(
         let (closes, asked) = if settled {
             let commit = database.commit();
             let former = marks.map(|it| it.former_masters(&commit.history));
-            let closes = closable(
-                &commit,
-                &meta,
-                (&removed, &former.unwrap_or_default()),
-                database,
-            );
+            let former = former.unwrap_or_default();
+            let closes = closable(&commit, &meta, &removed, &former, database);
             let (history, own) = (&commit.history, commit.own());
             let is_awaited = own.is_some_and(|own| history.is_settlement_awaited(own));
             let is_unsettled = own.is_some_and(|own| !history.is_settled(own));
@@ -121,7 +117,8 @@ fn write_heartbeat(
 fn closable(
     commit: &Commit,
     meta: &Meta,
-    (removed, former): (&Removed, &BTreeSet<u32>),
+    removed: &Removed,
+    former: &BTreeSet<u32>,
     database: &Database,
 ) -> Vec<Origin> {
     let history = &commit.history;
@@ -198,14 +195,9 @@ mod tests {
         }
         let found = || -> BTreeSet<Origin> {
             let commit = database.commit();
-            closable(
-                &commit,
-                &instance.meta(),
-                (&Removed::new(), &BTreeSet::new()),
-                &database,
-            )
-            .into_iter()
-            .collect()
+            let (removed, former) = (Removed::new(), BTreeSet::new());
+            let found = closable(&commit, &instance.meta(), &removed, &former, &database);
+            found.into_iter().collect()
         };
         assert_eq!(found(), BTreeSet::from([earlier, superseded]));
 

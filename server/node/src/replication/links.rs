@@ -105,10 +105,10 @@ impl Links {
     }
 
     /// Forwards a message that a client has published to all receivers.
-    pub fn publish(&self, database: u32, topic: Topic, message: (&[u8], &[u8])) {
+    pub fn publish(&self, database: u32, topic: Topic, channel: &[u8], payload: &[u8]) {
         let mut seen_messages = self.shared.seen_messages.lock();
         let name = seen_messages.next();
-        publish::forward(&self.shared, name, database, topic, message, None);
+        publish::forward(&self.shared, name, database, topic, channel, payload, None);
     }
 
     /// Returns the state that the sessions of all links share.

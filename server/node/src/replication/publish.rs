@@ -25,7 +25,8 @@ pub(super) fn forward(
     name: Name,
     database: u32,
     topic: Topic,
-    (channel, payload): (&[u8], &[u8]),
+    channel: &[u8],
+    payload: &[u8],
     from: Option<u32>,
 ) {
     let receivers = shared.receivers.lock();

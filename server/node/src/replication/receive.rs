@@ -161,14 +161,8 @@ async fn session(
     };
     let unfinished_mode = unfinished.is_some().then_some(FullMode::Overwrite);
     let requested = upstream.requested_resync.lock().or(unfinished_mode);
-    let agreed = exchange_hello(
-        shared,
-        &settings,
-        upstream,
-        (source, requested),
-        &mut socket,
-    )
-    .await?;
+    let agreed =
+        exchange_hello(shared, &settings, upstream, source, requested, &mut socket).await?;
     contact.worked = true;
     upstream.record_message();
     upstream.met(&agreed.welcome);
@@ -312,7 +306,7 @@ async fn connect(shared: &Shared, upstream: &Upstream) -> Result<Socket, Failure
     let port = u16::try_from(port).map_err(|_| failed("there is no such port".into(), false))?;
     let instance = &shared.instance;
     let is_encrypted = instance.config.read().tls_replication;
-    let connecting = socket::dial(instance, (&target.host, port), is_encrypted);
+    let connecting = socket::dial(instance, &target.host, port, is_encrypted);
     let Ok(connected) = timeout(CONNECT_TIMEOUT, connecting).await else {
         let reason = format!("no answer for {} ms", CONNECT_TIMEOUT.as_millis());
         return Err(failed(reason, false));
@@ -327,7 +321,8 @@ async fn exchange_hello(
     shared: &Arc<Shared>,
     settings: &Settings,
     upstream: &Upstream,
-    (source, requested): (SourceInfo, Option<FullMode>),
+    source: SourceInfo,
+    requested: Option<FullMode>,
     socket: &mut Socket,
 ) -> Result<Agreed, Failure> {
     shared.check_not_cut()?;

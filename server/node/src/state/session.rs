@@ -235,18 +235,18 @@ impl Session {
     pub fn authorize(
         &self,
         server: &Server,
-        command: (Named, &[&[u8]]),
+        named: Named,
+        args: &[&[u8]],
         context: &'static str,
     ) -> Result<(), String> {
         match self.user.login {
             Login::Unrestricted => Ok(()),
             Login::Restricted => {
                 let denials = &server.frontend.users.denials;
-                denials.check(&self.user.account, command, context, || {
-                    self.describe(server)
-                })
+                let client = || self.describe(server);
+                denials.check(&self.user.account, named, args, context, client)
             }
-            _ if command.0.spec.flags.contains(Flags::NO_AUTH) => Ok(()),
+            _ if named.spec.flags.contains(Flags::NO_AUTH) => Ok(()),
             _ => Err("NOAUTH Authentication required.".to_owned()),
         }
     }
@@ -352,11 +352,8 @@ impl Session {
         };
         for topic in Topic::ALL {
             for name in subscriptions.of(topic).clone() {
-                let listener = (topic, name.as_slice());
-                server
-                    .frontend
-                    .pubsub
-                    .unsubscribe(&mut subscriptions, listener, ticket);
+                let pubsub = &server.frontend.pubsub;
+                pubsub.unsubscribe(&mut subscriptions, topic, &name, ticket);
             }
         }
     }

@@ -135,7 +135,8 @@ impl CommandLogs {
     /// Records a command if it was slow, and if its reply is large.
     pub fn note_result(
         &self,
-        (took, reply_bytes): (Duration, usize),
+        took: Duration,
+        reply_bytes: usize,
         args: &[&[u8]],
         sender: Sender<'_>,
     ) {

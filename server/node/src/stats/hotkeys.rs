@@ -145,7 +145,8 @@ impl Hotkeys {
     pub fn note<'k>(
         &self,
         keys: impl Iterator<Item = &'k [u8]> + Clone,
-        (took, bytes): (Duration, u64),
+        took: Duration,
+        bytes: u64,
         random: &mut fastrand::Rng,
     ) {
         let (count, nanos) = (keys.clone().count() as u64, took.as_nanos() as u64);

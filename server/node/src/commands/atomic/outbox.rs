@@ -54,7 +54,7 @@ impl Outgoing {
                 channel,
                 payload,
             } => {
-                pubsub::publish(server, *database, *topic, (channel, payload));
+                pubsub::publish(server, *database, *topic, channel, payload);
             }
         }
     }

@@ -50,11 +50,12 @@ pub(super) fn copy_step(
 }
 
 /// Returns the keyspace events of a command that has written `answer`. `before` contains the
-/// existence of its keys and the number of earlier changes.
+/// existence of its keys, and `changes` is the number of earlier changes.
 pub(super) fn events_of<'q>(
     step: Step<'q>,
     session: &Session,
-    (before, changes): &(KeyStates, usize),
+    before: &KeyStates,
+    changes: usize,
     draft: &Draft<'_>,
     answer: &[u8],
 ) -> Vec<KeyEvent<'q>> {
@@ -73,7 +74,7 @@ pub(super) fn events_of<'q>(
         database: step.database,
         spec: step.spec,
         args: step.args,
-        has_changed: draft.changes() > *changes,
+        has_changed: draft.changes() > changes,
     };
     ran.events(before, draft)
 }

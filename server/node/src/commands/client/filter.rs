@@ -51,7 +51,7 @@ pub(super) fn select(
             clients.retain(|(id, _)| ids.binary_search(&(*id as i64)).is_ok() != is_negated);
             words = &words[1 + ids.len()..];
         } else {
-            let test = parse_test(server, (&option, name), value)?;
+            let test = parse_test(server, &option, name, value)?;
             clients.retain(|(id, client)| test(*id, client) != is_negated);
             words = rest;
         }
@@ -79,7 +79,8 @@ fn parse_ids(action: Action, words: &[&[u8]]) -> Result<Vec<i64>, &'static str> 
 /// Parses a filter with one value. `name` is `option` without `NOT-`; the caller negates the result.
 fn parse_test<'a>(
     server: &'a Server,
-    (option, name): (&str, &str),
+    option: &str,
+    name: &str,
     value: &'a [u8],
 ) -> Result<Test<'a>, String> {
     let text = String::from_utf8_lossy(value);

@@ -56,7 +56,7 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         if spec.flags.contains(Flags::NOSCRIPT) || is_barred || mode_of(spec.id).is_none() {
             return Some("ERR This Redis command is not allowed from script".to_owned());
         }
-        if let Err(refusal) = self.running.session.authorize(server, (named, args), "lua") {
+        if let Err(refusal) = self.running.session.authorize(server, named, args, "lua") {
             let (_code, reason) = refusal.split_once(' ').unwrap_or_default();
             return Some(format!("ERR ACL failure in script: {reason}"));
         }
@@ -173,7 +173,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             .called(named.number(), took.as_nanos() as u64);
         let session = &self.running.session;
         let (logs, sender) = (&server.command_logs, (session.peer, &session.name[..]));
-        logs.note_result((took, encoded.len()), args, sender);
+        logs.note_result(took, encoded.len(), args, sender);
         if encoded.first() == Some(&b'-') {
             turn.timing.counts.failed(named.number());
         }

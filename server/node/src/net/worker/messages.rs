@@ -86,8 +86,8 @@ impl Worker {
     fn admit(&mut self, socket: std::net::TcpStream, listener_kind: ListenerKind) {
         let entry = self.connections.vacant_entry();
         let index = entry.key();
-        let worker = (&self.inbox, self.poll.registry());
-        if let Some(connection) = admit(&self.server, socket, listener_kind, worker, index) {
+        let (server, inbox, registry) = (&self.server, &self.inbox, self.poll.registry());
+        if let Some(connection) = admit(server, socket, listener_kind, inbox, registry, index) {
             entry.insert(connection);
             self.serve(index);
         }
