@@ -42,6 +42,7 @@ mod scripting;
 mod shards;
 mod slots;
 mod stale_writes;
+mod step;
 mod store_errors;
 mod tandem;
 mod throttling;
@@ -64,6 +65,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+use step::Step;
 use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::command::{
@@ -390,7 +392,12 @@ fn dispatch(
     turn: &mut Turn,
 ) -> Flow {
     let start = reply.written().len();
-    uses::count(server, session, session.database, (spec, args), turn);
+    let step = Step {
+        spec,
+        args,
+        database: session.database,
+    };
+    uses::count(server, session, step, turn);
     let done = if spec.flags.contains(Flags::BLOCKING) {
         blocking::run(server, session, spec, args, reply, turn)
     } else if tandem_execute::is_data_command(spec.id) {
@@ -398,12 +405,8 @@ fn dispatch(
     } else {
         run_non_data(server, session, spec, args, reply, turn)
     };
-    if spec.id == CommandId::Object {
-        uses::show(server, session.database, args, turn.now, (reply, start));
-    } else if matches!(spec.id, CommandId::Restore | CommandId::RestoreAsking)
+    if let Some(restored) = uses::complete(server, step, turn.now, reply, start)
         && done.is_ok()
-        && let Some(restored) =
-            uses::Restored::of(session.database, args, &reply.written()[start..])
     {
         restored.apply(server);
     }

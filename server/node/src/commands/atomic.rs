@@ -14,12 +14,11 @@ mod step;
 
 pub(super) use locks::Needs;
 pub(super) use mode::{Mode, changes_role, mode_of, runs_script};
-pub(super) use step::Step;
 
 use super::data::{database, note};
 use super::flow::Flow;
-use super::uses::Restored;
-use super::{caching, keyspace, memory};
+use super::step::Step;
+use super::{caching, keyspace, memory, uses};
 use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
@@ -369,20 +368,10 @@ impl AtomicRun<'_, '_, '_, '_> {
             let shown = notifier.snapshot(step.spec, step.args, draft)?;
             Some((shown, draft.changes()))
         });
-        let command = (step.spec, step.args);
-        super::uses::count(self.server, self.session, step.database, command, self.turn);
+        uses::count(self.server, self.session, step, self.turn);
         self.dispatch(step, reply)?;
-        if step.spec.id == CommandId::Object {
-            super::uses::show(
-                self.server,
-                step.database,
-                step.args,
-                self.turn.now,
-                (reply, start),
-            );
-        } else if matches!(step.spec.id, CommandId::Restore | CommandId::RestoreAsking) {
-            let restored = Restored::of(step.database, step.args, &reply.written()[start..]);
-            self.outbox.extend(restored.map(Outgoing::Restored));
+        if let Some(restored) = uses::complete(self.server, step, self.turn.now, reply, start) {
+            self.outbox.push(Outgoing::Restored(restored));
         }
         if let Some(((before, changes), draft)) = before.zip(self.drafts.get(&step.database)) {
             let answer = &reply.written()[start..];

@@ -9,11 +9,12 @@
 
 mod target;
 
-use super::atomic::{self, AtomicBatch, Needs, Outcome, Step};
+use super::atomic::{self, AtomicBatch, Needs, Outcome};
 use super::data::{database, run_on};
 use super::eval::run_script;
 use super::flow::Flow;
 use super::slots::refuse_or_redirect;
+use super::step::Step;
 use crate::state::server::Server;
 use crate::state::session::{Delivery, Migration, Session, Watched, Watches};
 use crate::state::turn::Turn;

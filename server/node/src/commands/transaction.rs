@@ -2,9 +2,10 @@
 
 use super::acl::changes_users;
 use super::atomic;
-use super::atomic::{AtomicBatch, Outcome, Step, changes_role, runs_script};
+use super::atomic::{AtomicBatch, Outcome, changes_role, runs_script};
 use super::data::database;
 use super::eval::{run_script, set_limit, whole_database_locks};
+use super::step::Step;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session, Transaction, Watched};
 use crate::state::turn::Turn;

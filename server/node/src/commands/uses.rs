@@ -1,5 +1,6 @@
 //! Counts the uses of keys for a cache, shows them in `OBJECT`, and takes them from `RESTORE`.
 
+use super::step::Step;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
@@ -17,18 +18,12 @@ const NO_IDLE_TIME: &str = "ERR An LFU maxmemory policy is selected, idle time n
 
 /// Counts a use of each key of a command that is about to run.
 #[inline]
-pub(super) fn count(
-    server: &Server,
-    session: &Session,
-    database: u32,
-    (spec, args): (&CommandSpec, &[&[u8]]),
-    turn: &mut Turn,
-) {
+pub(super) fn count(server: &Server, session: &Session, step: Step<'_>, turn: &mut Turn) {
     if server.eviction.counts_reads.load(Ordering::Relaxed)
-        && is_use(session, spec)
-        && let Some(database) = server.instance.store.get(database)
+        && is_use(session, step.spec)
+        && let Some(database) = server.instance.store.get(step.database)
     {
-        for key in spec.keys_in(args) {
+        for key in step.spec.keys_in(step.args) {
             let usage = &database.cells.usage;
             usage.touch(hash_key(key), turn.now, turn.random.f64());
         }
@@ -56,19 +51,34 @@ fn is_use(session: &Session, spec: &CommandSpec) -> bool {
     }
 }
 
+/// Completes a command whose reply begins at `start`. Returns the use that has to be set after its commit.
+#[inline]
+pub(super) fn complete(
+    server: &Server,
+    step: Step<'_>,
+    now: Stamp,
+    reply: &mut Reply<'_>,
+    start: usize,
+) -> Option<Restored> {
+    match step.spec.id {
+        CommandId::Object => {
+            show(server, step, now, reply, start);
+            None
+        }
+        CommandId::Restore | CommandId::RestoreAsking => {
+            Restored::of(step.database, step.args, reply.written().get(start..)?)
+        }
+        _ => None,
+    }
+}
+
 /// Replaces the reply to `OBJECT IDLETIME` or `FREQ` of an existing key, which begins at `start`, if uses are counted.
 #[cold]
-pub(super) fn show(
-    server: &Server,
-    database: u32,
-    args: &[&[u8]],
-    now: Stamp,
-    (reply, start): (&mut Reply<'_>, usize),
-) {
-    let (&[_, subcommand, key], Some(b':' | b'-')) = (args, reply.written().get(start)) else {
+fn show(server: &Server, step: Step<'_>, now: Stamp, reply: &mut Reply<'_>, start: usize) {
+    let (&[_, subcommand, key], Some(b':' | b'-')) = (step.args, reply.written().get(start)) else {
         return;
     };
-    let known = server.instance.store.get(database);
+    let known = server.instance.store.get(step.database);
     let known = known.and_then(|database| database.cells.usage.of(hash_key(key), now));
     let (idle_ms, frequency) = known.unwrap_or((0, FREQUENCY_NEW));
     let answer = match (subcommand.to_ascii_lowercase().as_slice(), is_lfu(server)) {
@@ -99,7 +109,7 @@ pub(super) struct Restored {
 impl Restored {
     /// Returns the last `IDLETIME` or `FREQ` of a `RESTORE` that has succeeded, and so has valid options.
     #[cold]
-    pub(super) fn of(database: u32, args: &[&[u8]], answer: &[u8]) -> Option<Self> {
+    fn of(database: u32, args: &[&[u8]], answer: &[u8]) -> Option<Self> {
         if answer.first() != Some(&b'+') {
             return None;
         }

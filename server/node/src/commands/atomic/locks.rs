@@ -1,8 +1,8 @@
 //! The locks for commands that run atomically.
 
 use super::mode::{Mode, has_dynamic_keys, mode_of};
-use super::step::Step;
 use crate::commands::keyspace::flushed_by;
+use crate::commands::step::Step;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,8 +1,8 @@
 //! Commands on all keys inside a transaction: reads the locked database together with the changes
 //! of the transaction.
 
-use super::step::Step;
 use crate::commands::keyspace::{FoundKeys, random_key, scan};
+use crate::commands::step::Step;
 use crate::state::server::Server;
 use std::collections::BTreeSet;
 use tandem_merge::{Cursors, Draft, Kind};

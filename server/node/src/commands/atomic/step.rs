@@ -1,20 +1,12 @@
 //! A single command of a transaction: copies to other databases, and keyspace events.
 
+use crate::commands::step::Step;
 use crate::notify::keyspace_events::{KeyEvent, KeyStates, Ran, transfer};
 use crate::state::session::Session;
 use std::collections::BTreeMap;
 use tandem_execute::{CopyRequest, copy_across};
 use tandem_merge::Draft;
-use tandem_proto::command::CommandSpec;
 use tandem_proto::reply::Reply;
-
-/// A command with the stored number of the database it runs in.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Step<'q> {
-    pub(crate) spec: &'static CommandSpec,
-    pub(crate) args: &'q [&'q [u8]],
-    pub(crate) database: u32,
-}
 
 /// Whether a step copies or moves a key into another database.
 pub(super) fn copies_across(step: Step<'_>, session: &Session) -> bool {

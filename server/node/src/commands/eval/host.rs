@@ -2,7 +2,8 @@
 
 use super::growth::Growth;
 use super::invocation::Invocation;
-use crate::commands::atomic::{AtomicRun, Mode, Step, Stop, mode_of};
+use crate::commands::atomic::{AtomicRun, Mode, Stop, mode_of};
+use crate::commands::step::Step;
 use crate::commands::{caching, cluster, connection, data, pubsub, slots};
 use std::time::Instant;
 use tandem_execute::may_wait;

@@ -1,7 +1,7 @@
 //! An invocation: a script or a function, with its keys and arguments.
 
-use crate::commands::atomic::Step;
 use crate::commands::compile;
+use crate::commands::step::Step;
 use crate::state::functions::KnownLibrary;
 use crate::state::interpreter::Interpreter;
 use crate::state::scripts::KnownScript;

@@ -2,8 +2,9 @@
 
 use super::host::ScriptHost;
 use super::invocation::{Body, Invocation};
-use crate::commands::atomic::{AtomicBatch, AtomicRun, Needs, Outcome, Step, Stop, runs_script};
+use crate::commands::atomic::{AtomicBatch, AtomicRun, Needs, Outcome, Stop, runs_script};
 use crate::commands::compile::interpreter;
+use crate::commands::step::Step;
 use crate::commands::{atomic, scripting};
 use crate::state::interpreter::{Interpreter, Limit};
 use crate::state::server::Server;
