@@ -25,6 +25,6 @@ mod script;
 pub use flags::ScriptFlags;
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library, LibraryError};
-pub use machine::{Ended, Machine};
+pub use machine::{Ended, Inputs, Machine};
 pub use memory::STACK_BYTES;
 pub use script::{Digest, Script, digest};

@@ -28,6 +28,15 @@ const LIBRARIES_MAX: usize = 1000;
 /// Memory use above which garbage is collected after a script.
 const MEMORY_BYTES_KEPT: usize = 16 << 20;
 
+/// The keys and the other arguments of a script or a function.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Inputs<'a> {
+    /// The table `KEYS`.
+    pub keys: &'a [&'a [u8]],
+    /// The table `ARGV`.
+    pub arguments: &'a [&'a [u8]],
+}
+
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Ended {
@@ -164,7 +173,7 @@ impl Machine {
     pub fn run(
         &mut self,
         script: &Script,
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        inputs: Inputs<'_>,
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
     ) -> Ended {
@@ -176,7 +185,7 @@ impl Machine {
             }
         };
         let name = String::from_utf8_lossy(&script.digest);
-        self.execute(&body, &name, false, (keys, arguments), host, reply)
+        self.execute(&body, &name, false, inputs, host, reply)
     }
 
     /// Runs a function, after loading its library if necessary.
@@ -184,7 +193,7 @@ impl Machine {
         &mut self,
         library: &Library,
         name: &str,
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        inputs: Inputs<'_>,
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
     ) -> Ended {
@@ -201,7 +210,7 @@ impl Machine {
             reply.error("ERR Function not found");
             return Ended::Done;
         };
-        self.execute(&body, name, true, (keys, arguments), host, reply)
+        self.execute(&body, name, true, inputs, host, reply)
     }
 
     fn execute(
@@ -209,7 +218,7 @@ impl Machine {
         body: &mlua::Function,
         name: &str,
         is_function: bool,
-        (keys, arguments): (&[&[u8]], &[&[u8]]),
+        inputs: Inputs<'_>,
         host: &mut dyn Host,
         reply: &mut Reply<'_>,
     ) -> Ended {
@@ -220,7 +229,8 @@ impl Machine {
         memory::forget_arguments(&self.lua);
         state.cjson.set(cjson::Settings::default());
         let ran = (|| {
-            let (keys, arguments) = (list(&self.lua, keys)?, list(&self.lua, arguments)?);
+            let keys = list(&self.lua, inputs.keys)?;
+            let arguments = list(&self.lua, inputs.arguments)?;
             let words = (&self.call, body, keys, arguments, is_function);
             let (is_ok, result): (bool, Value) = call::with_host(host, || self.run.call(words))?;
             if is_ok {

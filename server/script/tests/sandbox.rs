@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::rc::Rc;
 use tandem_proto::{Protocol, Reply};
-use tandem_script::{Ended, Host, LogLevel, Machine, STACK_BYTES, Script};
+use tandem_script::{Ended, Host, Inputs, LogLevel, Machine, STACK_BYTES, Script};
 
 /// Answers every command with OK.
 struct AlwaysOk;
@@ -35,7 +35,7 @@ fn run(machine: &mut Machine, body: &str) -> (Ended, String) {
     let script = Script::parse(body.as_bytes()).expect("a script");
     let mut encoded = Vec::new();
     let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-    let ended = machine.run(&script, (&[], &[]), &mut AlwaysOk, &mut reply);
+    let ended = machine.run(&script, Inputs::default(), &mut AlwaysOk, &mut reply);
     (ended, String::from_utf8_lossy(&encoded).into_owned())
 }
 
@@ -69,7 +69,7 @@ fn server_is_another_name_for_redis() {
     let library = machine.load(code).expect("a library");
     let mut encoded = Vec::new();
     let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-    machine.call(&library, "f", (&[], &[]), &mut AlwaysOk, &mut reply);
+    machine.call(&library, "f", Inputs::default(), &mut AlwaysOk, &mut reply);
     assert_eq!(encoded, b"+OK\r\n");
     let refusal = machine.load(b"#!lua name=b\nserver.call('ping')").err();
     assert!(format!("{refusal:?}").contains("nonexistent global variable 'call'"));
@@ -340,7 +340,7 @@ fn a_library_that_hoards_memory_is_loaded_again() {
     for _ in 0..2 {
         let mut encoded = Vec::new();
         let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
-        machine.call(&library, "f", (&[], &[]), &mut AlwaysOk, &mut reply);
+        machine.call(&library, "f", Inputs::default(), &mut AlwaysOk, &mut reply);
         assert!(String::from_utf8_lossy(&encoded).contains("not enough memory"));
         assert_eq!(run(&mut machine, "return #{1, 2}").1, ":2\r\n");
     }

@@ -4,7 +4,7 @@
 use crate::keyspace::encoded;
 use std::cell::RefCell;
 use tandem_proto::{Protocol, Reply, Value, value};
-use tandem_script::{Host, LogLevel, Machine, Script};
+use tandem_script::{Host, Inputs, LogLevel, Machine, Script};
 
 /// Compares two values down to a depth. Numbers may differ by a relative `tolerance`.
 const SAME: &str = "
@@ -78,7 +78,11 @@ fn run(script: &Script, input: &[u8]) -> Value {
     let reply = encoded(|out| {
         let mut reply = Reply::new(out, Protocol::Resp2);
         MACHINE.with_borrow_mut(|machine| {
-            machine.run(script, (&[], &[input]), &mut NoServer, &mut reply)
+            let inputs = Inputs {
+                keys: &[],
+                arguments: &[input],
+            };
+            machine.run(script, inputs, &mut NoServer, &mut reply)
         });
     });
     match value::decode(&reply).unwrap().unwrap() {

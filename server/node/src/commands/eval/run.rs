@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Instant;
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
-use tandem_script::{Script, ScriptFlags};
+use tandem_script::{Inputs, Script, ScriptFlags};
 use tandem_store::StoreError;
 
 /// Limits the run time of scripts to the busy threshold.
@@ -149,12 +149,15 @@ fn run_in(
         }
     };
     let mut host = ScriptHost::new(running, step.database, &invocation);
-    let words = (invocation.keys, invocation.arguments);
+    let inputs = Inputs {
+        keys: invocation.keys,
+        arguments: invocation.arguments,
+    };
     let machine = &mut interpreter.machine;
     let ended = match &invocation.body {
-        Body::Script(known) => machine.run(&known.script, words, &mut host, reply),
+        Body::Script(known) => machine.run(&known.script, inputs, &mut host, reply),
         Body::Function(known, function) => {
-            machine.call(&known.library, &function.name, words, &mut host, reply)
+            machine.call(&known.library, &function.name, inputs, &mut host, reply)
         }
     };
     if ended == tandem_script::Ended::Done {
