@@ -5,7 +5,7 @@ use anyhow::Result;
 use super::check::load_each;
 use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
 use super::request::Requests;
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
 use super::usage::resident_bytes;
@@ -66,7 +66,7 @@ pub fn run(settings: &Settings, table: &mut Table) {
 /// log and the connections to their final size.
 fn growth(settings: &Settings, kind: Kind, requests: &Requests, count: u64) -> Result<u64> {
     settings.ensure_time()?;
-    let server = Server::start(settings, kind, Fsync::Everysec)?;
+    let server = Server::start(settings, kind, &[])?;
     load_each(&server, requests, count..count + count / 25)?;
     let before = resident_bytes(server.id())?;
     load_each(&server, requests, 0..count)?;

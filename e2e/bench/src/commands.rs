@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use super::check::load_each;
 use super::load::Load;
 use super::request::{Order, Requests};
-use super::server::{Fsync, Kind, Server};
+use super::server::{Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
 use super::usage::cpu_seconds;
@@ -106,7 +106,7 @@ fn measure(
         ),
     };
     let start = |settings: &Settings, kind| {
-        let server = Server::start(settings, kind, Fsync::Everysec)?;
+        let server = Server::start(settings, kind, &[])?;
         load_each(&server, &Requests::parse(fill), 0..next)?;
         if fill == XADD {
             server.client()?.ask(["XGROUP", "CREATE", "k", "g", "0"])?;

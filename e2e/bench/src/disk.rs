@@ -5,13 +5,12 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
 use tandem_e2e::client::watch_for;
-use tandem_e2e::story::ports;
 
 use super::cgroup::Cgroup;
 use super::check::samples_are_whole;
 use super::load::{Load, LoadReport};
 use super::request::{KEY_BYTES, Operation, Order, Requests, Values};
-use super::server::{Fsync, Kind, Server};
+use super::server::{Kind, Server};
 use super::settings::{DiskSettings, Settings};
 use super::table::{Better, Row, Table, percentile};
 use super::usage::{PeakMemory, cpu_seconds, written_bytes};
@@ -64,19 +63,21 @@ struct Run<'s> {
 impl<'s> Run<'s> {
     fn start(settings: &'s Settings, disk: &'s DiskSettings, kind: Kind) -> Result<Self> {
         let group = Cgroup::new(disk.memory_mib << 20)?;
-        let place = (ports::free()?, group.wrapper());
-        let mut more = Vec::new();
-        if kind == Kind::Kvrocks {
-            // Its defaults take several gigabytes, whatever memory there is.
-            let part = disk.memory_mib / 8;
-            let options = format!(
-                "--rocksdb.block_cache_size {part} --rocksdb.write_buffer_size {part} \
-                 --rocksdb.max_write_buffer_number 2"
-            );
-            more.extend(options.split(' ').map(str::to_owned));
-        }
+        // The defaults of Kvrocks take several gigabytes, whatever memory there is.
+        let part = (disk.memory_mib / 8).to_string();
+        let more: &[&str] = match kind {
+            Kind::Kvrocks => &[
+                "--rocksdb.block_cache_size",
+                &part,
+                "--rocksdb.write_buffer_size",
+                &part,
+                "--rocksdb.max_write_buffer_number",
+                "2",
+            ],
+            _ => &[],
+        };
         Ok(Self {
-            server: Server::start_under(settings, kind, Fsync::Everysec, place, &more)?,
+            server: Server::start_in(settings, kind, &group, more)?,
             settings,
             disk,
             group,
@@ -214,10 +215,8 @@ impl<'s> Run<'s> {
     /// Measures how far a replica with as little memory falls behind.
     fn replica(&mut self, set: &Requests, order: Order) -> Result<()> {
         let group = Cgroup::new(self.disk.memory_mib << 20)?;
-        let place = (ports::free()?, group.wrapper());
-        let more = [format!("--replicaof=127.0.0.1 {}", self.server.port())];
-        let _replica =
-            Server::start_under(self.settings, Kind::Tandem, Fsync::Everysec, place, &more)?;
+        let source = format!("--replicaof=127.0.0.1 {}", self.server.port());
+        let _replica = Server::start_in(self.settings, Kind::Tandem, &group, &[&source])?;
         self.server.wait_for_replicas(1, SETTLE_TIMEOUT)?;
         self.rate("SET with a replica on the same core", set, order)?;
         let begun = Instant::now();

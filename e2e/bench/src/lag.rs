@@ -78,8 +78,8 @@ struct Pair {
 
 impl Pair {
     fn replica(settings: &Settings, kind: Kind) -> Result<Self> {
-        let source = Server::start(settings, kind, Fsync::Everysec)?;
-        let target = Server::start(settings, kind, Fsync::Everysec)?;
+        let source = Server::start(settings, kind, &[])?;
+        let target = Server::start(settings, kind, &[])?;
         let port = source.port().to_string();
         target
             .client()?
@@ -95,16 +95,13 @@ impl Pair {
         ensure!(ports[0] != ports[1], "the same free port twice");
         let start = |own: usize| {
             let peer = 1 - own;
-            let words = [
-                ("--server-id", (own + 1).to_string()),
-                ("--double-master-ip", "127.0.0.1".into()),
-                ("--double-master-port", ports[peer].to_string()),
-                ("--double-master-server-id", (peer + 1).to_string()),
-            ];
-            let more: Vec<String> = words
-                .into_iter()
-                .flat_map(|(key, value)| [key.to_owned(), value])
-                .collect();
+            let words = format!(
+                "--server-id {} --double-master-ip 127.0.0.1 --double-master-port {} --double-master-server-id {}",
+                own + 1,
+                ports[peer],
+                peer + 1
+            );
+            let more: Vec<&str> = words.split(' ').collect();
             Server::start_on(settings, Kind::Tandem, Fsync::Everysec, ports[own], &more)
         };
         let pair = Self {

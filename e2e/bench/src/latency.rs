@@ -6,12 +6,11 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use tandem_e2e::story::ports;
 
 use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
 use super::request::Requests;
 use super::scan::ReplyScanner;
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, median};
 use super::usage::PeakMemory;
@@ -122,13 +121,11 @@ pub fn run(settings: &Settings, table: &mut Table) {
 /// writes.
 fn measure_checkpoint(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
     settings.ensure_time()?;
-    let limit = ["--maxmemory", "64mb"].map(str::to_owned);
-    let more = if kind == Kind::Tandem {
-        &limit[..]
-    } else {
-        &[]
+    let more: &[&str] = match kind {
+        Kind::Tandem => &["--maxmemory", "64mb"],
+        _ => &[],
     };
-    let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, more)?;
+    let server = Server::start(settings, kind, more)?;
     let (stream, mut control) = (&mut connect(&server)?, server.client()?);
     let mut peak = PeakMemory::watch(server.id())?;
     time(stream, HSET, ELEMENTS / BATCH, BATCH, Duration::ZERO)?;
@@ -153,7 +150,7 @@ fn connect(server: &Server) -> Result<TcpStream> {
 
 fn measure(settings: &Settings, kind: Kind, case: &Case) -> Result<Vec<f64>> {
     settings.ensure_time()?;
-    let server = Server::start(settings, kind, Fsync::Everysec)?;
+    let server = Server::start(settings, kind, &[])?;
     let stream = &mut connect(&server)?;
     // The first write creates the files of the database, which takes several syncs.
     time(stream, "SET first write", 1, 1, Duration::ZERO)?;

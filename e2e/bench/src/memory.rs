@@ -4,7 +4,7 @@ use anyhow::Result;
 
 use super::check::load_range;
 use super::request::{FIELDS_PER_HASH, KEY_BYTES, Operation};
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
 use super::usage::resident_bytes;
@@ -33,7 +33,7 @@ pub fn run(settings: &Settings, table: &mut Table) {
 
 fn measure(settings: &Settings, kind: Kind, operation: Operation) -> Result<Vec<f64>> {
     settings.ensure_time()?;
-    let server = Server::start(settings, kind, Fsync::Everysec)?;
+    let server = Server::start(settings, kind, &[])?;
     let count = settings.key_count();
     let logged = count.min(LOGGED);
     let resident = resident_bytes(server.id())?;

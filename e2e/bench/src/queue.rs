@@ -1,12 +1,11 @@
 //! Ten million rounds of LPUSH and RPOP on a queue, during which time, memory and disk usage should stay constant.
 
 use anyhow::Result;
-use tandem_e2e::story::ports;
 
 use super::check::load_each;
 use super::commands::LPUSH;
 use super::request::Requests;
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
 use super::usage::resident_bytes;
@@ -35,8 +34,7 @@ fn measure(settings: &Settings, kind: Kind) -> Result<Vec<f64>> {
         Kind::Redis => "--auto-aof-rewrite-percentage 100",
         _ => "--binlog-file-size 16mb --expire-logs-nums 4 --binlog-size-max 64mb",
     };
-    let more: Vec<String> = bound.split(' ').map(str::to_owned).collect();
-    let server = Server::start_on(settings, kind, Fsync::Everysec, ports::free()?, &more)?;
+    let server = Server::start(settings, kind, &bound.split(' ').collect::<Vec<_>>())?;
     load_each(&server, &Requests::parse(LPUSH), 0..BACKLOG)?;
     let round = Requests::parse(&format!("{LPUSH}; RPOP k"));
     let mut figures = Vec::new();

@@ -95,14 +95,15 @@ impl Group {
             Mode::Redis => Kind::Redis,
             Mode::Async | Mode::Quorum => Kind::Tandem,
         };
+        let voters = ports.map(|port| format!("127.0.0.1:{port}")).join(" ");
+        let primary = format!("127.0.0.1 {}", ports[0]);
         let start = |port: u16| {
             let mut more = Vec::new();
             if mode == Mode::Quorum {
-                let voters = ports.map(|port| format!("127.0.0.1:{port}"));
-                more.extend(["--sync-voters".to_owned(), voters.join(" ")]);
+                more.extend(["--sync-voters", voters.as_str()]);
             }
             if port != ports[0] {
-                more.extend(["--replicaof".to_owned(), format!("127.0.0.1 {}", ports[0])]);
+                more.extend(["--replicaof", primary.as_str()]);
             }
             Server::start_on(settings, kind, fsync, port, &more)
         };

@@ -6,7 +6,7 @@ use anyhow::{Context, Result};
 
 use super::check::{key_count, load_keys, read_all, samples_are_whole};
 use super::request::Values;
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
 use tandem_e2e::client::watch_for;
@@ -44,15 +44,12 @@ pub fn run(settings: &Settings, table: &mut Table) {
 }
 
 fn start(settings: &Settings, kind: Kind) -> Result<Server> {
-    let port = tandem_e2e::story::ports::free()?;
     // Redis keeps its default, and rewrites the append-only file when that has doubled.
-    let more: Vec<String> = match kind {
-        Kind::Redis => ["--auto-aof-rewrite-percentage", "100"]
-            .map(str::to_owned)
-            .to_vec(),
-        _ => Vec::new(),
+    let more: &[&str] = match kind {
+        Kind::Redis => &["--auto-aof-rewrite-percentage", "100"],
+        _ => &[],
     };
-    Server::start_on(settings, kind, Fsync::Everysec, port, &more)
+    Server::start(settings, kind, more)
 }
 
 /// Returns the milliseconds until PONG and until all data is readable, and the GETs per second over all keys.

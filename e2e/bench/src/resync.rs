@@ -14,12 +14,12 @@ use anyhow::{Context, Result};
 use super::check::{key_count, load_keys, samples_are_whole};
 use super::load::{Load, LoadReport};
 use super::request::{KEY_BYTES, Operation, Order, Requests, Values};
-use super::server::{Fsync, KINDS, Kind, Server};
+use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, percentile};
 use super::usage::PeakMemory;
 use tandem_e2e::client::{Client, watch_for};
-use tandem_e2e::story::{Instance, ports};
+use tandem_e2e::story::Instance;
 
 /// Writes per second to each writable side.
 const LOAD_RATE: f64 = 5_000.0;
@@ -85,8 +85,8 @@ impl Case<'_> {
     /// Returns MB/s, latencies in ms, and the peak memory of both servers in MB.
     fn measure_replica(&self, kind: Kind) -> Result<Vec<f64>> {
         self.settings.ensure_time()?;
-        let source = Server::start(self.settings, kind, Fsync::Everysec)?;
-        let target = Server::start(self.settings, kind, Fsync::Everysec)?;
+        let source = Server::start(self.settings, kind, &[])?;
+        let target = Server::start(self.settings, kind, &[])?;
         load_keys(&source, self.count, self.value_bytes)?;
         let mut peaks = [
             PeakMemory::watch(source.id())?,
@@ -108,18 +108,8 @@ impl Case<'_> {
     /// Returns MB/s, and the latencies at the source and at the target in ms.
     fn measure_pair(&self) -> Result<Vec<f64>> {
         self.settings.ensure_time()?;
-        let ports = [ports::free()?, ports::free()?];
-        let [source, target] = [0, 1].map(|own| {
-            let more = ["--server-id".to_owned(), (own + 1).to_string()];
-            Server::start_on(
-                self.settings,
-                Kind::Tandem,
-                Fsync::Everysec,
-                ports[own],
-                &more,
-            )
-        });
-        let (source, target) = (source?, target?);
+        let start = |id: &str| Server::start(self.settings, Kind::Tandem, &["--server-id", id]);
+        let (source, target) = (start("1")?, start("2")?);
         load_keys(&source, self.count, self.value_bytes)?;
         let time_max = self.time_max();
         let (elapsed, [at_source, at_target]) = self.under_load([&source, &target], || {

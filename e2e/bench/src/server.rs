@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tandem_proto::Value;
 
+use super::cgroup::Cgroup;
 use super::cores::{self, Side};
 use super::settings::Settings;
 use tandem_e2e::client::{Client, watch_for};
@@ -63,29 +64,40 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server and waits until it answers.
-    pub fn start(settings: &Settings, kind: Kind, fsync: Fsync) -> Result<Self> {
-        Self::start_on(settings, kind, fsync, ports::free()?, &[])
+    /// Starts a server that syncs once a second, with more arguments, and waits until it answers.
+    pub fn start(settings: &Settings, kind: Kind, more: &[&str]) -> Result<Self> {
+        Self::start_on(settings, kind, Fsync::Everysec, ports::free()?, more)
     }
 
-    /// Like [`Self::start`], on a given port and with more arguments.
+    /// Like [`Self::start`], with a given `appendfsync` and port.
     pub fn start_on(
         settings: &Settings,
         kind: Kind,
         fsync: Fsync,
         port: u16,
-        more: &[String],
+        more: &[&str],
     ) -> Result<Self> {
-        Self::start_under(settings, kind, fsync, (port, Vec::new()), more)
+        Self::launch(settings, kind, fsync, port, None, more)
     }
 
-    /// Like [`Self::start_on`], through a command that executes its arguments.
-    pub fn start_under(
+    /// Like [`Self::start`], in a control group.
+    pub fn start_in(
+        settings: &Settings,
+        kind: Kind,
+        group: &Cgroup,
+        more: &[&str],
+    ) -> Result<Self> {
+        let port = ports::free()?;
+        Self::launch(settings, kind, Fsync::Everysec, port, Some(group), more)
+    }
+
+    fn launch(
         settings: &Settings,
         kind: Kind,
         fsync: Fsync,
-        (port, mut command): (u16, Vec<String>),
-        more: &[String],
+        port: u16,
+        group: Option<&Cgroup>,
+        more: &[&str],
     ) -> Result<Self> {
         let directory = ScratchDirectory::new(settings.dir.as_deref())?;
         let data = directory.path().join("data");
@@ -116,13 +128,14 @@ impl Server {
                 &["server", "--appendfsync", fsync.word()],
             ),
         };
+        let mut command = group.map(Cgroup::wrapper).unwrap_or_default();
         command.push(program.display().to_string());
         let place = ["--port", &port_text, "--dir", &data_text];
         command.extend(words.iter().chain(&place).map(|word| (*word).to_owned()));
         if kind == Kind::Tandem {
             command.extend(settings.tandem_arg.iter().cloned());
         }
-        command.extend(more.iter().cloned());
+        command.extend(more.iter().map(|word| (*word).to_owned()));
         let is_pinned = !settings.no_pin;
         let process = spawn(&command, directory.path(), is_pinned)?;
         let mut server = Self {

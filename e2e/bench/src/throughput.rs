@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use tandem_e2e::story::ports;
 
 use super::load::{Load, LoadReport};
 use super::reference;
@@ -44,7 +45,7 @@ fn run_group(
     fsync: Fsync,
     value_bytes: usize,
 ) -> Result<()> {
-    let start = |kind: &Kind| Server::start(settings, *kind, fsync);
+    let start = |kind: &Kind| Server::start_on(settings, *kind, fsync, ports::free()?, &[]);
     let group = Group {
         settings,
         servers: KINDS.iter().map(start).collect::<Result<_>>()?,
