@@ -40,7 +40,7 @@ pub fn load_each(
         pipeline: 16,
         ..Load::new(server.address(), requests, order)
     };
-    Ok(load.run().with_context(|| server.name())?.rate())
+    Ok(server.serve(load)?.rate())
 }
 
 /// Returns the number of keys.
@@ -70,20 +70,4 @@ pub fn samples_are_whole(client: &mut Client, count: u64, values: &Values) -> Re
         "{wrong} of {SAMPLES} values are not what was loaded"
     );
     Ok(())
-}
-
-/// Reads all `count` loaded keys and returns the GETs per second. Fails if keys are missing.
-pub fn read_all(server: &Server, count: u64) -> Result<f64> {
-    let requests = Requests::new(Operation::Get, 0);
-    let load = Load {
-        pipeline: 16,
-        ..Load::new(server.address(), &requests, Order::each(count))
-    };
-    let report = load.run().with_context(|| server.name())?;
-    ensure!(
-        report.nulls == 0,
-        "{} of {count} keys are gone",
-        report.nulls
-    );
-    Ok(report.rate())
 }

@@ -1,7 +1,7 @@
 //! Throughput of the commands of each family. Each case has fresh servers, and all get the same
 //! number of requests, so their collections have the same size.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 
 use super::check::load_each;
 use super::load::Load;
@@ -138,9 +138,7 @@ fn measure(
                     count_max,
                     ..Load::new(server.address(), &requests, order.clone())
                 };
-                let report = load.run().with_context(|| server.name())?;
-                ensure!(report.nulls == 0, "{} gave empty replies", server.name());
-                Ok(report.rate())
+                server.serve(load).map(|report| report.rate())
             };
             let rates = servers.iter().map(rate).collect::<Result<Vec<f64>>>()?;
             pairs.push((rates[1..].iter().copied().fold(0.0, f64::max), rates[0]));

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, anyhow};
 use tandem_e2e::client::watch_for;
 
 use super::cgroup::Cgroup;
@@ -148,9 +148,7 @@ impl<'s> Run<'s> {
             time_max: (!is_finite).then(|| Duration::from_secs(self.disk.seconds)),
             ..Load::new(self.server.address(), requests, order)
         };
-        let report = load.run().with_context(|| self.server.name())?;
-        ensure!(report.nulls == 0, "{} has lost keys", self.server.name());
-        Ok(report)
+        self.server.serve(load)
     }
 
     fn rate(&mut self, name: &str, requests: &Requests, order: Order) -> Result<()> {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Result;
 use tandem_e2e::story::ports;
 
 use super::check::load_keys;
@@ -128,8 +128,7 @@ impl Group {
             time_max: Some(settings.cell_time()),
             ..Load::new(primary.address(), requests, order)
         };
-        let report = load.run().with_context(|| primary.name())?;
-        ensure!(report.nulls == 0, "{} has lost keys", primary.name());
+        let report = primary.serve(load)?;
         self.wait_for_replicas()?;
         let commands = requests.commands as f64;
         let cpu_us = (cpu()? - before) * 1e6 * commands / report.requests as f64;

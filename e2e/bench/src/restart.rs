@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 
-use super::check::{key_count, load_keys, read_all, samples_are_whole};
-use super::request::Values;
+use super::check::{key_count, load_keys, load_range, samples_are_whole};
+use super::request::{Operation, Values};
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
@@ -76,7 +76,7 @@ fn measure(server: &mut Server, count: u64) -> Result<Vec<f64>> {
     })?;
     samples_are_whole(&mut client, count, &values)?;
     let readable = start.elapsed();
-    let reads = read_all(server, count).context("after the restart")?;
+    let reads = load_range(server, Operation::Get, 0..count, 0).context("after the restart")?;
     let ms = |time: Duration| time.as_secs_f64() * 1000.0;
     Ok(vec![ms(answered), ms(readable), reads])
 }

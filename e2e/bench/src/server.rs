@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use tandem_proto::Value;
 
 use super::cgroup::Cgroup;
 use super::cores::{self, Side};
+use super::load::{Load, LoadReport};
 use super::settings::Settings;
 use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::process::{ScratchDirectory, ServerProcess};
@@ -180,6 +181,19 @@ impl Server {
             bail!("{:?} ended with {status}: {output}", self.kind);
         }
         Ok(())
+    }
+
+    /// Runs a load that is addressed to this server. Fails on an empty reply, which means that data is missing.
+    pub fn serve(&self, load: Load<'_>) -> Result<LoadReport> {
+        let report = load.run().with_context(|| self.name())?;
+        ensure!(
+            report.nulls == 0,
+            "{:?} lacks data: {} of {} replies were empty",
+            self.kind,
+            report.nulls,
+            report.requests
+        );
+        Ok(report)
     }
 
     /// Waits until this many replicas have all writes.

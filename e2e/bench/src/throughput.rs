@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use tandem_e2e::story::ports;
 
 use super::load::{Load, LoadReport};
@@ -155,15 +155,7 @@ impl Group<'_> {
                     time_max: Some(self.settings.cell_time()),
                     ..Load::new(server.address(), &requests, order.clone())
                 };
-                let (report, figures) = measure(load, server)?;
-                ensure!(
-                    report.nulls == 0,
-                    "{:?} has lost {} of {} loaded keys",
-                    server.kind(),
-                    report.nulls,
-                    report.requests
-                );
-                Ok(figures)
+                measure(load, server).map(|(_, figures)| figures)
             });
             let measured: Vec<Figures> = measured.collect::<Result<_>>()?;
             row.pairs.push((measured[0].rate, measured[1].rate));
@@ -184,7 +176,7 @@ impl Group<'_> {
 /// Runs a load, and returns its rate and the server's CPU time per command.
 fn measure(load: Load<'_>, server: &Server) -> Result<(LoadReport, Figures)> {
     let before = cpu_seconds(server.id())?;
-    let report = load.run().with_context(|| server.name())?;
+    let report = server.serve(load)?;
     let used = cpu_seconds(server.id())? - before;
     let figures = Figures {
         rate: report.rate(),
