@@ -1,9 +1,8 @@
 //! Data many times larger than memory, beside Kvrocks. The servers run one after the other, each in a control group.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use tandem_e2e::client::watch_for;
 
 use super::cgroup::Cgroup;
@@ -174,19 +173,12 @@ impl<'s> Run<'s> {
 
     /// Measures the latency of one key while other clients read from the disk.
     fn cached_latency(&mut self, limit: &str, get: &Requests, order: Order) -> Result<()> {
-        let stop = AtomicBool::new(false);
         let cached = Load {
             connections: 8,
             rate: Some(200.0),
-            stop: Some(&stop),
             ..Load::new(self.server.address(), get, Order::random(1, 1))
         };
-        let mut report = std::thread::scope(|scope| {
-            let cached = scope.spawn(|| cached.run());
-            let sent = self.send(get, order);
-            stop.store(true, Ordering::Relaxed);
-            sent.and(cached.join().map_err(|_| anyhow!("the load panicked"))?)
-        })?;
+        let (_, mut report) = cached.run_during(|| self.send(get, order))?;
         for (share, name) in [(0.5, "p50"), (0.99, "p99")] {
             let ms = percentile(&mut report.latencies_us, share) / 1e3;
             self.cost(&format!("GET of a cached key{limit}, {name}, ms"), ms);

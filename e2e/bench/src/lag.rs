@@ -5,12 +5,11 @@
 //! probe ─── SET n ────▶   └──────── delay: from sending n until n is read ────────┘
 //! ```
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 
-use super::load::{Load, LoadReport};
+use super::load::Load;
 use super::request::{Operation, Order, Requests};
 use super::server::{Fsync, Kind, Server};
 use super::settings::Settings;
@@ -137,25 +136,17 @@ impl Pair {
     /// Returns p50 and p99 in milliseconds.
     fn measure(&self, settings: &Settings, round: u64) -> Result<Vec<f64>> {
         settings.ensure_time()?;
-        let stop = AtomicBool::new(false);
         let requests = Requests::new(Operation::Set, VALUE_BYTES);
         let load = Load {
             rate: Some(LOAD_RATE),
-            stop: Some(&stop),
             ..Load::new(
                 self.source.address(),
                 &requests,
                 Order::random(settings.key_count(), round + 1),
             )
         };
-        let (report, delays) = std::thread::scope(|scope| {
-            let load = scope.spawn(|| load.run());
-            let delays = self.probe(settings.cell_time() * 2, round);
-            stop.store(true, Ordering::Relaxed);
-            (load.join(), delays)
-        });
-        let report: LoadReport = report.map_err(|_| anyhow::anyhow!("the load panicked"))??;
-        let mut delays_us = delays?;
+        let probe = || self.probe(settings.cell_time() * 2, round);
+        let (mut delays_us, report) = load.run_during(probe)?;
         ensure!(
             report.rate() > LOAD_RATE * 0.9,
             "only {:.0} of {LOAD_RATE} SET/s were reached",

@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use mio::net::TcpStream;
 use mio::{Events, Interest, Poll, Token};
 
@@ -47,8 +47,6 @@ pub struct Load<'a> {
     pub time_max: Option<Duration>,
     /// Arrivals per second, or `None` for a closed loop.
     pub rate: Option<f64>,
-    /// Ends the load once set.
-    pub stop: Option<&'a AtomicBool>,
 }
 
 /// The measurements of a load.
@@ -85,23 +83,36 @@ impl<'a> Load<'a> {
             count_max: u64::MAX,
             time_max: None,
             rate: None,
-            stop: None,
         }
     }
 
     /// Sends the requests and waits for all replies.
     pub fn run(self) -> Result<LoadReport> {
+        self.run_until(&AtomicBool::new(false))
+    }
+
+    /// Runs the load in another thread until `act` returns, so it needs no limit.
+    pub fn run_during<T>(self, act: impl FnOnce() -> Result<T>) -> Result<(T, LoadReport)> {
+        let stop = AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let load = scope.spawn(|| self.run_until(&stop));
+            let done = act();
+            stop.store(true, Ordering::Relaxed);
+            let report = load.join().map_err(|_| anyhow!("the load panicked"))?;
+            Ok((done?, report?))
+        })
+    }
+
+    fn run_until(self, stop: &AtomicBool) -> Result<LoadReport> {
         let address = self.address;
         Driver::new(self)
-            .and_then(Driver::run)
+            .and_then(|driver| driver.run(stop))
             .with_context(|| format!("the load on {address} failed"))
     }
 
     /// Whether a limit has been reached.
     fn is_over(&self, elapsed: Duration, sent: u64) -> bool {
-        sent >= self.count_max
-            || self.time_max.is_some_and(|time_max| elapsed >= time_max)
-            || self.stop.is_some_and(|stop| stop.load(Ordering::Relaxed))
+        sent >= self.count_max || self.time_max.is_some_and(|time_max| elapsed >= time_max)
     }
 }
 
@@ -165,7 +176,7 @@ impl<'a> Driver<'a> {
         })
     }
 
-    fn run(mut self) -> Result<LoadReport> {
+    fn run(mut self, stop: &AtomicBool) -> Result<LoadReport> {
         let mut events = Events::with_capacity(1024);
         let mut buffer = vec![0; READ_BYTES];
         let step = if self.load.rate.is_some() {
@@ -178,7 +189,8 @@ impl<'a> Driver<'a> {
         let mut heard = self.start;
         let mut is_ending = false;
         loop {
-            is_ending |= self.load.is_over(now - self.start, self.sent);
+            is_ending |=
+                stop.load(Ordering::Relaxed) || self.load.is_over(now - self.start, self.sent);
             if !is_ending {
                 is_ending = !self.issue(now)?;
             }

@@ -6,7 +6,6 @@
 //! pair      5 k SET/s ─▶ source ══ state ══▶ target ◀─ 5 k SET/s     (Redis has nothing like it)
 //! ```
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
@@ -93,7 +92,7 @@ impl Case<'_> {
             PeakMemory::watch(target.id())?,
         ];
         let time_max = self.time_max();
-        let (elapsed, [report]) = self.under_load([&source], || {
+        let (elapsed, report) = self.under_load(&source, || {
             become_replica(&source, &target, self.count, &mut peaks, time_max)
         })?;
         self.check(&target)?;
@@ -112,9 +111,9 @@ impl Case<'_> {
         let (source, target) = (start("1")?, start("2")?);
         load_keys(&source, self.count, self.value_bytes)?;
         let time_max = self.time_max();
-        let (elapsed, [at_source, at_target]) = self.under_load([&source, &target], || {
-            become_peers(&source, &target, time_max)
-        })?;
+        let merge = || become_peers(&source, &target, time_max);
+        let ((elapsed, at_target), at_source) =
+            self.under_load(&source, || self.under_load(&target, merge))?;
         self.check(&target)?;
         let mut figures = vec![self.rate(elapsed)];
         figures.extend(self.delays(at_source, "source"));
@@ -122,35 +121,19 @@ impl Case<'_> {
         Ok(figures)
     }
 
-    /// Writes to these servers while `act` runs.
-    fn under_load<T, const N: usize>(
+    /// Writes to a server while `act` runs.
+    fn under_load<T>(
         &self,
-        servers: [&Server; N],
+        server: &Server,
         act: impl FnOnce() -> Result<T>,
-    ) -> Result<(T, [LoadReport; N])> {
-        let stop = AtomicBool::new(false);
+    ) -> Result<(T, LoadReport)> {
         let requests = Requests::new(Operation::Set, self.value_bytes);
-        let (done, reports) = std::thread::scope(|scope| {
-            let loads = servers.map(|server| {
-                let order = Order::random(self.count, u64::from(server.port()));
-                let load = Load {
-                    rate: Some(LOAD_RATE),
-                    stop: Some(&stop),
-                    ..Load::new(server.address(), &requests, order)
-                };
-                scope.spawn(|| load.run())
-            });
-            let done = act();
-            stop.store(true, Ordering::Relaxed);
-            (done, loads.map(std::thread::ScopedJoinHandle::join))
-        });
-        let done = done?;
-        let mut all = Vec::with_capacity(N);
-        for report in reports {
-            all.push(report.map_err(|_| anyhow::anyhow!("the load panicked"))??);
-        }
-        let all = all.try_into();
-        Ok((done, all.map_err(|_| anyhow::anyhow!("a load is missing"))?))
+        let order = Order::random(self.count, u64::from(server.port()));
+        let load = Load {
+            rate: Some(LOAD_RATE),
+            ..Load::new(server.address(), &requests, order)
+        };
+        load.run_during(act)
     }
 
     fn delays(&self, report: LoadReport, side: &str) -> [f64; 4] {
