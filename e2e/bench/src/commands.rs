@@ -120,7 +120,8 @@ fn measure(
     let requests = Requests::parse(command);
     let cpu = || -> Result<Vec<f64>> { servers.iter().map(|one| cpu_seconds(one.id())).collect() };
     for &pipeline in &settings.pipeline {
-        let (count_max, mut pairs) = (round_size(settings, pipeline), Vec::new());
+        let count_max = round_size(settings, pipeline);
+        let mut row = Row::new(format!("{name}, pipeline {pipeline}, /s"), Better::Higher);
         // CPU time is measured across all rounds, to include background work between them.
         let before = cpu()?;
         for _ in 0..settings.rounds {
@@ -141,18 +142,14 @@ fn measure(
                 server.serve(load).map(|report| report.rate())
             };
             let rates = servers.iter().map(rate).collect::<Result<Vec<f64>>>()?;
-            pairs.push((rates[1..].iter().copied().fold(0.0, f64::max), rates[0]));
+            let fastest = rates[1..].iter().copied().fold(0.0, f64::max);
+            row.pairs.push((fastest, rates[0]));
         }
         let (after, scale) = (cpu()?, 1e6 / cell_size(&pipeline) as f64);
         let used = |at: usize| (after[at] - before[at]) * scale;
         let least = (1..servers.len()).map(used).fold(f64::MAX, f64::min);
-        table.add(&Row {
-            measure: format!("{name}, pipeline {pipeline}, /s"),
-            better: Better::Higher,
-            pairs,
-            cpu_us: vec![(least, used(0))],
-            reference: Vec::new(),
-        });
+        row.cpu_us.push((least, used(0)));
+        table.add(&row);
     }
     Ok(())
 }

@@ -37,11 +37,9 @@ pub fn run(settings: &Settings, disk: &DiskSettings, table: &mut Table) -> Resul
     for own in measure(Kind::Tandem)? {
         match baseline.iter().find(|other| other.name == own.name) {
             Some(other) => table.add(&Row {
-                measure: own.name,
-                better: own.better,
                 pairs: vec![(other.value, own.value)],
                 cpu_us: other.cpu_us.zip(own.cpu_us).into_iter().collect(),
-                reference: Vec::new(),
+                ..Row::new(own.name, own.better)
             }),
             None => table.add_own(&[own.name], &[Ok(vec![own.value])]),
         }

@@ -66,13 +66,7 @@ pub fn run(settings: &Settings, table: &mut Table) -> Result<()> {
 }
 
 fn compare(settings: &Settings, name: &str, sides: [(&Group, &Requests); 2]) -> Result<Row> {
-    let mut row = Row {
-        measure: format!("{name}, /s"),
-        better: Better::Higher,
-        pairs: Vec::new(),
-        cpu_us: Vec::new(),
-        reference: Vec::new(),
-    };
+    let mut row = Row::new(format!("{name}, /s"), Better::Higher);
     for round in 0..settings.rounds {
         settings.ensure_time()?;
         let [baseline, quorum] =

@@ -52,11 +52,6 @@ impl Values {
         let at = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize % POOL_BYTES;
         &self.pool[at..at + self.size]
     }
-
-    /// Returns the size of a value in bytes.
-    pub fn size(&self) -> usize {
-        self.size
-    }
 }
 
 /// Returns the key that a plain SET writes for number `index`.

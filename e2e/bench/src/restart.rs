@@ -33,14 +33,8 @@ pub fn run(settings: &Settings, table: &mut Table) {
         format!("{name}: ms until all keys are readable"),
     ];
     table.add_measured(Better::Lower, &times, &rounds);
-    let rest: Vec<_> = rounds
-        .into_iter()
-        .map(|pair| pair.map(|one| Ok(one?[2..].to_vec())))
-        .collect();
-    let reads = [format!(
-        "{name}: reading every key once then, pipeline 16, /s"
-    )];
-    table.add_measured(Better::Higher, &reads, &rest);
+    let reads = format!("{name}: reading every key once then, pipeline 16, /s");
+    table.add_figure(Better::Higher, &reads, times.len(), &rounds);
 }
 
 fn start(settings: &Settings, kind: Kind) -> Result<Server> {

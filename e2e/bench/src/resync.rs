@@ -61,15 +61,18 @@ impl Case<'_> {
             .collect();
         let name = format!("full resync of {} x {} B", self.count, self.value_bytes);
         let load = format!("under {} k SET/s", LOAD_RATE / 1000.0);
-        table.add_measured(Better::Higher, &[format!("{name} {load}, MB/s")], &measured);
-        let rest: Vec<_> = measured
-            .into_iter()
-            .map(|pair| pair.map(|one| Ok(one?[1..].to_vec())))
-            .collect();
+        table.add_figure(
+            Better::Higher,
+            &format!("{name} {load}, MB/s"),
+            0,
+            &measured,
+        );
         let mut rows = delay_rows(&name, "source");
         rows.push(format!("{name}: peak memory of the source, MB"));
         rows.push(format!("{name}: peak memory of the target, MB"));
-        table.add_measured(Better::Lower, &rows, &rest);
+        for (index, row) in (1..).zip(&rows) {
+            table.add_figure(Better::Lower, row, index, &measured);
+        }
     }
 
     fn pair(&self, rounds: usize, table: &mut Table) {

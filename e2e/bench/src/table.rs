@@ -1,6 +1,5 @@
 //! The table of results in Markdown, printed row by row.
 
-use std::fmt::Write as _;
 use std::io::Write as _;
 
 use anyhow::Result;
@@ -62,34 +61,33 @@ impl Table {
         rounds: &[[Result<Vec<f64>>; 2]],
     ) {
         for (index, measure) in measures.iter().enumerate() {
-            let figures = |side: usize| {
-                let of_round =
-                    |round: &[Result<Vec<f64>>; 2]| Some(round[side].as_ref().ok()?[index]);
-                rounds.iter().filter_map(of_round).collect::<Vec<f64>>()
-            };
-            let sides = [figures(0), figures(1)];
-            if sides.iter().all(|side| side.len() == rounds.len()) {
-                let [redis, tandem] = sides;
-                self.add(&Row {
-                    measure: measure.clone(),
-                    better,
-                    pairs: redis.into_iter().zip(tandem).collect(),
-                    cpu_us: Vec::new(),
-                    reference: Vec::new(),
+            self.add_figure(better, measure, index, rounds);
+        }
+    }
+
+    /// Like [`Self::add_measured`], for the figure at `index` alone.
+    pub fn add_figure(
+        &mut self,
+        better: Better,
+        measure: &str,
+        index: usize,
+        rounds: &[[Result<Vec<f64>>; 2]],
+    ) {
+        let side = |at: usize| -> Result<Vec<f64>, &anyhow::Error> {
+            let measured = rounds.iter().map(|round| round[at].as_ref());
+            measured.map(|one| one.map(|all| all[index])).collect()
+        };
+        match [side(0), side(1)] {
+            [Ok(redis), Ok(tandem)] => self.add(&Row {
+                pairs: redis.into_iter().zip(tandem).collect(),
+                ..Row::new(measure.to_owned(), better)
+            }),
+            sides => {
+                let [redis, tandem] = sides.map(|side| {
+                    side.map_or_else(not_available, |all| figure(median(all.into_iter())))
                 });
-                continue;
+                self.push(format!("| {measure} | {redis} | {tandem} | | | | | |"));
             }
-            let shown = [0, 1].map(|side| {
-                let error = rounds.iter().find_map(|round| round[side].as_ref().err());
-                match error {
-                    Some(error) => not_available(error),
-                    None => figure(median(sides[side].iter().copied())),
-                }
-            });
-            self.push(format!(
-                "| {measure} | {} | {} | | | | | |",
-                shown[0], shown[1]
-            ));
         }
     }
 
@@ -124,18 +122,26 @@ impl Table {
 }
 
 impl Row {
+    /// Creates a row without figures.
+    pub fn new(measure: String, better: Better) -> Self {
+        Self {
+            measure,
+            better,
+            pairs: Vec::new(),
+            cpu_us: Vec::new(),
+            reference: Vec::new(),
+        }
+    }
+
     fn line(&self) -> String {
         let (redis, tandem, ratio) = medians(&self.pairs);
         let better = match self.better {
             Better::Higher => "higher",
             Better::Lower => "lower",
         };
-        let mut each = String::new();
-        for (redis, tandem) in &self.pairs {
-            let space = if each.is_empty() { "" } else { " " };
-            // Writing to a string cannot fail.
-            write!(each, "{space}{:.2}", tandem / redis).ok();
-        }
+        let ratios = self.pairs.iter().map(|pair| pair.1 / pair.0);
+        let each: Vec<String> = ratios.map(|it| format!("{it:.2}")).collect();
+        let each = each.join(" ");
         let cpu = three(&self.cpu_us);
         let reference = three(&self.reference);
         let measure = &self.measure;

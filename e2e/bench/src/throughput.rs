@@ -129,23 +129,15 @@ impl Group<'_> {
             Ok(figures)
         });
         let measured: Vec<Figures> = measured.collect::<Result<_>>()?;
-        Ok(Row {
-            measure: format!("{}, first load at pipeline 16, /s", self.name(operation)),
-            better: Better::Higher,
-            pairs: vec![(measured[0].rate, measured[1].rate)],
-            cpu_us: vec![(measured[0].cpu_us, measured[1].cpu_us)],
-            reference: Vec::new(),
-        })
+        let name = format!("{}, first load at pipeline 16, /s", self.name(operation));
+        let mut row = Row::new(name, Better::Higher);
+        add_round(&mut row, &measured);
+        Ok(row)
     }
 
     fn cell(&self, operation: Operation, pipeline: usize) -> Result<Row> {
-        let mut row = Row {
-            measure: format!("{}, pipeline {pipeline}, /s", self.name(operation)),
-            better: Better::Higher,
-            pairs: Vec::new(),
-            cpu_us: Vec::new(),
-            reference: Vec::new(),
-        };
+        let name = format!("{}, pipeline {pipeline}, /s", self.name(operation));
+        let mut row = Row::new(name, Better::Higher);
         for round in 0..self.settings.rounds {
             let order = Order::random(self.numbers(operation), round as u64 + 1);
             let measured = self.servers.iter().map(|server| {
@@ -158,8 +150,7 @@ impl Group<'_> {
                 measure(load, server).map(|(_, figures)| figures)
             });
             let measured: Vec<Figures> = measured.collect::<Result<_>>()?;
-            row.pairs.push((measured[0].rate, measured[1].rate));
-            row.cpu_us.push((measured[0].cpu_us, measured[1].cpu_us));
+            add_round(&mut row, &measured);
             let is_known = matches!(operation, Operation::Set | Operation::Get);
             if is_known && !self.settings.quick {
                 let rate = |server| {
@@ -171,6 +162,11 @@ impl Group<'_> {
         }
         Ok(row)
     }
+}
+
+fn add_round(row: &mut Row, measured: &[Figures]) {
+    row.pairs.push((measured[0].rate, measured[1].rate));
+    row.cpu_us.push((measured[0].cpu_us, measured[1].cpu_us));
 }
 
 /// Runs a load, and returns its rate and the server's CPU time per command.
