@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! process   child processes and scratch directories that never outlive the program
+//! usage     the CPU time and memory of a process
 //! client    the RESP client of the support crate
 //! wait      polls a condition slowly, and reports the last error at the timeout
 //! authority certificates of a story
@@ -21,6 +22,7 @@ pub mod process;
 #[cfg(feature = "cluster")]
 pub mod scale;
 pub mod story;
+pub mod usage;
 pub mod wait;
 
 pub use tandem_support::client;

@@ -1,6 +1,7 @@
 //! Resident memory of collections: per key for small ones, per element for large ones.
 
 use anyhow::Result;
+use tandem_e2e::usage::resident_bytes;
 
 use super::check::load_each;
 use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
@@ -8,7 +9,6 @@ use super::request::Requests;
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
-use super::usage::resident_bytes;
 
 /// Name, command, arguments per element, and number of elements.
 const SMALL: &[(&str, &str, &str, u64)] = &[

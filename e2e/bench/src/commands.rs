@@ -2,6 +2,7 @@
 //! number of requests, so their collections have the same size.
 
 use anyhow::Result;
+use tandem_e2e::usage::cpu_seconds;
 
 use super::check::load_each;
 use super::load::Load;
@@ -9,7 +10,6 @@ use super::request::{Order, Requests};
 use super::server::{Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
-use super::usage::cpu_seconds;
 use Access::{Add, Read, Take, Update};
 
 /// How the measured command uses the elements that were loaded.

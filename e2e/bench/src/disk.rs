@@ -4,15 +4,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use tandem_e2e::client::watch_for;
+use tandem_e2e::usage::{cpu_seconds, written_bytes};
 
 use super::cgroup::Cgroup;
 use super::check::samples_are_whole;
 use super::load::{Load, LoadReport};
+use super::peak::PeakMemory;
 use super::request::{KEY_BYTES, Operation, Order, Requests, Values};
 use super::server::{Kind, Server};
 use super::settings::{DiskSettings, Settings};
 use super::table::{Better, Row, Table, percentile};
-use super::usage::{PeakMemory, cpu_seconds, written_bytes};
 
 /// Reads per second of a default cloud volume.
 const CLOUD_IOPS: u32 = 3000;

@@ -8,12 +8,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 
 use super::commands::{HSET, LPUSH, SADD, XADD, ZADD};
+use super::peak::PeakMemory;
 use super::request::Requests;
 use super::scan::ReplyScanner;
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, median};
-use super::usage::PeakMemory;
 
 const ELEMENTS: u64 = 1_000_000;
 /// Commands per batch while the collection grows.

@@ -18,6 +18,7 @@ pub mod lag;
 pub mod latency;
 pub mod load;
 pub mod memory;
+pub mod peak;
 pub mod queue;
 pub mod quorum;
 pub mod reference;
@@ -29,6 +30,5 @@ pub mod server;
 pub mod settings;
 pub mod table;
 pub mod throughput;
-pub mod usage;
 
 pub use settings::{Comparison, Section, Settings};

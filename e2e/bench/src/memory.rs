@@ -1,13 +1,13 @@
 //! Section 2: bytes of memory, log and disk per key.
 
 use anyhow::Result;
+use tandem_e2e::usage::resident_bytes;
 
 use super::check::load_range;
 use super::request::{FIELDS_PER_HASH, KEY_BYTES, Operation};
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
-use super::usage::resident_bytes;
 
 /// Bytes of the values.
 const VALUE_BYTES: usize = 100;

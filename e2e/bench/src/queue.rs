@@ -1,6 +1,7 @@
 //! Ten million rounds of LPUSH and RPOP on a queue, during which time, memory and disk usage should stay constant.
 
 use anyhow::Result;
+use tandem_e2e::usage::resident_bytes;
 
 use super::check::load_each;
 use super::commands::LPUSH;
@@ -8,7 +9,6 @@ use super::request::Requests;
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table};
-use super::usage::resident_bytes;
 
 /// Elements that wait in the queue.
 const BACKLOG: u64 = 10_000;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use tandem_e2e::story::ports;
+use tandem_e2e::usage::cpu_seconds;
 
 use super::check::load_keys;
 use super::load::Load;
@@ -14,7 +15,6 @@ use super::request::{Operation, Order, Requests};
 use super::server::{Fsync, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
-use super::usage::cpu_seconds;
 
 const VALUE_BYTES: usize = 100;
 /// How long the replicas may take to catch up.

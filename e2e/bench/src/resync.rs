@@ -12,11 +12,11 @@ use anyhow::{Context, Result};
 
 use super::check::{key_count, load_keys, samples_are_whole};
 use super::load::{Load, LoadReport};
+use super::peak::PeakMemory;
 use super::request::{KEY_BYTES, Operation, Order, Requests, Values};
 use super::server::{KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Table, percentile};
-use super::usage::PeakMemory;
 use tandem_e2e::client::{Client, watch_for};
 use tandem_e2e::story::Instance;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use tandem_e2e::story::ports;
+use tandem_e2e::usage::cpu_seconds;
 
 use super::load::{Load, LoadReport};
 use super::reference;
@@ -12,7 +13,6 @@ use super::request::{FIELDS_PER_HASH, Operation, Order, Requests};
 use super::server::{Fsync, KINDS, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
-use super::usage::cpu_seconds;
 
 /// Bytes of the values that are measured.
 const VALUE_BYTES: [usize; 2] = [100, 1024];

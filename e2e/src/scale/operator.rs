@@ -8,14 +8,13 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 
 use crate::process::{ScratchDirectory, ServerProcess};
 use crate::story::{binary, ports};
+use crate::usage::{cpu_seconds, memory_bytes};
 
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(5);
-/// `USER_HZ`, the unit of processor times in `/proc`.
-const TICKS_PER_SECOND: f64 = 100.0;
 
 /// A running operator, which is killed on drop.
 #[derive(Debug)]
@@ -123,14 +122,14 @@ impl Operator {
         let sums = sums(&text);
         let sum = |name: &str| sums.get(name).copied().unwrap_or(0.0) as u64;
         let watches = sum("tandem_operator_api_requests_total watch");
-        let (processor, memory) = process_usage(self.process.id(), self.anonymous_peak.get())?;
+        let memory = memory_of(self.process.id(), self.anonymous_peak.get())?;
         self.anonymous_peak.set(memory.anonymous_peak);
         Ok(Use {
             calls: sum("tandem_operator_api_requests_total"),
             watches,
             rounds: sum("tandem_operator_reconciles_total"),
             ready: sum("tandem_operator_topology_ready"),
-            processor,
+            processor: cpu_seconds(self.process.id())?,
             memory,
             at: Instant::now(),
         })
@@ -166,33 +165,13 @@ fn sums(text: &str) -> BTreeMap<String, f64> {
     sums
 }
 
-/// Returns the processor seconds and the resident memory of a process.
-fn process_usage(id: u32, peak_before: u64) -> Result<(f64, Memory)> {
-    let stat = std::fs::read_to_string(format!("/proc/{id}/stat"))?;
-    let (_, fields) = stat
-        .rsplit_once(") ")
-        .context("unexpected format of /proc/PID/stat")?;
-    let ticks: f64 = fields
-        .split(' ')
-        .skip(11)
-        .take(2)
-        .filter_map(|field| field.parse::<f64>().ok())
-        .sum();
-    let status = std::fs::read_to_string(format!("/proc/{id}/status"))?;
-    let bytes = |field: &str| {
-        let rest = status.lines().find_map(|line| line.strip_prefix(field));
-        let kibibytes = rest.and_then(|rest| rest.split_whitespace().next()?.parse::<u64>().ok());
-        kibibytes
-            .map(|count| count << 10)
-            .with_context(|| format!("the process has no {field}"))
-    };
-    let anonymous = bytes("RssAnon:")?;
-    let memory = Memory {
+fn memory_of(id: u32, peak_before: u64) -> Result<Memory> {
+    let anonymous = memory_bytes(id, "status", "RssAnon")?;
+    Ok(Memory {
         anonymous,
-        file: bytes("RssFile:")?,
+        file: memory_bytes(id, "status", "RssFile")?,
         anonymous_peak: anonymous.max(peak_before),
-    };
-    Ok((ticks / TICKS_PER_SECOND, memory))
+    })
 }
 
 #[cfg(test)]
@@ -212,7 +191,7 @@ mod tests {
 
     #[test]
     fn the_memory_of_this_process_is_measured() {
-        let (_, memory) = process_usage(std::process::id(), 0).unwrap();
+        let memory = memory_of(std::process::id(), 0).unwrap();
         assert!(memory.anonymous > 0 && memory.file > 1 << 20, "{memory}");
     }
 }
