@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::net::IpAddr;
 use std::time::Instant;
 
+use serde::Serialize;
 use serde_json::json;
 use tandem_proto::admin::{AdminCommand, Context, ShardsCommand};
 use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, ShardStatus};
@@ -130,7 +131,7 @@ impl Instances {
             database_count: 1,
         };
         match AdminCommand::parse(&args, context).ok()? {
-            AdminCommand::Status | AdminCommand::Probe { .. } => Some(self.status(pod)),
+            AdminCommand::Status | AdminCommand::Probe { .. } => as_json(&self.status(pod)?),
             AdminCommand::Promote { epoch, .. } => self.promote(pod, epoch),
             AdminCommand::Follow { epoch, primary } => {
                 self.follow(pod, epoch, primary.host.parse().ok()?)
@@ -140,9 +141,7 @@ impl Instances {
             }
             AdminCommand::Members(members) => self.with(pod, |instance| instance.members = members),
             AdminCommand::Demote { epoch } => self.demote(pod, epoch),
-            AdminCommand::Shards(ShardsCommand::Status) => serde_json::to_string(self.shard(pod)?)
-                .ok()
-                .map(Answer::Text),
+            AdminCommand::Shards(ShardsCommand::Status) => as_json(&*self.shard(pod)?),
             AdminCommand::Shards(ShardsCommand::Set(new)) => self.assign(pod, &new),
             AdminCommand::Instances(_) | AdminCommand::Disconnect => Some(Answer::Ok),
             _ => None,
@@ -240,17 +239,7 @@ impl Instances {
         }
     }
 
-    fn status(&mut self, pod: &str) -> Answer {
-        let Some(found) = self.status_of(pod) else {
-            return Answer::Error("ERR no such instance".into());
-        };
-        match serde_json::to_string(&found) {
-            Ok(text) => Answer::Text(text),
-            Err(error) => Answer::Error(format!("ERR {error}")),
-        }
-    }
-
-    fn status_of(&mut self, pod: &str) -> Option<InstanceStatus> {
+    fn status(&mut self, pod: &str) -> Option<InstanceStatus> {
         let name = self.by_pod.get(pod)?.topology.clone();
         let topology = self.topologies.get_mut(&name)?;
         if self.is_written {
@@ -359,6 +348,10 @@ impl Instances {
     fn at(&self, address: IpAddr) -> Option<&Instance> {
         self.by_pod.get(self.by_address.get(&address)?)
     }
+}
+
+fn as_json(value: &impl Serialize) -> Option<Answer> {
+    serde_json::to_string(value).ok().map(Answer::Text)
 }
 
 /// Returns the only database. Every instance of the resource has all of its records.

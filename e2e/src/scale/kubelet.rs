@@ -16,7 +16,7 @@ use kube::runtime::WatchStreamExt as _;
 use kube::runtime::watcher::{self, Event, watcher};
 use kube::{Api, Client, ResourceExt as _};
 use serde_json::{Value, json};
-use tokio::task::JoinHandle;
+use tokio::task::JoinSet;
 
 use super::instances::Instances;
 use super::network::{Network, listen, lock};
@@ -34,13 +34,7 @@ const CONCURRENCY: usize = 16;
 /// The tasks that simulate a kubelet. They end on drop; [`Kubelet::remove`] deletes the node.
 #[derive(Debug)]
 pub struct Kubelet {
-    tasks: Vec<JoinHandle<()>>,
-}
-
-impl Drop for Kubelet {
-    fn drop(&mut self) {
-        self.tasks.iter().for_each(JoinHandle::abort);
-    }
+    _tasks: JoinSet<()>,
 }
 
 impl Kubelet {
@@ -51,12 +45,11 @@ impl Kubelet {
         instances: Arc<Mutex<Instances>>,
     ) -> Result<Self> {
         create_node(client).await?;
-        let renewing = tokio::spawn(renew_lease(client.clone()));
+        let mut tasks = JoinSet::new();
+        tasks.spawn(renew_lease(client.clone()));
         let pods: Api<Pod> = Api::namespaced(client.clone(), namespace);
-        let running = tokio::spawn(run_pods(pods, instances));
-        Ok(Self {
-            tasks: vec![renewing, running],
-        })
+        tasks.spawn(run_pods(pods, instances));
+        Ok(Self { _tasks: tasks })
     }
 
     /// Deletes the node and the storage class.
@@ -121,19 +114,16 @@ async fn renew_lease(client: Client) {
 }
 
 async fn run_pods(pods: Api<Pod>, instances: Arc<Mutex<Instances>>) {
-    let started = Arc::new(Mutex::new(BTreeSet::new()));
+    let started = Mutex::new(BTreeSet::new());
     let events = watcher(pods.clone(), watcher::Config::default()).default_backoff();
+    let (pods, instances, started) = (&pods, &instances, &started);
     events
-        .for_each_concurrent(CONCURRENCY, |event| {
-            let (pods, instances, started) =
-                (pods.clone(), Arc::clone(&instances), Arc::clone(&started));
-            async move {
-                let Ok(Event::Apply(pod) | Event::InitApply(pod)) = event else {
-                    return;
-                };
-                if let Err(error) = reconcile(&pods, &pod, &instances, &started).await {
-                    eprintln!("pod {}: {error:#}", pod.name_any());
-                }
+        .for_each_concurrent(CONCURRENCY, move |event| async move {
+            let Ok(Event::Apply(pod) | Event::InitApply(pod)) = event else {
+                return;
+            };
+            if let Err(error) = reconcile(pods, &pod, instances, started).await {
+                eprintln!("pod {}: {error:#}", pod.name_any());
             }
         })
         .await;

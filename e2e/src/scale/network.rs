@@ -4,12 +4,13 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::Command;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use tandem_proto::value::{Value, decode};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::instances::{Answer, Instances};
+use crate::process::output_of;
 
 /// Addresses that are routed to this machine during the story.
 const RANGE: &str = "10.99.0.0/16";
@@ -65,16 +66,7 @@ pub(super) fn lock(instances: &Mutex<Instances>) -> MutexGuard<'_, Instances> {
 }
 
 fn route(verb: &str) -> Result<()> {
-    let output = Command::new("ip")
-        .args(["route", verb, "local", RANGE, "dev", "lo"])
-        .output()
-        .context("failed to run `ip`")?;
-    ensure!(
-        output.status.success(),
-        "`ip route {verb} local {RANGE} dev lo`: {}",
-        String::from_utf8_lossy(&output.stderr)
-    );
-    Ok(())
+    output_of(Command::new("ip").args(["route", verb, "local", RANGE, "dev", "lo"])).map(drop)
 }
 
 async fn serve(listener: TcpListener, instances: Arc<Mutex<Instances>>) {
