@@ -9,7 +9,6 @@ use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::api::core::v1::{Pod, Service};
 use kube::ResourceExt as _;
 use kube::api::{DeleteParams, Patch, PatchParams};
-use kube::core::object::HasStatus;
 use serde_json::{Value, json};
 use tandem_api::Object;
 use tandem_api::instances::{FleetStatus, MemberStatus};
@@ -29,7 +28,7 @@ pub const HEAL_LIMIT: Duration = Duration::from_mins(4);
 const REMOVE_LIMIT: Duration = Duration::from_mins(2);
 
 /// A kind of resource that stories deploy.
-pub trait Deployable: Object + HasStatus<Status = FleetStatus> {
+pub trait Deployable: Object {
     /// Name of the resource in a story.
     const NAME: &'static str;
 
