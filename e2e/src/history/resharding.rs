@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::path::Path;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::Instant;
 
@@ -12,12 +13,12 @@ use rustix::process::Signal;
 use super::checker::{Checker, Verdict};
 use super::phases::{Phase, Sighting, Watcher};
 use super::record::Outcome;
-use super::rounds::choose_seed;
+use super::rounds::{choose_seed, keep_files};
 use super::routed::RoutedClients;
 use crate::client::{wait_for, watch_for};
 use crate::process::ScratchDirectory;
 use crate::story::Sharded;
-use crate::story::local::{copy_directory, send};
+use crate::story::local::send;
 use crate::story::sharded::BALANCE_TIMEOUT;
 
 #[derive(Debug, Clone, Copy)]
@@ -213,21 +214,13 @@ impl<'a> Resharding<'a> {
 
     /// Saves the histories with the logs, and returns a text that says where.
     fn keep(&self) -> String {
-        let save = || -> Result<String> {
-            let mut builder = tempfile::Builder::new();
-            let kept = builder.prefix("tandem-history-").tempdir()?.keep();
-            copy_directory(self.directory.path(), &kept)?;
+        let save = |kept: &Path| {
             for (number, partition) in self.clients.partitions.iter().enumerate() {
-                partition
-                    .history
-                    .write(&kept.join(format!("{number}.jsonl")))?;
+                let file = kept.join(format!("{number}.jsonl"));
+                partition.history.write(&file)?;
             }
-            // Files of running servers may vanish during the copy.
-            if let Err(error) = self.cluster.local.save_logs(&kept) {
-                (self.say)(&format!("some logs are missing: {error:#}"));
-            }
-            Ok(format!("see {}", kept.display()))
+            self.cluster.local.save_logs(kept)
         };
-        save().unwrap_or_else(|error| format!("nothing was kept: {error:#}"))
+        keep_files(&self.directory, save, self.say)
     }
 }

@@ -1,7 +1,7 @@
 //! Plays one fault after another on the same group. Each round has its own keys and its own history.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
@@ -13,6 +13,7 @@ use super::faults::{Fault, Scene};
 use super::record::Outcome;
 use super::runtime::{Group, REPLICAS, Runtime};
 use crate::process::ScratchDirectory;
+use crate::story::local::copy_directory;
 use crate::story::wait_until_equal;
 
 const ROUNDS_VARIABLE: &str = "TANDEM_HISTORY_ROUNDS";
@@ -151,23 +152,28 @@ impl<'a> Rounds<'a> {
 
     /// Saves the files of a failed round with the logs, and returns a text that says where.
     fn keep(&self, fault: Fault, files: &ScratchDirectory) -> String {
-        let save = || -> Result<PathBuf> {
-            let mut builder = tempfile::Builder::new();
-            let kept = builder.prefix("tandem-history-").tempdir()?.keep();
-            for entry in std::fs::read_dir(files.path())? {
-                let entry = entry?;
-                std::fs::copy(entry.path(), kept.join(entry.file_name()))?;
-            }
-            if let Err(error) = self.runtime.save_logs(&kept) {
-                (self.say)(&format!("some logs are missing: {error:#}"));
-            }
-            Ok(kept)
-        };
-        match save() {
-            Ok(kept) => format!("{self:?}, {fault:?}; see {}", kept.display()),
-            Err(error) => format!("{self:?}, {fault:?}; nothing was kept: {error:#}"),
-        }
+        let place = keep_files(files, |kept| self.runtime.save_logs(kept), self.say);
+        format!("{self:?}, {fault:?}; {place}")
     }
+}
+
+/// Copies `files` to a directory that outlives the test, adds the logs, and returns a text that says where.
+pub(super) fn keep_files(
+    files: &ScratchDirectory,
+    save_logs: impl Fn(&Path) -> Result<()>,
+    say: &dyn Fn(&str),
+) -> String {
+    let save = || -> Result<String> {
+        let mut builder = tempfile::Builder::new();
+        let kept = builder.prefix("tandem-history-").tempdir()?.keep();
+        copy_directory(files.path(), &kept)?;
+        // Files of running servers may vanish during the copy.
+        if let Err(error) = save_logs(&kept) {
+            say(&format!("some logs are missing: {error:#}"));
+        }
+        Ok(format!("see {}", kept.display()))
+    };
+    save().unwrap_or_else(|error| format!("nothing was kept: {error:#}"))
 }
 
 /// Clients work before the fault, and again after the group has recovered.
