@@ -10,13 +10,13 @@
 use std::collections::VecDeque;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
-use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, sleep};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use fastrand::Rng;
 
 use super::record::{Call, History, Outcome, reply_text};
@@ -43,7 +43,7 @@ enum Role {
     PinnedReader,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Shared {
     history: History,
     round: u64,
@@ -56,8 +56,6 @@ struct Shared {
     working: AtomicUsize,
     /// Number of writes that were acknowledged through the Service.
     writes: AtomicUsize,
-    /// The first error reply that no fault explains.
-    unexpected: OnceLock<String>,
 }
 
 /// Running clients. Drop stops them.
@@ -80,15 +78,8 @@ impl Clients {
         random: &mut Rng,
     ) -> Self {
         let shared = Arc::new(Shared {
-            history: History::begin(),
             round,
-            is_over: AtomicBool::new(false),
-            writers_wait: AtomicBool::new(false),
-            pinned_writers_wait: AtomicBool::new(false),
-            writers_connected: AtomicUsize::new(0),
-            working: AtomicUsize::new(0),
-            writes: AtomicUsize::new(0),
-            unexpected: OnceLock::new(),
+            ..Shared::default()
         });
         let roles = [Role::Writer; 4]
             .into_iter()
@@ -146,10 +137,7 @@ impl Clients {
         for thread in self.threads.drain(..) {
             thread.join().map_err(|_| anyhow!("a client panicked"))?;
         }
-        match self.shared.unexpected.get() {
-            Some(error) => bail!("a client got the unexpected error `{error}`"),
-            None => Ok(()),
-        }
+        self.history().check_errors()
     }
 
     /// Reads every object through the Service, as client 0.
@@ -308,11 +296,8 @@ impl Worker {
     fn receive(&mut self, connection: &mut Client) -> std::io::Result<()> {
         let reply = connection.read()?;
         let call = self.pending.pop_front().ok_or(ErrorKind::InvalidData)?;
-        let (shared, text) = (&self.shared, reply_text(&reply));
-        let outcome = Outcome::of(&reply).unwrap_or_else(|| {
-            shared.unexpected.get_or_init(|| text.clone());
-            Outcome::Unknown
-        });
+        let shared = &self.shared;
+        let outcome = shared.history.outcome_of(&reply);
         self.is_served = outcome == Outcome::Acknowledged;
         if self.is_served && !std::mem::replace(&mut self.has_worked, true) {
             shared.working.fetch_add(1, SeqCst);
@@ -320,7 +305,7 @@ impl Worker {
         if self.is_served && self.role == Role::Writer && call.request.is_write() {
             shared.writes.fetch_add(1, SeqCst);
         }
-        shared.history.record(call, outcome, text);
+        shared.history.record(call, outcome, reply_text(&reply));
         Ok(())
     }
 }

@@ -1,10 +1,10 @@
 //! The history of one round, as lines of JSON for `e2e/porcupine`.
 
 use std::path::Path;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::time::{Instant, SystemTime};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use serde::Serialize;
 use tandem_proto::value::Value;
 
@@ -35,7 +35,7 @@ pub(super) enum Outcome {
 
 impl Outcome {
     /// Returns `None` for an error that no fault explains.
-    pub(super) fn of(reply: &Value) -> Option<Self> {
+    fn of(reply: &Value) -> Option<Self> {
         let Value::Error(text) = reply else {
             return Some(Self::Acknowledged);
         };
@@ -91,18 +91,39 @@ enum Entry {
 pub(super) struct History {
     begun: Instant,
     entries: Mutex<Vec<Entry>>,
+    /// The first error reply that no fault explains.
+    unexpected: OnceLock<String>,
 }
 
-impl History {
+impl Default for History {
     /// Begins a history. Its first event relates its times to those in logs.
-    pub(super) fn begin() -> Self {
+    fn default() -> Self {
         let history = Self {
             begun: Instant::now(),
             entries: Mutex::default(),
+            unexpected: OnceLock::new(),
         };
         let unix = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
         history.note(format!("Unix time {:.3}", unix.as_secs_f64()));
         history
+    }
+}
+
+impl History {
+    /// Returns the outcome of a reply, and remembers an error that no fault explains.
+    pub(super) fn outcome_of(&self, reply: &Value) -> Outcome {
+        Outcome::of(reply).unwrap_or_else(|| {
+            self.unexpected.get_or_init(|| reply_text(reply));
+            Outcome::Unknown
+        })
+    }
+
+    /// Fails if a reply was an error that no fault explains.
+    pub(super) fn check_errors(&self) -> Result<()> {
+        match self.unexpected.get() {
+            Some(error) => bail!("a client got the unexpected error `{error}`"),
+            None => Ok(()),
+        }
     }
 
     pub(super) fn now_us(&self) -> u64 {

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
-use std::sync::{Arc, OnceLock};
 use std::thread::{JoinHandle, sleep};
 use std::time::Duration;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use fastrand::Rng;
 use tandem_proto::shards::{ShardStatus, partition_of, slot_of};
 use tandem_proto::value::Value;
@@ -36,7 +36,7 @@ pub fn tag_of(partition: u32, count: u32) -> String {
 }
 
 /// The record of one partition.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) history: History,
     /// The hash tag of its keys.
@@ -44,8 +44,6 @@ pub(super) struct Partition {
     writes: AtomicUsize,
     /// Longest time that a client has waited for a success, including redirections and retries.
     pub(super) pause_us: AtomicU64,
-    /// The first error reply that no fault explains.
-    unexpected: OnceLock<String>,
 }
 
 /// Running clients. Drop stops them.
@@ -63,11 +61,8 @@ impl RoutedClients {
         let is_over = Arc::new(AtomicBool::new(false));
         for number in 0..count {
             let partition = Arc::new(Partition {
-                history: History::begin(),
                 tag: tag_of(number, count),
-                writes: AtomicUsize::new(0),
-                pause_us: AtomicU64::new(0),
-                unexpected: OnceLock::new(),
+                ..Partition::default()
             });
             for (number, offset) in offsets.iter().enumerate() {
                 let worker = Worker {
@@ -234,14 +229,11 @@ impl Worker {
 
     /// Returns the outcome of a command, and the text of its reply.
     fn call(&mut self, words: &[String]) -> (Outcome, String) {
+        let history = &self.partition.history;
         let (outcome, text) = match self.route.call(words) {
-            Ok(reply) => (Outcome::of(&reply), reply_text(&reply)),
-            Err(outcome) => (Some(outcome), "no reply".into()),
+            Ok(reply) => (history.outcome_of(&reply), reply_text(&reply)),
+            Err(outcome) => (outcome, "no reply".into()),
         };
-        let outcome = outcome.unwrap_or_else(|| {
-            self.partition.unexpected.get_or_init(|| text.clone());
-            Outcome::Unknown
-        });
         if outcome != Outcome::Acknowledged && moved_to(&text).is_none() {
             sleep(RETRY_PAUSE);
         }
@@ -286,9 +278,6 @@ impl Worker {
         let added = self.added.iter();
         let lost: Vec<_> = added.filter(|it| !members.contains(it.as_str())).collect();
         ensure!(lost.is_empty(), "acknowledged writes are lost: {lost:?}");
-        match self.partition.unexpected.get() {
-            Some(error) => bail!("a client got the unexpected error `{error}`"),
-            None => Ok(()),
-        }
+        self.partition.history.check_errors()
     }
 }
