@@ -234,29 +234,20 @@ fn has_same_digits(ours: &Value, theirs: &Value) -> bool {
 
 /// Returns the elements of a reply in a canonical order.
 fn sorted(value: &Value, spec: &CommandSpec) -> Vec<String> {
-    let pairs = |elements: &[Value]| -> Vec<String> {
-        elements.chunks(2).map(|pair| format!("{pair:?}")).collect()
+    use CommandId::{HGetAll, HScan, SScan, Scan, ZScan};
+    let has_pairs = matches!(spec.id, HGetAll | HScan | ZScan);
+    let items = |elements: &[Value]| -> Vec<String> {
+        let items = elements.chunks(if has_pairs { 2 } else { 1 });
+        items.map(|item| format!("{item:?}")).collect()
     };
     let mut parts = match value {
-        Value::Array(parts) if spec.id == CommandId::SScan => {
-            let members = parts[1].as_elements().expect("members of SSCAN").iter();
-            let members = members.map(|member| format!("{member:?}"));
-            members.chain([format!("cursor {:?}", parts[0])]).collect()
-        }
-        Value::Set(elements) => elements.iter().map(|one| format!("{one:?}")).collect(),
-        Value::Map(fields) => fields.iter().map(|pair| format!("map {pair:?}")).collect(),
-        Value::Array(parts) if matches!(spec.id, CommandId::HScan | CommandId::ZScan) => {
-            let mut all = pairs(parts[1].as_elements().expect("fields of HSCAN"));
+        Value::Array(parts) if matches!(spec.id, Scan | SScan | HScan | ZScan) => {
+            let mut all = items(parts[1].as_elements().expect("the elements of a scan"));
             all.push(format!("cursor {:?}", parts[0]));
             all
         }
-        Value::Array(parts) if spec.id == CommandId::Scan => {
-            let keys = parts[1].as_elements().expect("keys of SCAN").iter();
-            let keys = keys.map(|key| format!("{key:?}"));
-            keys.chain([format!("cursor {:?}", parts[0])]).collect()
-        }
-        Value::Array(elements) if spec.id == CommandId::HGetAll => pairs(elements),
-        Value::Array(elements) => elements.iter().map(|one| format!("{one:?}")).collect(),
+        Value::Array(elements) | Value::Set(elements) => items(elements),
+        Value::Map(fields) => fields.iter().map(|pair| format!("map {pair:?}")).collect(),
         other => vec![format!("{other:?}")],
     };
     parts.sort();
