@@ -1,7 +1,7 @@
 //! The CRD chart contains the generated definitions.
 
 use super::files::{documents, object, read, root};
-use super::helm::helm;
+use super::helm;
 
 const NAME: &str = "doublemasters.tandem.dev";
 
@@ -26,8 +26,7 @@ fn the_chart_has_the_generated_definitions() {
 #[test]
 #[ignore = "needs helm"]
 fn a_rendered_definition_is_the_generated_one_with_labels() {
-    let helm = helm();
-    let rendered = documents(&helm.template("charts/tandem-crds", &[]));
+    let rendered = helm::objects("charts/tandem-crds", &[]);
     let generated = documents(&read("crds/doublemasters.yaml"));
     let rendered = object(&rendered, "CustomResourceDefinition", NAME);
     let generated = object(&generated, "CustomResourceDefinition", NAME);
@@ -41,9 +40,8 @@ fn a_rendered_definition_is_the_generated_one_with_labels() {
 #[test]
 #[ignore = "needs helm"]
 fn an_uninstall_keeps_the_definitions_by_default() {
-    let helm = helm();
     let policy = |further: &[&str]| {
-        let rendered = documents(&helm.template("charts/tandem-crds", further));
+        let rendered = helm::objects("charts/tandem-crds", further);
         object(&rendered, "CustomResourceDefinition", NAME)["metadata"]["annotations"].clone()
     };
     assert_eq!(policy(&[])["helm.sh/resource-policy"], "keep");

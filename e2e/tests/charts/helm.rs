@@ -1,61 +1,59 @@
 //! The real helm.
 
-use std::ffi::OsString;
 use std::process::{Command, Output};
 
-use super::files::root;
+use serde_json::Value;
+
+use super::files::{documents, root};
 
 /// Version that charts are rendered for.
-const KUBERNETES: &str = "1.36.3";
+pub(crate) const KUBERNETES: &str = "1.36.3";
 
-/// Returns the program in `HELM`, or else the one on `PATH`.
-pub(crate) fn helm() -> Helm {
-    Helm(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()))
+/// Runs the program in `HELM`, or else the one on `PATH`.
+fn run(words: &[&str]) -> Output {
+    Command::new(std::env::var_os("HELM").unwrap_or_else(|| "helm".into()))
+        .args(words)
+        .current_dir(root())
+        .env("HELM_CONFIG_HOME", std::env::temp_dir())
+        .output()
+        .expect("failed to run helm: install it, or set HELM")
 }
 
-/// The program.
-pub(crate) struct Helm(OsString);
+/// Output of a command that has to succeed.
+#[track_caller]
+pub(crate) fn succeed(words: &[&str]) -> String {
+    let output = run(words);
+    let errors = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.success(),
+        "helm {}: {errors}",
+        words.join(" ")
+    );
+    String::from_utf8(output.stdout).unwrap()
+}
 
-impl Helm {
-    fn run(&self, words: &[&str]) -> Output {
-        Command::new(&self.0)
-            .args(words)
-            .current_dir(root())
-            .env("HELM_CONFIG_HOME", std::env::temp_dir())
-            .output()
-            .expect("failed to run helm: install it, or set HELM")
-    }
+/// Renders a chart as release `tandem` in namespace `tandem-system`.
+#[track_caller]
+pub(crate) fn template(chart: &str, further: &[&str]) -> String {
+    succeed(&[&template_words(chart), further].concat())
+}
 
-    /// Output of a command that has to succeed.
-    #[track_caller]
-    pub(crate) fn succeed(&self, words: &[&str]) -> String {
-        let output = self.run(words);
-        let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(
-            output.status.success(),
-            "helm {}: {errors}",
-            words.join(" ")
-        );
-        String::from_utf8(output.stdout).unwrap()
-    }
+/// Returns the objects that [`template`] renders.
+#[track_caller]
+pub(crate) fn objects(chart: &str, further: &[&str]) -> Vec<Value> {
+    documents(&template(chart, further))
+}
 
-    /// Renders a chart as release `tandem` in namespace `tandem-system`.
-    #[track_caller]
-    pub(crate) fn template(&self, chart: &str, further: &[&str]) -> String {
-        self.succeed(&[&template_words(chart), further].concat())
-    }
-
-    /// Returns the error for invalid values.
-    #[track_caller]
-    pub(crate) fn refusal(&self, chart: &str, further: &[&str]) -> String {
-        let output = self.run(&[&template_words(chart), further].concat());
-        assert!(
-            !output.status.success(),
-            "{} was accepted",
-            further.join(" ")
-        );
-        String::from_utf8(output.stderr).unwrap()
-    }
+/// Returns the error for invalid values.
+#[track_caller]
+pub(crate) fn refusal(chart: &str, further: &[&str]) -> String {
+    let output = run(&[&template_words(chart), further].concat());
+    assert!(
+        !output.status.success(),
+        "{} was accepted",
+        further.join(" ")
+    );
+    String::from_utf8(output.stderr).unwrap()
 }
 
 fn template_words(chart: &str) -> [&str; 7] {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::files::{documents, object, read};
-use super::helm::helm;
+use super::helm;
 
 pub(crate) const ALERTS: &str = "charts/tandem/files/alerts.yaml";
 pub(crate) const DASHBOARD: &str = "charts/tandem/files/dashboard.json";
@@ -171,14 +171,13 @@ fn panels_of_the_dashboard_are_distinct_and_do_not_overlap() {
 #[test]
 #[ignore = "needs helm"]
 fn the_chart_renders_rules_and_dashboard_as_they_are() {
-    let helm = helm();
     let words = [
         "--set",
         "prometheusRule.enabled=true,dashboard.enabled=true,podMonitor.enabled=true",
         "--set",
         "prometheusRule.runbooks=https://wiki.example/tandem",
     ];
-    let rendered = documents(&helm.template("charts/tandem", &words));
+    let rendered = helm::objects("charts/tandem", &words);
     let of_kind = |kind: &str| {
         rendered
             .iter()
@@ -203,9 +202,8 @@ fn the_chart_renders_rules_and_dashboard_as_they_are() {
 #[test]
 #[ignore = "needs helm"]
 fn service_monitors_are_an_alternative_to_pod_monitors() {
-    let helm = helm();
     let enable = "--set=serviceMonitor.enabled=true";
-    let rendered = documents(&helm.template("charts/tandem", &[enable]));
+    let rendered = helm::objects("charts/tandem", &[enable]);
     let service = object(&rendered, "Service", "tandem-metrics");
     let monitor = &object(&rendered, "ServiceMonitor", "tandem")["spec"];
     for (label, value) in monitor["selector"]["matchLabels"].as_object().unwrap() {
@@ -217,6 +215,6 @@ fn service_monitors_are_an_alternative_to_pod_monitors() {
     );
     assert_eq!(monitor["endpoints"][0]["honorLabels"], true);
     object(&rendered, "ServiceMonitor", "tandem-instances");
-    let both = helm.refusal("charts/tandem", &[enable, "--set=podMonitor.enabled=true"]);
+    let both = helm::refusal("charts/tandem", &[enable, "--set=podMonitor.enabled=true"]);
     assert!(both.contains("enable only one"), "{both}");
 }

@@ -12,7 +12,7 @@ use tandem_api::DoubleMaster;
 use tandem_e2e::client::Client;
 use tandem_e2e::cluster::{Stage, pod_address, wait_until};
 
-use super::helm::{Helm, helm};
+use super::helm;
 
 const READY_LIMIT: Duration = Duration::from_mins(4);
 const PORT: u16 = 6379;
@@ -26,7 +26,6 @@ spec: {storage: {size: 64Mi}}
 
 struct Release<'a> {
     stage: &'a Stage,
-    helm: Helm,
 }
 
 impl Release<'_> {
@@ -35,7 +34,7 @@ impl Release<'_> {
         if let Some(kubeconfig) = self.stage.cluster().kubeconfig() {
             words.extend(["--kubeconfig", kubeconfig.to_str().unwrap()]);
         }
-        self.helm.succeed(&words)
+        helm::succeed(&words)
     }
 
     fn definitions(&self) {
@@ -114,11 +113,7 @@ impl Release<'_> {
 #[ignore = "needs a cluster and helm"]
 fn upgrade_rollback_and_uninstall_of_the_operator_touch_no_instance() -> Result<()> {
     let stage = Stage::begin("charts: life of a release")?;
-    let helm = helm();
-    let release = Release {
-        stage: &stage,
-        helm,
-    };
+    let release = Release { stage: &stage };
     release.definitions();
     release.operator(&[])?;
     stage.apply(DEMO)?;

@@ -3,8 +3,8 @@
 
 use serde_json::{Value, json};
 
-use super::files::{documents, object, read, root};
-use super::helm::{Helm, helm};
+use super::files::{object, read, root};
+use super::helm;
 
 /// Values file and rendered text of each, in charts/tandem/fixtures.
 const FIXTURES: &[&str] = &["default", "namespaced", "everything"];
@@ -12,20 +12,24 @@ const FIXTURES: &[&str] = &["default", "namespaced", "everything"];
 #[test]
 #[ignore = "needs helm"]
 fn both_charts_pass_the_linter() {
-    let helm = helm();
     for chart in ["charts/tandem", "charts/tandem-crds"] {
-        helm.succeed(&["lint", "--strict", "--kube-version", "1.36.3", chart]);
+        helm::succeed(&[
+            "lint",
+            "--strict",
+            "--kube-version",
+            helm::KUBERNETES,
+            chart,
+        ]);
     }
 }
 
 #[test]
 #[ignore = "needs helm"]
 fn the_chart_renders_to_its_fixtures() {
-    let helm = helm();
     for name in FIXTURES {
         let folder = "charts/tandem/fixtures";
         let values = format!("{folder}/{name}.values.yaml");
-        let rendered = helm.template("charts/tandem", &["--values", &values]);
+        let rendered = helm::template("charts/tandem", &["--values", &values]);
         let fixture = format!("{folder}/{name}.yaml");
         if std::env::var_os("TANDEM_WRITE_FIXTURES").is_some() {
             std::fs::write(root().join(&fixture), &rendered).unwrap();
@@ -50,10 +54,9 @@ fn pod(documents: &[Value]) -> &Value {
 #[test]
 #[ignore = "needs helm"]
 fn the_operator_runs_restricted() {
-    let helm = helm();
     for name in FIXTURES {
         let values = format!("charts/tandem/fixtures/{name}.values.yaml");
-        let rendered = documents(&helm.template("charts/tandem", &["--values", &values]));
+        let rendered = helm::objects("charts/tandem", &["--values", &values]);
         let pod = pod(&rendered);
         assert_eq!(pod["securityContext"]["runAsNonRoot"], true);
         assert_eq!(
@@ -73,11 +76,9 @@ fn the_operator_runs_restricted() {
 #[test]
 #[ignore = "needs helm"]
 fn a_digest_overrides_the_tag_also_for_instances() {
-    let helm = helm();
     let digest = format!("sha256:{}", "a1".repeat(32));
     let set = format!("image.digest={digest}");
-    let rendered =
-        documents(&helm.template("charts/tandem", &["--set", &set, "--set", "image.tag=x"]));
+    let rendered = helm::objects("charts/tandem", &["--set", &set, "--set", "image.tag=x"]);
     let container = &pod(&rendered)["containers"][0];
     assert_eq!(container["image"], format!("tandem@{digest}"));
     let environment = container["env"].as_array().unwrap();
@@ -90,7 +91,7 @@ fn a_digest_overrides_the_tag_also_for_instances() {
 }
 
 /// Renders the chart with a JSON object of values.
-fn rendered_with(helm: &Helm, values: &Value, further: &[&str]) -> Vec<Value> {
+fn rendered_with(values: &Value, further: &[&str]) -> Vec<Value> {
     let values = values.as_object().unwrap().iter();
     let values: Vec<String> = values
         .map(|(key, value)| format!("--set-json={key}={value}"))
@@ -100,13 +101,12 @@ fn rendered_with(helm: &Helm, values: &Value, further: &[&str]) -> Vec<Value> {
         .map(String::as_str)
         .chain(further.iter().copied())
         .collect();
-    documents(&helm.template("charts/tandem", &words))
+    helm::objects("charts/tandem", &words)
 }
 
 #[test]
 #[ignore = "needs helm"]
 fn values_are_accepted_in_the_forms_that_other_charts_use() {
-    let helm = helm();
     let values = json!({
         "enabled": true,
         "image.tag": 20_270_101,
@@ -118,7 +118,7 @@ fn values_are_accepted_in_the_forms_that_other_charts_use() {
         "podAnnotations": {"prometheus.io/port": 8080},
         "podMonitor.interval": "1m30s",
     });
-    let rendered = rendered_with(&helm, &values, &[]);
+    let rendered = rendered_with(&values, &[]);
     let container = &pod(&rendered)["containers"][0];
     assert_eq!(container["image"], "tandem:20270101");
     assert_eq!(container["resources"]["limits"], values["resources.limits"]);
@@ -133,24 +133,23 @@ fn values_are_accepted_in_the_forms_that_other_charts_use() {
     assert_eq!(budget(&rendered)["minAvailable"], "50%");
 
     let values = json!({"resources": null, "podDisruptionBudget.maxUnavailable": 1});
-    let other = budget(&rendered_with(&helm, &values, &[]));
+    let other = budget(&rendered_with(&values, &[]));
     assert_eq!(
         (&other["maxUnavailable"], &other["minAvailable"]),
         (&json!(1), &Value::Null)
     );
     for chart in ["charts/tandem", "charts/tandem-crds"] {
-        assert_eq!(helm.template(chart, &["--set=enabled=false"]).trim(), "");
+        assert_eq!(helm::template(chart, &["--set=enabled=false"]).trim(), "");
     }
 }
 
 #[test]
 #[ignore = "needs helm"]
 fn every_object_takes_the_common_labels_and_annotations() {
-    let helm = helm();
     let values = json!({"commonLabels.team": "shop", "commonAnnotations.owner": "ann"});
     for name in FIXTURES {
         let file = format!("--values=charts/tandem/fixtures/{name}.values.yaml");
-        let rendered = rendered_with(&helm, &values, &[&file]);
+        let rendered = rendered_with(&values, &[&file]);
         let template = &object(&rendered, "Deployment", "tandem")["spec"]["template"];
         for meta in rendered
             .iter()
@@ -166,9 +165,8 @@ fn every_object_takes_the_common_labels_and_annotations() {
 #[test]
 #[ignore = "needs helm"]
 fn the_user_is_left_to_openshift_or_can_be_chosen() {
-    let helm = helm();
     let user = |values: Value, further: &[&str]| {
-        let rendered = rendered_with(&helm, &values, further);
+        let rendered = rendered_with(&values, further);
         let is_passed_on = pod(&rendered)
             .to_string()
             .contains("TANDEM_CLUSTER_ASSIGNS_IDS");
@@ -196,7 +194,6 @@ fn the_user_is_left_to_openshift_or_can_be_chosen() {
 #[test]
 #[ignore = "needs helm"]
 fn wrong_values_are_refused_by_name() {
-    let helm = helm();
     for (set, named) in [
         ("replcas=3", "replcas"),
         ("replicas=two", "/replicas"),
@@ -222,9 +219,9 @@ fn wrong_values_are_refused_by_name() {
         ("podMonitor.interval=often", "/podMonitor/interval"),
         ("dashboard.enabled=maybe", "/dashboard/enabled"),
     ] {
-        let text = helm.refusal("charts/tandem", &["--set", set]);
+        let text = helm::refusal("charts/tandem", &["--set", set]);
         assert!(text.contains(named), "{set}: {text}");
     }
-    let text = helm.refusal("charts/tandem-crds", &["--set", "kep=true"]);
+    let text = helm::refusal("charts/tandem-crds", &["--set", "kep=true"]);
     assert!(text.contains("kep"), "{text}");
 }

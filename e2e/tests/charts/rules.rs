@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::files::{documents, object, read};
-use super::helm::helm;
+use super::helm;
 
 /// Permissions in each managed namespace.
 fn stated() -> Value {
@@ -106,8 +106,7 @@ fn no_rule_has_a_wildcard_or_a_right_to_grant_rights() {
 #[test]
 #[ignore = "needs helm"]
 fn for_all_namespaces_there_is_one_cluster_role() {
-    let helm = helm();
-    let rendered = documents(&helm.template("charts/tandem", &[]));
+    let rendered = helm::objects("charts/tandem", &[]);
     let role = object(&rendered, "ClusterRole", "tandem-system-tandem");
     let mut wanted = stated().as_array().unwrap().clone();
     wanted.extend(of_nodes().as_array().unwrap().clone());
@@ -124,9 +123,8 @@ fn for_all_namespaces_there_is_one_cluster_role() {
 #[test]
 #[ignore = "needs helm"]
 fn in_namespaced_mode_only_nodes_are_read_across_namespaces() {
-    let helm = helm();
     let namespaced = ["--set", "watchNamespaces={red,blue}"];
-    let rendered = documents(&helm.template("charts/tandem", &namespaced));
+    let rendered = helm::objects("charts/tandem", &namespaced);
     let of_cluster: Vec<&Value> = rendered
         .iter()
         .filter(|object| object["kind"] == "ClusterRole")
@@ -141,6 +139,6 @@ fn in_namespaced_mode_only_nodes_are_read_across_namespaces() {
         assert_eq!(role["rules"], stated());
     }
     let without = [&namespaced[..], &["--set", "nodes.enabled=false"]].concat();
-    let rendered = helm.template("charts/tandem", &without);
+    let rendered = helm::template("charts/tandem", &without);
     assert!(!rendered.contains("kind: ClusterRole"), "{rendered}");
 }
