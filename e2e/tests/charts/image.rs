@@ -36,7 +36,7 @@ fn dockerfile_and_archive_describe_the_same_image() {
     let said: Vec<&String> = config["ExposedPorts"].as_object().unwrap().keys().collect();
     assert_eq!(said, ports.iter().collect::<Vec<_>>());
 
-    let labels: Vec<String> = config["Labels"]
+    let mut labels: Vec<String> = config["Labels"]
         .as_object()
         .unwrap()
         .iter()
@@ -44,7 +44,6 @@ fn dockerfile_and_archive_describe_the_same_image() {
         .collect();
     let mut written = last_stage(&dockerfile, "LABEL");
     written.sort_unstable();
-    let mut labels: Vec<&str> = labels.iter().map(String::as_str).collect();
     labels.sort_unstable();
     assert_eq!(written, labels);
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::files::{documents, object, read};
+use super::files::{documents, object, of_kind, read};
 use super::helm;
 
 pub(crate) const ALERTS: &str = "charts/tandem/files/alerts.yaml";
@@ -178,25 +178,19 @@ fn the_chart_renders_rules_and_dashboard_as_they_are() {
         "prometheusRule.runbooks=https://wiki.example/tandem",
     ];
     let rendered = helm::objects("charts/tandem", &words);
-    let of_kind = |kind: &str| {
-        rendered
-            .iter()
-            .filter(|object| object["kind"] == kind)
-            .collect::<Vec<_>>()
-    };
-    let rules = of_kind("PrometheusRule");
+    let rules = of_kind(&rendered, "PrometheusRule");
     let first = &rules[0]["spec"]["groups"][0]["rules"][0];
     assert_eq!(
         first["annotations"]["runbook_url"],
         "https://wiki.example/tandem#tandemnotwritable"
     );
     assert_eq!(first["expr"], alerts()[0]["expr"]);
-    let dashboard = of_kind("ConfigMap")[0]["data"]["tandem.json"]
+    let dashboard = of_kind(&rendered, "ConfigMap")[0]["data"]["tandem.json"]
         .as_str()
         .unwrap();
     let written: Value = serde_json::from_str(&read(DASHBOARD)).unwrap();
     assert_eq!(serde_json::from_str::<Value>(dashboard).unwrap(), written);
-    assert_eq!(of_kind("PodMonitor").len(), 2);
+    assert_eq!(of_kind(&rendered, "PodMonitor").len(), 2);
 }
 
 #[test]

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::files::{documents, object, read};
+use super::files::{between, documents, object, read};
 
 const EVENTS: &str = "docs/reference/events.md";
 
 /// Names between `enum Reason {` and its end.
 fn reasons() -> Vec<String> {
     let source = read("operator/plan/src/events.rs");
-    let (_, rest) = source.split_once("pub enum Reason {").unwrap();
-    let (body, _) = rest.split_once("\n}").unwrap();
-    body.lines()
+    between(&source, "pub enum Reason {", "\n}")
+        .lines()
         .map(str::trim)
         .filter(|line| !line.is_empty() && !line.starts_with("//"))
         .map(|line| line.trim_end_matches(',').to_string())
@@ -43,9 +42,8 @@ fn the_reference_lists_every_event_and_no_other() {
 /// Reasons that `fn severity` lists before `=> Severity::Warning`.
 fn warnings() -> Vec<String> {
     let source = read("operator/plan/src/events.rs");
-    let (_, rest) = source.split_once("match self {").unwrap();
-    let (arm, _) = rest.split_once("=> Severity::Warning").unwrap();
-    arm.split('|')
+    between(&source, "match self {", "=> Severity::Warning")
+        .split('|')
         .map(|word| word.trim().trim_start_matches("Self::").to_string())
         .collect()
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::files::{documents, object, read};
+use super::files::{between, documents, object, of_kind, read};
 use super::helm;
 
 /// Permissions in each managed namespace.
@@ -61,10 +61,7 @@ fn of_the_leader() -> Value {
 /// The rules between `define "NAME"` and its end.
 fn written(name: &str) -> Value {
     let text = read("charts/tandem/templates/_rules.tpl");
-    let (_, rest) = text
-        .split_once(&format!("define \"{name}\" -}}}}"))
-        .unwrap();
-    let (rules, _) = rest.split_once("{{- end -}}").unwrap();
+    let rules = between(&text, &format!("define \"{name}\" -}}}}"), "{{- end -}}");
     documents(&rules.replace(r#"{{ include "tandem.fullname" . }}"#, "tandem")).remove(0)
 }
 
@@ -125,10 +122,7 @@ fn for_all_namespaces_there_is_one_cluster_role() {
 fn in_namespaced_mode_only_nodes_are_read_across_namespaces() {
     let namespaced = ["--set", "watchNamespaces={red,blue}"];
     let rendered = helm::objects("charts/tandem", &namespaced);
-    let of_cluster: Vec<&Value> = rendered
-        .iter()
-        .filter(|object| object["kind"] == "ClusterRole")
-        .collect();
+    let of_cluster = of_kind(&rendered, "ClusterRole");
     assert_eq!(of_cluster.len(), 1);
     assert_eq!(of_cluster[0]["rules"], of_nodes());
     for namespace in ["red", "blue"] {
