@@ -120,6 +120,12 @@ pub(crate) fn field<'v>(reply: &'v Value, name: &str) -> Option<&'v Value> {
     pairs.find_map(|[found, value]| (found.as_str() == Some(name)).then_some(value))
 }
 
+/// Iterates over the errors among replies, and then over those within lists, such as the reply to `EXEC`.
+pub(crate) fn errors(replies: &[Value]) -> impl Iterator<Item = &str> {
+    let nested = replies.iter().filter_map(Value::as_elements).flatten();
+    replies.iter().chain(nested).filter_map(Value::as_error)
+}
+
 /// Returns the approximate memory that a reply takes.
 pub(crate) fn size(reply: &Value) -> usize {
     let inside: usize = reply.as_elements().into_iter().flatten().map(size).sum();

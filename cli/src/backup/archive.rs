@@ -16,13 +16,12 @@ use jiff::civil::DateTime;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
 use tandem_link::backup::Position;
 use tandem_operator_core::view;
 use tandem_proto::status::VvRow;
 
 use super::retry::Outage;
-use super::store::{REQUESTS_MAX, Store, pack};
+use super::store::{REQUESTS_MAX, Store, checksum_of, pack};
 
 const FORMAT: u32 = 1;
 /// The same for a sharded cluster. Releases without shards must not restore its partitions as databases.
@@ -105,7 +104,7 @@ impl Manifest {
     fn decode(bytes: &[u8]) -> Result<Self> {
         let mut fields: Value = serde_json::from_slice(bytes)?;
         if let Some(stored) = fields.as_object_mut().and_then(|all| all.remove(CHECKSUM)) {
-            ensure!(stored == checksum_of(&mut fields), "wrong checksum");
+            ensure!(stored == checksum_of_fields(&mut fields), "wrong checksum");
         }
         Ok(serde_json::from_value(fields)?)
     }
@@ -158,7 +157,7 @@ impl Archive {
 
     pub(super) async fn complete(&self, backup: &Manifest) -> Result<()> {
         let mut fields = serde_json::to_value(backup)?;
-        fields[CHECKSUM] = checksum_of(&mut fields).into();
+        fields[CHECKSUM] = checksum_of_fields(&mut fields).into();
         let text = serde_json::to_vec_pretty(&fields)?;
         self.store.write(&manifest_path(&backup.id), text).await
     }
@@ -303,9 +302,9 @@ impl Archive {
     }
 }
 
-fn checksum_of(fields: &mut Value) -> String {
+fn checksum_of_fields(fields: &mut Value) -> String {
     fields.sort_all_objects();
-    format!("{:x}", Sha256::digest(fields.to_string()))
+    checksum_of(fields.to_string().as_bytes())
 }
 
 fn manifest_path(id: &str) -> Path {

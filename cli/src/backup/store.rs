@@ -157,7 +157,7 @@ impl Store {
         } else {
             "missing"
         };
-        let intact = packed.filter(|packed| format!("{:x}", Sha256::digest(packed)) == checksum);
+        let intact = packed.filter(|packed| checksum_of(packed) == checksum);
         let bytes = intact.and_then(|packed| lz4_flex::decompress_size_prepended(&packed).ok());
         Ok(bytes.ok_or(Damaged {
             path,
@@ -367,5 +367,10 @@ fn is_locked(error: &anyhow::Error) -> bool {
 /// Compresses the content of an object. Returns the checksum of the result, and the result.
 pub(super) fn pack(bytes: &[u8]) -> (String, Vec<u8>) {
     let packed = lz4_flex::compress_prepend_size(bytes);
-    (format!("{:x}", Sha256::digest(&packed)), packed)
+    (checksum_of(&packed), packed)
+}
+
+/// Returns the SHA-256 in hexadecimal.
+pub(super) fn checksum_of(bytes: &[u8]) -> String {
+    format!("{:x}", Sha256::digest(bytes))
 }

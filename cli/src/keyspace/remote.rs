@@ -10,7 +10,7 @@ use tandem_proto::value::Value;
 
 use super::shards::{Router, SliceScan};
 use crate::cluster::Cluster;
-use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, field, info_field, page};
+use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, errors, field, info_field, page};
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
@@ -272,8 +272,7 @@ impl Remote {
     /// Returns the first error among replies about one key. Fails on an error that concerns the whole server, such as
     /// `LOADING` or `READONLY`.
     pub(crate) fn refusal(&self, replies: &[Value]) -> Result<Option<String>> {
-        let nested = replies.iter().filter_map(Value::as_elements).flatten();
-        let Some(text) = replies.iter().chain(nested).find_map(Value::as_error) else {
+        let Some(text) = errors(replies).next() else {
             return Ok(None);
         };
         let code = text.split(' ').next().unwrap_or_default();

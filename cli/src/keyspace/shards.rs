@@ -16,7 +16,7 @@ use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::{Cluster, Goal, Visit, has_code};
-use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, words};
+use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, errors, words};
 
 /// Pause before commands that were redirected are sent again.
 const REDIRECT_PAUSE: Duration = Duration::from_millis(50);
@@ -151,9 +151,7 @@ impl Router {
 }
 
 fn redirection(replies: &[Value]) -> Option<&str> {
-    let nested = replies.iter().filter_map(Value::as_elements).flatten();
-    let mut errors = replies.iter().chain(nested).filter_map(Value::as_error);
-    errors.find(|text| has_code(text, &REDIRECTIONS))
+    errors(replies).find(|text| has_code(text, &REDIRECTIONS))
 }
 
 /// Position in the keys of a cluster. `SCAN` would miss a partition that moves to a shard that it has finished, so this

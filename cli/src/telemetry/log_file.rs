@@ -53,12 +53,9 @@ impl LogFile {
     }
 
     fn roll(&self) -> io::Result<Self> {
-        let name = |number: u32| {
-            let mut name = self.path.clone().into_os_string();
-            if number > 0 {
-                name.push(format!(".{number}"));
-            }
-            PathBuf::from(name)
+        let name = |number: u32| match number {
+            0 => self.path.clone(),
+            _ => self.path.with_added_extension(number.to_string()),
         };
         // Only the files before the first free name move, so a repeated attempt deletes nothing.
         let free = (0..ROLLED_MAX).find(|number| !name(*number).is_file());
