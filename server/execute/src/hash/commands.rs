@@ -18,7 +18,7 @@ pub(crate) fn run(
 ) -> Option<Done> {
     let present = env.present();
     let expire = |form, draft: &mut Draft<'_>, reply: &mut Reply<'_>| {
-        expiry::hexpire(args, (form, id.spec().name), draft, present, reply)
+        expiry::hexpire(args, form, id.spec().name, draft, present, reply)
     };
     let ttl = |form, draft: &mut Draft<'_>, reply: &mut Reply<'_>| {
         expiry::httl(args, form, draft, present, reply)

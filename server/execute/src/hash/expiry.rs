@@ -64,7 +64,8 @@ fn time_of(
 
 /// Writes a reply code for each field. `answer` is called for the existing fields, with their expiry.
 fn for_each(
-    (key, fields): (&[u8], &[&[u8]]),
+    key: &[u8],
+    fields: &[&[u8]],
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
     answer: impl Fn(&mut Draft<'_>, &[u8], Option<u64>) -> i64,
@@ -93,7 +94,8 @@ fn expire_at(draft: &mut Draft<'_>, key: &[u8], field: &[u8], end_ms: i64) -> i6
 /// `HEXPIRE key seconds [NX | XX | GT | LT] FIELDS numfields field...` and its relatives.
 pub(super) fn hexpire(
     args: &[&[u8]],
-    (form, command): (TimeForm, &'static str),
+    form: TimeForm,
+    command: &'static str,
     draft: &mut Draft<'_>,
     present: Present,
     reply: &mut Reply<'_>,
@@ -105,18 +107,13 @@ pub(super) fn hexpire(
         Ok(request) => request,
         Err(invalid) => return invalid.refuse(reply),
     };
-    for_each(
-        (key, request.fields),
-        draft,
-        reply,
-        |draft, field, old_ms| {
-            if request.conditions.hold(old_ms, end_ms) {
-                expire_at(draft, key, field, end_ms)
-            } else {
-                UNCHANGED
-            }
-        },
-    );
+    for_each(key, request.fields, draft, reply, |draft, field, old_ms| {
+        if request.conditions.hold(old_ms, end_ms) {
+            expire_at(draft, key, field, end_ms)
+        } else {
+            UNCHANGED
+        }
+    });
     Ok(())
 }
 
@@ -135,7 +132,7 @@ pub(super) fn httl(
         TimeLeft::Seconds | TimeLeft::UnixSeconds => 499,
         TimeLeft::Milliseconds | TimeLeft::UnixMilliseconds => 0,
     };
-    for_each((args[1], fields), draft, reply, |_, _, end_ms| {
+    for_each(args[1], fields, draft, reply, |_, _, end_ms| {
         ttl_reply(true, end_ms.map(|end_ms| end_ms + rounding), form, present)
     });
     Ok(())
@@ -145,7 +142,7 @@ pub(super) fn httl(
 pub(super) fn hpersist(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     holds(draft, args[1], Kind::Hash)?;
     let fields = parse_fields(&args[2..])?;
-    for_each((args[1], fields), draft, reply, |draft, field, end_ms| {
+    for_each(args[1], fields, draft, reply, |draft, field, end_ms| {
         if end_ms.is_none() {
             return NO_EXPIRY;
         }
@@ -195,7 +192,8 @@ pub(super) fn hsetex(
 
 /// Writes the value of each field, and calls `change` for those that exist.
 fn answer_values(
-    (key, fields): (&[u8], &[&[u8]]),
+    key: &[u8],
+    fields: &[&[u8]],
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
     change: impl Fn(&mut Draft<'_>, &[u8]),
@@ -226,7 +224,7 @@ pub(super) fn hgetex(
     };
     let end_ms = time_of(&request, present, "hgetex")?;
     let persists = request.expiry == Some(ExpiryOption::Persist);
-    answer_values((key, request.fields), draft, reply, |draft, field| {
+    answer_values(key, request.fields, draft, reply, |draft, field| {
         if let Some(end_ms) = end_ms {
             expire_at(draft, key, field, end_ms);
         } else if persists && draft.field_deadline(key, field).is_some() {
@@ -240,7 +238,7 @@ pub(super) fn hgetex(
 pub(super) fn hgetdel(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     holds(draft, args[1], Kind::Hash)?;
     let fields = parse_fields(&args[2..])?;
-    answer_values((args[1], fields), draft, reply, |draft, field| {
+    answer_values(args[1], fields, draft, reply, |draft, field| {
         draft.remove(args[1], Kind::Hash, field);
     });
     Ok(())

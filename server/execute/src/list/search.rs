@@ -14,7 +14,8 @@ fn find(
     key: &[u8],
     value: &[u8],
     from_tail: bool,
-    (matches, max): (usize, usize),
+    matches: usize,
+    max: usize,
 ) -> Vec<usize> {
     let elements = draft.by_position(key);
     let (mut found, mut looked) = (Vec::new(), 0);
@@ -59,7 +60,7 @@ pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
     // 0 stands for no limit.
     let or_all = |limit: usize| if limit == 0 { usize::MAX } else { limit };
     let matches = or_all(count.unwrap_or(1)).saturating_add(skipped);
-    let found = find(draft, args[1], args[2], rank < 0, (matches, or_all(max)));
+    let found = find(draft, args[1], args[2], rank < 0, matches, or_all(max));
     let mut found = found.into_iter().skip(skipped);
     match count {
         Some(_) => {
@@ -90,7 +91,7 @@ pub(crate) fn linsert(
         reply.integer(0);
         return Ok(());
     }
-    let found = find(draft, key, pivot, false, (1, usize::MAX));
+    let found = find(draft, key, pivot, false, 1, usize::MAX);
     let Some(index) = found.first() else {
         reply.integer(-1);
         return Ok(());
@@ -120,7 +121,7 @@ pub(crate) fn lrem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>)
         0 => usize::MAX,
         max => max,
     };
-    let mut found = find(draft, args[1], args[3], count < 0, (max, usize::MAX));
+    let mut found = find(draft, args[1], args[3], count < 0, max, usize::MAX);
     // Remove from the tail first, so that the remaining indexes stay valid.
     found.sort_unstable();
     for index in found.iter().rev() {

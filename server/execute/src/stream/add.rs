@@ -177,7 +177,7 @@ pub(super) fn xadd(
         let id = request.id.choose(state.last, env.wall_ms, writer)?;
         let trimmed = request
             .trim
-            .map(|trim| trim.choose((&stream, &state), Some((id, writer)), env.style));
+            .map(|trim| trim.choose(&stream, &state, Some((id, writer)), env.style));
         (stream.is_created(), state, id, trimmed.unwrap_or_default())
     };
     if !is_created {
@@ -185,7 +185,7 @@ pub(super) fn xadd(
         draft.delete(key);
     }
     let fields = (!trimmed.has_new).then_some(request.fields);
-    append(&mut state, (env, id), fields, |name, value| {
+    append(&mut state, env, id, fields, |name, value| {
         draft.put(key, Kind::Stream, name, value);
     });
     trimmed.removal.apply(key, draft);
@@ -220,14 +220,9 @@ pub(crate) fn xadd_fast(
         .id
         .choose(state.last, env.wall_ms, env.writer)
         .ok()?;
-    append(
-        &mut state,
-        (env, id),
-        Some(request.fields),
-        |name, value| {
-            target.put(args[1], Kind::Stream, name, value, out);
-        },
-    );
+    append(&mut state, env, id, Some(request.fields), |name, value| {
+        target.put(args[1], Kind::Stream, name, value, out);
+    });
     id.answer(reply);
     Some(())
 }
@@ -236,7 +231,8 @@ pub(crate) fn xadd_fast(
 /// has no `fields`.
 fn append(
     state: &mut State,
-    (env, id): (&Env<'_>, StreamId),
+    env: &Env<'_>,
+    id: StreamId,
     fields: Option<&[&[u8]]>,
     mut put: impl FnMut(&[u8], &[u8]),
 ) {

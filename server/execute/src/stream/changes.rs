@@ -11,8 +11,6 @@ use crate::redis::export::commands::KeyCommand;
 use std::collections::BTreeSet;
 use tandem_merge::Draft;
 
-const ALL_IDS: (StreamId, StreamId) = (StreamId::MIN, StreamId::MAX);
-
 /// Appends the commands that create a stream. Returns false, and appends nothing, if it has groups or no entries.
 pub(crate) fn create(draft: &Draft<'_>, key: &[u8], out: &mut Commands) -> bool {
     let stream = Stream::of(draft, key);
@@ -96,7 +94,7 @@ impl Difference<'_> {
                 new.pending(group, id).is_none() || new.entry(id).is_some()
             }
             Subject::Consumer(group, name) => {
-                let mut pending = new.pending_between(group, Some(name), ALL_IDS);
+                let mut pending = new.pending_between(group, Some(name), StreamId::ALL);
                 new.consumer(group, name).is_some() || pending.next().is_none()
             }
         };

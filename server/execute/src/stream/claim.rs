@@ -2,6 +2,7 @@
 
 use super::consumer::{create, record_activity};
 use super::id::StreamId;
+use super::layout::GroupRef;
 use super::pending::Pending;
 use super::refuse;
 use super::view::Stream;
@@ -18,7 +19,7 @@ const ATTEMPTS: usize = 10;
 
 /// The claiming consumer and its options.
 struct Claim<'a> {
-    group: (&'a [u8], &'a [u8]),
+    group: GroupRef<'a>,
     consumer: &'a [u8],
     /// Minimum idle time of an entry that can be claimed.
     idle_ms: u64,
@@ -43,7 +44,7 @@ impl<'a> Claim<'a> {
     /// Parses the common arguments of both commands: `key group consumer min-idle-time`.
     fn new(args: &[&'a [u8]], refusal: &'static str, env: &Env<'_>) -> Result<Self, Refusal> {
         Ok(Self {
-            group: (args[1], args[2]),
+            group: GroupRef::new(args[1], args[2]),
             consumer: args[3],
             idle_ms: milliseconds(args[4], refusal)?.max(0) as u64,
             delivered_ms: env.wall_ms,
@@ -68,8 +69,8 @@ impl<'a> Claim<'a> {
         reply: &mut Reply<'_>,
     ) -> Result<Outcome, Refusal> {
         let (before, exists) = {
-            let stream = Stream::open(draft, self.group.0)?;
-            let pending = stream.pending(self.group.1, id);
+            let stream = Stream::open(draft, self.group.key)?;
+            let pending = stream.pending(self.group.name, id);
             let entry = stream.entry(id);
             if let Some(entry) = entry {
                 let is_free = match &pending {
@@ -104,14 +105,9 @@ impl<'a> Claim<'a> {
     /// Creates the consumer, and updates its times if it has claimed any entry.
     fn finish(&self, taken: usize, draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
         if taken > 0 {
-            let before = Stream::open(draft, self.group.0)?.consumer(self.group.1, self.consumer);
-            record_activity(
-                self.group,
-                self.consumer,
-                before,
-                (env.wall_ms, true),
-                draft,
-            );
+            let before =
+                Stream::open(draft, self.group.key)?.consumer(self.group.name, self.consumer);
+            record_activity(self.group, self.consumer, before, env.wall_ms, true, draft);
         } else {
             create(self.group, self.consumer, env.wall_ms, draft)?;
         }
@@ -131,8 +127,8 @@ pub(super) fn xclaim(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let group = (args[1], args[2]);
-    let Some(found) = Stream::open(draft, group.0)?.group(group.1) else {
+    let group = GroupRef::new(args[1], args[2]);
+    let Some(found) = Stream::open(draft, group.key)?.group(group.name) else {
         refuse::no_group(group, "", reply);
         return Ok(());
     };
@@ -209,7 +205,7 @@ pub(super) fn xautoclaim(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let group = (args[1], args[2]);
+    let group = GroupRef::new(args[1], args[2]);
     let refusal = "Invalid min-idle-time argument for XAUTOCLAIM";
     let mut claim = Claim::new(args, refusal, env)?;
     let start = StreamId::parse_start(args[5])?;
@@ -232,12 +228,12 @@ pub(super) fn xautoclaim(
         };
     }
     let candidates: Vec<StreamId> = {
-        let stream = Stream::open(draft, group.0)?;
-        if stream.group(group.1).is_none() {
+        let stream = Stream::open(draft, group.key)?;
+        if stream.group(group.name).is_none() {
             refuse::no_group(group, "", reply);
             return Ok(());
         }
-        let pending = stream.pending_between(group.1, None, (start, StreamId::MAX));
+        let pending = stream.pending_between(group.name, None, start..=StreamId::MAX);
         let ids = pending.map(|(id, _)| id);
         ids.take(count.saturating_mul(ATTEMPTS).saturating_add(1))
             .collect()

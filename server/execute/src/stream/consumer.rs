@@ -1,6 +1,6 @@
 //! The consumers of a group.
 
-use super::layout::{FieldReader, FieldWriter, Name};
+use super::layout::{FieldReader, FieldWriter, GroupRef, Name};
 use super::request::ReadRequest;
 use super::view::Stream;
 use crate::refusal::Refusal;
@@ -26,11 +26,12 @@ impl Consumer {
     }
 
     /// Stores the consumer.
-    pub(super) fn write(self, (key, group): (&[u8], &[u8]), name: &[u8], draft: &mut Draft<'_>) {
+    pub(super) fn write(self, group: GroupRef<'_>, name: &[u8], draft: &mut Draft<'_>) {
         let value = FieldWriter::default()
             .number(self.seen_ms)
             .number(self.active_ms);
-        draft.put(key, Kind::Stream, &Name::consumer(group, name), &value.0);
+        let name = Name::consumer(group.name, name);
+        draft.put(group.key, Kind::Stream, &name, &value.0);
     }
 }
 
@@ -53,24 +54,25 @@ impl Stream<'_> {
 
 /// Creates a consumer unless it exists, and returns whether it is new.
 pub(super) fn create(
-    (key, group): (&[u8], &[u8]),
+    group: GroupRef<'_>,
     name: &[u8],
     now_ms: u64,
     draft: &mut Draft<'_>,
 ) -> Result<bool, Refusal> {
-    let is_new = Stream::open(draft, key)?.consumer(group, name).is_none();
-    if is_new {
-        record_activity((key, group), name, None, (now_ms, false), draft);
+    let found = Stream::open(draft, group.key)?.consumer(group.name, name);
+    if found.is_none() {
+        record_activity(group, name, None, now_ms, false, draft);
     }
-    Ok(is_new)
+    Ok(found.is_none())
 }
 
 /// Updates the times of a consumer after a request, which may have made new entries pending for it.
 pub(super) fn record_activity(
-    group: (&[u8], &[u8]),
+    group: GroupRef<'_>,
     name: &[u8],
     before: Option<Consumer>,
-    (now_ms, has_received): (u64, bool),
+    now_ms: u64,
+    has_received: bool,
     draft: &mut Draft<'_>,
 ) {
     let active_ms = before.unwrap_or_default().active_ms;

@@ -1,6 +1,7 @@
 //! XDEL, XDELEX and XACKDEL.
 
 use super::id::StreamId;
+use super::layout::GroupRef;
 use super::pending::acknowledge;
 use super::removal::{Policy, Removal};
 use super::state::State;
@@ -81,7 +82,7 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
         let (mut outcomes, mut greatest) = (Vec::new(), None);
         for id in ids.collect::<Result<Vec<_>, _>>()? {
             if let Some(group) = self.group
-                && !acknowledge((self.key, group), id, draft)?
+                && !acknowledge(GroupRef::new(self.key, group), id, draft)?
             {
                 outcomes.push(Outcome::Missing);
                 continue;

@@ -172,7 +172,7 @@ fn put_consumers(stream: &Stream<'_>, group: &[u8], format: Format, out: &mut Ve
         .map(|(name, consumer)| (name.to_vec(), (consumer, Vec::new())))
         .collect();
     put_length(stream.pending_count(group), out);
-    for (id, pending) in stream.pending_between(group, None, (StreamId::MIN, StreamId::MAX)) {
+    for (id, pending) in stream.pending_between(group, None, StreamId::ALL) {
         out.extend(id.to_bytes());
         out.extend(pending.delivered_ms.to_le_bytes());
         put_number(pending.count, out);

@@ -4,7 +4,7 @@
 //! which is valid for one generation of the group. XGROUP CREATE and XGROUP SETID start a new generation.
 
 use super::id::StreamId;
-use super::layout::{FieldReader, FieldWriter, Name, Writer, writer_in};
+use super::layout::{FieldReader, FieldWriter, GroupRef, Name, Writer, writer_in};
 use super::state::State;
 use super::view::Stream;
 use crate::env::Env;
@@ -101,11 +101,12 @@ impl Group {
     /// Stores the cursor of the local writer, and removes the cursors that it includes.
     pub(super) fn advance(
         &self,
-        (key, name): (&[u8], &[u8]),
+        group: GroupRef<'_>,
         cursor: &Cursor,
         env: &Env<'_>,
         draft: &mut Draft<'_>,
     ) {
+        let GroupRef { key, name } = group;
         let value = cursor.encode(self.generation);
         if env.writer == 0 {
             draft.put(key, Kind::Stream, &Name::group(name), &value);
@@ -124,8 +125,9 @@ impl Group {
 
 /// Creates or resets a group, so that it reads the entries after an id.
 pub(super) fn begin(
-    (key, name): (&[u8], &[u8]),
-    (last, read): (StreamId, Option<u64>),
+    group: GroupRef<'_>,
+    last: StreamId,
+    read: Option<u64>,
     state: &State,
     env: &Env<'_>,
     draft: &mut Draft<'_>,
@@ -138,7 +140,7 @@ pub(super) fn begin(
     let seen = seen.collect();
     let cursor = Cursor { last, read, seen };
     let value = cursor.encode(env.now);
-    draft.put(key, Kind::Stream, &Name::group(name), &value);
+    draft.put(group.key, Kind::Stream, &Name::group(group.name), &value);
 }
 
 impl Stream<'_> {

@@ -3,7 +3,7 @@
 use super::consumer::create;
 use super::group::begin;
 use super::id::StreamId;
-use super::layout::Name;
+use super::layout::{GroupRef, Name};
 use super::refuse;
 use super::state::State;
 use super::view::{Stream, remove_all};
@@ -57,7 +57,7 @@ pub(super) fn xgroup(
         command::write_help(CommandId::XGroup.spec(), reply);
         return Ok(());
     };
-    let group = (key, group);
+    let group = GroupRef::new(key, group);
     let (creates, sets_id) = (is(name, "create"), is(name, "setid"));
     let options = match rest {
         [_, options @ ..] if creates || sets_id => GroupOptions::parse(options, creates)?,
@@ -72,7 +72,7 @@ pub(super) fn xgroup(
         (
             stream.exists(),
             stream.is_created(),
-            stream.group(group.1).is_some(),
+            stream.group(group.name).is_some(),
         )
     };
     if !exists && !options.creates_stream {
@@ -107,7 +107,7 @@ pub(super) fn xgroup(
                 remove_group(group, draft)?;
             }
             let read = options.read.map(|read| read.min(state.added));
-            begin(group, (last, read), &state, env, draft);
+            begin(group, last, read, &state, env, draft);
             reply.ok();
         }
         [consumer] if is(name, "createconsumer") => {
@@ -123,41 +123,40 @@ pub(super) fn xgroup(
 }
 
 /// Removes a group with its cursors, consumers and pending entries.
-fn remove_group((key, group): (&[u8], &[u8]), draft: &mut Draft<'_>) -> Done {
+fn remove_group(group: GroupRef<'_>, draft: &mut Draft<'_>) -> Done {
     let names: Vec<Name> = {
-        let stream = Stream::open(draft, key)?;
+        let stream = Stream::open(draft, group.key)?;
         let parts = [
-            Name::cursors(group),
-            Name::consumers(group),
-            Name::all_pending(group),
-            Name::pending_by_consumer(group),
+            Name::cursors(group.name),
+            Name::consumers(group.name),
+            Name::all_pending(group.name),
+            Name::pending_by_consumer(group.name),
         ];
         let elements = parts
             .iter()
             .flat_map(|start| stream.range(stream.prefixed(start)));
         let names = elements.map(|(name, _)| Name::copied(name));
-        let own = [Name::group(group), Name::releases(group)].into_iter();
+        let own = [Name::group(group.name), Name::releases(group.name)].into_iter();
         names
             .chain(own.filter(|name| stream.value(name).is_some()))
             .collect()
     };
-    remove_all(key, &names, draft);
+    remove_all(group.key, &names, draft);
     Ok(())
 }
 
 /// Removes a consumer, and returns how many pending entries it had.
 fn remove_consumer(
-    (key, group): (&[u8], &[u8]),
+    group: GroupRef<'_>,
     consumer: &[u8],
     draft: &mut Draft<'_>,
 ) -> Result<i64, Refusal> {
-    let all = (StreamId::MIN, StreamId::MAX);
-    let theirs: Vec<_> = Stream::open(draft, key)?
-        .pending_between(group, Some(consumer), all)
+    let theirs: Vec<_> = Stream::open(draft, group.key)?
+        .pending_between(group.name, Some(consumer), StreamId::ALL)
         .collect();
     for (id, pending) in &theirs {
-        pending.remove((key, group), *id, draft);
+        pending.remove(group, *id, draft);
     }
-    remove_all(key, &[Name::consumer(group, consumer)], draft);
+    remove_all(group.key, &[Name::consumer(group.name, consumer)], draft);
     Ok(theirs.len() as i64)
 }

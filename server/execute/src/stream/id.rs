@@ -1,6 +1,7 @@
 //! Ids of stream entries: a time in milliseconds, and a sequence number within that millisecond.
 
 use crate::refusal::Refusal;
+use std::ops::RangeInclusive;
 use tandem_proto::Reply;
 
 /// The id of an entry.
@@ -29,6 +30,7 @@ impl StreamId {
         ms: u64::MAX,
         number: u64::MAX,
     };
+    pub(crate) const ALL: RangeInclusive<Self> = Self::MIN..=Self::MAX;
 
     /// Parses `ms-number`, or `ms` alone with `number` as the default.
     pub(crate) fn parse(text: &[u8], number: u64) -> Result<Self, Refusal> {

@@ -4,7 +4,7 @@ use super::dump::Format;
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::{GroupRef, Name, id_in};
 use super::producers::{Limit, Tally};
 use super::refuse;
 use super::state::State;
@@ -58,7 +58,7 @@ pub(super) fn xinfo(
     match rest {
         [group] if is(name, "consumers") => {
             if stream.group(group).is_none() {
-                refuse::no_group_at((key, group), reply);
+                refuse::no_group_at(GroupRef::new(key, group), reply);
                 return Ok(());
             }
             consumers(&stream, group, env, reply);
@@ -190,7 +190,7 @@ fn details(stream: &Stream<'_>, state: &State, env: &Env<'_>, count: usize, repl
         if is_extended {
             number("nacked-count", stream.released_count(name), reply);
         }
-        pending(stream, (name, None), count, reply);
+        pending(stream, name, None, count, reply);
         let (consumers, counts) = (stream.consumers(name), stream.pending_counts(name));
         reply.bulk(b"consumers");
         reply.array(consumers.len());
@@ -205,7 +205,7 @@ fn details(stream: &Stream<'_>, state: &State, env: &Env<'_>, count: usize, repl
                 times.active_ms as i64
             });
             number("pel-count", *counts.get(consumer).unwrap_or(&0), reply);
-            pending(stream, (name, Some(consumer)), count, reply);
+            pending(stream, name, Some(consumer), count, reply);
         }
     }
 }
@@ -213,13 +213,13 @@ fn details(stream: &Stream<'_>, state: &State, env: &Env<'_>, count: usize, repl
 /// The pending entries of a group with their consumers, or those of one consumer.
 fn pending(
     stream: &Stream<'_>,
-    (group, consumer): (&[u8], Option<&[u8]>),
+    group: &[u8],
+    consumer: Option<&[u8]>,
     count: usize,
     reply: &mut Reply<'_>,
 ) {
-    let all = (StreamId::MIN, StreamId::MAX);
     let found: Vec<_> = stream
-        .pending_between(group, consumer, all)
+        .pending_between(group, consumer, StreamId::ALL)
         .take(count)
         .collect();
     reply.bulk(b"pending");

@@ -50,6 +50,19 @@ const USUAL_BYTES: usize = 64;
 /// Identifies a writer. It is 0 if there is only one master.
 pub(super) type Writer = u32;
 
+/// Identifies a consumer group: the key of its stream, and its name there.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct GroupRef<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) name: &'a [u8],
+}
+
+impl<'a> GroupRef<'a> {
+    pub(super) fn new(key: &'a [u8], name: &'a [u8]) -> Self {
+        Self { key, name }
+    }
+}
+
 /// An element name, or a prefix of names.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Name(Vec<u8>);

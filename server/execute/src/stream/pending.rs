@@ -1,13 +1,14 @@
 //! Pending entries: delivered to a consumer, but not yet acknowledged.
 
 use super::id::StreamId;
-use super::layout::{FieldReader, FieldWriter, Name, id_in};
+use super::layout::{FieldReader, FieldWriter, GroupRef, Name, id_in};
 use super::refuse;
 use super::view::{Stream, remove_all};
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
 
@@ -73,47 +74,43 @@ impl Pending {
     /// Stores the pending entry, replacing `before`.
     pub(super) fn write(
         &self,
-        (key, group): (&[u8], &[u8]),
+        group: GroupRef<'_>,
         id: StreamId,
         before: Option<&Self>,
         draft: &mut Draft<'_>,
     ) {
         if let Some(before) = before {
-            before.remove_by_consumer((key, group), id, draft);
+            before.remove_by_consumer(group, id, draft);
         }
         let value = FieldWriter::default().text(&self.consumer);
         let value = value.number(self.delivered_ms).number(self.count);
         let value = self.release.into_iter().fold(value, FieldWriter::number);
-        draft.put(key, Kind::Stream, &Name::pending(group, id), &value.0);
+        let name = Name::pending(group.name, id);
+        draft.put(group.key, Kind::Stream, &name, &value.0);
         // Written even if the consumer is unchanged, because both elements must survive a concurrent XACK.
-        let name = Name::pending_of(group, &self.consumer, id);
-        draft.put(key, Kind::Stream, &name, &[]);
+        let name = Name::pending_of(group.name, &self.consumer, id);
+        draft.put(group.key, Kind::Stream, &name, &[]);
     }
 
     /// Removes the pending entry and its index elements.
-    pub(super) fn remove(&self, (key, group): (&[u8], &[u8]), id: StreamId, draft: &mut Draft<'_>) {
-        draft.remove(key, Kind::Stream, &Name::pending(group, id));
-        self.remove_by_consumer((key, group), id, draft);
+    pub(super) fn remove(&self, group: GroupRef<'_>, id: StreamId, draft: &mut Draft<'_>) {
+        draft.remove(group.key, Kind::Stream, &Name::pending(group.name, id));
+        self.remove_by_consumer(group, id, draft);
     }
 
     /// Removes the entry from the index of its consumer, and of any consumers to which other masters delivered it
     /// concurrently.
-    fn remove_by_consumer(
-        &self,
-        (key, group): (&[u8], &[u8]),
-        id: StreamId,
-        draft: &mut Draft<'_>,
-    ) {
-        let name = Name::pending(group, id);
-        let stored = draft.stored_values(key, Kind::Stream, &name);
+    fn remove_by_consumer(&self, group: GroupRef<'_>, id: StreamId, draft: &mut Draft<'_>) {
+        let name = Name::pending(group.name, id);
+        let stored = draft.stored_values(group.key, Kind::Stream, &name);
         let others = stored
             .map(|value| FieldReader::of(value).text())
             .filter(|other| *other != self.consumer);
         let consumers = others.chain([self.consumer.as_slice()]);
         let names: Vec<Name> = consumers
-            .map(|consumer| Name::pending_of(group, consumer, id))
+            .map(|consumer| Name::pending_of(group.name, consumer, id))
             .collect();
-        remove_all(key, &names, draft);
+        remove_all(group.key, &names, draft);
     }
 }
 
@@ -128,16 +125,15 @@ impl Stream<'_> {
         &self,
         group: &[u8],
         consumer: Option<&[u8]>,
-        (first, last): (StreamId, StreamId),
+        ids: RangeInclusive<StreamId>,
     ) -> impl Iterator<Item = (StreamId, Pending)> {
         let start = match consumer {
             None => Name::all_pending(group),
             Some(consumer) => Name::all_pending_of(group, consumer),
         };
-        let names = self
-            .range(self.between(&start, first, last))
-            .map(|(name, _)| name);
-        names.filter_map(move |name| {
+        let (first, last) = ids.into_inner();
+        let elements = self.range(self.between(&start, first, last));
+        elements.filter_map(move |(name, _)| {
             let id = id_in(name);
             let pending = self.pending(group, id)?;
             // Two masters can deliver an entry to different consumers. The later delivery wins.
@@ -200,9 +196,9 @@ impl Stream<'_> {
         }
         // Released entries are indexed under the empty name, which a consumer can have too.
         if let Some(count) = counts.get_mut(&b""[..]) {
-            let all = (StreamId::MIN, StreamId::MAX);
-            let theirs = |_| self.pending_between(group, Some(b""), all).count();
-            *count = self.consumer(group, b"").map_or(0, theirs);
+            let theirs = |_| self.pending_between(group, Some(b""), StreamId::ALL);
+            let theirs = self.consumer(group, b"").map(theirs);
+            *count = theirs.map_or(0, Iterator::count);
         }
         counts.retain(|_, count| *count > 0);
         counts
@@ -234,21 +230,21 @@ impl Stream<'_> {
 
 /// Removes a pending entry from a group. Returns whether it was pending.
 pub(super) fn acknowledge(
-    (key, group): (&[u8], &[u8]),
+    group: GroupRef<'_>,
     id: StreamId,
     draft: &mut Draft<'_>,
 ) -> Result<bool, Refusal> {
-    let found = Stream::open(draft, key)?.pending(group, id);
+    let found = Stream::open(draft, group.key)?.pending(group.name, id);
     if let Some(pending) = &found {
-        pending.remove((key, group), id, draft);
+        pending.remove(group, id, draft);
     }
     Ok(found.is_some())
 }
 
 /// `XACK key group id...`
 pub(super) fn xack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let group = (args[1], args[2]);
-    if Stream::open(draft, group.0)?.group(group.1).is_none() {
+    let group = GroupRef::new(args[1], args[2]);
+    if Stream::open(draft, group.key)?.group(group.name).is_none() {
         reply.integer(0);
         return Ok(());
     }
@@ -268,21 +264,21 @@ pub(super) fn xpending(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let group = (args[1], args[2]);
+    let group = GroupRef::new(args[1], args[2]);
     let request = match &args[3..] {
         [] => None,
         rest => Some(PendingRequest::parse(rest)?),
     };
-    let stream = Stream::open(draft, group.0)?;
-    if stream.group(group.1).is_none() {
+    let stream = Stream::open(draft, group.key)?;
+    if stream.group(group.name).is_none() {
         refuse::no_group(group, "", reply);
         return Ok(());
     }
     let Some(request) = request else {
-        summarize(&stream, group.1, reply);
+        summarize(&stream, group.name, reply);
         return Ok(());
     };
-    let found = stream.pending_between(group.1, request.consumer, request.range);
+    let found = stream.pending_between(group.name, request.consumer, request.range);
     let is_idle = |(_, pending): &(_, Pending)| pending.is_idle(request.idle_ms, env.wall_ms);
     let found: Vec<_> = found.filter(is_idle).take(request.count).collect();
     reply.array(found.len());
@@ -302,7 +298,7 @@ pub(super) fn xpending(
 /// `[IDLE min-idle-time] start end count [consumer]`
 struct PendingRequest<'a> {
     idle_ms: u64,
-    range: (StreamId, StreamId),
+    range: RangeInclusive<StreamId>,
     count: usize,
     consumer: Option<&'a [u8]>,
 }
@@ -320,7 +316,7 @@ impl<'a> PendingRequest<'a> {
         };
         let consumer = rest.first().copied();
         let count = usize::try_from(integer(count)?).unwrap_or(0);
-        let range = (StreamId::parse_start(start)?, StreamId::parse_end(end)?);
+        let range = StreamId::parse_start(start)?..=StreamId::parse_end(end)?;
         Ok(Self {
             idle_ms: idle_ms.max(0) as u64,
             range,

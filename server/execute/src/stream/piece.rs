@@ -5,7 +5,7 @@ use super::consumer::Consumer;
 use super::entry::encode;
 use super::group::Cursor;
 use super::id::StreamId;
-use super::layout::Name;
+use super::layout::{GroupRef, Name};
 use super::pending::Pending;
 use super::producers::{Limit, Receipt, Tally};
 use super::release::release;
@@ -112,7 +112,7 @@ impl StreamPiece {
                 seen_ms,
                 active_ms,
             } => {
-                Consumer { seen_ms, active_ms }.write((key, group), name, draft);
+                Consumer { seen_ms, active_ms }.write(GroupRef::new(key, group), name, draft);
             }
             Self::Pending {
                 ref group,
@@ -122,13 +122,13 @@ impl StreamPiece {
                 count,
             } => {
                 let pending = Pending::delivered(consumer, delivered_ms, count);
-                pending.write((key, group), id, None, draft);
+                pending.write(GroupRef::new(key, group), id, None, draft);
             }
             Self::Released {
                 ref group,
                 id,
                 count,
-            } => release((key, group), id, count, None, draft),
+            } => release(GroupRef::new(key, group), id, count, None, draft),
             Self::Limits {
                 duration_seconds,
                 size,

@@ -3,7 +3,7 @@
 use super::consumer::{create, record_activity};
 use super::entry::Entry;
 use super::id::StreamId;
-use super::layout::{Name, id_in};
+use super::layout::{GroupRef, Name, id_in};
 use super::pending::{Delivery, Pending};
 use super::refuse;
 use super::request::ReadRequest;
@@ -110,8 +110,9 @@ pub(super) fn xreadgroup(
     // `None` stands for `>`, the undelivered entries.
     let mut wanted = Vec::new();
     for (key, id) in request.keys.iter().zip(request.ids) {
-        if Stream::open(draft, key)?.group(group).is_none() {
-            refuse::no_group((key, group), " in XREADGROUP with GROUP option", reply);
+        let group = GroupRef::new(key, group);
+        if Stream::open(draft, key)?.group(group.name).is_none() {
+            refuse::no_group(group, " in XREADGROUP with GROUP option", reply);
             return Ok(());
         }
         wanted.push(match *id {
@@ -136,13 +137,13 @@ pub(super) fn xreadgroup(
     let mut found = StreamReplies::new(reply);
     for (key, last) in request.keys.iter().zip(wanted) {
         let reader = GroupReader {
-            group: (key, group),
+            group: GroupRef::new(key, group),
             consumer,
             count: request.count,
             claim_idle_ms: request.claim_idle_ms,
             needs_no_ack: request.needs_no_ack,
         };
-        create((key, group), consumer, env.wall_ms, draft)?;
+        create(reader.group, consumer, env.wall_ms, draft)?;
         match last {
             None => reader.read_new(draft, env, &mut found)?,
             Some(last) => reader.read_again(last, draft, env, &mut found)?,
@@ -180,8 +181,7 @@ fn oldest_first(
 
 /// A consumer that reads a stream.
 struct GroupReader<'a> {
-    /// Key of the stream, and name of the group.
-    group: (&'a [u8], &'a [u8]),
+    group: GroupRef<'a>,
     consumer: &'a [u8],
     count: usize,
     claim_idle_ms: Option<u64>,
@@ -194,7 +194,7 @@ impl GroupReader<'_> {
         let Some(idle_ms) = self.claim_idle_ms else {
             return Vec::new();
         };
-        let (_, name) = self.group;
+        let name = self.group.name;
         let idle = stream
             .deliveries(name)
             .filter(|delivery| wall_ms.saturating_sub(delivery.time_ms) >= idle_ms);
@@ -214,7 +214,7 @@ impl GroupReader<'_> {
 
     /// Delivers the entries that CLAIM takes, and then those that the group has not read yet.
     fn read_new(&self, draft: &mut Draft<'_>, env: &Env<'_>, found: &mut StreamReplies) -> Done {
-        let (key, name) = self.group;
+        let GroupRef { key, name } = self.group;
         let (group, claimed, new, before, consumer) = {
             let stream = Stream::open(draft, key)?;
             let Some(group) = stream.group(name) else {
@@ -259,7 +259,8 @@ impl GroupReader<'_> {
             self.group,
             self.consumer,
             consumer,
-            (env.wall_ms, !self.needs_no_ack || !claimed.is_empty()),
+            env.wall_ms,
+            !self.needs_no_ack || !claimed.is_empty(),
             draft,
         );
         self.redeliver(claimed, draft, env);
@@ -283,10 +284,10 @@ impl GroupReader<'_> {
         env: &Env<'_>,
         found: &mut StreamReplies,
     ) -> Done {
-        let (key, name) = self.group;
+        let GroupRef { key, name } = self.group;
         let (delivered, consumer) = {
             let stream = Stream::open(draft, key)?;
-            let range = last.next().map(|next| (next, StreamId::MAX));
+            let range = last.next().map(|next| next..=StreamId::MAX);
             let pending =
                 range.map(|range| stream.pending_between(name, Some(self.consumer), range));
             let pending: Vec<_> = pending.into_iter().flatten().take(self.count).collect();
@@ -309,7 +310,8 @@ impl GroupReader<'_> {
             self.group,
             self.consumer,
             consumer,
-            (env.wall_ms, false),
+            env.wall_ms,
+            false,
             draft,
         );
         self.redeliver(delivered, draft, env);

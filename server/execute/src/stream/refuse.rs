@@ -1,5 +1,6 @@
 //! Error replies that quote the client's arguments, with the messages of Redis.
 
+use super::layout::GroupRef;
 use tandem_proto::Reply;
 
 /// Truncates text at a NUL byte, as C does.
@@ -9,16 +10,16 @@ fn text(bytes: &[u8]) -> std::borrow::Cow<'_, str> {
 }
 
 /// Reports that the stream or the group does not exist. `suffix` ends the message.
-pub(super) fn no_group((key, group): (&[u8], &[u8]), suffix: &str, reply: &mut Reply<'_>) {
-    let (key, group) = (text(key), text(group));
+pub(super) fn no_group(group: GroupRef<'_>, suffix: &str, reply: &mut Reply<'_>) {
+    let (key, group) = (text(group.key), text(group.name));
     reply.error_display(format_args!(
         "NOGROUP No such key '{key}' or consumer group '{group}'{suffix}"
     ));
 }
 
 /// Reports that the stream has no such group.
-pub(super) fn no_group_at((key, group): (&[u8], &[u8]), reply: &mut Reply<'_>) {
-    let (key, group) = (text(key), text(group));
+pub(super) fn no_group_at(group: GroupRef<'_>, reply: &mut Reply<'_>) {
+    let (key, group) = (text(group.key), text(group.name));
     reply.error_display(format_args!(
         "NOGROUP No such consumer group '{group}' for key name '{key}'"
     ));

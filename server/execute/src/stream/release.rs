@@ -1,7 +1,7 @@
 //! XNACK, which takes pending entries from their consumers so that others can claim them at once.
 
 use super::id::StreamId;
-use super::layout::{FieldReader, FieldWriter, Name};
+use super::layout::{FieldReader, FieldWriter, GroupRef, Name};
 use super::pending::{DELIVERIES_MAX, Pending};
 use super::refuse;
 use super::view::Stream;
@@ -45,13 +45,13 @@ impl Deliveries {
 
 /// Makes an entry pending without a consumer, behind those that were released earlier.
 pub(super) fn release(
-    (key, group): (&[u8], &[u8]),
+    group: GroupRef<'_>,
     id: StreamId,
     count: u64,
     before: Option<&Pending>,
     draft: &mut Draft<'_>,
 ) {
-    let name = Name::releases(group);
+    let (key, name) = (group.key, Name::releases(group.name));
     let number =
         FieldReader::of(Stream::of(draft, key).value(&name).unwrap_or_default()).number() + 1;
     let value = FieldWriter::default().number(number);
@@ -60,13 +60,13 @@ pub(super) fn release(
         release: Some(number),
         ..Pending::delivered(&[], 0, count)
     };
-    pending.write((key, group), id, before, draft);
+    pending.write(group, id, before, draft);
 }
 
 /// `XNACK key group (SILENT | FAIL | FATAL) IDS numids id... [RETRYCOUNT count] [FORCE]`
 pub(super) fn xnack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let group = (args[1], args[2]);
-    if Stream::open(draft, group.0)?.group(group.1).is_none() {
+    let group = GroupRef::new(args[1], args[2]);
+    if Stream::open(draft, group.key)?.group(group.name).is_none() {
         refuse::no_group(group, "", reply);
         return Ok(());
     }
@@ -104,8 +104,8 @@ pub(super) fn xnack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     let mut released = 0;
     for id in ids.collect::<Result<Vec<_>, _>>()? {
         let (before, exists) = {
-            let stream = Stream::open(draft, group.0)?;
-            (stream.pending(group.1, id), stream.entry(id).is_some())
+            let stream = Stream::open(draft, group.key)?;
+            (stream.pending(group.name, id), stream.entry(id).is_some())
         };
         if before.is_some() || forces && exists {
             let count = deliveries.after(before.as_ref().map_or(0, |before| before.count));

@@ -5,7 +5,7 @@
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
-use super::layout::{Name, Writer};
+use super::layout::{GroupRef, Name, Writer};
 use super::pending::Pending;
 use super::view::{Stream, remove_all};
 use crate::argument::is;
@@ -119,7 +119,7 @@ impl Removal {
         remove_all(key, &self.names, draft);
         self.names.clear();
         for (index, id, pending) in self.pending.drain(..) {
-            pending.remove((key, &self.groups[index].0), id, draft);
+            pending.remove(GroupRef::new(key, &self.groups[index].0), id, draft);
         }
     }
 }

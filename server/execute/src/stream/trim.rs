@@ -131,7 +131,8 @@ impl Trim {
     /// Chooses the entries to remove after a writer adds `new`. Skips those that the policy keeps.
     pub(super) fn choose(
         &self,
-        (stream, state): (&Stream<'_>, &State),
+        stream: &Stream<'_>,
+        state: &State,
         new: Option<(StreamId, Writer)>,
         style: Style,
     ) -> Trimmed {
@@ -208,7 +209,7 @@ pub(super) fn xtrim(
     ))?;
     let mut trimmed = {
         let stream = Stream::open(draft, args[1])?;
-        trim.choose((&stream, &State::read(&stream, 0)), None, style)
+        trim.choose(&stream, &State::read(&stream, 0), None, style)
     };
     trimmed.removal.apply(args[1], draft);
     reply.integer(trimmed.count as i64);
