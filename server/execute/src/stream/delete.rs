@@ -6,12 +6,11 @@ use super::pending::acknowledge;
 use super::removal::{Policy, Removal};
 use super::state::State;
 use super::view::Stream;
-use crate::argument::is;
+use crate::argument::{integer_from, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use tandem_merge::Draft;
 use tandem_proto::Reply;
-use tandem_proto::number::parse_i64;
 
 /// The result for one id, with its number in the replies of XDELEX and XACKDEL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,10 +46,8 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
                     tail
                 }
                 (_, [count, tail @ ..]) if is(word, "ids") => {
-                    let count = parse_i64(count).filter(|count| *count > 0);
-                    let count = count
-                        .ok_or(Refusal::Message("Number of IDs must be a positive integer"))?;
-                    let split = tail.split_at_checked(count as usize);
+                    let count = integer_from(1, count, "Number of IDs must be a positive integer")?;
+                    let split = tail.split_at_checked(count);
                     let (listed, tail) = split.ok_or(Refusal::Message(
                         "The `numids` parameter must match the number of arguments",
                     ))?;
@@ -78,9 +75,8 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
             let state = State::read(&stream, env.writer);
             (Removal::new(&stream, self.policy), state)
         };
-        let ids = self.ids.iter().map(|text| StreamId::parse(text, 0));
         let (mut outcomes, mut greatest) = (Vec::new(), None);
-        for id in ids.collect::<Result<Vec<_>, _>>()? {
+        for id in StreamId::parse_all(self.ids)? {
             if let Some(group) = self.group
                 && !acknowledge(GroupRef::new(self.key, group), id, draft)?
             {

@@ -4,7 +4,7 @@ use super::consumer::Consumer;
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
-use super::layout::{Name, id_in, is_entry};
+use super::layout::{id_in, is_entry};
 use super::producers::Limit;
 use super::state::State;
 use super::unread::unread;
@@ -58,7 +58,7 @@ pub(crate) fn write(
     out: &mut impl Output,
 ) {
     let stream = Stream::of(draft, key);
-    let mut left = stream.prefixed(&Name::entries()).len();
+    let mut left = stream.length();
     put_length(left.div_ceil(NODE_ENTRIES), out.buffer());
     let mut node = Vec::new();
     draft.for_each_element(key, Kind::Stream, |name, value| {
@@ -80,7 +80,7 @@ pub(crate) fn write(
 /// Writes what follows the nodes, up to the last group.
 fn put_state(stream: &Stream<'_>, format: Format, out: &mut Vec<u8>) {
     let state = State::read(stream, 0);
-    put_length(stream.prefixed(&Name::entries()).len(), out);
+    put_length(stream.length(), out);
     put_id(state.last, out);
     put_id(stream.ends().unwrap_or_default().0, out);
     put_id(state.removed, out);

@@ -132,12 +132,7 @@ pub(super) fn begin(
     env: &Env<'_>,
     draft: &mut Draft<'_>,
 ) {
-    let seen = state
-        .numbers
-        .iter()
-        .filter(|(writer, _)| *writer != 0)
-        .copied();
-    let seen = seen.collect();
+    let seen = state.masters().collect();
     let cursor = Cursor { last, read, seen };
     let value = cursor.encode(env.now);
     draft.put(group.key, Kind::Stream, &Name::group(group.name), &value);

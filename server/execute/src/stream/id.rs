@@ -43,6 +43,11 @@ impl StreamId {
         Ok(Self { ms, number })
     }
 
+    /// Parses a list of ids, in which a missing number is 0.
+    pub(crate) fn parse_all(texts: &[&[u8]]) -> Result<Vec<Self>, Refusal> {
+        texts.iter().map(|text| Self::parse(text, 0)).collect()
+    }
+
     /// Parses the start of a range: `-`, `+`, an id, or `(` and an exclusive id.
     pub(crate) fn parse_start(text: &[u8]) -> Result<Self, Refusal> {
         match text {

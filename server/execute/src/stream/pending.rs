@@ -248,9 +248,8 @@ pub(super) fn xack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>)
         reply.integer(0);
         return Ok(());
     }
-    let ids = args[3..].iter().map(|text| StreamId::parse(text, 0));
     let mut count = 0;
-    for id in ids.collect::<Result<Vec<_>, _>>()? {
+    for id in StreamId::parse_all(&args[3..])? {
         count += i64::from(acknowledge(group, id, draft)?);
     }
     reply.integer(count);

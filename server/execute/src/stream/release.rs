@@ -5,11 +5,10 @@ use super::layout::{FieldReader, FieldWriter, GroupRef, Name};
 use super::pending::{DELIVERIES_MAX, Pending};
 use super::refuse;
 use super::view::Stream;
-use crate::argument::{integer, is};
+use crate::argument::{integer, integer_from, is};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
-use tandem_proto::number::parse_i64;
 
 /// The effect on the number of deliveries.
 #[derive(Debug, Clone, Copy)]
@@ -75,9 +74,8 @@ pub(super) fn xnack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     while let [word, tail @ ..] = rest {
         rest = match tail {
             [count, tail @ ..] if is(word, "ids") => {
-                let count = parse_i64(count).filter(|count| *count > 0);
-                let count = count.ok_or(Refusal::Message("numids must be a positive integer"))?;
-                let split = tail.split_at_checked(count as usize);
+                let count = integer_from(1, count, "numids must be a positive integer")?;
+                let split = tail.split_at_checked(count);
                 let (listed, tail) =
                     split.ok_or(Refusal::Message("number of IDs doesn't match numids"))?;
                 ids = Some(listed);
@@ -100,9 +98,8 @@ pub(super) fn xnack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
         };
     }
     let ids = ids.ok_or(Refusal::Message("syntax error, expected IDS keyword"))?;
-    let ids = ids.iter().map(|text| StreamId::parse(text, 0));
     let mut released = 0;
-    for id in ids.collect::<Result<Vec<_>, _>>()? {
+    for id in StreamId::parse_all(ids)? {
         let (before, exists) = {
             let stream = Stream::open(draft, group.key)?;
             (stream.pending(group.name, id), stream.entry(id).is_some())

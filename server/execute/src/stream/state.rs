@@ -66,12 +66,18 @@ impl State {
             }
         }
         // A concurrent RENAME onto the stream can replace the share of a writer whose entries stay.
-        if state.numbers.iter().any(|(writer, _)| *writer != 0)
+        if state.masters().next().is_some()
             && let Some((_, last)) = stream.ends()
         {
             state.last = state.last.max(last);
         }
         state
+    }
+
+    /// Returns the last number of each writer that is one of several masters.
+    pub(super) fn masters(&self) -> impl Iterator<Item = (Writer, u64)> {
+        let numbers = self.numbers.iter().copied();
+        numbers.filter(|(writer, _)| *writer != 0)
     }
 
     /// Records a new entry, and returns its number.

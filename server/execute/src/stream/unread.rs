@@ -76,7 +76,6 @@ fn is_countable(first: StreamId, state: &State, position: StreamId) -> bool {
 /// Finds up to `count` entries that a group has not read, starting with those that arrived late.
 pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: usize) -> Unread {
     let furthest = group.furthest();
-    let writers = state.numbers.iter().filter(|(writer, _)| *writer != 0);
     // One more than can be delivered, to find the first entry that stays unread.
     let first_late = |writer| -> Vec<(StreamId, u64)> {
         let late = stream.range(late_indexes(stream, group, writer));
@@ -84,9 +83,10 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
         late.map(|(name, id)| (id_in(id), number_in(name)))
             .collect()
     };
-    let late: Vec<_> = writers
+    let late: Vec<_> = state
+        .masters()
         .filter(|_| !off(Rule::LateEntries))
-        .map(|(writer, _)| (*writer, first_late(*writer)))
+        .map(|(writer, _)| (writer, first_late(writer)))
         .collect();
     let all_late = late.iter().flat_map(|(_, late)| late);
     let mut ids: Vec<StreamId> = all_late.map(|(id, _)| *id).collect();
@@ -94,19 +94,13 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
     ids.truncate(count);
     // The cursor must stop before the late entries that remain unread.
     let read_upto = ids.last().copied().unwrap_or_default();
-    let seen = state
-        .numbers
-        .iter()
-        .filter(|(writer, _)| *writer != 0)
-        .map(|(writer, known)| {
-            let of_writer = late.iter().find(|(one, _)| one == writer);
-            let mut left = of_writer.into_iter().flat_map(|(_, late)| late);
-            let left = left.find(|(id, _)| *id > read_upto);
-            (
-                *writer,
-                left.map_or(*known, |(_, number)| number.saturating_sub(1)),
-            )
-        });
+    let seen = state.masters().map(|(writer, known)| {
+        let of_writer = late.iter().find(|(one, _)| *one == writer);
+        let mut left = of_writer.into_iter().flat_map(|(_, late)| late);
+        let left = left.find(|(id, _)| *id > read_upto);
+        let seen = left.map_or(known, |(_, number)| number.saturating_sub(1));
+        (writer, seen)
+    });
     let mut cursor = Cursor {
         seen: seen.collect(),
         ..furthest.clone()
@@ -137,12 +131,12 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
 /// Returns the number of entries that a group has not read, or `None` if it is unknown (`streamReplyWithCGLag` in
 /// Redis).
 pub(super) fn lag(stream: &Stream<'_>, state: &State, group: &Group) -> Option<u64> {
-    if state.numbers.iter().any(|(writer, _)| *writer != 0) {
+    if state.masters().next().is_some() {
         let next = group.furthest().last.next();
         let new = next.map(|next| stream.between(&Name::entries(), next, StreamId::MAX).len());
-        let late = state.numbers.iter().filter(|(writer, _)| *writer != 0);
-        let late: usize = late
-            .map(|(writer, _)| late_indexes(stream, group, *writer).len())
+        let late: usize = state
+            .masters()
+            .map(|(writer, _)| late_indexes(stream, group, writer).len())
             .sum();
         return Some((new.unwrap_or(0) + late) as u64);
     }
