@@ -43,3 +43,14 @@ pub(crate) fn float(text: &[u8]) -> Result<f64, Refusal> {
 pub(crate) fn is(option: &[u8], word: &str) -> bool {
     option.eq_ignore_ascii_case(word.as_bytes())
 }
+
+/// Returns the meaning of an option among these keywords, ignoring case.
+pub(crate) fn keyword<T, const N: usize>(option: &[u8], keywords: [(&str, T); N]) -> Option<T> {
+    let found = keywords.into_iter().find(|(word, _)| is(option, word));
+    found.map(|(_, meaning)| meaning)
+}
+
+/// Converts a limit in which 0 stands for no limit.
+pub(crate) fn or_unlimited(limit: usize) -> usize {
+    if limit == 0 { usize::MAX } else { limit }
+}

@@ -4,7 +4,7 @@
 pub(crate) mod conditions;
 pub(crate) mod fields;
 
-use crate::argument::{integer, is};
+use crate::argument::{integer, keyword};
 use crate::refusal::Refusal;
 use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
 
@@ -120,10 +120,7 @@ pub(crate) fn time_form(option: &[u8]) -> Option<TimeForm> {
         ("exat", TimeForm::UnixSeconds),
         ("pxat", TimeForm::UnixMilliseconds),
     ];
-    forms
-        .into_iter()
-        .find(|(name, _)| is(option, name))
-        .map(|(_, form)| form)
+    keyword(option, forms)
 }
 
 /// Whether a time has been reached, so that setting it as the expiry deletes the key.

@@ -7,7 +7,7 @@ mod polygon;
 mod position;
 pub(crate) mod search;
 
-use crate::argument::{float, is};
+use crate::argument::{float, keyword};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use crate::zset::add::{ZaddOptions, put};
@@ -31,9 +31,8 @@ fn parse_position(longitude: &[u8], latitude: &[u8]) -> Result<Position, Refusal
 /// Parses a unit, and returns its length in metres.
 fn parse_unit(unit: &[u8]) -> Result<f64, Refusal> {
     let units = [("m", 1.0), ("km", 1000.0), ("ft", 0.3048), ("mi", 1609.34)];
-    let found = units.into_iter().find(|(name, _)| is(unit, name));
     let unknown = Refusal::Message("unsupported unit provided. please use M, KM, FT, MI");
-    found.map(|(_, metres)| metres).ok_or(unknown)
+    keyword(unit, units).ok_or(unknown)
 }
 
 /// Writes a distance with four decimals.

@@ -1,6 +1,6 @@
 //! BITOP: bitwise operations on strings. Shorter strings are padded with zeros.
 
-use crate::argument::is;
+use crate::argument::keyword;
 use crate::refusal::{Done, Refusal};
 use crate::string::string_at;
 use std::borrow::Cow;
@@ -35,8 +35,7 @@ impl BitOperation {
             ("andor", Self::AndOr),
             ("one", Self::One),
         ];
-        let found = words.into_iter().find(|(name, _)| is(word, name));
-        found.map(|(_, one)| one).ok_or(Refusal::Syntax)
+        keyword(word, words).ok_or(Refusal::Syntax)
     }
 
     /// Fails unless the operation takes `count` strings.

@@ -1,7 +1,7 @@
 //! BITFIELD: integers of 1 to 64 bits anywhere in a string.
 
 use super::position;
-use crate::argument::{integer, is};
+use crate::argument::{integer, is, keyword};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use crate::string::length_at;
@@ -30,9 +30,8 @@ impl Overflow {
             ("sat", Self::Saturate),
             ("fail", Self::Fail),
         ];
-        let found = words.into_iter().find(|(name, _)| is(word, name));
         let refusal = Refusal::Message("Invalid OVERFLOW type specified");
-        found.map(|(_, one)| one).ok_or(refusal)
+        keyword(word, words).ok_or(refusal)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The options NX, XX, GT and LT of the EXPIRE and HEXPIRE families.
 
-use crate::argument::is;
+use crate::argument::keyword;
 use crate::refusal::Refusal;
 
 /// Conditions under which a new expiry is set.
@@ -23,18 +23,13 @@ impl Conditions {
     pub(crate) fn parse<'a>(options: &[&'a [u8]]) -> Result<Result<Self, Refusal>, &'a [u8]> {
         let mut parsed = Self::default();
         for option in options {
-            let condition = [
+            let conditions = [
                 ("nx", &mut parsed.none),
                 ("xx", &mut parsed.some),
                 ("gt", &mut parsed.later),
                 ("lt", &mut parsed.earlier),
-            ]
-            .into_iter()
-            .find(|(name, _)| is(option, name));
-            let Some((_, condition)) = condition else {
-                return Err(option);
-            };
-            *condition = true;
+            ];
+            *keyword(option, conditions).ok_or(*option)? = true;
         }
         Ok(
             if parsed.none && (parsed.some || parsed.later || parsed.earlier) {

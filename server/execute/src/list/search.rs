@@ -1,7 +1,7 @@
 //! Commands that look for elements: LPOS, LINSERT, LREM.
 
 use super::is_list;
-use crate::argument::{integer, integer_between, integer_from, is};
+use crate::argument::{integer, integer_between, integer_from, is, or_unlimited};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind, Side};
@@ -35,7 +35,7 @@ fn find(
 
 /// `LPOS key element [RANK rank] [COUNT num-matches] [MAXLEN len]`
 pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let (mut rank, mut count, mut max) = (1, None, 0);
+    let (mut rank, mut count, mut max) = (1, None, usize::MAX);
     let mut options = args[3..].iter();
     while let Some(option) = options.next() {
         let value = options.next().ok_or(Refusal::Syntax)?;
@@ -50,17 +50,15 @@ pub(crate) fn lpos(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> 
         } else if is(option, "count") {
             count = Some(integer_from(0, value, "COUNT can't be negative")?);
         } else if is(option, "maxlen") {
-            max = integer_from(0, value, "MAXLEN can't be negative")?;
+            max = or_unlimited(integer_from(0, value, "MAXLEN can't be negative")?);
         } else {
             return Err(Refusal::Syntax);
         }
     }
     is_list(draft, args[1])?;
     let skipped = rank.unsigned_abs() as usize - 1;
-    // 0 stands for no limit.
-    let or_all = |limit: usize| if limit == 0 { usize::MAX } else { limit };
-    let matches = or_all(count.unwrap_or(1)).saturating_add(skipped);
-    let found = find(draft, args[1], args[2], rank < 0, matches, or_all(max));
+    let matches = or_unlimited(count.unwrap_or(1)).saturating_add(skipped);
+    let found = find(draft, args[1], args[2], rank < 0, matches, max);
     let mut found = found.into_iter().skip(skipped);
     match count {
         Some(_) => {
@@ -117,10 +115,7 @@ pub(crate) fn linsert(
 pub(crate) fn lrem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let count = integer(args[2])?;
     is_list(draft, args[1])?;
-    let max = match count.unsigned_abs() as usize {
-        0 => usize::MAX,
-        max => max,
-    };
+    let max = or_unlimited(count.unsigned_abs() as usize);
     let mut found = find(draft, args[1], args[3], count < 0, max, usize::MAX);
     // Remove from the tail first, so that the remaining indexes stay valid.
     found.sort_unstable();

@@ -1,7 +1,7 @@
 //! SINTER, SUNION, SDIFF, their STORE forms and SINTERCARD.
 
 use super::{has_member, is_set};
-use crate::argument::{NUMKEYS, integer_from, is};
+use crate::argument::{NUMKEYS, integer_from, is, or_unlimited};
 use crate::collection::is_intset;
 use crate::refusal::{Done, Refusal};
 use std::collections::HashSet;
@@ -75,8 +75,7 @@ pub(crate) fn sintercard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_
         return Err(Refusal::Syntax);
     }
     check_types(keys, draft)?;
-    let limit = if limit == 0 { usize::MAX } else { limit };
-    let count = intersection(keys, draft).take(limit).count();
+    let count = intersection(keys, draft).take(or_unlimited(limit)).count();
     reply.integer(count as i64);
     Ok(())
 }

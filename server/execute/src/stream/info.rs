@@ -10,7 +10,7 @@ use super::refuse;
 use super::state::State;
 use super::unread::lag;
 use super::view::Stream;
-use crate::argument::{integer, is};
+use crate::argument::{integer, is, or_unlimited};
 use crate::env::Env;
 use crate::refusal::Done;
 use tandem_merge::Draft;
@@ -69,12 +69,7 @@ pub(super) fn xinfo(
         [full, word, count] if is(full, "full") && is(word, "count") => {
             let count = integer(count)?;
             let count = if count < 0 { COUNT_DEFAULT } else { count };
-            let count = if count == 0 {
-                usize::MAX
-            } else {
-                count as usize
-            };
-            details(&stream, &state, env, count, reply);
+            details(&stream, &state, env, or_unlimited(count as usize), reply);
         }
         _ => refuse::options(args, reply),
     }

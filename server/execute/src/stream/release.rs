@@ -5,7 +5,7 @@ use super::layout::{FieldReader, FieldWriter, GroupRef, Name};
 use super::pending::{DELIVERIES_MAX, Pending};
 use super::refuse;
 use super::view::Stream;
-use crate::argument::{integer, integer_from, is};
+use crate::argument::{integer, integer_from, is, keyword};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::Reply;
@@ -28,9 +28,8 @@ impl Deliveries {
             ("fail", Self::Keep),
             ("fatal", Self::Set(DELIVERIES_MAX)),
         ];
-        let found = modes.into_iter().find(|(name, _)| is(mode, name));
         let refusal = Refusal::Message("mode must be SILENT, FAIL, or FATAL");
-        found.map(|(_, deliveries)| deliveries).ok_or(refusal)
+        keyword(mode, modes).ok_or(refusal)
     }
 
     fn after(self, count: u64) -> u64 {

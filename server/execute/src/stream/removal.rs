@@ -8,7 +8,7 @@ use super::id::StreamId;
 use super::layout::{GroupRef, Name, Writer};
 use super::pending::Pending;
 use super::view::{Stream, remove_all};
-use crate::argument::is;
+use crate::argument::keyword;
 use tandem_merge::Draft;
 
 /// Treatment of the references of groups to an entry that is to be removed.
@@ -31,8 +31,7 @@ impl Policy {
             ("delref", Self::DeleteReferences),
             ("acked", Self::Acknowledged),
         ];
-        let found = names.into_iter().find(|(name, _)| is(word, name));
-        found.map(|(_, policy)| policy)
+        keyword(word, names)
     }
 }
 

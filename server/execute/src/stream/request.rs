@@ -3,7 +3,7 @@
 use super::id::StreamId;
 use super::state::State;
 use super::view::Stream;
-use crate::argument::{integer, is};
+use crate::argument::{integer, is, or_unlimited};
 use crate::refusal::Refusal;
 use std::time::Duration;
 use tandem_merge::Draft;
@@ -54,8 +54,7 @@ impl<'r, 'a> ReadRequest<'r, 'a> {
                     tail
                 }
                 [value, tail @ ..] if is(word, "count") => {
-                    let wanted = usize::try_from(integer(value)?).unwrap_or(0);
-                    count = if wanted == 0 { usize::MAX } else { wanted };
+                    count = or_unlimited(usize::try_from(integer(value)?).unwrap_or(0));
                     tail
                 }
                 [_, ..] if is(word, "streams") => break tail,

@@ -1,7 +1,7 @@
 //! Conditions on the value of a string or on its digest, and the commands DELEX, DELIFEQ and DIGEST.
 
 use super::string_at;
-use crate::argument::is;
+use crate::argument::{is, keyword};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::Draft;
 use tandem_proto::Reply;
@@ -27,8 +27,7 @@ impl Comparison {
             ("ifdeq", Self::EqualDigest),
             ("ifdne", Self::DifferentDigest),
         ];
-        let found = words.into_iter().find(|(name, _)| is(option, name));
-        found.map(|(_, comparison)| comparison)
+        keyword(option, words)
     }
 
     /// Whether the condition holds for a value. A missing value differs from every argument.

@@ -1,7 +1,7 @@
 //! LCS: the longest common subsequence of two strings, as text, as length or as ranges.
 
 use super::STRING_BYTES_MAX;
-use crate::argument::{integer, is};
+use crate::argument::{integer, is, keyword};
 use crate::refusal::{Done, Refusal};
 use std::ops::RangeInclusive;
 use tandem_merge::{Draft, Kind};
@@ -30,8 +30,7 @@ impl LcsOptions {
                 ("idx", &mut parsed.wants_ranges),
                 ("withmatchlen", &mut parsed.has_lengths),
             ];
-            let found = known.into_iter().find(|(name, _)| is(option, name));
-            *found.ok_or(Refusal::Syntax)?.1 = true;
+            *keyword(option, known).ok_or(Refusal::Syntax)? = true;
         }
         if parsed.wants_length && parsed.wants_ranges {
             let text = "If you want both the length and indexes, please just use IDX.";

@@ -1,7 +1,7 @@
 //! ZUNION, ZINTER, ZDIFF, their STORE forms and ZINTERCARD. Sets take part with a score of 1.
 
 use super::{answer_members, store};
-use crate::argument::{float, integer, integer_from, is};
+use crate::argument::{float, integer, integer_from, is, keyword, or_unlimited};
 use crate::refusal::{Done, Refusal};
 use std::collections::HashMap;
 use tandem_merge::{Draft, Kind, score};
@@ -111,9 +111,7 @@ impl<'a> AlgebraRequest<'a> {
                     ("max", Aggregate::Max),
                     ("count", Aggregate::Count),
                 ];
-                let mut known = aggregates.into_iter();
-                let found = known.find(|(name, _)| is(word, name));
-                request.aggregate = found.ok_or(Refusal::Syntax)?.1;
+                request.aggregate = keyword(word, aggregates).ok_or(Refusal::Syntax)?;
                 rest
             } else if matches!(id, ZUnion | ZInter | ZDiff) && is(option, "withscores") {
                 request.with_scores = true;
@@ -152,11 +150,7 @@ impl<'a> AlgebraRequest<'a> {
         if matches!(id, ZUnion | ZUnionStore) {
             return self.union(draft);
         }
-        let limit = if self.limit == 0 {
-            usize::MAX
-        } else {
-            self.limit
-        };
+        let limit = or_unlimited(self.limit);
         self.intersection(draft).take(limit).collect()
     }
 
