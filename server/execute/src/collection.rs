@@ -1,6 +1,6 @@
 //! Code that all collection types share.
 
-use crate::refusal::Refusal;
+use crate::refusal::{Done, Refusal};
 use std::borrow::Cow;
 use std::ops::Range;
 use tandem_merge::{Draft, Kind, score};
@@ -52,6 +52,27 @@ pub(crate) fn holds(draft: &Draft<'_>, key: &[u8], kind: Kind) -> Result<bool, R
         Some(shown) if shown == kind => Ok(true),
         Some(_) => Err(Refusal::WrongType),
     }
+}
+
+/// `HLEN | LLEN | SCARD | ZCARD key`
+pub(crate) fn length(kind: Kind, args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
+    holds(draft, args[1], kind)?;
+    reply.integer(draft.element_count(args[1], kind) as i64);
+    Ok(())
+}
+
+/// `HDEL | SREM | ZREM key name [name ...]`; replies with the number of elements removed.
+pub(crate) fn remove(
+    kind: Kind,
+    args: &[&[u8]],
+    draft: &mut Draft<'_>,
+    reply: &mut Reply<'_>,
+) -> Done {
+    holds(draft, args[1], kind)?;
+    let names = args[2..].iter();
+    let gone = names.filter(|name| draft.remove(args[1], kind, name));
+    reply.integer(gone.count() as i64);
+    Ok(())
 }
 
 impl Collection {

@@ -140,27 +140,9 @@ pub(crate) fn hvals(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) ->
     Ok(())
 }
 
-/// `HDEL key field [field ...]`; replies with the number of fields removed.
-pub(crate) fn hdel(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_hash(draft, args[1])?;
-    let gone = args[2..]
-        .iter()
-        .filter(|field| draft.remove(args[1], Kind::Hash, field))
-        .count();
-    reply.integer(gone as i64);
-    Ok(())
-}
-
 /// `HEXISTS key field`
 pub(crate) fn hexists(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     reply.integer(field(draft, args[1], args[2])?.is_some().into());
-    Ok(())
-}
-
-/// `HLEN key`
-pub(crate) fn hlen(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_hash(draft, args[1])?;
-    reply.integer(draft.element_count(args[1], Kind::Hash) as i64);
     Ok(())
 }
 

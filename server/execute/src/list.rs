@@ -44,13 +44,6 @@ fn index_of(text: &[u8], count: usize) -> Result<Option<usize>, Refusal> {
     Ok(index.filter(|index| *index < count))
 }
 
-/// `LLEN key`
-pub(crate) fn llen(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_list(draft, args[1])?;
-    reply.integer(draft.element_count(args[1], Kind::List) as i64);
-    Ok(())
-}
-
 /// `LINDEX key index`
 pub(crate) fn lindex(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     if !is_list(draft, args[1])? {

@@ -64,15 +64,6 @@ pub(crate) fn sadd(
     Ok(())
 }
 
-/// `SREM key member [member ...]`; replies with the number of members removed.
-pub(crate) fn srem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_set(draft, args[1])?;
-    let members = args[2..].iter();
-    let gone = members.filter(|member| draft.remove(args[1], Kind::Set, member));
-    reply.integer(gone.count() as i64);
-    Ok(())
-}
-
 /// `SISMEMBER key member`
 pub(crate) fn sismember(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     is_set(draft, args[1])?;
@@ -87,13 +78,6 @@ pub(crate) fn smismember(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_
     for member in &args[2..] {
         reply.integer(has_member(draft, args[1], member).into());
     }
-    Ok(())
-}
-
-/// `SCARD key`
-pub(crate) fn scard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_set(draft, args[1])?;
-    reply.integer(draft.element_count(args[1], Kind::Set) as i64);
     Ok(())
 }
 

@@ -1,4 +1,4 @@
-//! Sorted sets: scores, ranks and removal of members. ZADD is in `zset/add.rs`, ranges are in `zset/range.rs`, ZPOPMIN
+//! Sorted sets: scores and ranks of members. ZADD is in `zset/add.rs`, ranges are in `zset/range.rs`, ZPOPMIN
 //! and its relatives in `zset/pop.rs`, and unions, intersections and differences in `zset/algebra.rs`.
 
 pub(crate) mod add;
@@ -85,13 +85,6 @@ pub(crate) fn store(
     Ok(())
 }
 
-/// `ZCARD key`
-pub(crate) fn zcard(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_zset(draft, args[1])?;
-    reply.integer(draft.element_count(args[1], Kind::Zset) as i64);
-    Ok(())
-}
-
 fn answer_score(score: Option<f64>, reply: &mut Reply<'_>) {
     match score {
         Some(score) => reply.double(score),
@@ -147,15 +140,6 @@ pub(crate) fn zrank(
         None if with_score => reply.null_array(),
         None => reply.null(),
     }
-    Ok(())
-}
-
-/// `ZREM key member [member ...]`; replies with the number of members removed.
-pub(crate) fn zrem(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    is_zset(draft, args[1])?;
-    let members = args[2..].iter();
-    let gone = members.filter(|member| draft.remove(args[1], Kind::Zset, member));
-    reply.integer(gone.count() as i64);
     Ok(())
 }
 

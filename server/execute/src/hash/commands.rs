@@ -4,8 +4,8 @@ use super::{HASH, expiry};
 use crate::env::Env;
 use crate::expiry::{TimeForm, TimeLeft};
 use crate::refusal::Done;
-use crate::{random, scan};
-use tandem_merge::Draft;
+use crate::{collection, random, scan};
+use tandem_merge::{Draft, Kind};
 use tandem_proto::{CommandId, Reply};
 
 /// Runs a command on hashes. Returns `None` for any other command.
@@ -30,9 +30,9 @@ pub(crate) fn run(
         CommandId::HGet => super::hget(args, draft, reply),
         CommandId::HMGet => super::hmget(args, draft, reply),
         CommandId::HGetAll => super::hgetall(args, draft, reply),
-        CommandId::HDel => super::hdel(args, draft, reply),
+        CommandId::HDel => collection::remove(Kind::Hash, args, draft, reply),
         CommandId::HExists => super::hexists(args, draft, reply),
-        CommandId::HLen => super::hlen(args, draft, reply),
+        CommandId::HLen => collection::length(Kind::Hash, args, draft, reply),
         CommandId::HKeys => super::hkeys(args, draft, reply),
         CommandId::HVals => super::hvals(args, draft, reply),
         CommandId::HStrLen => super::hstrlen(args, draft, reply),

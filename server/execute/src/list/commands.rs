@@ -1,10 +1,11 @@
 //! Dispatch table of the commands on lists.
 
 use super::{ends, search};
+use crate::collection;
 use crate::env::Env;
 use crate::multi_pop::End;
 use crate::refusal::Done;
-use tandem_merge::Draft;
+use tandem_merge::{Draft, Kind};
 use tandem_proto::{CommandId, Reply};
 
 /// Runs a command on lists. Returns `None` for any other command.
@@ -24,7 +25,7 @@ pub(crate) fn run(
         Id::BLPop => ends::blpop(args, End::First, draft, reply),
         Id::BRPop => ends::blpop(args, End::Last, draft, reply),
         Id::LMove | Id::BLMove | Id::RPopLPush | Id::BRPopLPush => ends::lmove(args, draft, reply),
-        Id::LLen => super::llen(args, draft, reply),
+        Id::LLen => collection::length(Kind::List, args, draft, reply),
         Id::LIndex => super::lindex(args, draft, reply),
         Id::LRange => super::lrange(args, draft, reply),
         Id::LSet => super::lset(args, draft, reply),

@@ -4,8 +4,8 @@ use super::algebra::SetOperation::{Difference, Intersection, Union};
 use super::{SET, algebra, pop};
 use crate::env::Env;
 use crate::refusal::Done;
-use crate::{random, scan};
-use tandem_merge::Draft;
+use crate::{collection, random, scan};
+use tandem_merge::{Draft, Kind};
 use tandem_proto::{CommandId, Reply};
 
 /// Runs a command on sets. Returns `None` for any other command.
@@ -18,10 +18,10 @@ pub(crate) fn run(
 ) -> Option<Done> {
     Some(match id {
         CommandId::SAdd => super::sadd(args, draft, env, reply),
-        CommandId::SRem => super::srem(args, draft, reply),
+        CommandId::SRem => collection::remove(Kind::Set, args, draft, reply),
         CommandId::SIsMember => super::sismember(args, draft, reply),
         CommandId::SMIsMember => super::smismember(args, draft, reply),
-        CommandId::SCard => super::scard(args, draft, reply),
+        CommandId::SCard => collection::length(Kind::Set, args, draft, reply),
         CommandId::SMembers => super::smembers(args, draft, reply),
         CommandId::SMove => super::smove(args, draft, env, reply),
         CommandId::SPop => pop::spop(args, draft, env, reply),

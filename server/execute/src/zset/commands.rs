@@ -4,8 +4,8 @@ use super::{ZSET, add, algebra, pop, range};
 use crate::env::Env;
 use crate::multi_pop::End;
 use crate::refusal::Done;
-use crate::{random, scan};
-use tandem_merge::Draft;
+use crate::{collection, random, scan};
+use tandem_merge::{Draft, Kind};
 use tandem_proto::{CommandId, Reply};
 
 /// Runs a command on sorted sets. Returns `None` for any other command.
@@ -20,8 +20,8 @@ pub(crate) fn run(
     Some(match id {
         Id::ZAdd => add::zadd(args, false, draft, env, reply),
         Id::ZIncrBy => add::zadd(args, true, draft, env, reply),
-        Id::ZRem => super::zrem(args, draft, reply),
-        Id::ZCard => super::zcard(args, draft, reply),
+        Id::ZRem => collection::remove(Kind::Zset, args, draft, reply),
+        Id::ZCard => collection::length(Kind::Zset, args, draft, reply),
         Id::ZScore => super::zscore(args, draft, reply),
         Id::ZMScore => super::zmscore(args, draft, reply),
         Id::ZRank | Id::ZRevRank => super::zrank(id, args, draft, reply),
