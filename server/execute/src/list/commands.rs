@@ -20,8 +20,7 @@ pub(crate) fn run(
     Some(match id {
         Id::LPush | Id::RPush | Id::LPushX | Id::RPushX => ends::push(id, args, draft, reply),
         Id::LPop | Id::RPop => ends::pop(id, args, draft, reply),
-        Id::LMPop => ends::lmpop(args, draft, reply),
-        Id::BLMPop => ends::blmpop(args, draft, reply),
+        Id::LMPop | Id::BLMPop => ends::lmpop(id, args, draft, reply),
         Id::BLPop => ends::blpop(args, End::First, draft, reply),
         Id::BRPop => ends::blpop(args, End::Last, draft, reply),
         Id::LMove | Id::BLMove | Id::RPopLPush | Id::BRPopLPush => ends::lmove(args, draft, reply),

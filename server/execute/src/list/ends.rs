@@ -1,8 +1,8 @@
 //! Commands on the ends of lists: LPUSH, LPOP, LMPOP and LMOVE, with their right-hand and blocking variants.
 
 use super::is_list;
-use crate::argument::{POSITIVE, integer_from, is};
-use crate::multi_pop::{End, MultiPop};
+use crate::argument::{POSITIVE, integer_from};
+use crate::multi_pop::{End, MultiPop, first_existing};
 use crate::refusal::{Done, Refusal};
 use crate::time_limit;
 use tandem_merge::{Draft, Kind, Side};
@@ -15,14 +15,6 @@ fn side(end: End) -> Side {
     match end {
         End::First => Side::Left,
         End::Last => Side::Right,
-    }
-}
-
-fn parse_end(text: &[u8]) -> Result<End, Refusal> {
-    match ENDS.map(|name| is(text, name)) {
-        [true, _] => Ok(End::First),
-        [_, true] => Ok(End::Last),
-        _ => Err(Refusal::Syntax),
     }
 }
 
@@ -103,25 +95,15 @@ pub(crate) fn pop(
     Ok(())
 }
 
-/// `LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]`
-pub(crate) fn lmpop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = MultiPop::parse(&args[1..], ENDS)?;
-    answer_multi_pop(&request, draft, reply)
-}
-
-/// `BLMPOP timeout numkeys key [key ...] LEFT | RIGHT [COUNT count]`
-pub(crate) fn blmpop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = MultiPop::parse(&args[2..], ENDS)?;
-    time_limit::parse(args[1])?;
-    answer_multi_pop(&request, draft, reply)
-}
-
-fn answer_multi_pop(
-    request: &MultiPop<'_, '_>,
+/// `LMPOP numkeys key [key ...] LEFT | RIGHT [COUNT count]`, and `BLMPOP timeout` with the same arguments.
+pub(crate) fn lmpop(
+    id: CommandId,
+    args: &[&[u8]],
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let Some(key) = request.first_with(|key| is_list(draft, key))? else {
+    let request = MultiPop::parse(id, args, ENDS)?;
+    let Some(key) = first_existing(request.keys, Kind::List, draft)? else {
         reply.null_array();
         return Ok(());
     };
@@ -140,17 +122,15 @@ pub(crate) fn blpop(
 ) -> Done {
     let (keys, limit) = args[1..].split_at(args.len() - 2);
     time_limit::parse(limit[0])?;
-    for key in keys {
-        if is_list(draft, key)? {
-            reply.array(2);
-            reply.bulk(key);
-            for element in take(key, end, 1, draft) {
-                reply.bulk(&element);
-            }
-            return Ok(());
-        }
+    let Some(key) = first_existing(keys, Kind::List, draft)? else {
+        reply.null_array();
+        return Ok(());
+    };
+    reply.array(2);
+    reply.bulk(key);
+    for element in take(key, end, 1, draft) {
+        reply.bulk(&element);
     }
-    reply.null_array();
     Ok(())
 }
 
@@ -160,7 +140,10 @@ pub(crate) fn lmove(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     let (ends, limit) = match args[3..] {
         [] => ([End::Last, End::First], None),
         [limit] => ([End::Last, End::First], Some(limit)),
-        [from, to, ref limit @ ..] => ([parse_end(from)?, parse_end(to)?], limit.first().copied()),
+        [from, to, ref limit @ ..] => (
+            [End::parse(from, ENDS)?, End::parse(to, ENDS)?],
+            limit.first().copied(),
+        ),
     };
     if let Some(limit) = limit {
         time_limit::parse(limit)?;

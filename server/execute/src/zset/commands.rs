@@ -38,10 +38,9 @@ pub(crate) fn run(
         }
         Id::ZPopMin => pop::zpop(args, End::First, draft, reply),
         Id::ZPopMax => pop::zpop(args, End::Last, draft, reply),
-        Id::ZMPop => pop::zmpop(args, draft, reply),
+        Id::ZMPop | Id::BZMPop => pop::zmpop(id, args, draft, reply),
         Id::BZPopMin => pop::bzpop(args, End::First, draft, reply),
         Id::BZPopMax => pop::bzpop(args, End::Last, draft, reply),
-        Id::BZMPop => pop::bzmpop(args, draft, reply),
         Id::ZUnion | Id::ZInter | Id::ZDiff => algebra::answer(id, args, draft, reply),
         Id::ZUnionStore | Id::ZInterStore | Id::ZDiffStore => {
             algebra::store_result(id, args, draft, reply)

@@ -3,11 +3,11 @@
 
 use super::is_zset;
 use crate::argument::{POSITIVE, integer_from};
-use crate::multi_pop::{End, MultiPop};
+use crate::multi_pop::{End, MultiPop, first_existing};
 use crate::refusal::{Done, Refusal};
 use crate::time_limit;
 use tandem_merge::{Draft, Kind, score};
-use tandem_proto::{Protocol, Reply};
+use tandem_proto::{CommandId, Protocol, Reply};
 
 /// Removes up to `count` members from an end, and returns them in the order of removal.
 pub(crate) fn take(
@@ -64,40 +64,28 @@ pub(crate) fn bzpop(
 ) -> Done {
     let (keys, limit) = args[1..].split_at(args.len() - 2);
     time_limit::parse(limit[0])?;
-    for key in keys {
-        if is_zset(draft, key)? {
-            reply.array(3);
-            reply.bulk(key);
-            for (member, score) in take(key, end, 1, draft) {
-                reply.bulk(&member);
-                reply.double(score);
-            }
-            return Ok(());
-        }
+    let Some(key) = first_existing(keys, Kind::Zset, draft)? else {
+        reply.null_array();
+        return Ok(());
+    };
+    reply.array(3);
+    reply.bulk(key);
+    for (member, score) in take(key, end, 1, draft) {
+        reply.bulk(&member);
+        reply.double(score);
     }
-    reply.null_array();
     Ok(())
 }
 
-/// `ZMPOP numkeys key [key ...] MIN | MAX [COUNT count]`
-pub(crate) fn zmpop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = MultiPop::parse(&args[1..], ["min", "max"])?;
-    answer_multi_pop(&request, draft, reply)
-}
-
-/// `BZMPOP timeout numkeys key [key ...] MIN | MAX [COUNT count]`
-pub(crate) fn bzmpop(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    let request = MultiPop::parse(&args[2..], ["min", "max"])?;
-    time_limit::parse(args[1])?;
-    answer_multi_pop(&request, draft, reply)
-}
-
-fn answer_multi_pop(
-    request: &MultiPop<'_, '_>,
+/// `ZMPOP numkeys key [key ...] MIN | MAX [COUNT count]`, and `BZMPOP timeout` with the same arguments.
+pub(crate) fn zmpop(
+    id: CommandId,
+    args: &[&[u8]],
     draft: &mut Draft<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let Some(key) = request.first_with(|key| is_zset(draft, key))? else {
+    let request = MultiPop::parse(id, args, ["min", "max"])?;
+    let Some(key) = first_existing(request.keys, Kind::Zset, draft)? else {
         reply.null_array();
         return Ok(());
     };
