@@ -6,6 +6,7 @@ pub(crate) mod fields;
 
 use crate::argument::{integer, keyword};
 use crate::refusal::Refusal;
+use tandem_merge::Draft;
 use tandem_merge::stamp::{Stamp, deadline_of_ms, ms_of};
 
 /// The current time on both clocks, in Unix milliseconds.
@@ -126,6 +127,15 @@ pub(crate) fn time_form(option: &[u8]) -> Option<TimeForm> {
 /// Whether a time has been reached, so that setting it as the expiry deletes the key.
 pub(crate) fn is_due(moment_ms: i64, now: Stamp) -> bool {
     u64::try_from(moment_ms).map_or(true, |moment| moment <= ms_of(now))
+}
+
+/// Sets the expiry of a key. A time that has been reached deletes the key.
+pub(crate) fn expire_at(key: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
+    if is_due(end_ms, draft.now()) {
+        draft.delete(key);
+    } else {
+        draft.expire(key, deadline_of_ms(end_ms as u64));
+    }
 }
 
 /// Unit and reference point of the reply of a command of the TTL family.

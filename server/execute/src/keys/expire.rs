@@ -6,10 +6,10 @@
 )]
 
 use crate::expiry::conditions::Conditions;
-use crate::expiry::{Present, TimeForm, TimeLeft, is_due, ttl_reply};
+use crate::expiry::{Present, TimeForm, TimeLeft, expire_at, ttl_reply};
 use crate::refusal::Done;
 use tandem_merge::Draft;
-use tandem_merge::stamp::{deadline_of_ms, ms_of};
+use tandem_merge::stamp::ms_of;
 use tandem_proto::Reply;
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]` and its relatives.
@@ -34,10 +34,8 @@ pub(crate) fn expire(
     };
     let end_ms = form.moment_ms(args[2], present, command)?;
     let holds = draft.kind(key).is_some() && conditions.hold(expiry_of(draft, key), end_ms);
-    if holds && is_due(end_ms, draft.now()) {
-        draft.delete(key);
-    } else if holds {
-        draft.expire(key, deadline_of_ms(end_ms as u64));
+    if holds {
+        expire_at(key, end_ms, draft);
     }
     reply.integer(holds.into());
     Ok(())

@@ -1,10 +1,9 @@
 //! INCREX: an increment within bounds, with an expiry.
 
 use super::counter::{answer_integer, exact};
-use super::set::expire_at;
 use super::string_at;
 use crate::argument::{float, integer, is};
-use crate::expiry::{Present, TimeForm, time_form};
+use crate::expiry::{Present, TimeForm, expire_at, time_form};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::{Draft, Kind, Number};
 use tandem_proto::{Protocol, Reply, number};

@@ -1,9 +1,9 @@
 //! SET, SETEX, PSETEX, MSETEX and GETEX, with their expiry options and conditions.
 
 use super::compare::Comparison;
-use super::string_at;
+use super::{answer_string, string_at};
 use crate::argument::{integer_between, is};
-use crate::expiry::{ExpiryOption, Present, TimeForm, is_due, time_form};
+use crate::expiry::{ExpiryOption, Present, TimeForm, expire_at, time_form};
 use crate::refusal::{Done, Refusal};
 use tandem_merge::stamp::deadline_of_ms;
 use tandem_merge::{Draft, Kind, NEVER};
@@ -136,10 +136,7 @@ pub(crate) fn set(
     let condition = options.condition;
     let holds = condition.map_or(Ok(true), |condition| condition.holds(key, draft))?;
     if options.returns_old {
-        match string_at(draft, key)? {
-            Some(old) => reply.bulk(&old),
-            None => reply.null(),
-        }
+        answer_string(key, draft, reply)?;
     }
     if holds {
         write(key, value, options.end, end_ms, draft);
@@ -288,13 +285,4 @@ pub(crate) fn getex(
         draft.persist(key);
     }
     Ok(())
-}
-
-/// Sets the expiry of a key. A time that has been reached deletes the key.
-pub(super) fn expire_at(key: &[u8], end_ms: i64, draft: &mut Draft<'_>) {
-    if is_due(end_ms, draft.now()) {
-        draft.delete(key);
-    } else {
-        draft.expire(key, deadline_of_ms(end_ms as u64));
-    }
 }
