@@ -7,6 +7,7 @@ use tandem_merge::{
     Clock, Context, Dot, Draft, EffectReader, EffectWriter, Object, Objects, Origin, OriginIndex,
     Origins, Stamp,
 };
+use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command, words};
 
 /// The wall clock at which a site begins.
@@ -79,6 +80,27 @@ impl Site {
         self.run_args(&split(line))
     }
 
+    /// Runs several lines, each as a command of its own.
+    pub fn run_all(&mut self, lines: &[&str]) {
+        for line in lines {
+            self.run(line);
+        }
+    }
+
+    /// Runs each line, and asserts that it has this reply, as [`shown`] shows it.
+    #[track_caller]
+    pub fn check(&mut self, cases: &[(&str, &str)]) {
+        for (line, reply) in cases {
+            assert_eq!(shown(&self.run(line)), *reply, "{line}");
+        }
+    }
+
+    /// Runs one line, and decodes its reply.
+    pub fn value(&mut self, line: &str) -> Value {
+        let reply = self.run(line);
+        decode(&reply).expect("a reply").expect("a whole reply").0
+    }
+
     /// Runs one command by both ways, holds them against each other, and keeps its effects.
     pub fn run_args(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
         let stamp = self.clock.tick(stamp_of_ms(self.wall_ms));
@@ -118,13 +140,7 @@ impl Site {
         let mut effects = EffectWriter::default();
         let mut seed = self.seed;
         let mut random = || next_random(&mut seed);
-        let mut env = Env {
-            now: stamp,
-            wall_ms: self.wall_ms,
-            writer: self.is_shared.into(),
-            style: crate::Style::USUAL,
-            random: &mut random,
-        };
+        let mut env = self.env(stamp, &mut random);
         let own = (self.sequence > 0).then_some(self.own);
         let mut draft = Draft::new(&self.table, &self.origins, own, stamp);
         for args in commands {
@@ -135,6 +151,17 @@ impl Site {
         draft.finish(&mut effects);
         self.seed = seed;
         (out, effects.bytes().to_vec())
+    }
+
+    /// Returns the environment of a command at this site.
+    pub fn env<'e>(&self, now: Stamp, random: &'e mut dyn FnMut() -> u64) -> Env<'e> {
+        Env {
+            now,
+            wall_ms: self.wall_ms,
+            writer: self.is_shared.into(),
+            style: crate::Style::USUAL,
+            random,
+        }
     }
 
     /// A draft that reads at this moment.
@@ -165,13 +192,7 @@ impl Site {
         let mut effects = EffectWriter::default();
         let mut seed = self.seed;
         let mut random = || next_random(&mut seed);
-        let mut env = Env {
-            now: stamp,
-            wall_ms: self.wall_ms,
-            writer: self.is_shared.into(),
-            style: crate::Style::USUAL,
-            random: &mut random,
-        };
+        let mut env = self.env(stamp, &mut random);
         let mut reply = Reply::new(&mut out, self.protocol);
         let origins = &self.origins;
         let done = fast(
@@ -225,6 +246,13 @@ pub fn split(line: &str) -> Vec<Vec<u8>> {
     let mut args = Vec::new();
     words::split(line.as_bytes(), |word| args.push(word.to_vec())).expect("quotes that close");
     args
+}
+
+/// Returns the elements of an array of texts.
+pub fn texts(array: &Value) -> Vec<String> {
+    let text = |element: &Value| element.as_str().expect("text").to_owned();
+    let elements = array.as_elements().expect("an array");
+    elements.iter().map(text).collect()
 }
 
 /// A reply as the case files have it: `|` for an end of line, the last one left out.

@@ -1,7 +1,7 @@
 //! Tests that apply to the commands of all types.
 
 use crate::testing::{Site, next_random, shown};
-use crate::{Env, execute, is_data_command};
+use crate::{execute, is_data_command};
 use tandem_merge::{Kind, Objects};
 use tandem_proto::{CommandId, Flags, Group, Protocol, Reply, command};
 
@@ -37,16 +37,14 @@ fn a_transaction_sees_its_own_writes_and_leaves_one_record() {
         "+OK|:6|:2|$2|60|:1|:1|:2|:2|:0|+OK|$3|now|+OK|$-1|:100|:1|:1|:1|:1|:2|$1|2|:1|:4"
     );
     assert_eq!(site.sequence, 1, "one record");
-    for (line, reply) in [
+    site.check(&[
         ("GET h", "$3|now"),
         ("GET m", "$3|100"),
         ("TTL m", ":100"),
         ("EXISTS k l", ":0"),
         ("INCR m", ":101"),
         ("GET s", "$4|x\\x00\\x00y"),
-    ] {
-        assert_eq!(shown(&site.run(line)), reply, "{line}");
-    }
+    ]);
 }
 
 #[test]
@@ -211,13 +209,7 @@ fn the_table_and_the_dispatch_know_the_same_commands() {
         let site = Site::new();
         let mut draft = site.draft();
         let mut random = || 0;
-        let mut env = Env {
-            now: draft.now(),
-            wall_ms: site.wall_ms,
-            writer: 0,
-            style: crate::Style::USUAL,
-            random: &mut random,
-        };
+        let mut env = site.env(draft.now(), &mut random);
         let mut out = Vec::new();
         let mut reply = Reply::new(&mut out, Protocol::Resp2);
         // The minimum number of arguments. Their content does not matter here.

@@ -83,7 +83,7 @@ fn errors_and_options_are_left_to_a_draft() {
     site.run("HSET h f v");
     site.run("SET s abc");
     let fast_count = site.fast_count;
-    for line in [
+    site.run_all(&[
         "GET h",
         "INCR h",
         "INCR s",
@@ -101,9 +101,7 @@ fn errors_and_options_are_left_to_a_draft() {
         "EXPIRE s 10 NX",
         "DEL s h",
         "MGET s",
-    ] {
-        site.run(line);
-    }
+    ]);
     assert_eq!(site.fast_count, fast_count);
 }
 

@@ -1,9 +1,9 @@
 //! Tests of hashes.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::testing::{Site, run_cases, texts};
 use std::collections::BTreeSet;
 use tandem_proto::Protocol;
-use tandem_proto::value::{Value, decode};
+use tandem_proto::value::Value;
 
 #[test]
 fn hashes_answer_as_redis_does() {
@@ -21,14 +21,9 @@ fn site_with(count: usize) -> Site {
     site
 }
 
-fn value_of(site: &mut Site, line: &str) -> Value {
-    let reply = site.run(line);
-    decode(&reply).expect("a reply").expect("a whole reply").0
-}
-
 /// The cursor and the fields with values of one HSCAN.
 fn scan(site: &mut Site, cursor: u64, options: &str) -> (u64, Vec<(String, String)>) {
-    let reply = value_of(site, &format!("HSCAN h {cursor} {options}"));
+    let reply = site.value(&format!("HSCAN h {cursor} {options}"));
     let parts = reply.as_elements().expect("cursor and fields");
     let text = |value: &Value| value.as_str().expect("text").to_owned();
     let fields = parts[1].as_elements().expect("fields").chunks(2);
@@ -120,24 +115,18 @@ fn hscan_returns_a_small_hash_in_one_call() {
 #[test]
 fn hrandfield_repeats_fields_only_with_a_negative_count() {
     let mut site = site_with(50);
-    let texts = |value: Value| -> Vec<String> {
-        let elements = value.as_elements().expect("an array").iter();
-        elements
-            .map(|one| one.as_str().expect("text").to_owned())
-            .collect()
-    };
-    let some = texts(value_of(&mut site, "HRANDFIELD h 20"));
+    let some = texts(&site.value("HRANDFIELD h 20"));
     assert_eq!(some.len(), 20);
     assert_eq!(some.iter().collect::<BTreeSet<_>>().len(), 20, "distinct");
-    assert_eq!(texts(value_of(&mut site, "HRANDFIELD h 80")).len(), 50);
-    let repeated = texts(value_of(&mut site, "HRANDFIELD h -1000"));
+    assert_eq!(texts(&site.value("HRANDFIELD h 80")).len(), 50);
+    let repeated = texts(&site.value("HRANDFIELD h -1000"));
     assert_eq!(repeated.len(), 1000);
     assert_eq!(
         repeated.iter().collect::<BTreeSet<_>>().len(),
         50,
         "every field is chosen"
     );
-    let with_values = texts(value_of(&mut site, "HRANDFIELD h -30 WITHVALUES"));
+    let with_values = texts(&site.value("HRANDFIELD h -30 WITHVALUES"));
     assert_eq!(with_values.len(), 60);
     for pair in with_values.chunks(2) {
         assert_eq!(pair[0], format!("field:{}", pair[1]));
@@ -148,7 +137,7 @@ fn hrandfield_repeats_fields_only_with_a_negative_count() {
     );
     let mut chosen = BTreeSet::new();
     for _ in 0..500 {
-        let one = value_of(&mut site, "HRANDFIELD h");
+        let one = site.value("HRANDFIELD h");
         chosen.insert(one.as_str().expect("a field").to_owned());
     }
     assert!(
@@ -162,7 +151,7 @@ fn hrandfield_repeats_fields_only_with_a_negative_count() {
 fn all_fields_keep_their_values() {
     let mut site = site_with(1200);
     site.protocol = Protocol::Resp3;
-    let Value::Map(fields) = value_of(&mut site, "HGETALL h") else {
+    let Value::Map(fields) = site.value("HGETALL h") else {
         panic!("the reply is not a map");
     };
     assert_eq!(fields.len(), 1200);
@@ -172,8 +161,8 @@ fn all_fields_keep_their_values() {
             Some(&*format!("field:{}", value.as_str().unwrap()))
         );
     }
-    let keys = value_of(&mut site, "HKEYS h");
-    let values = value_of(&mut site, "HVALS h");
+    let keys = site.value("HKEYS h");
+    let values = site.value("HVALS h");
     let pairs = keys
         .as_elements()
         .unwrap()
@@ -197,15 +186,13 @@ fn the_expiry_of_fields_is_answered_as_in_redis() {
 #[test]
 fn an_expired_field_is_gone_before_it_is_swept() {
     let mut site = Site::new();
-    for line in [
+    site.run_all(&[
         "HSET h a 1 b 2 c 3",
         "HPEXPIRE h 10 FIELDS 2 a b",
         "EXPIRE h 100",
         "@11",
-    ] {
-        site.run(line);
-    }
-    for (line, reply) in [
+    ]);
+    site.check(&[
         ("HGETALL h", "*2|$1|c|$1|3"),
         ("HINCRBY h a 5", ":5"),
         ("HTTL h FIELDS 2 a b", "*2|:-1|:-2"),
@@ -214,7 +201,5 @@ fn an_expired_field_is_gone_before_it_is_swept() {
         ("EXISTS h", ":0"),
         ("SADD h m", ":1"),
         ("TTL h", ":-1"),
-    ] {
-        assert_eq!(shown(&site.run(line)), reply, "{line}");
-    }
+    ]);
 }

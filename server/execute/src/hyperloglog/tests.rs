@@ -27,7 +27,7 @@ fn values_that_are_not_hyperloglogs_are_refused() {
     site.run("RPUSH l x");
     site.run("PFADD h a b c");
     site.run("APPEND h hello");
-    for (line, refusal) in [
+    site.check(&[
         (
             "PFADD s a",
             "-WRONGTYPE Key is not a valid HyperLogLog string value.",
@@ -41,7 +41,5 @@ fn values_that_are_not_hyperloglogs_are_refused() {
             "PFDEBUG GETREG none",
             "-ERR The specified key does not exist",
         ),
-    ] {
-        assert_eq!(shown(&site.run(line)), refusal);
-    }
+    ]);
 }

@@ -81,7 +81,7 @@ fn copy_to_another_database_keeps_value_and_expiry() {
     ] {
         assert_eq!(copy_between(&one, &mut two, line), reply, "{line}");
     }
-    for (line, reply) in [
+    two.check(&[
         ("GET s", "$1|v"),
         ("TTL s", ":100"),
         ("INCR n", ":6"),
@@ -91,9 +91,7 @@ fn copy_to_another_database_keeps_value_and_expiry() {
         ("TTL h", ":200"),
         ("TYPE busy", "+hash"),
         ("HGET busy f", "$1|v"),
-    ] {
-        assert_eq!(shown(&two.run(line)), reply, "{line}");
-    }
+    ]);
     assert_eq!(shown(&one.run("GET n")), "$1|5");
 }
 
@@ -102,9 +100,7 @@ fn copying_a_persistent_key_removes_the_expiry_of_the_target() {
     let (mut one, mut two) = (Site::new(), Site::new());
     one.run("SET s v");
     one.run("HSET h f v");
-    for line in ["SET s x EX 10", "SET h x EX 10"] {
-        two.run(line);
-    }
+    two.run_all(&["SET s x EX 10", "SET h x EX 10"]);
     assert_eq!(copy_between(&one, &mut two, "COPY s s DB 1 REPLACE"), ":1");
     assert_eq!(copy_between(&one, &mut two, "COPY h h DB 1 REPLACE"), ":1");
     assert_eq!(shown(&two.run("TTL s")), ":-1");

@@ -4,7 +4,7 @@ use super::cursor_of;
 use crate::testing::{Site, run_cases, shown};
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, name_hash};
-use tandem_proto::value::{Value, decode};
+use tandem_proto::value::Value;
 
 /// Returns the texts of a reply, in order.
 fn texts(site: &mut Site, line: &str) -> Vec<String> {
@@ -14,8 +14,7 @@ fn texts(site: &mut Site, line: &str) -> Vec<String> {
             None => vec![value.as_str().expect("text").to_owned()],
         }
     }
-    let reply = site.run(line);
-    flatten(&decode(&reply).expect("a reply").expect("a whole reply").0)
+    flatten(&site.value(line))
 }
 
 /// Creates a site with a set that is too large for one call.
@@ -94,9 +93,7 @@ fn the_order_holds_up_to_512_elements() {
 #[test]
 fn a_transaction_sees_the_order_that_it_leaves() {
     let mut site = Site::new();
-    for line in ["HSET h z 1", "HSET h y 1", "HSET h x 1", "HSET h w 1"] {
-        site.run(line);
-    }
+    site.run_all(&["HSET h z 1", "HSET h y 1", "HSET h x 1", "HSET h w 1"]);
     let lines = [
         "HINCRBY h z 1",
         "HSET h y 2",
@@ -115,17 +112,13 @@ fn a_transaction_sees_the_order_that_it_leaves() {
 #[test]
 fn fields_keep_their_place_under_a_new_origin() {
     let mut site = Site::new();
-    for line in ["HINCRBY h d 1", "HSET h c 1", "HINCRBY h d 1"] {
-        site.run(line);
-    }
+    site.run_all(&["HINCRBY h d 1", "HSET h c 1", "HINCRBY h d 1"]);
     site.own = site.origins.intern(Origin {
         server_id: 1,
         epoch: 1,
         incarnation: 7,
     });
     site.sequence = 0;
-    for line in ["HSET h b 1", "HINCRBY h d 1", "HINCRBY h c 1", "HSET h a 1"] {
-        site.run(line);
-    }
+    site.run_all(&["HSET h b 1", "HINCRBY h d 1", "HINCRBY h c 1", "HSET h a 1"]);
     assert_eq!(texts(&mut site, "HKEYS h"), ["d", "c", "b", "a"]);
 }

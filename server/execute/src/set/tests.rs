@@ -1,23 +1,12 @@
 //! Tests of sets.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::testing::{Site, run_cases, shown, texts};
 use std::collections::BTreeSet;
-use tandem_proto::value::decode;
 
 #[test]
 fn sets_answer_as_redis_does() {
     let (commands, _) = run_cases(include_str!("../../tests/cases/set.txt"));
     assert!(commands > 200, "{commands} commands");
-}
-
-/// The elements of a reply, in order.
-fn members(site: &mut Site, line: &str) -> Vec<String> {
-    let reply = site.run(line);
-    let (value, _) = decode(&reply).expect("a reply").expect("a whole reply");
-    let members = value.as_elements().expect("an array").iter();
-    members
-        .map(|one| one.as_str().expect("text").to_owned())
-        .collect()
 }
 
 #[test]
@@ -39,7 +28,7 @@ fn spop_returns_what_it_removes() {
     site.run(&format!("SADD s {line}"));
     let mut gone = BTreeSet::new();
     for (count, left) in [(1, 99), (30, 69), (68, 1), (5, 0)] {
-        let popped = members(&mut site, &format!("SPOP s {count}"));
+        let popped = texts(&site.value(&format!("SPOP s {count}")));
         for member in popped {
             let asked = shown(&site.run(&format!("SISMEMBER s {member}")));
             assert_eq!(asked, ":0", "{member} is gone");
@@ -56,7 +45,7 @@ fn srandmember_can_choose_every_subset() {
     site.run("SADD s a b c d");
     let mut chosen = BTreeSet::new();
     for _ in 0..300 {
-        chosen.insert(members(&mut site, "SRANDMEMBER s 2"));
+        chosen.insert(texts(&site.value("SRANDMEMBER s 2")));
     }
     assert_eq!(chosen.len(), 6, "the pairs of four members");
 }

@@ -2,7 +2,17 @@
 
 use crate::testing::{Site, WALL_MS, run_cases, shown, split};
 use tandem_merge::Kind;
-use tandem_proto::value::decode;
+
+/// Creates a site with a stream `s` of `count` entries, all of which are pending for `ann` in the group `g`.
+fn site_with_pending(count: u64) -> Site {
+    let mut site = Site::new();
+    for ms in 1..=count {
+        site.run(&format!("XADD s {ms} f v"));
+    }
+    site.run("XGROUP CREATE s g 0");
+    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    site
+}
 
 /// The replies are those of Redis 8.8.
 #[test]
@@ -13,12 +23,7 @@ fn commands_newer_than_redis_7_reply_as_in_redis() {
 
 #[test]
 fn only_deletions_by_id_raise_the_greatest_deleted_id() {
-    let mut site = Site::new();
-    for ms in 1..=4 {
-        site.run(&format!("XADD s {ms} f v"));
-    }
-    site.run("XGROUP CREATE s g 0");
-    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    let mut site = site_with_pending(4);
     site.run("XACK s g 3");
     for (line, id) in [
         ("XDELEX s IDS 2 1 9", "1-0"),
@@ -37,12 +42,7 @@ fn only_deletions_by_id_raise_the_greatest_deleted_id() {
 
 #[test]
 fn limit_counts_only_the_entries_that_acked_removes() {
-    let mut site = Site::new();
-    for ms in 1..=5 {
-        site.run(&format!("XADD s {ms} f v"));
-    }
-    site.run("XGROUP CREATE s g 0");
-    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    let mut site = site_with_pending(5);
     site.run("XACK s g 3 4 5");
     assert_eq!(shown(&site.run("XTRIM s MAXLEN ~ 0 LIMIT 2 ACKED")), ":2");
     assert_eq!(
@@ -54,14 +54,12 @@ fn limit_counts_only_the_entries_that_acked_removes() {
 #[test]
 fn a_stream_without_entries_remembers_its_last_id() {
     let mut site = Site::new();
-    for line in [
+    site.run_all(&[
         "XADD s 5-1 f v",
         "XADD s 5-2 f v",
         "XTRIM s MAXLEN 0",
         "XADD s MAXLEN 0 6-1 f v",
-    ] {
-        site.run(line);
-    }
+    ]);
     assert_eq!(shown(&site.run("XLEN s")), ":0");
     assert_eq!(shown(&site.run("EXISTS s")), ":1");
     assert_eq!(shown(&site.run("XADD s 6-* f v")), "$3|6-2");
@@ -114,7 +112,7 @@ fn claim_delivers_the_longest_idle_entries_first_and_skips_deleted_ones() {
     }
     site.run("XGROUP CREATE c g 0");
     site.run("XREADGROUP GROUP g a COUNT 3 STREAMS c >");
-    for (line, reply) in [
+    site.check(&[
         ("@10", ""),
         ("XCLAIM c g a 0 1 JUSTID", "*1|$3|1-0"),
         ("XDEL c 2", ":1"),
@@ -140,9 +138,7 @@ fn claim_delivers_the_longest_idle_entries_first_and_skips_deleted_ones() {
             "XREADGROUP GROUP g a CLAIM 0 STREAMS c 2",
             "*1|*2|$1|c|*1|*2|$3|5-0|*2|$1|f|$1|v",
         ),
-    ] {
-        assert_eq!(shown(&site.run(line)), reply, "{line}");
-    }
+    ]);
 }
 
 /// Returns an integer field of XINFO STREAM.
@@ -154,19 +150,12 @@ fn info_field(site: &mut Site, key: &str, name: &str) -> u64 {
 
 #[test]
 fn claim_takes_released_entries_first_in_the_order_of_release() {
-    let mut site = Site::new();
-    for ms in 1..=4 {
-        site.run(&format!("XADD s {ms} f v"));
-    }
-    site.run("XGROUP CREATE s g 0");
-    site.run("XREADGROUP GROUP g ann STREAMS s >");
+    let mut site = site_with_pending(4);
     site.run_as_one(&["XNACK s g FAIL IDS 2 4 2", "XNACK s g FATAL IDS 1 3"]);
     site.run("XADD s IDMP p a * f v");
-    let dump = decode(&site.run("DUMP s"))
-        .expect("a reply")
-        .expect("a whole reply");
+    let dump = site.value("DUMP s");
     let mut restore = split("RESTORE t 0");
-    restore.push(dump.0.as_bytes().expect("a payload").to_vec());
+    restore.push(dump.as_bytes().expect("a payload").to_vec());
     site.run_args(&restore);
     let [original, restored] = ["s", "t"].map(|key| site.run(&format!("XINFO STREAM {key} FULL")));
     assert_eq!(shown(&restored), shown(&original));
@@ -207,7 +196,7 @@ fn receipts_expire_and_later_ones_remove_them() {
 #[test]
 fn only_new_pending_entries_make_a_consumer_active() {
     let mut site = Site::new();
-    for line in [
+    site.run_all(&[
         "XADD s 1 f v",
         "XADD s 2 f v",
         "XGROUP CREATE s g 0",
@@ -215,9 +204,7 @@ fn only_new_pending_entries_make_a_consumer_active() {
         "@10",
         "XREADGROUP GROUP g ann STREAMS s 0",
         "XREADGROUP GROUP g ann NOACK STREAMS s >",
-    ] {
-        site.run(line);
-    }
+    ]);
     assert_eq!(info_field(&mut site, "s", "seen-time"), WALL_MS + 10);
     assert_eq!(info_field(&mut site, "s", "active-time"), WALL_MS);
 }
@@ -229,7 +216,7 @@ fn approximate_trimming_removes_whole_steps() {
     for ms in 1..=350 {
         site.run(&format!("XADD s {ms} f v"));
     }
-    for (line, reply) in [
+    site.check(&[
         ("XTRIM s MAXLEN ~ 251", ":0"),
         ("XTRIM s MAXLEN 320", ":30"),
         ("XTRIM s MAXLEN ~ 0 LIMIT 69", ":0"),
@@ -237,9 +224,7 @@ fn approximate_trimming_removes_whole_steps() {
         ("XADD s MAXLEN ~ 100 351 f v", "$5|351-0"),
         ("XLEN s", ":151"),
         ("XTRIM s MAXLEN ~ 0", ":151"),
-    ] {
-        assert_eq!(shown(&site.run(line)), reply, "{line}");
-    }
+    ]);
     for _ in 0..5 {
         site.run(&format!("XADD large MAXLEN ~ 2 * f {}", "v".repeat(5000)));
     }
@@ -253,14 +238,7 @@ fn xinfo_has_the_fields_of_redis_7_until_a_stream_uses_newer_features() {
         "XCFGSET s IDMP-MAXSIZE 5",
         "XNACK s g FAIL IDS 1 1",
     ] {
-        let mut site = Site::new();
-        for line in [
-            "XADD s 1 f v",
-            "XGROUP CREATE s g 0",
-            "XREADGROUP GROUP g ann STREAMS s >",
-        ] {
-            site.run(line);
-        }
+        let mut site = site_with_pending(1);
         let has = |site: &mut Site, field| shown(&site.run("XINFO STREAM s FULL")).contains(field);
         assert!(!has(&mut site, "idmp-duration") && !has(&mut site, "nacked-count"));
         site.run(newer);

@@ -15,16 +15,14 @@ fn ranks_come_with_their_scores() {
     let mut site = Site::new();
     site.run("ZADD z 1 a 2.5 b");
     let arity = "-ERR wrong number of arguments for 'zrank' command";
-    for (line, reply) in [
+    site.check(&[
         ("ZRANK z b WITHSCORE", "*2|:1|$3|2.5"),
         ("ZREVRANK z b withscore", "*2|:0|$3|2.5"),
         ("ZRANK z x WITHSCORE", "*-1"),
         ("ZRANK nothing a WITHSCORE", "*-1"),
         ("ZRANK z a FOO", "-ERR syntax error"),
         ("ZRANK z a WITHSCORE x", arity),
-    ] {
-        assert_eq!(shown(&site.run(line)), reply, "{line}");
-    }
+    ]);
     site.protocol = Protocol::Resp3;
     assert_eq!(shown(&site.run("ZRANK z b WITHSCORE")), "*2|:1|,2.5");
 }

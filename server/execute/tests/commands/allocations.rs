@@ -4,8 +4,8 @@
 use crate::world::{World, list};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
+use tandem_execute::fast;
 use tandem_execute::testing::{Site, split};
-use tandem_execute::{Env, fast};
 use tandem_merge::{EffectWriter, Objects};
 use tandem_proto::{Protocol, Reply, command};
 
@@ -42,13 +42,7 @@ fn taken(site: &Site, line: &str) -> usize {
     let spec = command::lookup(args[0]).expect("a command of the table");
     let object = site.table.object(args[1]);
     let mut random = || 0;
-    let mut env = Env {
-        now: site.clock.last,
-        wall_ms: site.wall_ms,
-        writer: 0,
-        style: tandem_execute::Style::USUAL,
-        random: &mut random,
-    };
+    let mut env = site.env(site.clock.last, &mut random);
     let (mut out, mut effects) = (Vec::with_capacity(1024), EffectWriter::default());
     let mut run = || {
         let mut reply = Reply::new(&mut out, Protocol::Resp2);
@@ -78,24 +72,18 @@ fn taken(site: &Site, line: &str) -> usize {
 #[test]
 fn simple_commands_do_not_allocate() {
     let mut site = Site::new();
-    for line in [
+    site.run_all(&[
         "SET s value",
         "SET t value EX 100",
         "INCR n",
         "INCR n",
         "SET i 5",
         "INCR i",
-    ] {
-        site.run(line);
-    }
-    for line in [
         "HSET h f value",
         "HSET h g other",
         "HINCRBY h n 2",
         "SADD m a",
-    ] {
-        site.run(line);
-    }
+    ]);
     for line in [
         "GET s",
         "GET t",

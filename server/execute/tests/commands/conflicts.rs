@@ -1,10 +1,11 @@
 //! The cases of `docs/concepts/consistency.md`, run on two sites that exchange their logs or their states.
 
+use tandem_execute::testing::split;
 use tandem_execute::{Env, execute};
 use tandem_merge::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_proto::value::{Value, decode};
-use tandem_proto::{Protocol, Reply, command, words};
+use tandem_proto::{Protocol, Reply, command};
 
 /// The initial wall clock. All commands run in the following milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
@@ -27,8 +28,7 @@ impl World {
 
     /// Runs one line at one site, and returns the reply as text.
     fn run(&mut self, at: usize, line: &str) -> String {
-        let mut args = Vec::new();
-        words::split(line.as_bytes(), |word| args.push(word.to_vec())).expect("quotes that close");
+        let args = split(line);
         let args: Vec<&[u8]> = args.iter().map(Vec::as_slice).collect();
         let spec = command::lookup(args[0]).expect(line);
         self.wall_ms += 1;

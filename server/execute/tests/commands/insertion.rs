@@ -3,7 +3,7 @@
 use crate::world::list;
 use fastrand::Rng;
 use std::collections::BTreeMap;
-use tandem_execute::testing::{Site, split};
+use tandem_execute::testing::{Site, split, texts};
 use tandem_merge::{Kind, Object, Objects, name_hash};
 use tandem_proto::value::{Value, decode};
 
@@ -75,13 +75,8 @@ fn last(mut replies: &[u8]) -> Value {
     }
 }
 
-fn texts(value: &Value) -> Vec<String> {
-    let text = |value: &Value| value.as_str().expect("text").to_owned();
-    list(value).iter().map(text).collect()
-}
-
 fn dump_and_restore(site: &mut Site) {
-    if let Some(payload) = last(&site.run("DUMP h")).as_bytes() {
+    if let Some(payload) = site.value("DUMP h").as_bytes() {
         let mut args = split("RESTORE h 0 payload REPLACE");
         args[3] = payload.to_vec();
         assert_eq!(site.run_args(&args), b"+OK\r\n");
@@ -119,7 +114,7 @@ fn the_order_is_that_of_a_list_of_pairs() {
             if random.usize(..20) == 0 {
                 dump_and_restore(&mut site);
             }
-            let mut ask = |line| last(&site.run(line));
+            let mut ask = |line| site.value(line);
             let scanned = list(&ask("HSCAN h 0"))[1].clone();
             for reply in [
                 ask("HGETALL h"),
@@ -143,7 +138,7 @@ fn names_with_the_same_short_hash_keep_their_places() {
     let mut site = Site::new();
     site.run(&format!("HSET h {one} 1 between 2"));
     site.run(&format!("HSET h {other} 3"));
-    assert_eq!(texts(&last(&site.run("HVALS h"))), ["1", "2", "3"]);
+    assert_eq!(texts(&site.value("HVALS h")), ["1", "2", "3"]);
 }
 
 /// Returns the bytes of the roster of `h`, if it has one.
