@@ -1,6 +1,7 @@
 //! Drafts: direct commands produce the same state as the overlay, the overlay predicts the state after its record, and
 //! a transaction's effects are net.
 
+use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::draft::direct;
@@ -175,15 +176,8 @@ fn site_with_history(random: &mut Random) -> (Site, Stamp) {
         };
         sites[at].write(now, &mut draw, Some(&mut run), false, &[]);
         if random.chance(0.3) {
-            let (one, two) = sites.split_at_mut(1);
-            let (to, from) = if random.chance(0.5) {
-                (one, two)
-            } else {
-                (two, one)
-            };
-            for record in from[0].serve(&to[0].data.held()).unwrap() {
-                to[0].apply(&record).unwrap();
-            }
+            let (to, from) = if random.chance(0.5) { (0, 1) } else { (1, 0) };
+            take(&mut sites, to, from, false);
         }
         if random.chance(0.1) {
             sites[at].own = None;
@@ -209,10 +203,6 @@ fn state(objects: &Objects) -> BTreeMap<Vec<u8>, u64> {
         .collect()
 }
 
-fn own(site: &Site) -> Option<OriginIndex> {
-    site.own
-}
-
 #[test]
 fn a_direct_command_has_the_same_result_as_a_draft() {
     for seed in 0..8000 {
@@ -222,12 +212,12 @@ fn a_direct_command_has_the_same_result_as_a_draft() {
         let origins = &site.data.history.origins;
         let objects = &site.data.objects;
         let (mut drafted, mut direct_effects) = (EffectWriter::default(), EffectWriter::default());
-        let mut draft = Draft::new(objects, origins, own(&site), now);
+        let mut draft = Draft::new(objects, origins, site.own, now);
         let one = run_in_draft(&mut draft, objects, b"key", &command);
         draft.finish(&mut drafted);
         let object = objects.get(&b"key"[..]);
         let out = &mut direct_effects;
-        let two = run_directly(object, b"key", own(&site), now, origins, &command, out);
+        let two = run_directly(object, b"key", site.own, now, origins, &command, out);
         assert_eq!(one, two, "seed {seed} {command:?} {object:?}");
         assert_eq!(
             state(&after(&site, now, &drafted)),
@@ -307,7 +297,7 @@ fn a_draft_predicts_the_state_after_its_record() {
         let (site, now) = site_with_history(&mut random);
         let origins = &site.data.history.origins;
         let objects = &site.data.objects;
-        let mut draft = Draft::new(objects, origins, own(&site), now);
+        let mut draft = Draft::new(objects, origins, site.own, now);
         let count = random.between(1, 5);
         let commands: Vec<Command> = (0..count)
             .map(|_| command(&mut random, now, false))

@@ -9,8 +9,8 @@ use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use tandem_merge::rules::{Rule, without};
 use tandem_merge::{
-    CellId, Context, DecodeError, Dot, Effect, Kind, NEVER, Number, Object, Observed, Origins,
-    VersionVector, Watermarks, merge_objects,
+    CellId, Context, Dot, Effect, Kind, NEVER, Number, Object, Observed, Origins, VersionVector,
+    Watermarks, merge_objects,
 };
 
 /// Formats the result of every query on an object.
@@ -223,11 +223,7 @@ fn damaged_bytes_give_an_error_or_an_object_that_works() {
         damaged.observed_watermarks(Observed::All, true, &table.origins, &mut watermarks);
         for _ in 0..4 {
             let owned = OwnedEffect::random(&mut random, &mut table, &damaged);
-            let (dot, stamp) = table.next(&mut random);
-            let done: Result<(), DecodeError> = owned.with(|effect| {
-                damaged.apply(effect, dot, stamp, Context::Everything, &table.origins)
-            });
-            done.unwrap();
+            owned.apply_next(&mut damaged, &mut table, &mut random);
         }
         let whole = VersionVector::new();
         merge_objects(Some(damaged), &whole, Some(object), &whole, &table.origins);
@@ -256,22 +252,12 @@ fn a_plain_string_is_one_allocation_and_is_overwritten_in_place() {
     assert_eq!(object.heap_bytes(), 16 + 100 + 23);
     let mut address = object.string(stamp, &table.origins).unwrap().as_ptr();
     for _ in 0..3 {
-        let (dot, stamp) = table.next(&mut random);
-        set(&[b'w'; 100], NEVER).with(|effect| {
-            object
-                .apply(effect, dot, stamp, Context::Everything, &table.origins)
-                .unwrap();
-        });
+        let stamp = set(&[b'w'; 100], NEVER).apply_next(&mut object, &mut table, &mut random);
         let seen = object.string(stamp, &table.origins).unwrap();
         assert_eq!((seen.as_ptr(), &*seen), (address, &[b'w'; 100][..]));
         address = seen.as_ptr();
     }
-    let (dot, stamp) = table.next(&mut random);
-    set(&value, 1 << 40).with(|effect| {
-        object
-            .apply(effect, dot, stamp, Context::Everything, &table.origins)
-            .unwrap();
-    });
+    let stamp = set(&value, 1 << 40).apply_next(&mut object, &mut table, &mut random);
     assert_eq!(object.heap_bytes(), 16 + 100 + 23 + 8);
     assert_eq!(object.visible_deadline(stamp), Some(1 << 40));
 }
@@ -319,12 +305,7 @@ fn a_small_hash_costs_little() {
     let mut object = Object::new(b"hash");
     let fields = [b"a", b"b", b"c"].map(|name| OwnedEffect::field(b"hash", name, &[b'v'; 10]));
     for put in [OwnedEffect::hash(b"hash")].iter().chain(&fields) {
-        let (dot, stamp) = table.next(&mut random);
-        put.with(|effect| {
-            object
-                .apply(effect, dot, stamp, Context::Everything, &table.origins)
-                .unwrap();
-        });
+        put.apply_next(&mut object, &mut table, &mut random);
     }
     assert!(object.heap_bytes() < 128, "{}", object.heap_bytes());
     assert_eq!(object.element_count(Kind::Hash, 1000, &table.origins), 3);

@@ -2,8 +2,8 @@
 
 use crate::random::Random;
 use tandem_merge::{
-    CellId, Dot, Effect, Kind, NEVER, Number, Object, Observed, Origin, OriginIndex, Origins, Row,
-    VersionVector, Watermark, Watermarks,
+    CellId, Context, Dot, Effect, Kind, NEVER, Number, Object, Observed, Origin, OriginIndex,
+    Origins, Row, VersionVector, Watermark, Watermarks,
 };
 
 /// Three writers and their last sequences.
@@ -208,6 +208,20 @@ impl OwnedEffect {
             Watermarks::encode_cell(key, &cell, &[watermark], &mut out);
         }
         out
+    }
+
+    /// Applies the effect as the next record of a random origin that has seen everything, and returns its stamp.
+    pub(crate) fn apply_next(
+        &self,
+        object: &mut Object,
+        table: &mut Table,
+        random: &mut Random,
+    ) -> u64 {
+        let (dot, stamp) = table.next(random);
+        let context = Context::Everything;
+        self.with(|effect| object.apply(effect, dot, stamp, context, &table.origins))
+            .unwrap();
+        stamp
     }
 
     pub(crate) fn with<T>(&self, each: impl FnOnce(&Effect<'_>) -> T) -> T {
