@@ -53,9 +53,7 @@ fn without_a_file_descriptor_writes_wait_for_one() {
     disk.set_descriptors(true);
     assert_eq!(journal.sync(), journal.head());
     assert!(journal.log.check().is_ok());
-    let (found, recovered) = read_back(&disk, 0).unwrap();
-    assert_eq!(found, journal.appended);
-    assert_eq!(recovered.corruptions, []);
+    journal.assert_intact("with descriptors again");
 }
 
 #[test]

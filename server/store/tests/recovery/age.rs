@@ -1,11 +1,11 @@
 //! Purging segments by age, on real files with set modification times.
 
+use crate::site::{life, write_at};
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
-use tandem_merge::stamp::stamp_of_ms;
-use tandem_merge::{NEVER, Origin};
+use tandem_merge::NEVER;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
@@ -24,18 +24,12 @@ fn with_segments(count: usize) -> (TempDir, Arc<Database>) {
     };
     let (database, _) =
         Database::open(0, directory.path(), &disk, &Engine::memory(), options).unwrap();
-    let life = Origin {
-        server_id: 1,
-        epoch: 1,
-        incarnation: 7,
-    };
-    database.begin_origin(life);
+    database.begin_origin(life(1));
     while database.log.segments().len() < count {
-        let mut locked = database.lock_one(b"key", stamp_of_ms(1_000)).unwrap();
-        let set = locked.draft(|draft| draft.set(b"key", b"value", NEVER));
-        let ((), effects) = set.unwrap();
-        locked.commit(&effects).unwrap();
-        drop(locked);
+        let written = write_at(&database, b"key", 1_000, |draft| {
+            draft.set(b"key", b"value", NEVER);
+        });
+        written.unwrap();
         database.flush_all().unwrap();
     }
     (directory, database)

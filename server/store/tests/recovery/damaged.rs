@@ -1,10 +1,10 @@
 //! Missing, empty and truncated files. Recovery refuses and names the file, rebuilds from the log, or reports a hole.
 //! It never starts silently with less data.
 
+use crate::site::write_at;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{NEVER, Objects, Origin};
 use tandem_store::database::{OpenReport, Repair, Retention};
 use tandem_store::disk::{Disk, RealDisk};
@@ -33,13 +33,11 @@ fn begin_origin(database: &Database, incarnation: u64) {
 }
 
 fn set(database: &Database, number: u64) {
-    let key = format!("key-{number}");
-    let mut locked = database
-        .lock_one(key.as_bytes(), stamp_of_ms(1_000 + number))
-        .unwrap();
-    let set = locked.draft(|draft| draft.set(key.as_bytes(), key.as_bytes(), NEVER));
-    let ((), effects) = set.unwrap();
-    locked.commit(&effects).unwrap();
+    let key = format!("key-{number}").into_bytes();
+    let written = write_at(database, &key, 1_000 + number, |draft| {
+        draft.set(&key, &key, NEVER);
+    });
+    written.unwrap();
 }
 
 fn holds(database: &Database, number: u64) -> bool {

@@ -35,17 +35,16 @@ pub(crate) fn segment(number: u64) -> PathBuf {
     Path::new(DIRECTORY).join(format!("log/log.{number:010}"))
 }
 
-pub(crate) fn open(
-    disk: &SimDisk,
-    engine: &Engine,
-    segment_bytes: u64,
-) -> Result<(Arc<Database>, OpenReport), StoreError> {
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
-    let options = Options {
-        segment_bytes,
-        ..Options::default()
-    };
-    Database::open(0, Path::new(DIRECTORY), &disk, engine, options)
+/// Runs a command on one key at this time, and commits its effects.
+pub(crate) fn write_at(
+    database: &Database,
+    key: &[u8],
+    now_ms: u64,
+    command: impl FnOnce(&mut Draft<'_>),
+) -> Result<(), StoreError> {
+    let mut locked = database.lock_one(key, stamp_of_ms(now_ms)).unwrap();
+    let ((), effects) = locked.draft(command).unwrap();
+    locked.commit(&effects).map(drop)
 }
 
 impl Site {
@@ -55,15 +54,24 @@ impl Site {
 
     /// Opens a database from a disk, with empty trees.
     pub(crate) fn on(disk: SimDisk, segment_bytes: u64) -> Self {
-        let engine = Engine::memory();
-        let (database, report) = open(&disk, &engine, segment_bytes).unwrap();
+        Self::open(disk, Engine::memory(), segment_bytes, 1_000)
+    }
+
+    fn open(disk: SimDisk, engine: Engine, segment_bytes: u64, clock_ms: u64) -> Self {
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let options = Options {
+            segment_bytes,
+            ..Options::default()
+        };
+        let (database, report) =
+            Database::open(0, Path::new(DIRECTORY), &shared, &engine, options).unwrap();
         Self {
             disk,
             engine,
             database,
             report,
             segment_bytes,
-            clock_ms: 1_000,
+            clock_ms,
         }
     }
 
@@ -74,25 +82,9 @@ impl Site {
 
     /// Crashes the instance and recovers from the same disk and trees.
     pub(crate) fn crash(self, how: Crash) -> Self {
-        let Self {
-            disk,
-            engine,
-            database,
-            segment_bytes,
-            clock_ms,
-            ..
-        } = self;
-        drop(database);
-        disk.crash(how, &mut |count| count / 2);
-        let (database, report) = open(&disk, &engine, segment_bytes).unwrap();
-        Self {
-            disk,
-            engine,
-            database,
-            report,
-            segment_bytes,
-            clock_ms,
-        }
+        drop(self.database);
+        self.disk.crash(how, &mut |count| count / 2);
+        Self::open(self.disk, self.engine, self.segment_bytes, self.clock_ms)
     }
 
     /// Runs `SET`. Returns false if the write was refused.
@@ -105,10 +97,7 @@ impl Site {
     /// Runs a command on one key. Returns false if the write was refused.
     pub(crate) fn write(&mut self, key: &str, command: impl FnOnce(&mut Draft<'_>)) -> bool {
         self.clock_ms += 3;
-        let wall = stamp_of_ms(self.clock_ms);
-        let mut locked = self.database.lock_one(key.as_bytes(), wall).unwrap();
-        let ((), effects) = locked.draft(command).unwrap();
-        locked.commit(&effects).is_ok()
+        write_at(&self.database, key.as_bytes(), self.clock_ms, command).is_ok()
     }
 
     /// The present time.
