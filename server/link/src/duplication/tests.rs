@@ -18,6 +18,12 @@ fn outcome(world: &mut World, cluster: usize, id: u64) -> (Phase, String) {
     (catalog.phase(id), reason.unwrap_or_default())
 }
 
+/// Removes a duplication of database 0.
+fn remove(world: &mut World, at: usize, id: u64) {
+    let command = Command::Change(0, id, Phase::Removed);
+    world.run(at, command).unwrap();
+}
+
 #[test]
 fn members_of_a_chain_are_known_everywhere_and_only_in_their_database() {
     let mut world = World::new(&[&[1, 1, 2], &[3], &[4]]);
@@ -52,9 +58,7 @@ fn two_data_sets_are_merged_only_on_request_also_after_a_removal() {
     world.write(0);
     let [id, theirs] = world.duplicate((0, 0), (1, 0), false);
     assert_eq!(outcome(&mut world, 0, id).0, Phase::Log);
-    world
-        .run(0, Command::Change(0, id, Phase::Removed))
-        .unwrap();
+    remove(&mut world, 0, id);
     assert!(
         outcome(&mut world, 1, theirs)
             .1
@@ -72,9 +76,7 @@ fn two_databases_of_one_cluster_never_share_a_history() {
     let ids = world.duplicate((0, 0), (1, 0), false);
     world.settle();
     for (at, id) in ids.into_iter().enumerate() {
-        world
-            .run(at, Command::Change(0, id, Phase::Removed))
-            .unwrap();
+        remove(&mut world, at, id);
     }
     let [id, _] = world.duplicate((0, 1), (1, 0), true);
     assert!(
@@ -159,9 +161,7 @@ fn chain() -> (World, u64) {
 #[test]
 fn a_cluster_that_leaves_and_returns_does_not_change_the_writer() {
     let (mut world, id) = chain();
-    world
-        .run(2, Command::Change(0, id, Phase::Removed))
-        .unwrap();
+    remove(&mut world, 2, id);
     world.settle();
     assert_eq!(open_clusters(&world), [0, 2].into());
     world.duplicate((1, 0), (2, 0), true);
@@ -243,9 +243,7 @@ fn an_echo_without_the_fields_of_a_later_release_changes_nothing() {
 fn a_former_gateway_learns_of_a_removal_from_the_other_cluster() {
     let (mut world, id) = chain();
     let outdated = world.instances[2].catalog.clone();
-    world
-        .run(2, Command::Change(0, id, Phase::Removed))
-        .unwrap();
+    remove(&mut world, 2, id);
     world.settle();
     world.instances[2].catalog = outdated;
     world.pass_catalog(1, 2);

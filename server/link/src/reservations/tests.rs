@@ -89,6 +89,10 @@ impl Source {
         })
     }
 
+    fn owners(&self) -> Vec<Owner> {
+        self.all.iter().map(|(owner, _)| owner.clone()).collect()
+    }
+
     /// Returns the first record that is kept in the log, or `None` if no receiver needs any.
     fn kept_from(&self) -> Option<u64> {
         self.all.lowest(|one| Some(high(one.frontier(0))))
@@ -159,8 +163,7 @@ fn a_promoted_replica_keeps_the_reservations_that_its_primary_announced() {
     a0.review(1_000);
     let announced = a0.all.with_own(replica("a0"), [(0, upto(95))].into());
     a1.all.adopt(&announced, &replica("a1"), 500);
-    let owners: Vec<_> = a1.all.iter().map(|(owner, _)| owner.clone()).collect();
-    assert_eq!(owners, [PEER, replica("a0")], "all but itself");
+    assert_eq!(a1.owners(), [PEER, replica("a0")], "all but itself");
     assert_eq!(a1.kept_from(), Some(40));
     // As a replica it leaves the decision to its primary. After a promotion it decides itself.
     let over = 1_500 + ABSENCE_MS + 1;
@@ -195,8 +198,7 @@ fn a_replica_drops_unannounced_reservations_except_those_of_its_own_receivers() 
     middle
         .all
         .adopt(&Reservations::default(), &replica("middle"), 0);
-    let left: Vec<_> = middle.all.iter().map(|(owner, _)| owner.clone()).collect();
-    assert_eq!(left, [replica("last")]);
+    assert_eq!(middle.owners(), [replica("last")]);
 }
 
 #[test]
@@ -280,11 +282,9 @@ fn members_and_replicas_that_left_are_not_waited_for() {
     }
     a.linked.clear();
     a.review(1);
-    let left: Vec<_> = a.all.iter().map(|(owner, _)| owner.clone()).collect();
-    assert_eq!(left, [PEER, replica("a1")], "3 is not a member");
+    assert_eq!(a.owners(), [PEER, replica("a1")], "3 is not a member");
     a.all.retain_replicas(&["a2".to_owned()]);
-    let left: Vec<_> = a.all.iter().map(|(owner, _)| owner.clone()).collect();
-    assert_eq!(left, [PEER]);
+    assert_eq!(a.owners(), [PEER]);
 }
 
 #[test]

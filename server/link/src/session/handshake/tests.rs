@@ -246,22 +246,15 @@ fn a_pair_agrees_on_the_smaller_id_once() {
 
 #[test]
 fn a_replica_takes_its_primarys_id_and_a_peer_keeps_an_agreed_one() {
-    let decision = decide(
-        &Hello {
-            cluster_agreed: true,
-            ..replica()
-        },
-        &local(),
-    )
-    .expect("accepted");
-    assert_eq!(
-        (decision.cluster_id.as_str(), decision.agree),
-        ("aaa", false)
-    );
     let agreed = Hello {
         cluster_agreed: true,
         ..replica()
     };
+    let decision = decide(&agreed, &local()).expect("accepted");
+    assert_eq!(
+        (decision.cluster_id.as_str(), decision.agree),
+        ("aaa", false)
+    );
     let taken = check_welcome(&agreed, &welcome("aaa", 1, 5), None).expect("accepted");
     assert_eq!((taken.cluster_id.as_str(), taken.agree), ("aaa", true));
     let peer = Hello {
@@ -332,6 +325,12 @@ fn held(rows: &[(u32, u64)], source: &History) -> Held {
         vv.raise(origins.intern(origin(*server_id)), *high);
     }
     Held::new(&origins, &vv, &source.origins)
+}
+
+/// Gives the first origin the records up to `high`, except those from `first` to `last`.
+fn set_with_hole(vv: &mut VersionVector, high: u64, first: u64, last: u64) {
+    let holes = vec![(first, last)];
+    vv.set_row(OriginIndex(0), Row { high, holes });
 }
 
 fn verdict_code(verdict: &Verdict) -> Result<Option<FullMode>, RefuseCode> {
@@ -410,13 +409,7 @@ fn the_verdict_depends_on_the_records_that_the_receiver_holds() {
 #[test]
 fn a_source_with_holes_refuses_full_resyncs_and_receivers_that_need_the_holes() {
     let mut source = source(&[(1, 100)], &[]);
-    source.vv.set_row(
-        OriginIndex(0),
-        Row {
-            high: 100,
-            holes: vec![(10, 20)],
-        },
-    );
+    set_with_hole(&mut source.vv, 100, 10, 20);
     let judged = |rows: &[(u32, u64)], requested_resync| {
         verdict_code(&judge(
             LinkKind::Peer,
@@ -442,13 +435,7 @@ fn a_source_with_holes_refuses_full_resyncs_and_receivers_that_need_the_holes() 
 fn holes_are_repaired_only_by_a_source_that_holds_all_else() {
     let source = source(&[(1, 100), (2, 5)], &[]);
     let mut held = held(&[(1, 50), (2, 5)], &source);
-    held.vv.set_row(
-        OriginIndex(0),
-        Row {
-            high: 50,
-            holes: vec![(10, 20)],
-        },
-    );
+    set_with_hole(&mut held.vv, 50, 10, 20);
     let judged = |held: &Held| {
         verdict_code(&judge(
             LinkKind::Peer,
@@ -467,11 +454,7 @@ fn holes_are_repaired_only_by_a_source_that_holds_all_else() {
 fn an_instance_with_holes_gets_a_full_resync_without_requesting_it() {
     let source = source(&[(1, 100)], &[]);
     let mut held = held(&[(1, 100)], &source);
-    let row = Row {
-        high: 100,
-        holes: vec![(10, 20)],
-    };
-    held.vv.set_row(OriginIndex(0), row);
+    set_with_hole(&mut held.vv, 100, 10, 20);
     let judged = |kind| verdict_code(&judge(kind, &held, None, &source, true));
     assert_eq!(judged(LinkKind::Replica), Ok(Some(FullMode::Replace)));
     assert_eq!(judged(LinkKind::Peer), Ok(Some(FullMode::Merge)));
@@ -481,13 +464,7 @@ fn an_instance_with_holes_gets_a_full_resync_without_requesting_it() {
 fn an_instance_that_holds_only_holes_counts_as_empty() {
     let source = source(&[(1, 100)], &[(1, 60)]);
     let mut held = held(&[], &source);
-    held.vv.set_row(
-        OriginIndex(0),
-        Row {
-            high: 50,
-            holes: vec![(1, 50)],
-        },
-    );
+    set_with_hole(&mut held.vv, 50, 1, 50);
     assert!(held.is_empty());
 }
 
