@@ -115,19 +115,16 @@ impl<'a> SearchRequest<'a> {
             CommandId::GeoSearchStore => &args[3..],
             _ => &args[2..],
         };
-        let (mut has_centre, mut has_shape) = (false, false);
+        let mut has_centre = false;
         while let [option, rest @ ..] = options {
             options = match request.take_option(option, rest)? {
                 Some(rest) => rest,
-                None => request.take_area(
-                    option,
-                    rest,
-                    (&mut has_centre, &mut has_shape),
-                    exists.then_some(draft),
-                )?,
+                None => {
+                    request.take_area(option, rest, &mut has_centre, exists.then_some(draft))?
+                }
             };
         }
-        request.check(has_centre, has_shape)?;
+        request.check(has_centre)?;
         Ok(request)
     }
 
@@ -196,7 +193,7 @@ impl<'a> SearchRequest<'a> {
         &mut self,
         option: &[u8],
         rest: &'r [&'a [u8]],
-        (has_centre, has_shape): (&mut bool, &mut bool),
+        has_centre: &mut bool,
         draft: Option<&Draft<'_>>,
     ) -> Result<&'r [&'a [u8]], Refusal> {
         let is_member = self.is_search() && is(option, "frommember");
@@ -217,31 +214,29 @@ impl<'a> SearchRequest<'a> {
                 *has_centre = true;
                 rest
             }
-            [radius, unit, rest @ ..] if is_radius && !*has_shape => {
+            [radius, unit, rest @ ..] if is_radius && self.shape.is_none() => {
                 self.take_radius(radius, unit)?;
-                *has_shape = true;
                 rest
             }
-            [width, height, unit, rest @ ..] if is_box && !*has_shape => {
+            [width, height, unit, rest @ ..] if is_box && self.shape.is_none() => {
                 let names = ["need numeric width", "need numeric height"];
                 let negative = "height or width cannot be negative";
                 let ([width, height], unit) = lengths([width, height], unit, names, negative)?;
                 (self.shape, self.unit) = (Some(Shape::Box { width, height }), unit);
-                *has_shape = true;
                 rest
             }
-            [count, rest @ ..] if is_polygon && !*has_centre && !*has_shape => {
+            [count, rest @ ..] if is_polygon && !*has_centre && self.shape.is_none() => {
                 let (polygon, rest) = parse_polygon(count, rest)?;
                 self.centre = Some(polygon.centre());
                 self.shape = Some(Shape::Polygon(polygon));
-                (*has_centre, *has_shape) = (true, true);
+                *has_centre = true;
                 rest
             }
             _ => return Err(Refusal::Syntax),
         })
     }
 
-    fn check(&self, has_centre: bool, has_shape: bool) -> Done {
+    fn check(&self, has_centre: bool) -> Done {
         let message = |text| Err(Refusal::Message(text));
         let shows_more = self.with_distance || self.with_score || self.with_position;
         if self.target.is_some() && shows_more {
@@ -260,7 +255,7 @@ impl<'a> SearchRequest<'a> {
             let text = "exactly one of FROMMEMBER or FROMLONLAT can be specified for";
             return Err(Refusal::For(text, name));
         }
-        if self.is_search() && !has_shape {
+        if self.is_search() && self.shape.is_none() {
             let text = "exactly one of BYRADIUS and BYBOX can be specified for";
             return Err(Refusal::For(text, name));
         }
