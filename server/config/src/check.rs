@@ -274,12 +274,12 @@ fn check_pair(config: &Config) -> Result<(), Contradiction> {
                 "keep one: a replica of a master, or a master of a pair",
             );
         }
-        if is_self(config, &peer.address) {
+        if is_self(config, &peer.target) {
             return refuse(
                 &given,
                 format!(
                     "the double-master keys name this server itself ({:#})",
-                    peer.address
+                    peer.target
                 ),
                 "set `double-master-ip` and `double-master-port` to those of the other master",
             );

@@ -60,13 +60,10 @@ impl Member for Shared {
     fn group(&self) -> Group {
         let linked = [LinkKind::Replica, LinkKind::Peer].map(|kind| self.present(kind));
         let meta = self.instance.meta();
-        let replicas = meta.siblings.iter().map(|it| {
-            let address = it.target.as_ref().map(ToString::to_string);
-            (
-                it.instance_id.clone(),
-                address.unwrap_or_else(|| it.instance_id.clone()),
-            )
-        });
+        let replicas = meta
+            .siblings
+            .iter()
+            .map(|it| (it.instance_id.clone(), it.name()));
         Group {
             server_id: meta.server_id,
             masters: meta.groups(),

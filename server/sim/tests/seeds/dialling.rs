@@ -80,7 +80,7 @@ impl World {
                     instance.pulls.remove(&source);
                 }
             } else if let Some(dial) = instance.dials.get_mut(&source)
-                && matches!(dial.state, LinkState::Streaming | LinkState::FullResync)
+                && dial.state.is_up()
             {
                 dial.state = LinkState::Connecting;
             }
