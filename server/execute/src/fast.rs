@@ -5,9 +5,9 @@
 
 use crate::env::Env;
 use crate::single_key::SingleKey;
-use crate::types;
+use crate::{keys, types};
 use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
-use tandem_proto::{CommandSpec, Reply};
+use tandem_proto::{CommandSpec, Group, Reply};
 
 /// Tries to run a command on one key. Returns false, without any output, if the command needs a draft. `object` is the
 /// object at the key, and `own` is the origin of this instance once it has written. The effects are appended to `out`.
@@ -37,7 +37,11 @@ pub fn fast(
         present: env.present(),
         is_shared: env.is_shared(),
     };
-    types::run_fast(&target, spec, args, env, out, reply).is_some()
+    let done = match spec.group {
+        Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),
+        _ => types::run_fast(&target, spec, args, env, out, reply),
+    };
+    done.is_some()
 }
 
 #[cfg(test)]

@@ -14,8 +14,10 @@
 mod argument;
 mod bitmap;
 mod collection;
+mod dump;
 mod env;
 mod expiry;
+mod export;
 mod fast;
 mod geo;
 mod hash;
@@ -37,21 +39,22 @@ mod time_limit;
 mod types;
 mod zset;
 
+pub use dump::encode::Dialect;
+pub use dump::file::{RdbFile, RdbItem, RdbKey};
+pub use dump::libraries::{dump_libraries, read_libraries};
+pub use dump::piece::Piece;
 pub use env::{Env, Style};
 pub use expiry::fields::count_named_fields;
+pub use export::changes::{describe_change, describe_libraries};
+pub use export::file::RdbWriter;
+pub use export::key::KeyState;
+pub use export::pieces::PieceWriter;
 pub use fast::fast;
 pub use keys::copy::{CopyRequest, copy_across};
 pub use keys::sort::keys_by_content;
-pub use redis::dump::file::{RdbFile, RdbItem, RdbKey};
-pub use redis::dump::libraries::{dump_libraries, read_libraries};
-pub use redis::dump::piece::Piece;
-pub use redis::export::buffer::Commands;
-pub use redis::export::changes::{describe_change, describe_libraries};
-pub use redis::export::commands::{KeyCommand, PieceWriter};
-pub use redis::export::file::RdbWriter;
-pub use redis::export::key::KeyState;
+pub use redis::buffer::Commands;
+pub use redis::commands::KeyCommand;
 pub use redis::rdb::reader::RdbError;
-pub use redis::rdb::value::Dialect;
 pub use redis::{aof, write_batch};
 pub use stream::{
     StreamId, StreamPiece, has_consumer, replay_on_stream, stream_additions, stream_length,
@@ -81,7 +84,10 @@ pub fn execute(
     if is_data_command(spec.id) && command::refuse_subcommand(spec, args, reply) {
         return;
     }
-    let done = types::run(spec, args, draft, env, reply);
+    let done = match spec.group {
+        Group::Generic | Group::Server => keys::commands::run(spec.id, args, draft, env, reply),
+        _ => types::run(spec, args, draft, env, reply),
+    };
     match done {
         Some(Ok(())) => {}
         Some(Err(refusal)) => reply.error_display(refusal),

@@ -3,11 +3,11 @@
 use crate::env::Env;
 use crate::refusal::Done;
 use crate::single_key::SingleKey;
-use crate::{bitmap, geo, hash, hyperloglog, keys, list, set, stream, string, zset};
+use crate::{bitmap, geo, hash, hyperloglog, list, set, stream, string, zset};
 use tandem_merge::{Draft, EffectWriter, Kind};
 use tandem_proto::{CommandId, CommandSpec, Group, Reply};
 
-/// Runs a command. Returns `None` if it is not a data command.
+/// Runs a command. Returns `None` if it belongs to no type.
 #[inline]
 pub(crate) fn run(
     spec: &CommandSpec,
@@ -26,8 +26,12 @@ pub(crate) fn run(
         Group::Geo => geo::commands::run(spec.id, args, draft, env, reply),
         Group::HyperLogLog => hyperloglog::commands::run(spec.id, args, draft, reply),
         Group::Stream => stream::commands::run(spec.id, args, draft, env, reply),
-        Group::Generic | Group::Server => keys::commands::run(spec.id, args, draft, env, reply),
-        Group::Transactions | Group::Scripting | Group::PubSub | Group::Connection => None,
+        Group::Generic
+        | Group::Server
+        | Group::Transactions
+        | Group::Scripting
+        | Group::PubSub
+        | Group::Connection => None,
     }
 }
 
@@ -48,7 +52,6 @@ pub(crate) fn run_fast(
         Group::Set => set::fast::run(target, spec.id, args, env, out, reply),
         Group::Zset => zset::fast::run(target, spec.id, args, out, reply),
         _ if spec.id == CommandId::XAdd => stream::xadd_fast(target, args, env, out, reply),
-        Group::Generic => keys::fast::run(target, spec.id, args, out, reply),
         _ => None,
     }
 }

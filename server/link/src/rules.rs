@@ -21,8 +21,6 @@ pub enum Rule {
     Closed,
     /// A move is complete only once all instances of the new shard have the partition on disk.
     Complete,
-    /// A partition comes back only after its old copy was removed.
-    Leftover,
     /// A shard reports its first map only once that is committed.
     FirstMap,
     /// A shard remains a quorum while it gives a partition away.

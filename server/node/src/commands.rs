@@ -133,13 +133,8 @@ pub fn run(
         Admission::Granted(Named { spec, .. })
             if session.transaction.is_some() && !transaction::is_immediate(spec.id) =>
         {
-            transaction::queue(
-                session,
-                spec,
-                &args,
-                &mut reply,
-                turn.limits.request_bytes_max,
-            );
+            let bytes_max = turn.limits.request_bytes_max;
+            transaction::queue(session, spec, &args, &mut reply, bytes_max);
             Flow::Next
         }
         Admission::Granted(named) => {

@@ -16,7 +16,7 @@ use crate::base::machine::now;
 use crate::base::random::random_u64;
 use crate::base::tasks::Tasks;
 use crate::replication::shared::Shared;
-use crate::state::pause::COMMANDS_TIMEOUT;
+use crate::state::pause_guard::COMMANDS_TIMEOUT;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

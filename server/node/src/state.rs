@@ -10,6 +10,7 @@ pub mod interpreter;
 pub mod lookup;
 mod partitions;
 pub mod pause;
+pub(crate) mod pause_guard;
 pub(crate) mod rate_limits;
 pub mod scripts;
 pub mod server;

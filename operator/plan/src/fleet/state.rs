@@ -18,6 +18,10 @@ const PEER_WITNESSES_MAX: usize = 2;
 
 /// A group with its decision.
 #[derive(Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "they are independent of each other"
+)]
 pub(super) struct GroupState<'a> {
     /// Specification of the group.
     pub(super) spec: &'a GroupSpec,
@@ -145,8 +149,9 @@ fn decide_group<'a>(
         .chain(unwanted.iter().filter(still_runs))
         .cloned()
         .collect();
-    let is_quorum =
-        spec.is_quorum || (fleet.is_shard() && claim.is_some_and(|it| may_be_giving(it, observed)));
+    let is_quorum = spec.is_quorum
+        || (fleet.is_shard()
+            && claim.is_some_and(|it| may_be_giving(it, &participants, observed, clock)));
     let group = Group {
         name: &spec.name,
         server_id: spec.server_id,
@@ -192,11 +197,23 @@ fn decide_group<'a>(
     }
 }
 
-/// Whether a quorum may have a replica that does not know of a partition that has left.
-fn may_be_giving(claim: &Claim, observed: &Observed) -> bool {
+/// Whether a quorum may have a replica that does not know of a partition that has left. One that has lost most of its
+/// volumes counts as having none, because only Async mode lets it continue.
+fn may_be_giving(
+    claim: &Claim,
+    instances: &[InstanceName],
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    let Some(electorate) = &claim.electorate else {
+        return false;
+    };
     let holder = observed.instances.get(&claim.instance);
     let leader = holder.and_then(|seen| seen.last_status()?.leader());
-    claim.electorate.is_some() && leader.is_none_or(|it| it.is_giving)
+    let answering = || observed.fresh_statuses(instances, clock.timing);
+    let is_lost = answering().count() == instances.len()
+        && !answering().any(|it| electorate.admits(it, answering()));
+    !is_lost && leader.is_none_or(|it| it.is_giving)
 }
 
 /// Returns the instances outside `desired` that have a seat, or have crashed while earlier seats count.

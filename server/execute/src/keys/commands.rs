@@ -1,9 +1,9 @@
 //! Dispatch table of the commands on any key.
 
 use super::{copy, expire, object, sort};
+use crate::dump;
 use crate::env::Env;
 use crate::expiry::{TimeForm, TimeLeft};
-use crate::redis::dump;
 use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};

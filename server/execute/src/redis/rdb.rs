@@ -1,7 +1,7 @@
-//! Redis' RDB format: lengths, strings, packed collections, the checksum, and the encoder of values.
+//! The primitives of the RDB format: lengths, strings, packed collections and the checksum.
 
 pub(crate) mod checksum;
 pub(crate) mod length;
+pub(crate) mod output;
 pub(crate) mod packed;
 pub(crate) mod reader;
-pub(crate) mod value;

@@ -6,8 +6,8 @@ use super::id::StreamId;
 use super::layout::{Name, Subject, id_in};
 use super::state::State;
 use super::view::Stream;
-use crate::redis::export::buffer::{Commands, word};
-use crate::redis::export::commands::KeyCommand;
+use crate::redis::buffer::{Commands, word};
+use crate::redis::commands::KeyCommand;
 use std::collections::BTreeSet;
 use tandem_merge::Draft;
 
@@ -53,8 +53,11 @@ pub(crate) fn describe(
 }
 
 fn add_entry(key: &[u8], id: StreamId, entry: &Entry<'_>, out: &mut Commands) {
-    let texts = entry.texts().map(<[u8]>::to_vec);
-    out.push(&KeyCommand::add_entry(word(id), texts).words(key));
+    // Unlike a `KeyCommand`, this does not copy the texts while the key is locked.
+    let id = word(id);
+    let mut args = vec![&b"XADD"[..], key, &id];
+    args.extend(entry.texts());
+    out.push(&args);
 }
 
 /// Sets the last id, the last deleted id and the number of additions, unless the follower has `predicted` them.

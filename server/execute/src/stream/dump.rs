@@ -10,8 +10,8 @@ use super::state::State;
 use super::unread::unread;
 use super::view::Stream;
 use crate::redis::rdb::length::{put_length, put_number, put_string};
+use crate::redis::rdb::output::Output;
 use crate::redis::rdb::packed::Listpack;
-use crate::redis::rdb::value::Output;
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::{Draft, Kind};
 

@@ -3,7 +3,6 @@
 
 use super::group::Member;
 use super::layout::Layout;
-use crate::Rule;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_proto::status::LinkKind;
@@ -50,8 +49,6 @@ pub(super) fn leftovers(member: &dyn Member, layout: &Layout, is_cautious: bool)
         own.is_some_and(|it| is_unknown || it.is_leftover())
             || group.linked.iter().any(|it| it.has_copy(*number))
     };
-    let absent = layout
-        .numbered()
-        .filter(|(_, place)| place.is_absent() && !member.shards().omits(Rule::Leftover));
+    let absent = layout.numbered().filter(|(_, place)| place.is_absent());
     absent.map(|(number, _)| number).filter(has_copy).collect()
 }

@@ -72,7 +72,7 @@ impl Draft<'_> {
     /// Calls `each` with the elements [by insertion](Self::by_insertion). A large collection that the draft has not
     /// changed is not kept in memory.
     pub fn for_each_element(&self, key: &[u8], kind: Kind, mut each: impl FnMut(&[u8], &[u8])) {
-        let is_unchanged = !self.has_insertion_order(key, kind) && self.keys.get(key).is_none();
+        let is_unchanged = !self.has_insertion_order(key, kind) && !self.keys.contains_key(key);
         match self.base(key).filter(|_| is_unchanged) {
             Some(object) => object.for_each_element(kind, self.now, self.origins, each),
             None => self

@@ -51,7 +51,7 @@ pub(super) fn run(server: &Server, session: &mut Session, args: &[&[u8]], reply:
         }
         (b"caching", [word]) => caching::opt(session, word, reply),
         (b"getredir", _) => {
-            reply.integer(Tracking::redirect_id(session.caching.tracking.as_deref()))
+            reply.integer(Tracking::redirect_id(session.caching.tracking.as_deref()));
         }
         (b"trackinginfo", _) => caching::describe(session, reply),
         (b"unblock", [id, reason @ ..]) => unblock(server, id, reason, reply),

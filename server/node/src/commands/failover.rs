@@ -10,7 +10,8 @@
 
 use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::{Meta, Peer, Target};
-use crate::state::pause::{PauseGuard, Paused};
+use crate::state::pause::Paused;
+use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;

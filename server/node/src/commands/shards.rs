@@ -76,7 +76,7 @@ async fn answer(
             None => reply.null(),
         },
         ShardsCommand::Definitions(id) => {
-            block_in_place(|| definitions::list(shared, transfer.lock().tunnel(), &id, reply))?
+            block_in_place(|| definitions::list(shared, transfer.lock().tunnel(), &id, reply))?;
         }
         ShardsCommand::Pull(id, received) => {
             let begun = match std::mem::take(&mut *transfer.lock()) {

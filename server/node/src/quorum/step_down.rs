@@ -2,7 +2,8 @@
 
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
-use crate::state::pause::{PauseGuard, Paused};
+use crate::state::pause::Paused;
+use crate::state::pause_guard::PauseGuard;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

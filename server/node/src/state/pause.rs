@@ -1,13 +1,8 @@
 //! Delays the commands of clients: for `CLIENT PAUSE`, and while a failover, a swap or a step-down needs them stopped.
 
-use super::server::Server;
 use parking_lot::Mutex;
-use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-
-/// Usual limit of a wait for the commands that are under way. Workers that have stopped never answer.
-pub(crate) const COMMANDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Commands that a pause delays. The greater value includes the smaller one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,7 +27,7 @@ pub struct Pause {
 struct Reasons {
     /// `CLIENT PAUSE`, and its end.
     timed: Option<(Paused, Instant)>,
-    /// One for each [`PauseGuard`].
+    /// The pauses that the server holds itself.
     guarded: Vec<Paused>,
 }
 
@@ -50,6 +45,19 @@ impl Pause {
     /// Ends a `CLIENT PAUSE`.
     pub fn end(&self) {
         self.reasons.lock().timed = None;
+    }
+
+    /// Starts a pause that lasts until [`release`](Self::release).
+    pub(super) fn hold(&self, paused: Paused) {
+        self.reasons.lock().guarded.push(paused);
+        self.is_active.store(true, Ordering::Release);
+    }
+
+    pub(super) fn release(&self, paused: Paused) {
+        let guarded = &mut self.reasons.lock().guarded;
+        if let Some(at) = guarded.iter().position(|it| *it == paused) {
+            guarded.swap_remove(at);
+        }
     }
 
     /// Returns which commands are delayed, and the remaining time of a `CLIENT PAUSE` if there is one.
@@ -73,44 +81,6 @@ impl Pause {
             paused?,
             reasons.timed.map_or(Duration::MAX, |(_, end)| end - now),
         ))
-    }
-}
-
-/// Delays commands until it is dropped.
-#[derive(Debug)]
-pub(crate) struct PauseGuard<S: Deref<Target = Server>>(S, Paused);
-
-impl<S: Deref<Target = Server>> PauseGuard<S> {
-    /// Delays new commands. Those that are under way [end later](Server::await_commands).
-    pub(crate) fn new(server: S, paused: Paused) -> Self {
-        server.pause.reasons.lock().guarded.push(paused);
-        server.pause.is_active.store(true, Ordering::Release);
-        Self(server, paused)
-    }
-}
-
-impl<S: Deref<Target = Server>> Drop for PauseGuard<S> {
-    fn drop(&mut self) {
-        let guarded = &mut self.0.pause.reasons.lock().guarded;
-        if let Some(at) = guarded.iter().position(|it| *it == self.1) {
-            guarded.swap_remove(at);
-        }
-        self.0.wake_workers();
-    }
-}
-
-impl Server {
-    /// Returns which commands are delayed.
-    #[inline]
-    pub fn paused(&self) -> Option<Paused> {
-        self.pause.present().map(|(paused, _)| paused)
-    }
-
-    /// Blocks until the commands that are under way have ended. Returns false after the timeout.
-    pub(crate) fn await_commands(&self, timeout: Duration) -> bool {
-        let deadline = Instant::now() + timeout;
-        self.await_workers(|| Instant::now() >= deadline);
-        Instant::now() < deadline
     }
 }
 

@@ -1,6 +1,7 @@
 //! Swaps the numbers of two databases, and tells clients and links of a new numbering.
 
-use super::pause::{COMMANDS_TIMEOUT, PauseGuard, Paused};
+use super::pause::Paused;
+use super::pause_guard::{COMMANDS_TIMEOUT, PauseGuard};
 use super::server::Server;
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;

@@ -5,6 +5,7 @@ use crate::call::{CallId, Command, OPERATOR, Reply};
 use crate::dial::address;
 use crate::failure::Failure;
 use crate::handshake::LinkEnd;
+use crate::resource::Resource;
 use crate::tunnel::Tunnel;
 use crate::witness::Records;
 use crate::world::World;
@@ -20,6 +21,8 @@ use tandem_store::{Place, SYSTEM};
 
 /// Timeout of a command to a shard.
 const TIMEOUT_MS: u64 = 1_000;
+/// Time after a switch in which one of its shards is likely to fail over.
+const SHAKEN_MS: u64 = 1_000;
 
 pub(crate) struct Cluster {
     random: Random,
@@ -37,6 +40,10 @@ pub(crate) struct Cluster {
     backlog: Option<String>,
     /// By move, and by the origin of the instance that fetches the partition.
     tunnels: BTreeMap<(Move, Origin), Tunnel>,
+    /// The old and the new shard of each partition that was given away in the last step.
+    switches: Vec<[usize; 2]>,
+    /// The shard that is likely to fail over, and until when.
+    shaken: (usize, u64),
     /// For each partition, the highest number of moves after which it was served, and by which shard.
     served: BTreeMap<u32, (u32, u32)>,
 }
@@ -60,15 +67,25 @@ impl Cluster {
             calls: BTreeMap::new(),
             backlog: Some(String::new()),
             tunnels: BTreeMap::new(),
+            switches: Vec::new(),
+            shaken: (0, 0),
             served: BTreeMap::new(),
         }
     }
 
     /// Changes the number of shards, loses the stored map, or restores an earlier one. A switch is short, so it gets
-    /// failovers of its own.
+    /// faults of its own: one of its shards loses touch with replicas, and is then likely to fail over.
     pub(crate) fn fault(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
-        if self.tunnels.values().any(|it| it.is_given) && self.random.in_thousand(100) {
-            worlds[self.random.below(worlds.len())].fail_over()?;
+        for shards in std::mem::take(&mut self.switches) {
+            if self.random.below(3) > 0 {
+                let shard = self.random.pick(&shards);
+                worlds[shard].estrange_replicas();
+                self.shaken = (shard, worlds[shard].now_ms + SHAKEN_MS);
+            }
+        }
+        let world = &mut worlds[self.shaken.0];
+        if world.now_ms < self.shaken.1 && self.random.in_thousand(100) {
+            world.fail_over()?;
         }
         let is_idle = self
             .stored
@@ -143,7 +160,7 @@ impl Cluster {
         self.shards = plan.shards;
         for &shard in &self.shards {
             let world = &mut worlds[shard as usize];
-            let writer = world.operator.as_ref().and_then(|it| it.rw_target());
+            let writer = world.operator.as_ref().and_then(Resource::rw_target);
             let seen: &mut SeenShard = self.seen.entry(shard).or_default();
             (seen.addresses.primary, seen.is_ready) = (address(shard as usize), writer.is_some());
             let map = self
@@ -162,6 +179,7 @@ impl Cluster {
     /// Lets the instance that takes the writes of each shard fetch the partitions that move there.
     fn move_tunnels(&mut self, worlds: &mut [World]) -> Result<(), Failure> {
         let mut before = std::mem::take(&mut self.tunnels);
+        self.switches.clear();
         for (shard, at) in (0..worlds.len())
             .flat_map(|shard| std::iter::repeat(shard).zip(0..worlds[0].instances.len()))
             .collect::<Vec<_>>()
@@ -185,10 +203,15 @@ impl Cluster {
                 else {
                     continue;
                 };
-                match tunnel.step(old, new, &id) {
+                let was_given = tunnel.is_given;
+                let stepped = tunnel.step(old, new, &id);
+                if tunnel.is_given && !was_given {
+                    self.switches.push([from as usize, shard]);
+                }
+                match stepped {
                     Ok(()) => drop(self.tunnels.insert(key, tunnel)),
                     Err(LinkEnd::Broken(failure)) => {
-                        old.unless_dead(new.unless_dead(Err(failure)))?
+                        old.unless_dead(new.unless_dead(Err(failure)))?;
                     }
                     Err(_) => {}
                 }

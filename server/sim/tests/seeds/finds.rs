@@ -15,6 +15,8 @@ use tandem_merge::rules::{Rule, without};
 const SEEDS: u64 = 2_000;
 /// Worlds in quorum mode within which each of its rules has to be missed.
 const QUORUM_SEEDS: usize = 500;
+/// The same for sharded clusters and the rules of a move.
+const SHARDED_SEEDS: usize = 5_000;
 
 /// Asserts that one of the seeds fails with a wanted class of failure. `known` counts only if it is one of them.
 #[track_caller]
@@ -150,19 +152,20 @@ fn a_quorum_that_merges_tails_has_concurrent_records() {
 fn a_leader_that_resigns_at_once_leaves_writes_in_doubt() {
     let seeds = seeds(|it| it.is_calm && it.quorum.is_some());
     let sabotage = Sabotage::Without(tandem_link::Rule::StepDown);
-    assert_fails(sabotage, &seeds, 7, |found| found == "uncertain write");
+    assert_fails(sabotage, &seeds, 199, |found| found == "uncertain write");
 }
 
 #[test]
 fn each_rule_of_a_move_is_needed() {
-    use tandem_link::Rule::{Agree, Closed, Complete, Leave, Leftover};
-    let seeds: Vec<u64> = (FIRST_SHARDED..).take(QUORUM_SEEDS).collect();
+    use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Leave, Mode};
+    let seeds: Vec<u64> = (FIRST_SHARDED..).take(SHARDED_SEEDS).collect();
     for (rule, class, known) in [
         (Leave, "two shards", 1),
-        (Agree, "two shards", 1),
-        (Closed, "answered write", 1),
-        (Complete, "answered write", 1),
-        (Leftover, "returned to its copy", 1),
+        (Agree, "answered write", 51),
+        (Closed, "two shards", 7),
+        (Complete, "shown record lost", 106),
+        (FirstMap, "no convergence", 26),
+        (Mode, "two shards", 2_684),
     ] {
         assert_fails(
             Sabotage::Without(rule),
@@ -180,25 +183,4 @@ fn lost_records_are_found_even_where_gaps_are_let_through() {
     assert_fails(Sabotage::LostRecords, &seeds_of_data(), 2, |class| {
         class != "refused"
     });
-}
-
-#[test]
-fn tmp() {
-    use tandem_link::Rule::*;
-    let n: usize = std::env::var("N").unwrap().parse().unwrap();
-    for rule in [Leave, Agree, Closed, Complete, Leftover, FirstMap, Mode] {
-        if !std::env::var("R").unwrap().contains(&format!("{rule:?}")) {
-            continue;
-        }
-        let mut found = 0;
-        for seed in (FIRST_SHARDED + 1..).take(n) {
-            if let Err(it) = attempt(seed, Sabotage::Without(rule)) {
-                println!("{rule:?} {seed} {:.150}", it.to_string());
-                found += 1;
-                if found == 3 {
-                    break;
-                }
-            }
-        }
-    }
 }

@@ -145,7 +145,7 @@ impl Settings {
             quorum: quorum.quorum.filter(|_| is_quorum),
             has_hub: false,
             forms_first: true,
-            steps: 100,
+            steps: 120,
             step_ms_max: 60,
             databases: random.pick(&[2, 2, 2, 3]),
             delay_ms_max: random.pick(&[1, 20, 60]),

@@ -1,6 +1,7 @@
 //! The faults and changes that only worlds in quorum mode have, and the limit of what may be destroyed there: never a
 //! majority of the copies.
 
+use crate::resource::Resource;
 use crate::world::World;
 use tandem_plan::electorate::Electorate;
 use tandem_proto::status::quorum::{VACANT, majority_of};
@@ -32,6 +33,22 @@ impl World {
             self.scale(group, count);
         }
         if self.random.in_thousand(settings.change_mode) {
+            self.change_mode(group);
+        }
+    }
+
+    /// Cuts the target of `-rw` off from some of its replicas, and may change the mode of its group.
+    pub(crate) fn estrange_replicas(&mut self) {
+        let Some(at) = self.operator.as_ref().and_then(Resource::rw_target) else {
+            return;
+        };
+        let group = self.instances[at].group;
+        let mates: Vec<usize> = self.group(group).collect();
+        let kept = self.random.pick(&mates);
+        for mate in mates.into_iter().filter(|mate| *mate != kept) {
+            self.cut(at, mate, self.now_ms + 4_000);
+        }
+        if self.settings.quorum.is_some_and(|it| it.change_mode > 0) {
             self.change_mode(group);
         }
     }

@@ -40,6 +40,9 @@ const RUNNING_MS: u64 = 60_000;
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Fixture<S> {
+    /// Whether the resource is a shard.
+    #[serde(default)]
+    shard: bool,
     spec: Option<S>,
     #[serde(default)]
     claims: BTreeMap<GroupName, ClaimFixture>,
@@ -232,6 +235,9 @@ pub(crate) fn single_plan_of(yaml: &str) -> FleetPlan {
 
 fn plan_for<K: Kind, S>(object: &K, fixture: Fixture<S>) -> FleetPlan {
     let mut valid = object.validate().expect("a valid specification");
+    if fixture.shard {
+        valid.config.insert("cluster-enabled".into(), "yes".into());
+    }
     let drawn = valid
         .groups
         .iter_mut()

@@ -172,6 +172,28 @@ instances:
 }
 
 #[test]
+fn a_shard_fails_over_as_a_quorum_until_it_has_lost_most_volumes() {
+    let has_voters = |second: &str| {
+        let text = format!(
+            "
+spec: {{sync: {{mode: Async}}}}
+shard: true
+claims: {{a: {{epoch: 2, instance: sm-a-2, age: 50, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+instances:
+  sm-a-0: {{directory: new-0, members: [1]}}
+  sm-a-1: {second}
+  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
+"
+        );
+        steps(&single_plan_of(&text))[0].contains("with voters")
+    };
+    assert!(has_voters(
+        "{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {1: 9}}"
+    ));
+    assert!(!has_voters("{directory: new-1, members: [1]}"));
+}
+
+#[test]
 fn a_promotion_is_reported_as_blocked_as_soon_as_too_few_voters_are_left() {
     let plan = |second: &str| {
         single_plan_of(&format!(

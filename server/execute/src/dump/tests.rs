@@ -1,8 +1,8 @@
 //! Tests of DUMP and RESTORE.
 
 use super::{check_payload, footer};
+use crate::dump::encode::VERSION;
 use crate::redis::rdb::length::put_length;
-use crate::redis::rdb::value::VERSION;
 use crate::refusal::Refusal;
 use crate::testing::{Site, run_cases, shown, split};
 use crate::{RdbError, RdbFile, RdbItem};
@@ -10,7 +10,7 @@ use tandem_proto::value::decode;
 
 #[test]
 fn dumps_of_redis_are_restored() {
-    let (commands, _) = run_cases(include_str!("../../../tests/cases/dump.txt"));
+    let (commands, _) = run_cases(include_str!("../../tests/cases/dump.txt"));
     assert!(commands > 100, "{commands} commands");
 }
 
@@ -54,7 +54,7 @@ fn every_type_survives_a_round_trip() {
 fn damaged_content_is_refused_or_read() {
     let mut seed = 5;
     let mut read = 0;
-    for line in include_str!("../../../tests/cases/dump.txt").lines() {
+    for line in include_str!("../../tests/cases/dump.txt").lines() {
         let command = line.split(" => ").next().unwrap_or_default();
         let Some(payload) = command
             .starts_with("RESTORE")

@@ -5,11 +5,12 @@
 //! Valkey have incompatible encodings. A server that lacks the encoding refuses the file.
 
 use super::key::KeyState;
-use crate::redis::dump::file::{END, EXPIRY_MS, SELECT};
-use crate::redis::dump::libraries::LIBRARY;
+use crate::dump::encode::{Dialect, Value};
+use crate::dump::file::{END, EXPIRY_MS, SELECT};
+use crate::dump::libraries::LIBRARY;
 use crate::redis::rdb::checksum::crc64;
 use crate::redis::rdb::length::put_number;
-use crate::redis::rdb::value::{Dialect, Output, Value};
+use crate::redis::rdb::output::Output;
 use tandem_merge::Kind;
 
 /// An RDB file that is being written.

@@ -7,6 +7,7 @@
 //! ```
 //! DUMP writes the oldest encoding that can hold the value. RESTORE and `dump/file.rs` read all encodings.
 
+pub(crate) mod encode;
 pub(crate) mod file;
 mod footer;
 pub(crate) mod libraries;
@@ -15,10 +16,10 @@ mod stream;
 mod value;
 
 use crate::argument::{integer, is};
+use crate::dump::encode::{Dialect, Value};
 use crate::env::Env;
 use crate::expiry::{Present, TimeForm, is_due};
 use crate::redis::rdb::reader::{RdbError, Reader};
-use crate::redis::rdb::value::{Dialect, Value};
 use crate::refusal::{Done, Refusal};
 use piece::Piece;
 use tandem_merge::record::{ELEMENT_BYTES_MIN, RECORD_BYTES_MAX, TooLarge};

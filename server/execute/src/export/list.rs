@@ -1,7 +1,7 @@
 //! Turns the difference between two states of a list into commands. Elements are identified by their positions, which
 //! never change. Redis addresses the middle of a list by value, so the element there is first replaced by a marker.
 
-use crate::redis::export::buffer::{Commands, word};
+use crate::redis::buffer::{Commands, word};
 use std::collections::BTreeSet;
 use tandem_merge::{Draft, Effect};
 

@@ -1,9 +1,9 @@
 //! Libraries of functions in the format of Redis' RDB files: FUNCTION DUMP and RESTORE.
 
 use super::footer;
+use crate::dump::encode::VERSION;
 use crate::redis::rdb::length::put_string;
 use crate::redis::rdb::reader::Reader;
-use crate::redis::rdb::value::VERSION;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
 /// Opcode that precedes the code of a library (`RDB_OPCODE_FUNCTION2` in Redis' `rdb.h`).

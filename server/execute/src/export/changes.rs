@@ -4,12 +4,12 @@
 //! merged. Effects only tell which elements to look at. Where no command expresses a difference, the key is written
 //! again as a whole.
 
-use super::commands::{KeyCommand, addition};
 use super::key::KeyState;
 use super::list;
-use crate::redis::dump::payload;
-use crate::redis::export::buffer::{Commands, word};
-use crate::redis::rdb::value::Dialect;
+use crate::dump::encode::Dialect;
+use crate::dump::payload;
+use crate::redis::buffer::{Commands, word};
+use crate::redis::commands::{KeyCommand, addition};
 use crate::stream;
 use std::collections::BTreeSet;
 use tandem_merge::patch::LONG_BYTES;

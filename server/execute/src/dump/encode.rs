@@ -1,13 +1,11 @@
 //! Writes a value in the oldest RDB encoding that can hold it.
 
-use super::length::{put_length, put_number};
 use crate::expiry::Present;
+use crate::redis::rdb::length::{put_length, put_number};
+use crate::redis::rdb::output::Output;
 use crate::stream::{self, dump::Format};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Draft, Kind, NEVER, Stamp};
-
-/// Size from which output is passed on.
-const PART_BYTES: usize = 64 << 10;
 
 /// The version of Redis 4.0, which is enough for most values.
 pub(crate) const VERSION: u16 = 8;
@@ -22,33 +20,6 @@ pub enum Dialect {
     Valkey,
     /// Redis 8.8 and Tandem, which also have the state of `XADD IDMP` and `XNACK`.
     Latest,
-}
-
-/// A destination of RDB data.
-pub(crate) trait Output {
-    fn buffer(&mut self) -> &mut Vec<u8>;
-
-    /// May empty the buffer, if it has at least this many bytes.
-    fn pass_on(&mut self, _bytes_min: usize) {}
-
-    /// Keeps the buffer small.
-    fn relieve(&mut self) {
-        self.pass_on(PART_BYTES);
-    }
-
-    fn string(&mut self, text: &[u8]) {
-        put_length(text.len(), self.buffer());
-        for part in text.chunks(PART_BYTES) {
-            self.buffer().extend_from_slice(part);
-            self.relieve();
-        }
-    }
-}
-
-impl Output for Vec<u8> {
-    fn buffer(&mut self) -> &mut Vec<u8> {
-        self
-    }
 }
 
 /// The value of an existing key.
