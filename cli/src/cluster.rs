@@ -77,6 +77,10 @@ pub(crate) async fn shard_status(server: &mut Connection) -> Result<Option<Shard
     let args = AdminCommand::Shards(ShardsCommand::Status).to_args();
     match server.call(&args, BULK_TIMEOUT).await {
         Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(None),
+        // Its first map is not committed yet.
+        Err(Failure::Refused(text)) if text.starts_with("TRYAGAIN") => {
+            Ok(Some(ShardStatus::default()))
+        }
         // Users of an unsharded server need no permission for the command.
         Err(Failure::Refused(text)) if text.starts_with("NOPERM") => {
             // Every user may run this one.

@@ -246,7 +246,18 @@ impl Server {
 
     /// Suspends the process with SIGSTOP, and waits until its threads have stopped.
     pub fn pause(&self) -> Result<()> {
-        send(self.id(), Signal::STOP)
+        send(self.id(), Signal::STOP)?;
+        let tasks = format!("/proc/{}/task", self.id());
+        wait_for("a stop of all threads", END_TIMEOUT, || {
+            for task in std::fs::read_dir(&tasks)? {
+                let stat = std::fs::read_to_string(task?.path().join("stat"))?;
+                let state = stat.rsplit(')').next().unwrap_or_default();
+                if !state.trim_start().starts_with('T') {
+                    return Ok(None);
+                }
+            }
+            Ok(Some(()))
+        })
     }
 
     /// Resumes the process with SIGCONT.

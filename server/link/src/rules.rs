@@ -23,6 +23,6 @@ pub enum Rule {
     Complete,
     /// A shard reports its first map only once that is committed.
     FirstMap,
-    /// A shard remains a quorum while it gives a partition away.
-    Mode,
+    /// In Async mode, the mark `Intent` of a quorum counts as `Leave`.
+    Intent,
 }

@@ -85,6 +85,10 @@ impl Member for Shared {
         self.instance.logs.announce_durable();
     }
 
+    fn request_sync(&self, database: u32, lsn: u64) {
+        self.request_syncs([(database, lsn)].into_iter());
+    }
+
     fn refresh(&self) -> Result<(), StoreError> {
         self.instance.refresh_shards()
     }

@@ -42,14 +42,17 @@ pub(super) fn plan_members(
             continue;
         }
         let is_gone = |id: &String| ids_of_group.as_ref().is_some_and(|ids| !ids.contains(id));
-        let knows_gone = status.siblings.iter().any(is_gone);
-        if listed != wanted || knows_gone {
+        // A replica learns only of its primaries. Once it is promoted, a move has to wait for all the others too.
+        let is_unknown = |id: &String| *id != status.instance_id && !status.siblings.contains(id);
+        let lacks_any = fleet.is_shard() && ids_of_group.iter().flatten().any(is_unknown);
+        let is_outdated = lacks_any || status.siblings.iter().any(is_gone);
+        if listed != wanted || is_outdated {
             steps.push(Step::Members {
                 instance: name.clone(),
                 server_ids: wanted.clone(),
                 instances: ids_of_group
                     .clone()
-                    .filter(|_| knows_gone)
+                    .filter(|_| is_outdated)
                     .unwrap_or_default(),
             });
         }

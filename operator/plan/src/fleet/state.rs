@@ -18,16 +18,10 @@ const PEER_WITNESSES_MAX: usize = 2;
 
 /// A group with its decision.
 #[derive(Debug)]
-#[expect(
-    clippy::struct_excessive_bools,
-    reason = "they are independent of each other"
-)]
 pub(super) struct GroupState<'a> {
     /// Specification of the group.
     pub(super) spec: &'a GroupSpec,
     is_failover_paused: bool,
-    /// Whether it is to be a quorum. A shard remains one while it gives a partition away.
-    is_quorum: bool,
     /// Whether writes may flow to and from it.
     pub(super) may_exchange: bool,
     /// Whether clients may write to it now.
@@ -80,7 +74,7 @@ impl GroupState<'_> {
             server_id: self.spec.server_id,
             instances: &self.participants,
             desired: &self.instances,
-            is_quorum: self.is_quorum,
+            is_quorum: self.spec.is_quorum,
             peer_witnesses: &self.peer_witnesses,
             is_failover_paused: self.is_failover_paused,
         }
@@ -149,15 +143,12 @@ fn decide_group<'a>(
         .chain(unwanted.iter().filter(still_runs))
         .cloned()
         .collect();
-    let is_quorum = spec.is_quorum
-        || (fleet.is_shard()
-            && claim.is_some_and(|it| may_be_giving(it, &participants, observed, clock)));
     let group = Group {
         name: &spec.name,
         server_id: spec.server_id,
         instances: &participants,
         desired: &instances,
-        is_quorum,
+        is_quorum: spec.is_quorum,
         peer_witnesses: &peer_witnesses,
         is_failover_paused: fleet.maintenance.pause_failover,
     };
@@ -183,10 +174,9 @@ fn decide_group<'a>(
     GroupState {
         spec,
         is_failover_paused: fleet.maintenance.pause_failover,
-        is_quorum,
         may_exchange: may_exchange(fleet, spec, observed),
         takes_clients: spec.takes_clients(),
-        voting_surplus: voting_surplus(fleet, spec, is_quorum, &instances, observed),
+        voting_surplus: voting_surplus(fleet, spec, &instances, observed),
         instances,
         unwanted,
         claim,
@@ -197,30 +187,10 @@ fn decide_group<'a>(
     }
 }
 
-/// Whether a quorum may have a replica that does not know of a partition that has left. One that has lost most of its
-/// volumes counts as having none, because only Async mode lets it continue.
-fn may_be_giving(
-    claim: &Claim,
-    instances: &[InstanceName],
-    observed: &Observed,
-    clock: Clock<'_>,
-) -> bool {
-    let Some(electorate) = &claim.electorate else {
-        return false;
-    };
-    let holder = observed.instances.get(&claim.instance);
-    let leader = holder.and_then(|seen| seen.last_status()?.leader());
-    let answering = || observed.fresh_statuses(instances, clock.timing);
-    let is_lost = answering().count() == instances.len()
-        && !answering().any(|it| electorate.admits(it, answering()));
-    !is_lost && leader.is_none_or(|it| it.is_giving)
-}
-
 /// Returns the instances outside `desired` that have a seat, or have crashed while earlier seats count.
 fn voting_surplus(
     fleet: &Fleet,
     spec: &GroupSpec,
-    is_quorum: bool,
     desired: &[InstanceName],
     observed: &Observed,
 ) -> Vec<InstanceName> {
@@ -235,7 +205,7 @@ fn voting_surplus(
             && !electorate.seats.contains_key(*name)
     });
     let all = electorate.seats.keys().chain(crashed.map(|(name, _)| name));
-    all.filter(|_| is_quorum && spec.kind != GroupKind::Removed)
+    all.filter(|_| spec.is_quorum && spec.kind != GroupKind::Removed)
         .filter(|name| !desired.contains(name) && !fleet.maintenance.stops(name))
         .cloned()
         .collect()

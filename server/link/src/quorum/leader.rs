@@ -4,7 +4,7 @@ use super::state::{Quorum, QuorumError, stale, sync_logs};
 use super::tally::{Tally, Vote};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use tandem_proto::status::quorum::{Term, Voters};
+use tandem_proto::status::quorum::{Term, VACANT, Voters};
 use tandem_store::{Database, Store};
 
 /// Time after a beacon for which the leader relies on its votes. The rest of the lease allows for clock drift.
@@ -140,6 +140,15 @@ impl Quorum {
             .lock()
             .as_ref()
             .is_some_and(|it| it.has_majority(agrees))
+    }
+
+    /// Whether this instance leads, and the ids of all other voters satisfy a condition.
+    pub(crate) fn are_all_voters(&self, fits: impl Fn(&str) -> bool) -> bool {
+        let is_fine = |id: &String| *id == self.id || id == VACANT || fits(id);
+        self.tally
+            .lock()
+            .as_ref()
+            .is_some_and(|it| it.voters().current.iter().all(is_fine))
     }
 
     /// Returns whether a receiver is a voter and whether it has to sync its records, or `None` if the term is over.

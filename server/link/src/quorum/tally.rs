@@ -117,7 +117,6 @@ impl Tally {
             voters: self.voters.clone(),
             in_sync: self.seated.iter().filter(is_in_sync).cloned().collect(),
             has_lost_majority,
-            is_giving: false,
         }
     }
 

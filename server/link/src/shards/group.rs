@@ -35,6 +35,9 @@ pub trait Member {
     /// Tells its links that logs have grown or were synced.
     fn announce(&self);
 
+    /// Asks its receivers to sync a database as soon as they have it up to this LSN.
+    fn request_sync(&self, database: u32, lsn: u64);
+
     /// Applies the stored map and marks.
     fn refresh(&self) -> Result<(), StoreError>;
 }

@@ -2,14 +2,15 @@
 
 use super::group::{Member, agrees_on};
 use super::layout::Layout;
-use super::{MoveError, discard, require};
+use super::marks::Marks;
+use super::{MoveError, require};
+use crate::Hello;
 use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
-use crate::{Hello, Rule};
 use std::sync::Arc;
 use tandem_merge::Origin;
-use tandem_proto::shards::{Assignment, Move};
-use tandem_proto::status::quorum::QuorumStatus;
+use tandem_proto::shards::Move;
+use tandem_proto::status::LinkKind;
 use tandem_store::{Database, Place, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
@@ -29,20 +30,6 @@ pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), Mov
     })
 }
 
-/// Completes the status of a leader. A majority is enough to close a partition, so the shard has to remain a quorum
-/// until all replicas know. In Async mode, one that does not could be promoted, and would serve the partition again.
-pub fn describe(member: &dyn Member, status: &mut QuorumStatus) {
-    if let Some((leader, layout)) = status.leader.as_mut().zip(member.shards().layout()) {
-        let Assignment { shard, map } = &*layout.assignment;
-        let is_ordered = map
-            .partitions
-            .iter()
-            .any(|it| it.shard == *shard && it.to.is_some());
-        let is_giving = is_ordered || !discard::leftovers(member, &layout, true).is_empty();
-        leader.is_giving = is_giving && !member.shards().omits(Rule::Mode);
-    }
-}
-
 /// Answers the new shard's hello.
 pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDatabase, MoveError> {
     let [theirs, ..] = &hello.databases[..] else {
@@ -52,11 +39,12 @@ pub fn answer(store: &Store, hello: &Hello, partition: u32) -> Result<WelcomeDat
 }
 
 /// Stops serving a partition, unless its clients would have to wait long for the new shard, which is `receiver`.
-/// `confirm` can object, early and again at the last moment. Blocks.
+/// `intent_lsn` lasts as long as its session. `confirm` can object, early and again at the last moment. Blocks.
 pub fn give(
     member: &dyn Member,
     id: &Move,
     receiver: Option<&Receiver>,
+    intent_lsn: &mut Option<u64>,
     mut confirm: impl FnMut() -> Result<(), MoveError>,
 ) -> Result<(), MoveError> {
     let (layout, to) = ordered(member, id)?;
@@ -76,6 +64,9 @@ pub fn give(
         return Err(MoveError::Refused(format!("waiting for {name}")));
     }
     confirm()?;
+    if member.endpoint().quorum.is_member() {
+        spread_intent(member, database, layout.marks, id.number, to, intent_lsn)?;
+    }
     // This leaves less to sync while clients wait.
     database.sync()?;
     confirm()?;
@@ -90,6 +81,44 @@ pub fn give(
     Ok(())
 }
 
+/// Writes `Intent`, and fails until every instance has it on disk.
+fn spread_intent(
+    member: &dyn Member,
+    database: &Database,
+    marks: Marks,
+    number: u32,
+    to: u32,
+    intent_lsn: &mut Option<u64>,
+) -> Result<(), MoveError> {
+    let (group, quorum) = (member.group(), &member.endpoint().quorum);
+    let written = || marks.intents().handoff(number, &database.commit().history);
+    if written().is_none() {
+        mark(
+            member,
+            database,
+            marks.intents().leave(number, to, group.masters.len()),
+        )?;
+    }
+    let lsn = *intent_lsn.get_or_insert_with(|| {
+        let lsn = database.last_record();
+        member.request_sync(database.number, lsn);
+        lsn
+    });
+    let records = written().unwrap_or_default().records;
+    let lacking = group.find_lacking(|it| match it.kind {
+        LinkKind::Replica => it.durable_lsn(database.number) >= lsn,
+        _ => it.group_holds(database.number, &records),
+    });
+    if let Some(name) = lacking {
+        return Err(MoveError::Refused(format!("waiting for {name}")));
+    }
+    let is_linked = |id: &str| group.linked.iter().any(|it| it.instance_id == id);
+    require(
+        quorum.are_all_voters(is_linked) && database.committed() >= lsn,
+        "waiting for all voters",
+    )
+}
+
 /// Syncs the partitions that are leaving. A master then writes its last record, once its group has the others. Blocks.
 pub fn close(member: &dyn Member) -> Result<(), StoreError> {
     let Some(layout) = member.shards().layout() else {
@@ -97,9 +126,20 @@ pub fn close(member: &dyn Member) -> Result<(), StoreError> {
     };
     for database in member.store().selectable() {
         // Unlike the layout, the database's own state shows that its writes have stopped.
-        let Place::Leaving { number, .. } = database.place() else {
+        let Place::Leaving { number, to } = database.place() else {
             continue;
         };
+        let has_only_intent = layout
+            .marks
+            .handoff(number, &database.commit().history)
+            .is_none();
+        if has_only_intent && member.is_master() {
+            mark(
+                member,
+                database,
+                layout.marks.leave(number, to, member.group().masters.len()),
+            )?;
+        }
         let durable = database.log.durable();
         if database.sync()? > durable {
             member.announce();

@@ -48,6 +48,13 @@ impl Marks {
         Self { cluster }
     }
 
+    /// Returns the marks whose `Leave` is the `Intent` of this cluster. Earlier releases take them for another cluster's.
+    pub(super) fn intents(self) -> Self {
+        Self {
+            cluster: !self.cluster,
+        }
+    }
+
     fn mark(self, number: u32, high: u32, low: u32) -> Origin {
         Origin {
             server_id: MARK_SERVER_ID,
@@ -91,6 +98,23 @@ impl Marks {
             handoff.records.join(&Frontier::up_to(writer, dot.sequence));
         }
         Some(handoff)
+    }
+
+    /// Returns the last move in a history, if it has this number.
+    pub(super) fn handoff(self, number: u32, history: &History) -> Option<Handoff> {
+        self.last_handoff(history).filter(|it| it.number == number)
+    }
+
+    /// Returns the last move in a history of the shard `own`, taking an `Intent` for `Leave`.
+    pub(super) fn last_intended(self, history: &History, own: u32) -> Option<Handoff> {
+        let intent = self
+            .intents()
+            .last_handoff(history)
+            .filter(|it| it.to != own);
+        intent
+            .into_iter()
+            .chain(self.last_handoff(history))
+            .max_by_key(|it| it.number)
     }
 
     /// Returns the server ids of the masters that a partition has left. No record of their origins can follow.

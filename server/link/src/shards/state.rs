@@ -6,6 +6,7 @@
 use super::layout::Layout;
 use super::marks::{Marks, place_of};
 use crate::Rule;
+use crate::quorum::Quorum;
 use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -74,8 +75,10 @@ pub struct Shards {
     directory: RwLock<Option<Arc<Directory>>>,
     /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
     read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
-    /// End of the system database when this process found its first map.
+    /// End of the system database when a map arrived at an instance without data.
     first_map_lsn: AtomicU64,
+    /// Whether the last promotion of this process was in Async mode. Such a primary writes before it leaves its quorum.
+    is_async: AtomicBool,
     /// Name of the resource that owns the data.
     deployment: Option<String>,
     omitted: Option<Rule>,
@@ -160,8 +163,19 @@ impl Shards {
         self.directory.read().clone()
     }
 
+    /// Notes the mode of a promotion. A refresh has to follow before the first write.
+    pub fn set_async(&self, is_async: bool) {
+        self.is_async.store(is_async, Ordering::SeqCst);
+    }
+
     /// Reads the map and the marks. A partition that has left accepts no write after this call.
-    pub fn refresh(&self, store: &Store, server_id: u32, now: Stamp) -> Result<(), StoreError> {
+    pub fn refresh(
+        &self,
+        store: &Store,
+        quorum: &Quorum,
+        server_id: u32,
+        now: Stamp,
+    ) -> Result<(), StoreError> {
         let Some(system) = store.get(SYSTEM) else {
             return Ok(());
         };
@@ -181,7 +195,7 @@ impl Shards {
                 directory.forget_addresses();
             }
             *self.directory.write() = directory.map(Arc::new);
-            if read.1.is_none() {
+            if read.1.is_none() && store.selectable().all(|it| it.last_record() == 0) {
                 self.first_map_lsn
                     .store(system.last_record(), Ordering::Release);
             }
@@ -196,9 +210,17 @@ impl Shards {
             return Err(StoreError::Partitions(count));
         }
         let marks = Marks::of(&assignment.map.id);
+        let is_async = !quorum.is_member() || self.is_async.load(Ordering::SeqCst);
         let place = |(number, entry)| {
             let database = store.get(number);
-            let handoff = database.and_then(|it| marks.last_handoff(&it.commit().history));
+            let handoff = database.and_then(|it| {
+                let history = &it.commit().history;
+                if is_async && !self.omits(Rule::Intent) {
+                    marks.last_intended(history, assignment.shard)
+                } else {
+                    marks.last_handoff(history)
+                }
+            });
             match place_of(entry, handoff.as_ref(), assignment.shard, server_id) {
                 Place::Due { .. } if self.omits(Rule::Closed) => Place::Here {
                     moves: entry.moves + 1,

@@ -177,6 +177,7 @@ fn site_with_history(random: &mut Random) -> (Site, Stamp) {
         sites[at].write(now, &mut draw, Some(&mut run), false, &[]);
         if random.chance(0.3) {
             let (to, from) = if random.chance(0.5) { (0, 1) } else { (1, 0) };
+            assert!(sites[from].serve(&sites[to].data.held()).is_some());
             take(&mut sites, to, from, false);
         }
         if random.chance(0.1) {

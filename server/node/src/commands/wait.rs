@@ -151,7 +151,9 @@ async fn wait(
         .links()
         .filter(|_| request.durable && request.replicas > 0)
     {
-        links.request_sync(&request.writes);
+        links
+            .shared
+            .request_syncs(request.writes.iter().map(|it| (it.database, it.lsn)));
     }
     loop {
         let counts = request.count(server);

@@ -87,6 +87,7 @@ impl Instance {
             let reason = "with sync-voters, only REPLICAOF NO ONE makes this instance a primary";
             return Err(RoleError::NotEligible(reason.to_owned()));
         }
+        self.shards.set_async(true);
         match self.check_promotion(epoch) {
             // Checked again below, unless this is a repetition.
             Ok(()) | Err(RoleError::Stale { .. }) => {}
@@ -109,6 +110,7 @@ impl Instance {
 
     /// Becomes the leader of a quorum. It accepts writes after [`begin_origin_as_leader`](Self::begin_origin_as_leader).
     pub(crate) fn become_leader(&self, term: Term, voters: Voters) -> Result<(), RoleError> {
+        self.shards.set_async(false);
         self.check_promotion(term.epoch)?;
         self.quorum.lead(&self.store, (term, voters), uptime_ms())?;
         let stored = self.store_promotion(&mut self.meta.write(), term.epoch);

@@ -288,7 +288,7 @@ impl Instance {
     pub(crate) fn refresh_shards(&self) -> Result<(), StoreError> {
         let server_id = self.meta.read().server_id;
         self.shards
-            .refresh(&self.store, server_id, self.clock.now())
+            .refresh(&self.store, &self.quorum, server_id, self.clock.now())
     }
 
     /// Reads the catalog of duplications and the map of shards, and closes the databases that others write.

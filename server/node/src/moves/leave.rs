@@ -73,6 +73,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
         pipe,
         receiver,
         session: JoinSet::from_iter([session]),
+        intent_lsn: None,
         watches: Vec::new(),
     }
 }
@@ -85,7 +86,8 @@ pub(crate) fn give(
     version: u64,
 ) -> Result<()> {
     let receiver = tunnel.as_ref().and_then(|it| it.receiver.get().cloned());
-    Ok(leave::give(shared, id, receiver.as_deref(), || {
+    let mut intent_lsn = tunnel.as_ref().and_then(|it| it.intent_lsn);
+    let given = leave::give(shared, id, receiver.as_deref(), &mut intent_lsn, || {
         require(
             version >= shared.instance.refresh_catalog()?.version(),
             "waiting until all instances of the new shard have the duplications of shard 0",
@@ -94,5 +96,9 @@ pub(crate) fn give(
             !tunnel.as_deref_mut().is_some_and(Tunnel::take_change),
             "users or functions have just changed",
         )
-    })?)
+    });
+    if let Some(tunnel) = tunnel {
+        tunnel.intent_lsn = intent_lsn;
+    }
+    Ok(given?)
 }

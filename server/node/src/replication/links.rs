@@ -1,7 +1,6 @@
 //! The links of an instance, as the rest of the server uses them.
 
 use super::handover::{self, Collected};
-use super::outbox::Waiting;
 use super::shared::Shared;
 use super::{accept, dialer, publish, wire};
 use crate::base::live::LiveSet;
@@ -17,7 +16,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_link::Endpoint;
-use tandem_link::message::{Message, SYNC_WANTED};
 use tandem_link::source::Receiver;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
 use tandem_store::Database;
@@ -156,33 +154,6 @@ impl Links {
             let mut writes = writes.iter();
             writes.all(|write| receiver.durable_lsn(write.database) >= write.lsn)
         })
-    }
-
-    /// Asks the replicas and peers to sync these writes as soon as they have them.
-    pub(crate) fn request_sync(&self, writes: &[Write]) {
-        let mut frame = Vec::new();
-        let (clock_ms, asked_ms) = (now().wall_ms, SYNC_WANTED);
-        Message::Pong { clock_ms, asked_ms }.encode(&mut frame);
-        let frame: Arc<[u8]> = frame.into();
-        for downstream in self
-            .shared
-            .receivers
-            .lock()
-            .iter()
-            .filter(|it| it.outbox.is_open)
-        {
-            for &Write { database, lsn, .. } in writes {
-                if downstream.receiver.durable_lsn(database) < lsn {
-                    let frame = Arc::clone(&frame);
-                    downstream.outbox.add(Waiting {
-                        database,
-                        lsn,
-                        frame,
-                    });
-                    downstream.wake.notify_one();
-                }
-            }
-        }
     }
 
     /// Returns the number of replicas with an ack of at most this age, for `min-replicas-to-write`.

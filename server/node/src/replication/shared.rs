@@ -2,6 +2,7 @@
 
 use super::clones::Runs;
 use super::downstream::Downstream;
+use super::outbox::Waiting;
 use super::seen_messages::SeenMessages;
 use super::upstream::Upstream;
 use super::wire::WireError;
@@ -21,7 +22,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_config::{AppendFsync, LinkSecrets, OnLostPlace};
 use tandem_link::Endpoint;
+use tandem_link::Message;
 use tandem_link::endpoint::Permits;
+use tandem_link::message::SYNC_WANTED;
 use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
@@ -155,6 +158,27 @@ impl Shared {
         let all = all.iter().map(|one| Arc::clone(&one.receiver));
         all.filter(|one| one.kind == kind && one.idle_ms(now()) <= PRESENCE_MS)
             .collect()
+    }
+
+    /// Asks the replicas and peers to sync databases as soon as they have them up to these LSNs.
+    pub(crate) fn request_syncs(&self, writes: impl Iterator<Item = (u32, u64)> + Clone) {
+        let mut frame = Vec::new();
+        let (clock_ms, asked_ms) = (now().wall_ms, SYNC_WANTED);
+        Message::Pong { clock_ms, asked_ms }.encode(&mut frame);
+        let frame: Arc<[u8]> = frame.into();
+        for downstream in self.receivers.lock().iter().filter(|it| it.outbox.is_open) {
+            for (database, lsn) in writes.clone() {
+                if downstream.receiver.durable_lsn(database) < lsn {
+                    let frame = Arc::clone(&frame);
+                    downstream.outbox.add(Waiting {
+                        database,
+                        lsn,
+                        frame,
+                    });
+                    downstream.wake.notify_one();
+                }
+            }
+        }
     }
 
     /// Returns the origin under which this instance writes.

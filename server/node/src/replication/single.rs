@@ -30,6 +30,8 @@ pub(crate) struct Tunnel {
     /// Set after the handshake.
     pub(crate) receiver: Arc<OnceLock<Arc<Receiver>>>,
     pub(crate) session: JoinSet<Result<()>>,
+    /// See [`tandem_link::shards::leave::give`].
+    pub(crate) intent_lsn: Option<u64>,
     /// Watches on keys of another database that the receiver has read.
     pub(crate) watches: Vec<Arc<AtomicBool>>,
 }

@@ -8,7 +8,6 @@ use std::sync::atomic::Ordering;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
 use tandem_proto::status::VolumeStatus;
-use tandem_proto::status::quorum::QuorumStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
 use tandem_store::Database;
 use tandem_store::Numbering;
@@ -106,7 +105,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         cluster: server.gateway().and_then(|it| it.status()).map(Box::new),
         rw: instance.routing.status(),
         can_vote: true,
-        quorum: quorum_status(server),
+        quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),
     }
@@ -144,12 +143,4 @@ fn describe(database: &Database, numbering: &Numbering, fold: Fold) -> DatabaseS
         offset: position.offset,
         keys,
     }
-}
-
-fn quorum_status(server: &Server) -> Option<QuorumStatus> {
-    let mut status = server.instance.quorum_status()?;
-    if let Some(links) = server.links() {
-        tandem_link::shards::leave::describe(&*links.shared, &mut status);
-    }
-    Some(status)
 }

@@ -106,9 +106,6 @@ pub struct LeaderStatus {
     pub in_sync: Vec<String>,
     /// Whether it refuses commands, because no majority has answered for `quorum-timeout`.
     pub has_lost_majority: bool,
-    /// Whether a partition is moving away, or has left without every replica knowing.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub is_giving: bool,
 }
 
 #[cfg(test)]

@@ -262,6 +262,7 @@ impl World {
         if is_own && instance.own().is_some() && instance.obstacle().is_none() {
             return Ok(());
         }
+        instance.shards.set_async(true);
         instance.check_promotion(epoch)?;
         self.report.promotions += u64::from(epoch > 1 && !is_own);
         let same = self.sabotage == Sabotage::SameOrigin;

@@ -157,7 +157,7 @@ fn a_leader_that_resigns_at_once_leaves_writes_in_doubt() {
 
 #[test]
 fn each_rule_of_a_move_is_needed() {
-    use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Leave, Mode};
+    use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     let seeds: Vec<u64> = (FIRST_SHARDED..).take(SHARDED_SEEDS).collect();
     for (rule, class, known) in [
         (Leave, "two shards", 1),
@@ -165,7 +165,7 @@ fn each_rule_of_a_move_is_needed() {
         (Closed, "two shards", 7),
         (Complete, "shown record lost", 106),
         (FirstMap, "no convergence", 26),
-        (Mode, "two shards", 2_684),
+        (Intent, "two shards", 2_684),
     ] {
         assert_fails(
             Sabotage::Without(rule),
@@ -183,4 +183,27 @@ fn lost_records_are_found_even_where_gaps_are_let_through() {
     assert_fails(Sabotage::LostRecords, &seeds_of_data(), 2, |class| {
         class != "refused"
     });
+}
+
+#[test]
+fn tmp() {
+    use tandem_link::Rule::*;
+    for rule in [Leave, Agree, Closed, Complete, FirstMap, Intent] {
+        if !std::env::var("R").unwrap().contains(&format!("{rule:?}")) {
+            continue;
+        }
+        for seed in (FIRST_SHARDED + 1..).take(5000) {
+            let s = settings(seed);
+            if rule == Intent && s.quorum.is_none_or(|it| it.change_mode == 0) {
+                continue;
+            }
+            if rule == Agree && s.quorum.is_some() {
+                continue;
+            }
+            if let Err(it) = attempt(seed, Sabotage::Without(rule)) {
+                println!("{rule:?} {seed} {:.100}", it.to_string());
+                break;
+            }
+        }
+    }
 }

@@ -380,6 +380,7 @@ impl Instance {
         incarnation: u64,
         uptime_ms: u64,
     ) -> Result<(), String> {
+        self.shards.set_async(false);
         self.check_promotion(term.epoch)?;
         let led = self.quorum().lead(self.store(), (term, voters), uptime_ms);
         led.map_err(|error| error.to_string())?;
@@ -396,7 +397,7 @@ impl Instance {
     pub(crate) fn refresh(&self) -> Result<(), StoreError> {
         // The map does not expire, so the time does not matter.
         self.shards
-            .refresh(self.store(), self.identity.server_id, 0)
+            .refresh(self.store(), self.quorum(), self.identity.server_id, 0)
     }
 
     pub(crate) fn quorum(&self) -> &Quorum {

@@ -73,6 +73,9 @@ impl Member for ShardMember<'_> {
     /// Each step of the world moves all links.
     fn announce(&self) {}
 
+    /// The receivers sync at random times.
+    fn request_sync(&self, _: u32, _: u64) {}
+
     fn refresh(&self) -> Result<(), StoreError> {
         self.instance().refresh()
     }

@@ -4,10 +4,8 @@ use crate::dial::{Dial, address};
 use crate::identity::Role;
 use crate::instance::{Obstacle, QUORUM_TIMEOUT_MS};
 use crate::link::Link;
-use crate::partitions::ShardMember;
 use crate::world::World;
 use tandem_link::routing::Phase;
-use tandem_link::shards::leave;
 use tandem_merge::OriginIndex;
 use tandem_proto::status::{self, DatabaseStatus, InstanceStatus, LinkStatus, RwStatus, VvRow};
 use tandem_store::Database;
@@ -77,13 +75,9 @@ impl World {
             contacts: Box::default(),
             can_vote: true,
             archive: None,
-            quorum: instance.is_voter().then(|| {
-                let mut status = instance.quorum().status(now.uptime_ms, QUORUM_TIMEOUT_MS);
-                if instance.store.is_some() {
-                    leave::describe(&ShardMember(self, at), &mut status);
-                }
-                status
-            }),
+            quorum: instance
+                .is_voter()
+                .then(|| instance.quorum().status(now.uptime_ms, QUORUM_TIMEOUT_MS)),
         }
     }
 

@@ -17,6 +17,7 @@ pub(crate) struct Tunnel {
     source: (usize, Arc<Endpoint>),
     /// When the request for the partition reaches it.
     asked_ms: Option<u64>,
+    intent_lsn: Option<u64>,
     pub(crate) is_given: bool,
 }
 
@@ -39,6 +40,7 @@ impl Tunnel {
             link,
             source: (source, Arc::clone(&old.instances[source].endpoint)),
             asked_ms: None,
+            intent_lsn: None,
             is_given: false,
         })
     }
@@ -75,7 +77,14 @@ impl Tunnel {
             && self.asked_ms.take_if(|ms| *ms <= old.now_ms).is_some()
         {
             let receiver = self.link.attached().map(Arc::as_ref);
-            self.is_given = leave::give(&ShardMember(old, source), id, receiver, || Ok(())).is_ok();
+            self.is_given = leave::give(
+                &ShardMember(old, source),
+                id,
+                receiver,
+                &mut self.intent_lsn,
+                || Ok(()),
+            )
+            .is_ok();
             if self.is_given {
                 let (from, to) = (old.name(source), new.name(at));
                 old.say(|| format!("{from} gives partition {} to {to}", id.partition));

@@ -1,6 +1,7 @@
 //! The faults and changes that only worlds in quorum mode have, and the limit of what may be destroyed there: never a
 //! majority of the copies.
 
+use crate::call::OPERATOR;
 use crate::resource::Resource;
 use crate::world::World;
 use tandem_plan::electorate::Electorate;
@@ -37,7 +38,8 @@ impl World {
         }
     }
 
-    /// Cuts the target of `-rw` off from some of its replicas, and may change the mode of its group.
+    /// Cuts the target of `-rw` off from some of its replicas, and may change the mode of its group while the
+    /// operator cannot promote the remaining one.
     pub(crate) fn estrange_replicas(&mut self) {
         let Some(at) = self.operator.as_ref().and_then(Resource::rw_target) else {
             return;
@@ -50,6 +52,7 @@ impl World {
         }
         if self.settings.quorum.is_some_and(|it| it.change_mode > 0) {
             self.change_mode(group);
+            self.cut(kept, OPERATOR, self.now_ms + 4_000);
         }
     }
 

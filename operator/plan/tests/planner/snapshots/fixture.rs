@@ -496,7 +496,6 @@ fn quorum(role: Role, epoch: u64) -> QuorumStatus {
         ["sm-a-0", "sm-a-1", "sm-a-2"].map(String::from),
     );
     let leader = LeaderStatus {
-        is_giving: false,
         voters: Voters {
             version: 1,
             current: ids.to_vec(),

@@ -172,25 +172,24 @@ instances:
 }
 
 #[test]
-fn a_shard_fails_over_as_a_quorum_until_it_has_lost_most_volumes() {
-    let has_voters = |second: &str| {
-        let text = format!(
+fn only_in_a_shard_every_replica_is_told_of_the_others() {
+    for is_shard in [false, true] {
+        let plan = single_plan_of(&format!(
             "
 spec: {{sync: {{mode: Async}}}}
-shard: true
-claims: {{a: {{epoch: 2, instance: sm-a-2, age: 50, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+shard: {is_shard}
+claims: {{a: {{epoch: 1, instance: sm-a-0}}}}
 instances:
-  sm-a-0: {{directory: new-0, members: [1]}}
-  sm-a-1: {second}
-  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
+  sm-a-0: {{role: primary, epoch: 1, members: [1], siblings: [sm-a-1, sm-a-2]}}
+  sm-a-1: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0]}}
+  sm-a-2: {{role: replica, epoch: 1, members: [1], follows: sm-a-0, siblings: [sm-a-0, sm-a-1]}}
 "
-        );
-        steps(&single_plan_of(&text))[0].contains("with voters")
-    };
-    assert!(has_voters(
-        "{role: replica, epoch: 1, members: [1], follows: sm-a-0, holds: {1: 9}}"
-    ));
-    assert!(!has_voters("{directory: new-1, members: [1]}"));
+        ));
+        let mut lists = steps(&plan);
+        lists.retain(|it| it.starts_with("members"));
+        let expected = is_shard.then_some("members sm-a-1: 1, instances sm-a-0 sm-a-1 sm-a-2");
+        assert_eq!(lists, expected.as_slice());
+    }
 }
 
 #[test]
