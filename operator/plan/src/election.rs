@@ -125,9 +125,10 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
     let mut ranked: Vec<(Option<u32>, Candidate)> = candidates
         .iter()
         .map(|name| {
-            let verdict = eligibility(name, server_id, known_records, observed, timing).and_then(
-                |priority| check_voters(name, input, observed, timing).map(|()| priority),
-            );
+            let verdict =
+                eligibility(name, input, known_records, observed, timing).and_then(|priority| {
+                    check_voters(name, input, observed, timing).map(|()| priority)
+                });
             let priority = verdict.as_ref().ok().copied();
             let refused = verdict.err().unwrap_or_default();
             (priority, Candidate::new(name, server_id, refused, observed))
@@ -222,7 +223,7 @@ pub(crate) fn refusal(
     timing: &Timing,
 ) -> Option<String> {
     let known = known_records(input.group, input.server_id, observed, timing);
-    let verdict = eligibility(name, input.server_id, known, observed, timing);
+    let verdict = eligibility(name, input, known, observed, timing);
     verdict
         .and_then(|_| check_voters(name, input, observed, timing))
         .err()
@@ -266,7 +267,7 @@ fn most_records_reported(server_id: u32, observed: &Observed) -> u64 {
 /// Returns the `replica-priority` of an eligible instance, or why it is not eligible.
 fn eligibility(
     name: &InstanceName,
-    server_id: u32,
+    input: ElectionInput<'_>,
     known_records: u64,
     observed: &Observed,
     timing: &Timing,
@@ -303,7 +304,9 @@ fn eligibility(
     if let Some((_, why)) = defects.into_iter().find(|(applies, _)| *applies) {
         return Err(why.into());
     }
-    if records_from(status, server_id) == 0 && known_records > 0 {
+    // The voters prove whether one of them lacks acknowledged writes. The known records may never have been committed.
+    let is_voter = input.electorate.is_some() && status.ballot().synced.epoch > 0;
+    if records_from(status, input.server_id) == 0 && known_records > 0 && !is_voter {
         return Err(format!(
             "is empty, while {known_records} records of its slot are known"
         ));

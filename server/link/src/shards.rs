@@ -12,8 +12,9 @@
 //!
 //! So two shards never serve a partition together, and neither the operator nor a timeout takes part in the switch.
 //!
-//! A quorum needs only a majority for `Closed`. After a change to Async mode, one of the others could be promoted. So
-//! its leader first writes `Intent`, and keeps serving until every instance has that. In Async mode it counts as `Leave`.
+//! A shard that is a single quorum needs only a majority for `Closed`. After a change to Async mode, one of the other
+//! instances could be promoted. So its leader first writes `Intent`, and keeps serving until all have that on disk. In
+//! Async mode, `Intent` counts as `Leave`.
 //!
 //! A move has no state of its own. Each step follows from the [`Place`](tandem_store::Place) of the partition, which
 //! follows from the stored map and marks, so any instance can continue after a crash or a failover:

@@ -94,8 +94,8 @@ impl Group {
 }
 
 /// Whether every instance that can become the primary will have exactly the local records of a database, even after a
-/// power failure. The local log must be synced.
-pub(super) fn agrees_on(member: &dyn Member, database: &Database) -> bool {
+/// power failure. A majority is enough if all voters are known to have `Intent`. The local log must be synced.
+pub(super) fn agrees_on(member: &dyn Member, database: &Database, has_intent: bool) -> bool {
     let (group, end, quorum) = (
         member.group(),
         database.last_record(),
@@ -106,7 +106,7 @@ pub(super) fn agrees_on(member: &dyn Member, database: &Database) -> bool {
     };
     if member.shards().omits(Rule::Agree) {
         true
-    } else if quorum.is_member() {
+    } else if quorum.is_member() && has_intent {
         let agreeing: Vec<_> = group
             .of_kind(LinkKind::Replica)
             .filter(|it| agrees(it))
@@ -114,6 +114,6 @@ pub(super) fn agrees_on(member: &dyn Member, database: &Database) -> bool {
         database.committed() >= end
             && quorum.has_majority(|id| agreeing.iter().any(|it| it.instance_id == id))
     } else {
-        group.lacking_replica(&agrees).is_none()
+        database.committed() >= end && group.lacking_replica(&agrees).is_none()
     }
 }

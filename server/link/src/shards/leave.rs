@@ -10,7 +10,6 @@ use crate::source::{Receiver, answer_database};
 use std::sync::Arc;
 use tandem_merge::Origin;
 use tandem_proto::shards::Move;
-use tandem_proto::status::LinkKind;
 use tandem_store::{Database, Place, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
@@ -64,7 +63,8 @@ pub fn give(
         return Err(MoveError::Refused(format!("waiting for {name}")));
     }
     confirm()?;
-    if member.endpoint().quorum.is_member() {
+    // A master cannot tell whether the replicas of another one have `Intent`.
+    if member.endpoint().quorum.is_member() && member.group().masters.len() == 1 {
         spread_intent(member, database, layout.marks, id.number, to, intent_lsn)?;
     }
     // This leaves less to sync while clients wait.
@@ -91,25 +91,19 @@ fn spread_intent(
     intent_lsn: &mut Option<u64>,
 ) -> Result<(), MoveError> {
     let (group, quorum) = (member.group(), &member.endpoint().quorum);
-    let written = || marks.intents().handoff(number, &database.commit().history);
-    if written().is_none() {
-        mark(
-            member,
-            database,
-            marks.intents().leave(number, to, group.masters.len()),
-        )?;
+    let intents = marks.intents();
+    if intents
+        .handoff(number, &database.commit().history)
+        .is_none()
+    {
+        mark(member, database, intents.leave(number, to, 1))?;
     }
     let lsn = *intent_lsn.get_or_insert_with(|| {
         let lsn = database.last_record();
         member.request_sync(database.number, lsn);
         lsn
     });
-    let records = written().unwrap_or_default().records;
-    let lacking = group.find_lacking(|it| match it.kind {
-        LinkKind::Replica => it.durable_lsn(database.number) >= lsn,
-        _ => it.group_holds(database.number, &records),
-    });
-    if let Some(name) = lacking {
+    if let Some(name) = group.find_lacking(|it| it.durable_lsn(database.number) >= lsn) {
         return Err(MoveError::Refused(format!("waiting for {name}")));
     }
     let is_linked = |id: &str| group.linked.iter().any(|it| it.instance_id == id);
@@ -144,7 +138,11 @@ pub fn close(member: &dyn Member) -> Result<(), StoreError> {
         if database.sync()? > durable {
             member.announce();
         }
-        if member.is_master() && agrees_on(member, database) {
+        let intent = layout
+            .marks
+            .intents()
+            .handoff(number, &database.commit().history);
+        if member.is_master() && agrees_on(member, database, intent.is_some()) {
             mark(
                 member,
                 database,

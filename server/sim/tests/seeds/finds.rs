@@ -16,7 +16,7 @@ const SEEDS: u64 = 2_000;
 /// Worlds in quorum mode within which each of its rules has to be missed.
 const QUORUM_SEEDS: usize = 500;
 /// The same for sharded clusters and the rules of a move.
-const SHARDED_SEEDS: usize = 5_000;
+const SHARDED_SEEDS: usize = 2_000;
 
 /// Asserts that one of the seeds fails with a wanted class of failure. `known` counts only if it is one of them.
 #[track_caller]
@@ -160,12 +160,12 @@ fn each_rule_of_a_move_is_needed() {
     use tandem_link::Rule::{Agree, Closed, Complete, FirstMap, Intent, Leave};
     let seeds: Vec<u64> = (FIRST_SHARDED..).take(SHARDED_SEEDS).collect();
     for (rule, class, known) in [
-        (Leave, "two shards", 1),
-        (Agree, "answered write", 51),
+        (Leave, "shown record lost", 1),
+        (Agree, "two shards", 2),
         (Closed, "two shards", 7),
-        (Complete, "shown record lost", 106),
-        (FirstMap, "no convergence", 26),
-        (Intent, "two shards", 2_684),
+        (Complete, "shown record lost", 326),
+        (FirstMap, "no convergence", 19),
+        (Intent, "two shards", 370),
     ] {
         assert_fails(
             Sabotage::Without(rule),
@@ -183,27 +183,4 @@ fn lost_records_are_found_even_where_gaps_are_let_through() {
     assert_fails(Sabotage::LostRecords, &seeds_of_data(), 2, |class| {
         class != "refused"
     });
-}
-
-#[test]
-fn tmp() {
-    use tandem_link::Rule::*;
-    for rule in [Leave, Agree, Closed, Complete, FirstMap, Intent] {
-        if !std::env::var("R").unwrap().contains(&format!("{rule:?}")) {
-            continue;
-        }
-        for seed in (FIRST_SHARDED + 1..).take(5000) {
-            let s = settings(seed);
-            if rule == Intent && s.quorum.is_none_or(|it| it.change_mode == 0) {
-                continue;
-            }
-            if rule == Agree && s.quorum.is_some() {
-                continue;
-            }
-            if let Err(it) = attempt(seed, Sabotage::Without(rule)) {
-                println!("{rule:?} {seed} {:.100}", it.to_string());
-                break;
-            }
-        }
-    }
 }

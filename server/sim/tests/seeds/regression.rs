@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 7] = [
+const FOUND: [(u64, &str); 8] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -33,6 +33,10 @@ const FOUND: [(u64, &str); 7] = [
     (
         9259,
         "a replica that was ahead connected during an earlier handover, which ended before its writes",
+    ),
+    (
+        1_000_000_346,
+        "an uncommitted record of a former leader kept an empty quorum from electing another",
     ),
 ];
 

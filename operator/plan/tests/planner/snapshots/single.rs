@@ -193,6 +193,24 @@ instances:
 }
 
 #[test]
+fn an_empty_voter_is_promoted_if_the_only_record_was_never_committed() {
+    let plan = single_plan_of(
+        "
+spec: {}
+claims: {a: {epoch: 2, instance: sm-a-1, voters: [sm-a-0, sm-a-1, sm-a-2]}}
+instances:
+  sm-a-0: {epoch: 1, votes: true, members: [1], holds: {1: 1}}
+  sm-a-1: {directory: new-1, members: [1]}
+  sm-a-2: {role: replica, epoch: 2, votes: true, members: [1], follows: sm-a-1}
+",
+    );
+    assert!(
+        steps(&plan)[0].starts_with("promote sm-a-2 epoch 3"),
+        "{plan}"
+    );
+}
+
+#[test]
 fn a_promotion_is_reported_as_blocked_as_soon_as_too_few_voters_are_left() {
     let plan = |second: &str| {
         single_plan_of(&format!(

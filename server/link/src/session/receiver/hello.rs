@@ -18,6 +18,10 @@ pub fn held_databases(
         // written until then. If opening fails, the first record reports the same error.
         drop(store.database(0));
     }
+    if kind == LinkKind::Replica && store.is_partitioned() {
+        // The source counts the records in a hello as synced, and a move relies on that. A log that fails ends the link.
+        store.opened().for_each(|it| drop(it.sync()));
+    }
     let held = store.opened().chain(store.leftovers()).map(|database| {
         let is_damaged = kind == LinkKind::Replica && database.damage().is_some();
         let commit = database.commit();
