@@ -86,7 +86,7 @@ impl Member for Shared {
     }
 
     fn request_sync(&self, database: u32, lsn: u64) {
-        self.request_syncs([(database, lsn)].into_iter());
+        self.request_syncs(&[(database, lsn)]);
     }
 
     fn refresh(&self) -> Result<(), StoreError> {

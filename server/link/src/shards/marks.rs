@@ -49,7 +49,8 @@ impl Marks {
     }
 
     /// Returns the marks whose `Leave` is the `Intent` of this cluster. Earlier releases take them for another cluster's.
-    pub(super) fn intents(self) -> Self {
+    #[must_use]
+    pub fn intents(self) -> Self {
         Self {
             cluster: !self.cluster,
         }

@@ -151,9 +151,8 @@ async fn wait(
         .links()
         .filter(|_| request.durable && request.replicas > 0)
     {
-        links
-            .shared
-            .request_syncs(request.writes.iter().map(|it| (it.database, it.lsn)));
+        let ends = request.writes.iter().map(|it| (it.database, it.lsn));
+        links.shared.request_syncs(&ends.collect::<Vec<_>>());
     }
     loop {
         let counts = request.count(server);

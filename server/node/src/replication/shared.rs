@@ -161,13 +161,13 @@ impl Shared {
     }
 
     /// Asks the replicas and peers to sync databases as soon as they have them up to these LSNs.
-    pub(crate) fn request_syncs(&self, writes: impl Iterator<Item = (u32, u64)> + Clone) {
+    pub(crate) fn request_syncs(&self, ends: &[(u32, u64)]) {
         let mut frame = Vec::new();
         let (clock_ms, asked_ms) = (now().wall_ms, SYNC_WANTED);
         Message::Pong { clock_ms, asked_ms }.encode(&mut frame);
         let frame: Arc<[u8]> = frame.into();
         for downstream in self.receivers.lock().iter().filter(|it| it.outbox.is_open) {
-            for (database, lsn) in writes.clone() {
+            for &(database, lsn) in ends {
                 if downstream.receiver.durable_lsn(database) < lsn {
                     let frame = Arc::clone(&frame);
                     downstream.outbox.add(Waiting {

@@ -135,7 +135,7 @@ fn a_quorum_that_replies_before_the_commit_loses_what_it_has_shown() {
 
 #[test]
 fn a_quorum_without_leases_serves_stale_reads() {
-    assert_needed(tandem_link::Rule::Lease, "stale reply", 8427);
+    assert_needed(tandem_link::Rule::Lease, "stale reply", 10_071);
 }
 
 #[test]

@@ -96,6 +96,24 @@ impl World {
                 writers.await_write(from);
                 self.cluster.await_phase(0, ArrivalPhase::Copying);
             }
+            Phase::Switching if old.kind == Kind::Quorum => {
+                // The primary syncs between `Intent`, which its replicas have to sync, and `Leave`.
+                old.hosts[0].gate.hold_syncs(FILES);
+                self.cluster.order(0, to);
+                let intent = Marks::of("test")
+                    .intents()
+                    .leave(self.entry().moves + 1, to, 1);
+                for host in &old.hosts[1..] {
+                    let database = host.site.database(0);
+                    until("the replica has Intent", || {
+                        database.commit().history.ends.contains_key(&intent)
+                    });
+                    database.sync().unwrap();
+                    host.gate.hold_syncs(FILES);
+                }
+                old.hosts[0].gate.open(None);
+                self.cluster.await_phase(0, ArrivalPhase::Switching);
+            }
             Phase::Switching => {
                 old.other_gates().for_each(|it| it.hold_syncs(FILES));
                 self.cluster.order(0, to);
