@@ -46,8 +46,6 @@ pub fn free_base() -> Result<u16> {
 
 fn find(count: u16) -> Result<u16> {
     let mut taken = TAKEN.lock().unwrap_or_else(PoisonError::into_inner);
-    // Concurrent programs start at different ports.
-    let start = taken.next.unwrap_or_else(|| fastrand::u16(FIRST..LAST));
     let is_owned = |port| {
         taken
             .owners
@@ -57,6 +55,12 @@ fn find(count: u16) -> Result<u16> {
     // A client port must not be, or have as its link port, the link port or duplication port of another server, which
     // may not be listening at the moment.
     let is_for_clients = |port: u16| (port - FIRST) % (2 * LINK_OFFSET) < LINK_OFFSET / 2;
+    // Concurrent programs start at different ports. From any other port, the search would reach the same few.
+    let mut drawn = std::iter::repeat_with(|| fastrand::u16(FIRST..LAST));
+    let start = taken
+        .next
+        .or_else(|| drawn.find(|it| is_for_clients(*it)))
+        .unwrap_or(FIRST);
     let is_usable = |port: u16| {
         is_for_clients(port) && !is_owned(port) && is_free(port) && is_free(port + LINK_OFFSET)
     };
