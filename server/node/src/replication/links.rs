@@ -208,24 +208,6 @@ impl Links {
         received.max().unwrap_or(0)
     }
 
-    /// Waits until `count` returns at least `enough`, or for `wait` (zero for no limit). It counts again after every
-    /// ack, and returns the last count.
-    pub async fn wait_for(
-        &self,
-        enough: usize,
-        wait: Duration,
-        count: impl Fn(&Self) -> usize,
-    ) -> usize {
-        let logs = &self.shared.instance.logs;
-        let counting = logs.acknowledged.until(|| count(self) >= enough);
-        if wait.is_zero() {
-            counting.await;
-        } else {
-            drop(tokio::time::timeout(wait, counting).await);
-        }
-        count(self)
-    }
-
     /// Returns the LSN from which reservations or other shards need a database's log, or `None` if none does.
     pub fn horizon(&self, database: &Database) -> Option<u64> {
         let is_writer = self.shared.instance.meta().role == StoredRole::Writer;

@@ -6,7 +6,6 @@ mod violations;
 
 use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
-use std::time::Duration;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
 use tandem_proto::status::LinkState::Streaming;
@@ -59,13 +58,10 @@ async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
         dot,
         lsn: 0,
     };
-    let waited = primary
-        .links
-        .wait_for(1, Duration::from_secs(10), |links| {
-            links.count_applied(&[write])
-        })
-        .await;
-    assert_eq!(waited, 1);
+    until("the replica has it", || {
+        primary.links.count_applied(&[write]) == 1
+    })
+    .await;
     let write = Write {
         lsn: primary.database(0).commit().head(),
         ..write

@@ -74,20 +74,12 @@ async fn a_replica_forwards_records_to_its_own_replica() {
         dot,
         lsn: head,
     };
-    let waited = primary
-        .links
-        .wait_for(1, Duration::from_secs(10), |links| {
-            links.count_applied(&[write])
-        })
-        .await;
-    assert_eq!(waited, 1);
-    let durable = primary
-        .links
-        .wait_for(1, Duration::from_secs(10), |links| {
-            links.count_durable(&[write])
-        })
-        .await;
-    assert_eq!(durable, 1, "the link syncs the received records by itself");
+    until("the replica has it", || {
+        primary.links.count_applied(&[write]) == 1
+    })
+    .await;
+    let is_synced = || primary.links.count_durable(&[write]) == 1;
+    until("the link has synced it by itself", is_synced).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
