@@ -54,6 +54,12 @@ impl Instance {
         None
     }
 
+    /// Whether a log has failed for good. That of a partition that has left counts, since it cannot be removed.
+    pub(crate) fn is_poisoned(&self) -> bool {
+        let mut all = self.store.opened().chain(self.store.leftovers());
+        all.any(|database| database.log.is_poisoned())
+    }
+
     /// Whether data is missing that other masters may supply. A voter takes records only from its leader.
     pub(crate) fn fills_from_peers(&self) -> bool {
         self.is_managed()

@@ -186,10 +186,13 @@ fn about_memory(server: &Server, out: &mut String) {
 
 fn about_persistence(server: &Server, out: &mut String) {
     let opened: Vec<_> = server.instance.store.opened().collect();
-    let poisoned = opened.iter().any(|database| database.log.is_poisoned());
     let full =
         server.instance.is_short_of_space() || opened.iter().any(|database| database.log.is_full());
-    let status = if poisoned || full { "err" } else { "ok" };
+    let status = if full || server.instance.is_poisoned() {
+        "err"
+    } else {
+        "ok"
+    };
     let saving = server.stats.saving.load(Ordering::Relaxed);
     line(out, "# Persistence");
     field(out, "loading", 0);

@@ -83,10 +83,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         reservations: links.reservations(),
         members: meta.members,
         last_sync_age_ms: server.instance.syncer.age_ms(),
-        poisoned: instance
-            .store
-            .opened()
-            .any(|database| database.log.is_poisoned()),
+        poisoned: instance.is_poisoned(),
         volume_full: matches!(obstacle, Some(LogError::Full)),
         volume: space.map(|it| VolumeStatus {
             free_bytes: it.free_bytes,

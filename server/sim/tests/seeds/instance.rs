@@ -322,7 +322,8 @@ impl Instance {
         let Some(running) = self.running() else {
             return Some(Obstacle::Down);
         };
-        if self.databases().any(|one| one.log.is_poisoned()) {
+        let mut all = self.databases().chain(running.store.leftovers());
+        if all.any(|one| one.log.is_poisoned()) {
             Some(Obstacle::Poisoned)
         } else if running.has_unfinished_resync() {
             Some(Obstacle::Unfinished)

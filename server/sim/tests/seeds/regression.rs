@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 8] = [
+const FOUND: [(u64, &str); 9] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -37,6 +37,10 @@ const FOUND: [(u64, &str); 8] = [
     (
         1_000_000_346,
         "an uncommitted record of a former leader kept an empty quorum from electing another",
+    ),
+    (
+        1_000_004_756,
+        "the failed log of a partition that had left was not reported",
     ),
 ];
 
