@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
 pub use tandem_proto::Address;
-use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus, Role};
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus};
 
 use crate::claim::Claim;
 use crate::obstacle::Obstacle;
@@ -221,14 +221,6 @@ impl Observed {
             .iter()
             .find(|(_, seen)| seen.address.port == port && seen.address.host == host)
             .map(|(name, _)| name)
-    }
-}
-
-/// Whether an instance in this role is a primary.
-pub fn is_writer(role: Role) -> bool {
-    match role {
-        Role::Primary | Role::DoubleMaster => true,
-        Role::Replica | Role::Waiting => false,
     }
 }
 

@@ -125,19 +125,18 @@ fn links(relay: &InstanceStatus, id: u32, problem: Option<String>) -> String {
     let received = dialled.find(|link| link.kind == LinkKind::Peer && link.server_id == id);
     let mut receivers = relay.receivers.iter();
     let sent = receivers.find(|one| one.kind == LinkKind::Peer && one.server_id == id);
-    let is_up = |state: LinkState| matches!(state, LinkState::Streaming | LinkState::FullResync);
     let state = received.map_or(LinkState::Connecting, |link| link.state);
-    let is_sending = sent.is_some_and(|sent| is_up(sent.state));
+    let is_sending = sent.is_some_and(|sent| sent.state.is_up());
     let flag = |is_set: bool| u8::from(is_set);
     let sync_status = if problem.is_some() || is_stopped(state) {
         2
     } else {
-        flag(is_up(state) && is_sending)
+        flag(state.is_up() && is_sending)
     };
     let mut text = format!(
         "sync_status:{sync_status}, receive_fd_num:{}, send_fd:{}, lag_records:{}, send_lag_records:{}, \
          last_contact_ms:{}",
-        flag(is_up(state)),
+        flag(state.is_up()),
         flag(is_sending),
         received.map_or(0, |link| link.lag_records),
         sent.map_or(0, |sent| sent.lag_records),

@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_api::instances::Failover;
-use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::status::InstanceStatus;
@@ -168,7 +167,7 @@ impl Tracker {
         let mut inner = self.inner.lock();
         let answering = inner.instances.get(name).filter(|it| it.missed == 0);
         let status = answering.and_then(|tracked| tracked.last_status());
-        let Some(primary) = status.filter(|status| is_writer(status.role)) else {
+        let Some(primary) = status.filter(|status| status.role.is_primary()) else {
             return;
         };
         let id = primary.instance_id.clone();

@@ -15,7 +15,7 @@ use super::services::{client_drain, fallback_master};
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;
-use crate::observed::{InstanceObservation, Observed, Process, is_writer};
+use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
 use crate::placement::ONLY_COPY;
 use crate::state::State;
@@ -129,7 +129,7 @@ fn why_needed(
         State::Serving { epoch, .. } => {
             let is_merged = of_holder
                 .is_some_and(|primary| has_merged(primary, status, group.spec.server_id, *epoch));
-            (is_writer(status.role) || !is_merged)
+            (status.role.is_primary() || !is_merged)
                 .then_some("its master has not merged its last writes yet")
         }
         State::Opening { .. } | State::Assembling { .. } | State::Suspect { .. } => {

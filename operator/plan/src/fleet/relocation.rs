@@ -8,7 +8,7 @@ use super::health::health_problems;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::has_merged;
-use crate::observed::{Observed, is_writer};
+use crate::observed::Observed;
 use crate::outcome::Waiting;
 use crate::placement::{FreeNode, Trouble};
 use crate::step::{Place, Step};
@@ -68,7 +68,7 @@ fn is_dispensable(
         Some(last) => {
             let has_followed = last.epoch >= claim.epoch || !was_primary;
             has_followed
-                && !is_writer(last.role)
+                && !last.role.is_primary()
                 && has_merged(primary, last, group.spec.server_id, claim.epoch)
         }
         // The claim names only the last of the former primaries.

@@ -7,7 +7,7 @@ use super::links::link_between;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::group::Clock;
-use crate::observed::{Observed, is_writer, link_to};
+use crate::observed::{Observed, link_to};
 use crate::step::{Resync, Step};
 
 /// Why a request for a full resync needs no step, with the message for the user.
@@ -74,7 +74,7 @@ pub(super) fn resync(
     }
     if mode == Resync::Replace {
         let source_status = observed.fresh_status(source, clock.timing);
-        if is_writer(status.role) || status.epoch > epoch {
+        if status.role.is_primary() || status.epoch > epoch {
             return refuse(format!(
                 "{name} is not a replica of {source} yet; try again"
             ));

@@ -16,7 +16,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, Route};
 
 use super::specification::Fleet;
-use crate::observed::{Address, Observed, accepts_writes, is_writer};
+use crate::observed::{Address, Observed, accepts_writes};
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
@@ -147,7 +147,7 @@ fn take_step(
         let names_itself = route_of(status).is_some_and(|it| it.holder == status.instance_id);
         // The promotion in a quorum has collected all that counts. The former primary's other writes never arrive.
         let is_deposed =
-            status.quorum.is_some() && name.group() == wanted.group() && !is_writer(status.role);
+            status.quorum.is_some() && name.group() == wanted.group() && !status.role.is_primary();
         *name != wanted
             && status.rw.is_some()
             && !is_deposed

@@ -7,7 +7,7 @@ use super::specification::{Fleet, GroupKind, GroupSpec};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::group::{Blocked, Clock, Decision, Group, decide, decide_demoted};
-use crate::observed::{Observed, Process, is_writer};
+use crate::observed::{Observed, Process};
 use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::{Step, StepKey};
@@ -156,7 +156,7 @@ fn decide_group<'a>(
     let demoted = claim.filter(|claim| {
         let status = observed.fresh_status(&claim.instance, clock.timing);
         let is_stopped =
-            |status: &InstanceStatus| !is_writer(status.role) && status.epoch >= claim.epoch;
+            |status: &InstanceStatus| !status.role.is_primary() && status.epoch >= claim.epoch;
         status.is_some_and(is_stopped) && is_being_removed(spec, observed)
     });
     let decision = match (spec.kind, demoted) {

@@ -15,7 +15,7 @@ use super::status_input::StatusInput;
 use crate::contact::to_address;
 use crate::diagnosis::{trouble, why_silent};
 use crate::election::{ElectionInput, refusal};
-use crate::observed::{InstanceObservation, Observed, Process, is_writer};
+use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
 use crate::timing::Timing;
 
@@ -234,7 +234,7 @@ fn restrictions(seen: &InstanceObservation) -> String {
     let Some(status) = seen.last_status() else {
         return String::new();
     };
-    let is_writer = is_writer(status.role);
+    let is_writer = status.role.is_primary();
     let not_writable = status.not_writable_reason.iter().filter(|_| is_writer);
     let full = (status.volume_full && !is_writer).then_some("no space left on its volume");
     let reasons: Vec<&str> = not_writable

@@ -13,7 +13,7 @@ use super::specification::{DUPLICATION_KEY, EXTERNAL_ADDRESS_KEY, Fleet, GroupKi
 use super::state::GroupState;
 use crate::events::{Event, Reason};
 use crate::lifecycle;
-use crate::observed::{Observed, is_writer};
+use crate::observed::Observed;
 use crate::outcome::Waiting;
 use crate::step::{Resync, Step, names};
 use crate::timing::{Timing, backoff_ms};
@@ -411,7 +411,7 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
         } => {
             let status = observed.instances.get(instance)?.last_status()?;
             // Other instances only drop the member from their lists.
-            (status.hub && is_writer(status.role)).then(|| {
+            (status.hub && status.role.is_primary()).then(|| {
                 let message = format!(
                     "{instance} takes over the writes of server id {server_id}, whose member was removed"
                 );

@@ -14,7 +14,7 @@ use super::replicas::reconcile_replicas;
 use super::voters::{adopted_electorate, is_cut_off, wants_other_mode};
 use crate::claim::Claim;
 use crate::detection::{Cause, Judgement, Testimony, Verdict, Witness, judge};
-use crate::observed::{InstanceObservation, Observed, is_writer};
+use crate::observed::{InstanceObservation, Observed};
 use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::{Step, StepKey};
@@ -178,7 +178,7 @@ fn adopt_newer_primary(
         .instances
         .iter()
         .filter_map(|name| Some((name, observed.fresh_status(name, clock.timing)?)))
-        .filter(|(_, status)| is_writer(status.role) && status.epoch > known)
+        .filter(|(_, status)| status.role.is_primary() && status.epoch > known)
         // The primary of a quorum that has restarted does not know yet whether it was replaced.
         .filter(|(_, status)| status.quorum.is_none() || status.leader().is_some())
         .max_by_key(|(_, status)| status.epoch)?;
@@ -205,7 +205,7 @@ fn decide_with_reachable_holder(
     clock: Clock<'_>,
 ) -> Decision {
     let has_voters = claim.electorate.is_some() == status.leader().is_some();
-    if is_writer(status.role) && status.epoch == claim.epoch && has_voters {
+    if status.role.is_primary() && status.epoch == claim.epoch && has_voters {
         let mut decision = reconcile_replicas(group, claim, observed, clock);
         if wants_other_mode(group, claim, &mut decision, observed, clock) {
             return change_mode(group, claim, observed, clock);

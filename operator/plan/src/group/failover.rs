@@ -10,7 +10,7 @@ use crate::detection::{Cause, is_booting};
 use crate::election::{Candidate, ElectionInput, elect, records_from, total_records};
 use crate::electorate::Electorate;
 use crate::failover_start::{FailoverKind, FailoverStart, Loss};
-use crate::observed::{Observed, Process, is_writer};
+use crate::observed::{Observed, Process};
 use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::{QuorumPromotion, Step};
@@ -329,7 +329,7 @@ pub(super) fn promote_step(
         };
         let mut primaries = answering
             .clone()
-            .filter(|(_, status)| is_writer(status.role));
+            .filter(|(_, status)| status.role.is_primary());
         QuorumPromotion {
             voters: electorate.voters(),
             first: primaries.find_map(|(name, _)| is_prompt(name).then(|| name.clone())),

@@ -7,7 +7,7 @@ use super::decision::{Clock, Decision, Group};
 use super::merged::merged_followers;
 use super::voters::reconcile_voters;
 use crate::claim::Claim;
-use crate::observed::{Observed, is_writer, link_to};
+use crate::observed::{Observed, link_to};
 use crate::outcome::Waiting;
 use crate::state::State;
 use crate::step::Step;
@@ -31,7 +31,7 @@ pub(super) fn reconcile_replicas(
         let Some(status) = observed.fresh_status(name, clock.timing) else {
             continue;
         };
-        if is_writer(status.role) {
+        if status.role.is_primary() {
             decision.not_following.push(name.clone());
             let fence = Step::Fence {
                 instance: name.clone(),

@@ -10,7 +10,7 @@ use tandem_api::{GroupName, InstanceName};
 
 use super::links::edges;
 use crate::fleet::{Fleet, GroupKind, GroupSpec, hub_members};
-use crate::observed::{InstanceObservation, Observed, is_writer};
+use crate::observed::{InstanceObservation, Observed};
 
 /// Returns the fleet with the members that are being removed.
 pub(super) fn with_leaving(fleet: &Fleet, observed: &Observed) -> Fleet {
@@ -55,7 +55,7 @@ fn leaving(
     let members = hub_members(fleet, observed);
     // The hub demotes the primary of a group before it removes the group from its list. A group that still writes is
     // only missing there because the hub was down when it joined.
-    let writes = master.is_some_and(|status| is_writer(status.role));
+    let writes = master.is_some_and(|status| status.role.is_primary());
     let is_removed = members.is_some_and(|members| !members.contains(&server_id)) && !writes;
     // While the hub does not answer, nothing indicates that stopped instances are still needed.
     if (is_removed || members.is_none()) && instances.iter().all(is_gone) {

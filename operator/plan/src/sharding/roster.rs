@@ -6,7 +6,6 @@ use tandem_proto::status::{LinkState, Role};
 use tandem_proto::{Contact, Contacts};
 
 use crate::contact::to_contact;
-use crate::observed::is_writer;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
 
 /// The parts of a shard's status that describe its instances.
@@ -66,7 +65,7 @@ impl ShardInstances {
         let mut nodes: Vec<Node> = self.members.iter().map(node).collect();
         nodes.sort_by_key(|it| it.name != master.name);
         let serves = holder.is_some()
-            && role(master).is_some_and(is_writer)
+            && role(master).is_some_and(Role::is_primary)
             && !master.reason.contains("NOREPLICAS");
         Roster {
             is_down: !serves,
@@ -91,7 +90,7 @@ impl ShardInstances {
             Some(role)
                 if is_routed(SUFFIX_RW)
                     || is_routed(SUFFIX_RO)
-                    || (is_writer(role) && is_in_sync) =>
+                    || (role.is_primary() && is_in_sync) =>
             {
                 Health::Online
             }

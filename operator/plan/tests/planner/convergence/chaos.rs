@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_api::instances::Maintenance;
 use tandem_api::{DoubleMaster, HubCluster, InstanceName};
 use tandem_plan::fleet::{Fleet, FleetPlan};
-use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::Stalls;
 use tandem_plan::state::State;
 use tandem_plan::{Kind as _, Observed};
@@ -124,7 +123,7 @@ fn is_rw_down(world: &World) -> bool {
         let instance = &world.instances[name];
         world.takes_clients(name)
             && world.is_up(name)
-            && is_writer(instance.role)
+            && instance.role.is_primary()
             && world.claim_is(name, instance.epoch)
     };
     let known = || {

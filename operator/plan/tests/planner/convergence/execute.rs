@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_plan::fleet::FleetPlan;
-use tandem_plan::observed::is_writer;
 use tandem_plan::{Claim, Peer, Resync, Step};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
@@ -214,7 +213,7 @@ impl World {
         collect_from: &[InstanceName],
     ) -> Result<Result<(), String>, String> {
         let instance = &self.instances[name];
-        let already = is_writer(instance.role) && instance.epoch == epoch;
+        let already = instance.role.is_primary() && instance.epoch == epoch;
         if instance.promotable_from > self.now && !already {
             // The promotion hangs, and completes long after the operator has given up.
             self.late.push(LatePromotion {

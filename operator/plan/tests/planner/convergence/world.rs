@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_plan::fleet::{Fleet, GroupSpec};
-use tandem_plan::observed::is_writer;
 use tandem_plan::stalls::{Allowance, Stalls};
 use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Observed, Placement, Process, Request,
@@ -222,7 +221,7 @@ impl World {
             let since = self.up_since(&instance).unwrap_or(now);
             let is_open = |claim: &Claim| {
                 let holder = self.instances.get(&claim.instance);
-                holder.is_some_and(|holder| holder.epoch == claim.epoch && is_writer(holder.role))
+                holder.is_some_and(|holder| holder.epoch == claim.epoch && holder.role.is_primary())
             };
             if let Some(claim) = claim.filter(|claim| was_promoted && claim.epoch > epoch)
                 && since + 1000 < claim.at_ms
@@ -242,7 +241,7 @@ impl World {
         let Some(instance) = self.instances.get_mut(name) else {
             return;
         };
-        if targeted && is_writer(instance.role) {
+        if targeted && instance.role.is_primary() {
             let origin = (instance.server_id, instance.epoch, instance.incarnation);
             *instance.data.entry(origin).or_insert(0) += 1;
         }
@@ -459,7 +458,7 @@ impl World {
             epoch: instance.epoch,
             incarnation: None,
             role: instance.role,
-            writable: is_writer(instance.role),
+            writable: instance.role.is_primary(),
             not_writable_reason: None,
             eligible: true,
             not_eligible_reason: None,
@@ -539,7 +538,7 @@ impl World {
     pub(crate) fn epoch_conflict(&self) -> Option<String> {
         let mut writers = BTreeMap::new();
         for (name, instance) in &self.instances {
-            if instance.running_since.is_some() && is_writer(instance.role) {
+            if instance.running_since.is_some() && instance.role.is_primary() {
                 let key = (instance.server_id, instance.epoch);
                 if let Some(other) = writers.insert(key, name) {
                     return Some(format!("{other} and {name} both write under {key:?}"));

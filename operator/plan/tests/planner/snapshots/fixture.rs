@@ -20,7 +20,6 @@ use tandem_api::{
 use tandem_plan::claim::FailedPromotion;
 use tandem_plan::electorate::Electorate;
 use tandem_plan::fleet::FleetPlan;
-use tandem_plan::observed::is_writer;
 use tandem_plan::placement::FreeNode;
 use tandem_plan::stalls::Allowance;
 use tandem_plan::{
@@ -442,7 +441,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         epoch: fixture.epoch,
         incarnation: None,
         role: fixture.role,
-        writable: is_writer(fixture.role)
+        writable: fixture.role.is_primary()
             && !fixture.read_only
             && !fixture.poisoned
             && !fixture.volume_full,
@@ -508,7 +507,7 @@ fn quorum(role: Role, epoch: u64) -> QuorumStatus {
         promised: term,
         synced: term,
         is_doubtful: false,
-        leader: is_writer(role).then_some(leader),
+        leader: role.is_primary().then_some(leader),
     }
 }
 
