@@ -108,7 +108,7 @@ impl World {
                     until("the replica has Intent", || {
                         database.commit().history.ends.contains_key(&intent)
                     });
-                    database.sync().unwrap();
+                    database.sync().expect("a sync");
                     host.gate.hold_syncs(FILES);
                 }
                 old.hosts[0].gate.open(None);
