@@ -36,7 +36,7 @@ pub(crate) struct Cluster {
     /// The answers of the current round, and the calls that it still waits for.
     seen: SeenShards,
     calls: BTreeMap<u32, CallId>,
-    /// What the last round has left to do.
+    /// The condition that was not met in the last round; `None` once the cluster has settled.
     backlog: Option<String>,
     /// By move, and by the origin of the instance that fetches the partition.
     tunnels: BTreeMap<(Move, Origin), Tunnel>,
