@@ -9,22 +9,22 @@
 //! A [`Machine`] belongs to one thread. Its global tables are read-only, so scripts cannot affect each other. Time,
 //! randomness and commands come in through [`Host`] and the arguments of [`Machine::new`].
 
-mod arguments;
 mod calls;
 mod flags;
 mod host;
+mod json_settings;
 mod library;
+mod lua;
 mod machine;
-mod memory;
 mod module;
 mod number;
 mod pattern_cost;
 mod reply;
 mod script;
+mod state;
 
 pub use flags::ScriptFlags;
 pub use host::{Host, LogLevel};
 pub use library::{Function, Library, LibraryError};
-pub use machine::{Ended, Inputs, Machine};
-pub use memory::STACK_BYTES;
+pub use machine::{Ended, Inputs, Machine, STACK_BYTES};
 pub use script::{Digest, Script, digest};

@@ -5,17 +5,28 @@ pub(crate) mod cjson;
 pub(crate) mod cmsgpack;
 pub(crate) mod structure;
 
-use crate::arguments::{Arguments, Results, function};
-use mlua::{Lua, Table};
+use crate::lua::{Native, Push, Result, Stack, Value};
 
-/// A function of a library, with its name.
-type Row = (&'static str, fn(&Arguments<'_>) -> Results);
+/// A table of functions and constants.
+#[derive(Clone, Copy)]
+pub(crate) struct Module {
+    pub(crate) functions: &'static [&'static [Native]],
+    pub(crate) constants: &'static [(&'static str, Option<&'static str>)],
+}
 
-/// Creates a table of functions.
-fn table(lua: &Lua, rows: &'static [Row]) -> mlua::Result<Table> {
-    let module = lua.create_table()?;
-    for (name, body) in rows {
-        module.raw_set(*name, function(lua, name, body)?)?;
+/// A constant without a text is `cjson.null`.
+impl Push for Module {
+    fn push_onto(self, stack: &Stack<'_>) -> Result {
+        stack.push_table(0, 0, |table| {
+            for function in self.functions.iter().copied().flatten() {
+                table.set(function.0, function)?;
+            }
+            self.constants.iter().try_for_each(|(name, text)| {
+                table.set(
+                    *name,
+                    text.map_or(Value::Null, |text| Value::String(text.as_bytes())),
+                )
+            })
+        })
     }
-    Ok(module)
 }

@@ -1,7 +1,26 @@
-//! Formats floats like C's `printf`, which Lua libraries use.
+//! Converts and formats floats as C does, which Lua libraries rely on.
 
-/// Formats a float with this many significant digits, like `%.*g`.
-pub(crate) fn general(value: f64, digits: usize) -> String {
+/// Converts a number like a C cast on x86-64: values out of range become `i64::MIN`.
+pub(crate) fn truncate(number: f64) -> i64 {
+    let min = i64::MIN as f64;
+    if (min..-min).contains(&number) {
+        number as i64
+    } else {
+        i64::MIN
+    }
+}
+
+/// Appends a float with this many significant digits, like `%.*g`.
+pub(crate) fn write_general(value: f64, digits: u32, out: &mut Vec<u8>) {
+    let integer = truncate(value);
+    if (integer as f64).to_bits() == value.to_bits() && integer.unsigned_abs() < 10u64.pow(digits) {
+        out.extend_from_slice(itoa::Buffer::new().format(integer).as_bytes());
+    } else {
+        out.extend_from_slice(general(value, digits as usize).as_bytes());
+    }
+}
+
+fn general(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         let sign = if value.is_sign_negative() { "-" } else { "" };
         let name = if value.is_nan() { "nan" } else { "inf" };
@@ -50,7 +69,9 @@ mod tests {
             (f64::INFINITY, 14, "inf"),
             (f64::NEG_INFINITY, 14, "-inf"),
         ] {
-            assert_eq!(general(value, digits), text);
+            let mut out = Vec::new();
+            write_general(value, digits, &mut out);
+            assert_eq!(out, text.as_bytes(), "{text}");
         }
     }
 }

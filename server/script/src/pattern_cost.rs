@@ -274,12 +274,16 @@ fn is_of_class(class: u8, byte: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::lua::Lua;
+    use crate::state::State;
+    use std::rc::Rc;
 
     /// A rehearsal that ended earlier than Lua's search would let a long one pass.
     #[test]
     fn a_rehearsal_finds_what_lua_finds() {
-        let lua = mlua::Lua::new();
-        let find: mlua::Function = lua.load("return string.find").eval().unwrap();
+        let mut lua = Lua::new(Rc::new(State::new("8", 0, 8 << 20, || false))).unwrap();
+        let code = b"return (select(2, string.find(...)))";
+        let find = lua.enter(|stack| stack.compile(code, c"find")).unwrap();
         let parts = [
             "a", "b", ".", "%a", "%W", "[ab]", "[^a]", "[]a-c]", "*", "+", "-", "?", "(", ")",
             "%1", "%bab", "%f[b]", "$",
@@ -292,9 +296,17 @@ mod tests {
             let subject: String = (0..random.usize(..8))
                 .map(|_| random.choice(['a', 'b', '-']).unwrap())
                 .collect();
-            let Ok((_, expected)) =
-                find.call::<(Option<usize>, Option<usize>)>((&*subject, format!("^{pattern}")))
-            else {
+            let found = lua.enter(|stack| {
+                let push = || {
+                    stack
+                        .push(&*subject)
+                        .and(stack.push(&*format!("^{pattern}")))
+                };
+                stack.call(None, &find, push, |end| {
+                    Ok(end.ok().map(|end| end.as_integer().map(|end| end as usize)))
+                })
+            });
+            let Some(expected) = found.unwrap() else {
                 continue;
             };
             let mut rehearsal = Rehearsal {

@@ -1,5 +1,5 @@
 -- Builds the read-only environment of scripts (Redis' script_lua.c). Takes the native functions, and returns the
--- globals and the functions that run scripts and load libraries.
+-- values that `machine/sandbox.rs` needs.
 --
 -- Lua 5.1 has no read-only tables. A script gets an empty proxy instead, which forwards reads to the real table and
 -- rejects writes.
@@ -65,59 +65,21 @@ end
 
 local function fail(text) error(failure(text), 0) end
 
--- Native functions return a status, followed by their results or an error message.
-local function give(is_done, ...)
-  if is_done then return ... end
-  error((...), 3)
-end
-
--- Length of a string from which a call is slow enough to check first whether the script must stop.
-local LONG = 1000
-
-local function poll_if_long(text)
-  if type(text) == 'string' and #text >= LONG then native.poll() end
-end
-
-local function raising(body)
-  return function(...) poll_if_long((...)) return give(body(...)) end
-end
-
-local function library(functions)
-  local module = {}
-  for name, value in next, functions do
-    module[name] = type(value) == 'function' and raising(value) or value
-  end
-  return module
+local function copy(module)
+  local copied = {}
+  for name, value in next, module do copied[name] = value end
+  return copied
 end
 
 -- redis ---------------------------------------------------------------------------------------------------
 
--- Runs a command; nil while no script runs.
-local run
--- More arguments than this are passed in a table.
-local UNPACKED_MAX = 7000
-
 local redis = {
+  call = native.commands.call, pcall = native.commands.pcall, acl_check_cmd = native.commands.acl_check_cmd,
   REDIS_VERSION = native.version,
   REDIS_VERSION_NUM = native.version_number,
   LOG_DEBUG = 0, LOG_VERBOSE = 1, LOG_NOTICE = 2, LOG_WARNING = 3,
   REPL_NONE = 0, REPL_AOF = 1, REPL_SLAVE = 2, REPL_REPLICA = 2, REPL_ALL = 3,
 }
-
-function redis.call(...)
-  if not run then fail('redis.call/pcall can only be called inside a script invocation') end
-  local count, reply, is_error = select('#', ...)
-  if count > UNPACKED_MAX then reply, is_error = native.run_packed({...}, count) else reply, is_error = run(...) end
-  if is_error then error(reply, 0) end
-  return reply
-end
-
-function redis.pcall(...)
-  if not run then fail('redis.call/pcall can only be called inside a script invocation') end
-  local count = select('#', ...)
-  if count > UNPACKED_MAX then return (native.run_packed({...}, count)) end
-  return (run(...))
-end
 
 local function log(...)
   if select('#', ...) < 2 then fail('redis.log() requires two arguments or more.') end
@@ -129,7 +91,6 @@ redis.log = log
 
 function redis.sha1hex(...)
   if select('#', ...) ~= 1 then fail('wrong number of arguments') end
-  poll_if_long((...))
   return native.sha1hex(tostring((...)))
 end
 
@@ -168,15 +129,6 @@ end
 function redis.replicate_commands() return true end
 function redis.breakpoint() return false end
 function redis.debug() end
-
-function redis.acl_check_cmd(...)
-  if select('#', ...) == 0 then fail('Please specify at least one argument for this redis lib call') end
-  if not run then fail('redis.acl_check_cmd can only be called inside a script invocation') end
-  native.dry_run()
-  local is_allowed = run(...)
-  if is_allowed == nil then fail('Invalid command passed to redis.acl_check_cmd()') end
-  return is_allowed
-end
 
 -- Lua's own library ---------------------------------------------------------------------------------------
 
@@ -311,8 +263,7 @@ function lua.string.rep(...)
   return rep(...)
 end
 
-local tables = {}
-for name, value in next, lua.table do tables[name] = value end
+local tables = copy(lua.table)
 function tables.insert(...)
   local list, position = ...
   if protected[list] then refuse_change() end
@@ -334,8 +285,7 @@ function tables.sort(...)
   return sort(list, #list > (type(list[1]) == 'string' and 100 or 100000) and is_less or nil)
 end
 
-local numbers = {}
-for name, value in next, lua.math do numbers[name] = value end
+local numbers = copy(lua.math)
 function numbers.random(...)
   local count, low, high = select('#', ...), ...
   local part = native.random()
@@ -354,13 +304,27 @@ function numbers.randomseed(seed)
   native.randomseed(seed)
 end
 
-local cjson = library(native.cjson)
-function cjson.new() return library(native.cjson) end
+local coroutines, resume, create = copy(lua.coroutine), lua.coroutine.resume, lua.coroutine.create
+function coroutines.resume(...)
+  native.make_room_to_resume(...)
+  return resume(...)
+end
+local function unwrap(is_done, ...)
+  if is_done then return ... end
+  error((...), 3)
+end
+function coroutines.wrap(...)
+  local thread = create(...)
+  return function(...) return unwrap(coroutines.resume(thread, ...)) end
+end
+
+local cjson = copy(native.cjson)
+function cjson.new() return copy(native.cjson) end
 
 for name, module in next, {
-  redis = redis, string = lua.string, table = tables, math = numbers, coroutine = lua.coroutine,
-  os = { clock = lua.os.clock }, cjson = cjson, cmsgpack = library(native.cmsgpack),
-  bit = library(native.bit), struct = library(native.struct),
+  redis = redis, string = lua.string, table = tables, math = numbers, coroutine = coroutines,
+  os = { clock = lua.os.clock }, cjson = cjson, cmsgpack = native.cmsgpack,
+  bit = native.bit, struct = native.struct,
 } do
   globals[name] = protect(module)
 end
@@ -452,30 +416,15 @@ local function locate(reason)
   return reason
 end
 
--- Runs a script, or a function with its keys and arguments.
-local function run_script(host, body, keys, arguments, is_function)
-  -- An earlier library may have been stopped while it was loading.
-  registered, shown_meta.__index = nil, globals
-  run = host
-  local is_done, result
-  if is_function then
-    globals.KEYS, globals.ARGV = nil, nil
-    is_done, result = xpcall(function() return body(keys, arguments) end, locate)
-  else
-    globals.KEYS, globals.ARGV = keys, arguments
-    is_done, result = xpcall(body, locate)
-  end
-  run, globals.KEYS, globals.ARGV = nil, nil, nil
-  return is_done, result
+local function begin_loading()
+  registered, shown_meta.__index = {}, load_globals
 end
 
--- Runs the code of a library, and returns the functions that it registers.
-local function load_library(body)
-  registered, shown_meta.__index = {}, load_globals
-  local is_done, reason = xpcall(body, locate)
+-- Returns the functions that the library has registered.
+local function end_loading()
   local functions = registered
   registered, shown_meta.__index = nil, globals
-  return is_done, is_done and functions or reason
+  return functions or {}
 end
 
-return shown, run_script, load_library
+return { shown = shown, globals = globals, locate = locate, begin_loading = begin_loading, end_loading = end_loading }

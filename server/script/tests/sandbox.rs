@@ -332,6 +332,60 @@ fn a_script_cannot_exceed_its_memory_or_keep_it() {
 }
 
 #[test]
+fn a_coroutine_that_cannot_grow_its_stack_does_not_end_the_process() {
+    check(&[(
+        "local many = {} for i = 1, 7000 do many[i] = i end
+         local thread = coroutine.create(function() end)
+         local function resume(...)
+           local kept
+           pcall(function() while true do kept = {kept} end end)
+           return coroutine.resume(thread, ...)
+         end
+         local function deep(n, ...) if n > 0 then return (deep(n - 1, ...)) end end
+         deep(4, unpack(many))
+         pcall(resume, unpack(many))
+         return 1",
+        ":1\r\n",
+    )]);
+}
+
+#[test]
+fn coroutines_exchange_values_and_errors() {
+    check(&[
+        (
+            "local next = coroutine.wrap(function(a) return coroutine.yield(a + 1) * 2 end)
+             return {next(1), next(5), select(2, pcall(next))}",
+            "*3\r\n:2\r\n:10\r\n$28\r\ncannot resume dead coroutine",
+        ),
+        (
+            "coroutine.wrap(function() error('x', 0) end)()",
+            "-ERR user_script:1: x",
+        ),
+        (
+            "return coroutine.wrap(function() return redis.call('ping') end)()",
+            "+OK",
+        ),
+    ]);
+}
+
+#[test]
+fn replaced_scripts_and_libraries_free_their_memory() {
+    let mut machine = machine(u32::MAX);
+    let library = b"#!lua name=a\nlocal kept = {} for i = 1, 1000 do kept[i] = i end \
+        redis.register_function('f', function() return #kept end)";
+    for round in 0..100 {
+        machine.load(library).expect("a library");
+        run(
+            &mut machine,
+            &format!("return '{round}{}'", "x".repeat(16_000)),
+        );
+        machine.forget_scripts();
+    }
+    run(&mut machine, "collectgarbage()");
+    assert!(machine.used_bytes() < 500_000, "{}", machine.used_bytes());
+}
+
+#[test]
 fn a_library_that_hoards_memory_is_loaded_again() {
     let mut machine = machine(u32::MAX);
     let code = b"#!lua name=hoard\nlocal kept = {} \

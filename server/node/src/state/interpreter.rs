@@ -74,8 +74,7 @@ impl Interpreter {
         let is_over = move || asked.borrow().is_reached();
         let machine = Machine::new(version, seed, bytes_max as usize, is_over);
         Ok(Self {
-            // The error is not `Send`, so only its text is kept.
-            machine: machine.map_err(|error| anyhow::anyhow!("{error}"))?,
+            machine: machine.map_err(anyhow::Error::msg)?,
             flushes: 0,
             limit,
         })

@@ -1,93 +1,126 @@
-//! `redis.call`: passes a command of a script to its host.
+//! `redis.call` and its relatives, which pass a command of a script to its host.
 
-use super::state::State;
-use super::stop::stop;
 use crate::host::Host;
-use crate::number::general;
-use crate::{memory, reply};
-use mlua::{FromLua, Lua, Table, Value, Variadic};
-use std::rc::Rc;
+use crate::lua::{Call, Error, Native, Result, Value};
+use crate::number::write_general;
+use crate::reply;
+use smallvec::SmallVec;
 use tandem_proto::Reply;
+
+/// Largest buffer that is kept for the next reply.
+const REPLY_BYTES_KEPT: usize = 64 << 10;
+const NO_ARGUMENTS: &str = "ERR Please specify at least one argument for this redis lib call";
 
 // A Lua function that borrows the host would have to be created and collected for each script.
 scoped_tls_hkt::scoped_thread_local!(static mut HOST: for<'h> &'h mut (dyn Host + 'h));
 
-/// Creates the function that runs a command. It works only within [`with_host`].
-pub(super) fn create(lua: &Lua, state: &Rc<State>) -> mlua::Result<mlua::Function> {
-    let state = Rc::clone(state);
-    lua.create_function(move |lua, words: Variadic<CommandArgument>| {
-        run_command(lua, &state, &words)
-    })
-}
-
-/// Like [`create`], for a function that takes a table of arguments and their number. The stack of a Rust function is
-/// too small for all that `unpack` can return.
-pub(super) fn create_packed(lua: &Lua, state: &Rc<State>) -> mlua::Result<mlua::Function> {
-    let state = Rc::clone(state);
-    lua.create_function(move |lua, (table, count): (Table, usize)| {
-        let words = (1..=count).map(|at| table.raw_get(at));
-        run_command(lua, &state, &words.collect::<mlua::Result<Vec<_>>>()?)
-    })
-}
+/// These work only within [`with_host`].
+pub(super) const FUNCTIONS: &[Native] = &[
+    Native("call", |call| {
+        if run(call)? {
+            Ok(())
+        } else {
+            Err(Error::Pushed)
+        }
+    }),
+    Native("pcall", |call| run(call).map(drop)),
+    Native("acl_check_cmd", check_permission),
+];
 
 /// Passes the commands of the Lua code that `run` calls to `host`.
 pub(super) fn with_host<T>(host: &mut dyn Host, run: impl FnOnce() -> T) -> T {
     HOST.set(host, run)
 }
 
-/// An argument of a command: a string, or a number with all its digits. The error becomes the reply to the script.
-struct CommandArgument(Result<Vec<u8>, &'static str>);
-
-impl FromLua for CommandArgument {
-    fn from_lua(value: Value, lua: &Lua) -> mlua::Result<Self> {
-        Ok(Self(match value {
-            Value::String(text) => {
-                let text = text.as_bytes();
-                let copy = memory::admit_argument(lua, text.len()).then(|| text.to_vec());
-                copy.ok_or("ERR not enough memory for the arguments of the command")
-            }
-            // From 10^17 on, `%.17g` writes an exponent.
-            Value::Integer(number) if number.unsigned_abs() < 100_000_000_000_000_000 => {
-                Ok(itoa::Buffer::new().format(number).as_bytes().to_vec())
-            }
-            Value::Integer(number) => Ok(general(number as f64, 17).into_bytes()),
-            Value::Number(number) => Ok(general(number, 17).into_bytes()),
-            _ => Err("ERR Lua redis lib command arguments must be strings or integers"),
-        }))
-    }
+/// Raises an error reply.
+fn fail(call: &Call<'_>, message: &str) -> Result {
+    call.push_table(0, 1, |table| table.set("err", message))?;
+    Err(Error::Pushed)
 }
 
-/// Runs a command of a script. Returns its reply, and whether that is an error.
-fn run_command(
-    lua: &Lua,
-    state: &Rc<State>,
-    words: &[CommandArgument],
-) -> mlua::Result<(Value, bool)> {
+/// Lends the arguments as the words of a command, with all digits of the numbers. The error is the reply to the script.
+fn with_words<T>(
+    call: &Call<'_>,
+    work: impl FnOnce(&[&[u8]]) -> T,
+) -> std::result::Result<T, &'static str> {
+    // The texts of the numbers, each with its end and its place among the words.
+    let (mut digits, mut numbers) = (call.state().digits.take(), SmallVec::<[_; 8]>::new());
+    let mut words = SmallVec::<[&[u8]; 16]>::with_capacity(call.count());
+    let mut bytes = 0;
+    digits.clear();
+    for value in call.arguments() {
+        match value {
+            Value::String(text) => {
+                bytes += text.len();
+                words.push(text);
+            }
+            Value::Number(number) => {
+                write_general(number, 17, &mut digits);
+                numbers.push((digits.len(), words.len()));
+                words.push(b"");
+            }
+            _ => return Err("ERR Lua redis lib command arguments must be strings or integers"),
+        }
+    }
+    // The command may copy each word, even if all are the same string.
+    if bytes > call.state().bytes_max {
+        return Err("ERR not enough memory for the arguments of the command");
+    }
+    if words.is_empty() {
+        return Err(NO_ARGUMENTS);
+    }
+    let mut start = 0;
+    for (end, at) in numbers {
+        words[at] = &digits[start..end];
+        start = end;
+    }
+    let result = work(&words);
+    drop(words);
+    call.state().digits.set(digits);
+    Ok(result)
+}
+
+/// Runs a command and pushes its reply. Returns false if that is an error.
+fn run(call: &Call<'_>) -> Result<bool> {
     if !HOST.is_set() {
-        return Err(mlua::Error::runtime("no script is running"));
+        fail(
+            call,
+            "ERR redis.call/pcall can only be called inside a script invocation",
+        )?;
     }
-    memory::forget_arguments(lua);
-    let args: Result<Vec<&[u8]>, _> = words.iter().map(|word| word.0.as_deref()).collect();
-    if state.is_dry_run.take() {
-        let is_allowed = args
-            .ok()
-            .and_then(|args| HOST.with(|host| host.allows(&args)));
-        return Ok((is_allowed.map_or(Value::Nil, Value::Boolean), false));
-    }
-    let encoded = &mut Vec::with_capacity(64);
-    let protocol = state.protocol.get();
-    let mut refuse = |reason| {
-        Reply::new(encoded, protocol).error(reason);
-        reply::read(lua, encoded, protocol)
+    let state = call.state();
+    let (protocol, mut encoded) = (state.protocol.get(), state.reply.take());
+    // Another coroutine may have been stopped.
+    let run = |words: &[&[u8]]| {
+        !state.is_stopped.get() && HOST.with(|host| host.call(words, protocol, &mut encoded))
     };
-    match args {
-        Err(reason) => refuse(*reason),
-        Ok(args) if args.is_empty() => {
-            refuse("ERR Please specify at least one argument for this redis lib call")
+    match with_words(call, run) {
+        Ok(true) => {}
+        Ok(false) => {
+            state.is_stopped.set(true);
+            return Err(Error::Stopped);
         }
-        Ok(args) if HOST.with(|host| host.call(&args, protocol, encoded)) => {
-            reply::read(lua, encoded, protocol)
-        }
-        Ok(_) => Err(stop(lua, state)?),
+        Err(refusal) => Reply::new(&mut encoded, protocol).error(refusal),
+    }
+    reply::push(call, &mut &encoded[..], protocol)?;
+    let is_error = encoded.first() == Some(&b'-');
+    if encoded.capacity() <= REPLY_BYTES_KEPT {
+        encoded.clear();
+        state.reply.set(encoded);
+    }
+    Ok(!is_error)
+}
+
+fn check_permission(call: &Call<'_>) -> Result {
+    if !HOST.is_set() {
+        return fail(
+            call,
+            "ERR redis.acl_check_cmd can only be called inside a script invocation",
+        );
+    }
+    match with_words(call, |words| HOST.with(|host| host.allows(words))) {
+        Ok(Some(is_allowed)) => call.push(is_allowed),
+        Err(NO_ARGUMENTS) => fail(call, NO_ARGUMENTS),
+        _ => fail(call, "ERR Invalid command passed to redis.acl_check_cmd()"),
     }
 }

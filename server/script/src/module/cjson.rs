@@ -1,27 +1,23 @@
 //! `cjson`: JSON text and Lua values, as in lua-cjson 2.1.0.
 
+mod configure;
 mod decode;
 mod encode;
-mod settings;
 
-pub(crate) use settings::Settings;
+use super::Module;
+use crate::lua::Native;
 
-use crate::arguments::function;
-use mlua::{LightUserData, Lua, Table};
-use std::cell::Cell;
-use std::rc::Rc;
-
-/// Creates the library. Its functions read and change `settings`.
-pub(crate) fn create(lua: &Lua, settings: &Rc<Cell<Settings>>) -> mlua::Result<Table> {
-    let module = settings::create(lua, settings)?;
-    let read = Rc::clone(settings);
-    let encode = function(lua, "encode", move |call| encode::encode(call, read.get()))?;
-    module.raw_set("encode", encode)?;
-    let read = Rc::clone(settings);
-    let decode = function(lua, "decode", move |call| decode::decode(call, read.get()))?;
-    module.raw_set("decode", decode)?;
-    module.raw_set("null", LightUserData(std::ptr::null_mut()))?;
-    module.raw_set("_NAME", "cjson")?;
-    module.raw_set("_VERSION", "2.1.0")?;
-    Ok(module)
-}
+pub(crate) const MODULE: Module = Module {
+    functions: &[
+        configure::FUNCTIONS,
+        &[
+            Native("encode", encode::encode),
+            Native("decode", decode::decode),
+        ],
+    ],
+    constants: &[
+        ("null", None),
+        ("_NAME", Some("cjson")),
+        ("_VERSION", Some("2.1.0")),
+    ],
+};

@@ -7,21 +7,24 @@
 //! s    text and a NUL    cn                 n bytes; c0: the whole string, or the preceding number of bytes
 //! ```
 
-use crate::arguments::{Arguments, CallError, Results, check_room};
-use crate::memory;
-use mlua::{IntoLua, Lua, MultiValue, Table, Value};
+use super::Module;
+use crate::lua::{Call, Error, Native, Result, check_size};
 
 const INTEGER_BYTES_MAX: usize = 32;
 /// The alignment of `!` alone.
 const ALIGNMENT: usize = 8;
 
-/// Creates the library.
-pub(crate) fn create(lua: &Lua) -> mlua::Result<Table> {
-    super::table(lua, &[("pack", pack), ("unpack", unpack), ("size", size)])
-}
+pub(crate) const MODULE: Module = Module {
+    functions: &[&[
+        Native("pack", pack),
+        Native("unpack", unpack),
+        Native("size", size),
+    ]],
+    constants: &[],
+};
 
-fn fail<T>(reason: &str) -> Result<T, CallError> {
-    Err(CallError(reason.to_owned()))
+fn fail<T>(reason: &str) -> Result<T> {
+    Err(Error::new(reason))
 }
 
 /// One element of a format.
@@ -52,7 +55,7 @@ impl<'f> Format<'f> {
         }
     }
 
-    fn number(&mut self, default: usize) -> Result<usize, CallError> {
+    fn number(&mut self, default: usize) -> Result<usize> {
         let digits = self.rest.iter().take_while(|byte| byte.is_ascii_digit());
         let (digits, rest) = self.rest.split_at(digits.count());
         self.rest = rest;
@@ -66,7 +69,7 @@ impl<'f> Format<'f> {
     }
 
     /// Parses the next element. `at` is the offset in the data, which determines the padding.
-    fn next(&mut self, call: &Arguments<'_>, at: usize) -> Result<Option<Element>, CallError> {
+    fn next(&mut self, call: &Call<'_>, at: usize) -> Result<Option<Element>> {
         while let [option, rest @ ..] = self.rest {
             self.rest = rest;
             let size = match option {
@@ -126,14 +129,12 @@ fn ordered<const N: usize>(mut bytes: [u8; N], is_big_endian: bool) -> [u8; N] {
 }
 
 /// `pack(format, ...)`
-fn pack(call: &Arguments<'_>) -> Results {
-    let text = call.string(1)?;
-    let text = text.as_bytes();
-    let mut format = Format::new(&text);
+fn pack(call: &Call<'_>) -> Result {
+    let mut format = Format::new(call.long_string(1)?);
     let (mut out, mut index) = (Vec::new(), 2);
-    let bytes_max = memory::bytes_left(call.lua);
+    let bytes_max = call.bytes_left();
     while let Some(element) = format.next(call, out.len())? {
-        memory::check(out.len(), bytes_max)?;
+        check_size(out.len(), bytes_max)?;
         out.resize(out.len() + element.padding, 0);
         match element.option {
             b'x' => out.push(0),
@@ -147,7 +148,6 @@ fn pack(call: &Arguments<'_>) -> Results {
             }
             b'c' | b's' => {
                 let value = call.string(index)?;
-                let value = value.as_bytes();
                 let size = if element.size == 0 {
                     value.len()
                 } else {
@@ -163,7 +163,7 @@ fn pack(call: &Arguments<'_>) -> Results {
         }
         index += usize::from(element.option != b'x');
     }
-    call.returning(call.lua.create_string(&out)?)
+    call.push(&out[..])
 }
 
 /// Writes an integer. Bytes beyond the eighth are zero, as in the C library.
@@ -197,15 +197,15 @@ fn get_integer(bytes: &[u8], element: &Element) -> f64 {
 }
 
 /// `unpack(format, data [, position])`: the values, and the position after them.
-fn unpack(call: &Arguments<'_>) -> Results {
-    let (text, data) = (call.string(1)?, call.string(2)?);
-    let (text, data) = (text.as_bytes(), data.as_bytes());
+fn unpack(call: &Call<'_>) -> Result {
+    let (text, data) = (call.long_string(1)?, call.string(2)?);
     let mut at = match call.integer_or(3, 1)? {
         position if position > 0 => position as usize - 1,
         _ => return Err(call.bad_argument(3, "offset must be 1 or greater")),
     };
-    let mut format = Format::new(&text);
-    let mut results = MultiValue::new();
+    let mut format = Format::new(text);
+    // A number is pushed only when the next element is known, because `c0` takes it for its size.
+    let mut number: Option<f64> = None;
     let read = |at: usize, size: usize| {
         let part = at.checked_add(size).and_then(|end| data.get(at..end));
         part.ok_or_else(|| call.bad_argument(2, "data string too short"))
@@ -213,62 +213,46 @@ fn unpack(call: &Arguments<'_>) -> Results {
     while let Some(element) = format.next(call, at)? {
         at += element.padding;
         let mut size = element.size;
-        let value: Value = match element.option {
-            b'x' => {
-                read(at, 1)?;
-                at += 1;
-                continue;
-            }
-            b'c' => {
-                if size == 0 {
-                    size = match results.pop_back() {
-                        Some(Value::Integer(size)) => usize::try_from(size).unwrap_or(usize::MAX),
-                        Some(Value::Number(size)) if size < 0.0 => usize::MAX,
-                        Some(Value::Number(size)) => size as usize,
-                        _ => return fail("format 'c0' needs a previous size"),
-                    };
-                }
-                call.lua
-                    .create_string(read(at, size)?)?
-                    .into_lua(call.lua)?
-            }
-            b's' => {
-                let rest = read(at, 0).map(|_| &data[at..])?;
-                let Some(end) = rest.iter().position(|byte| *byte == 0) else {
+        if element.option == b'x' {
+            at += read(at, 1)?.len();
+            continue;
+        }
+        if (element.option, size) == (b'c', 0) {
+            size = match number.take() {
+                Some(size) if size < 0.0 => usize::MAX,
+                Some(size) => size as usize,
+                None => return fail("format 'c0' needs a previous size"),
+            };
+        }
+        number.take().map_or(Ok(()), |number| call.push(number))?;
+        match (element.option, read(at, size)?) {
+            (b'c', text) => call.push(text)?,
+            (b's', _) => {
+                let Some(end) = data[at..].iter().position(|byte| *byte == 0) else {
                     return fail("unfinished string in data");
                 };
+                call.push(&data[at..at + end])?;
                 size = end + 1;
-                call.lua.create_string(&rest[..end])?.into_lua(call.lua)?
             }
-            option => {
-                let bytes = read(at, size)?;
-                let number = match (option, bytes) {
-                    (b'f', [a, b, c, d]) => f64::from(f32::from_le_bytes(ordered(
-                        [*a, *b, *c, *d],
-                        element.is_big_endian,
-                    ))),
-                    (b'd', bytes) => {
-                        let bytes = <[u8; 8]>::try_from(bytes).unwrap_or_default();
-                        f64::from_le_bytes(ordered(bytes, element.is_big_endian))
-                    }
-                    (_, bytes) => get_integer(bytes, &element),
-                };
-                number.into_lua(call.lua)?
+            (b'f', &[a, b, c, d]) => {
+                let bytes = ordered([a, b, c, d], element.is_big_endian);
+                number = Some(f32::from_le_bytes(bytes).into());
             }
-        };
-        check_room(&results)?;
-        results.push_back(value);
+            (b'd', bytes) => {
+                let bytes = <[u8; 8]>::try_from(bytes).unwrap_or_default();
+                number = Some(f64::from_le_bytes(ordered(bytes, element.is_big_endian)));
+            }
+            (_, bytes) => number = Some(get_integer(bytes, &element)),
+        }
         at += size;
     }
-    results.push_back(Value::Integer(at as i64 + 1));
-    Ok(results)
+    number.map_or(Ok(()), |number| call.push(number))?;
+    call.push((at + 1) as f64)
 }
 
 /// `size(format)`: the size of the packed data in bytes.
-fn size(call: &Arguments<'_>) -> Results {
-    let text = call.string(1)?;
-    let text = text.as_bytes();
-    let mut format = Format::new(&text);
+fn size(call: &Call<'_>) -> Result {
+    let mut format = Format::new(call.long_string(1)?);
     let mut at = 0;
     while let Some(element) = format.next(call, at)? {
         match (element.option, element.size) {
@@ -277,5 +261,5 @@ fn size(call: &Arguments<'_>) -> Results {
             _ => at += element.padding + element.size,
         }
     }
-    call.returning(at as i64)
+    call.push(at as f64)
 }

@@ -1,37 +1,36 @@
 //! Decodes JSON into Lua values.
 
-use super::settings::{DEPTH_MAX, Settings};
-use crate::arguments::{Arguments, CallError, Results};
-use mlua::{IntoLua, LightUserData, Lua, Value};
+use crate::json_settings::{DEPTH_MAX, JsonSettings};
+use crate::lua::{Call, Error, Result, Stack, Value};
+use std::borrow::Cow;
 
 /// `decode(text)`
-pub(super) fn decode(call: &Arguments<'_>, settings: Settings) -> Results {
+pub(super) fn decode(call: &Call<'_>) -> Result {
     if call.count() != 1 {
         return Err(call.bad_argument(1, "expected 1 argument"));
     }
-    let text = call.string(1)?;
-    let text = text.as_bytes();
+    let text = call.long_string(1)?;
     if let [0, _, ..] | [_, 0, ..] = *text {
         let reason = "JSON parser does not support UTF-16 or UTF-32";
-        return Err(CallError(reason.to_owned()));
+        return Err(Error::new(reason));
     }
     let mut parser = Parser {
-        lua: call.lua,
-        settings,
-        text: &text,
+        stack: call,
+        settings: call.state().json.get(),
+        text,
         at: 0,
         depth: 0,
     };
     let first = parser.next();
-    let value = parser.value(first)?;
+    parser.value(&first)?;
     match parser.next() {
-        (_, Token::End) => call.returning(value),
+        (_, Token::End) => Ok(()),
         token => Err(unexpected("the end", &token)),
     }
 }
 
 #[derive(Debug)]
-enum Token {
+enum Token<'t> {
     ObjectBegin,
     ObjectEnd,
     ArrayBegin,
@@ -39,7 +38,7 @@ enum Token {
     Colon,
     Comma,
     End,
-    String(Vec<u8>),
+    String(Cow<'t, [u8]>),
     Number(f64),
     Boolean(bool),
     Null,
@@ -47,9 +46,9 @@ enum Token {
 }
 
 /// The offset of a token, and the token.
-type Located = (usize, Token);
+type Located<'t> = (usize, Token<'t>);
 
-fn unexpected(wanted: &str, (at, token): &Located) -> CallError {
+fn unexpected(wanted: &str, (at, token): &Located<'_>) -> Error {
     let found = match token {
         Token::ObjectBegin => "T_OBJ_BEGIN",
         Token::ObjectEnd => "T_OBJ_END",
@@ -65,14 +64,14 @@ fn unexpected(wanted: &str, (at, token): &Located) -> CallError {
         Token::Error(reason) => reason,
     };
     let column = at + 1;
-    CallError(format!(
+    Error::new(format!(
         "Expected {wanted} but found {found} at character {column}"
     ))
 }
 
 struct Parser<'t> {
-    lua: &'t Lua,
-    settings: Settings,
+    stack: &'t Stack<'t>,
+    settings: JsonSettings,
     text: &'t [u8],
     at: usize,
     depth: i64,
@@ -83,7 +82,7 @@ impl<'t> Parser<'t> {
         &self.text[self.at..]
     }
 
-    fn next(&mut self) -> Located {
+    fn next(&mut self) -> Located<'t> {
         let blanks = self.rest().iter();
         self.at += blanks.take_while(|byte| b" \t\n\r".contains(byte)).count();
         let (start, rest) = (self.at, self.rest());
@@ -108,7 +107,7 @@ impl<'t> Parser<'t> {
         (start, token)
     }
 
-    fn number(&self) -> (usize, Token) {
+    fn number(&self) -> (usize, Token<'t>) {
         let rest = self.rest();
         if !self.settings.decodes_invalid && is_invalid_number(rest) {
             return (0, Token::Error("invalid number"));
@@ -119,15 +118,26 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn string(&mut self) -> Located {
-        let (start, mut out) = (self.at, Vec::new());
+    fn string(&mut self) -> Located<'t> {
+        let start = self.at;
         self.at += 1;
+        let rest = self.rest();
+        let length = rest
+            .iter()
+            .position(|byte| matches!(byte, b'"' | b'\\' | 0));
+        let (plain, rest) = rest.split_at(length.unwrap_or(rest.len()));
+        self.at += plain.len();
+        if rest.first() == Some(&b'"') {
+            self.at += 1;
+            return (start, Token::String(plain.into()));
+        }
+        let mut out = plain.to_vec();
         loop {
             match self.rest() {
                 [] | [0, ..] => return (self.at, Token::Error("unexpected end of string")),
                 [b'"', ..] => {
                     self.at += 1;
-                    return (start, Token::String(out));
+                    return (start, Token::String(out.into()));
                 }
                 [b'\\', b'u', ..] => {
                     let Some((length, character)) = read_escape(self.rest()) else {
@@ -156,74 +166,72 @@ impl<'t> Parser<'t> {
         }
     }
 
-    fn value(&mut self, token: Located) -> Result<Value, CallError> {
-        Ok(match token.1 {
-            Token::String(text) => self.lua.create_string(text)?.into_lua(self.lua)?,
-            Token::Number(number) => Value::Number(number),
-            Token::Boolean(value) => Value::Boolean(value),
-            Token::Null => Value::LightUserData(LightUserData(std::ptr::null_mut())),
-            Token::ObjectBegin => self.nested(Self::object)?,
-            Token::ArrayBegin => self.nested(Self::array)?,
-            _ => return Err(unexpected("value", &token)),
-        })
+    /// Pushes the value that begins with a token.
+    fn value(&mut self, token: &Located<'_>) -> Result {
+        match &token.1 {
+            Token::String(text) => self.stack.push(&**text),
+            Token::Number(number) => self.stack.push(*number),
+            Token::Boolean(value) => self.stack.push(*value),
+            Token::Null => self.stack.push(Value::Null),
+            Token::ObjectBegin => self.nested(Self::object),
+            Token::ArrayBegin => self.nested(Self::array),
+            _ => Err(unexpected("value", token)),
+        }
     }
 
-    fn nested(
-        &mut self,
-        read: fn(&mut Self) -> Result<Value, CallError>,
-    ) -> Result<Value, CallError> {
+    fn nested(&mut self, read: fn(&mut Self) -> Result) -> Result {
         self.depth += 1;
         if self.depth > self.settings.decode_depth_max.min(DEPTH_MAX) {
             let (depth, at) = (self.depth, self.at);
-            return Err(CallError(format!(
+            return Err(Error::new(format!(
                 "Found too many nested data structures ({depth}) at character {at}"
             )));
         }
-        let value = read(self)?;
+        read(self)?;
         self.depth -= 1;
-        Ok(value)
+        Ok(())
     }
 
-    fn object(&mut self) -> Result<Value, CallError> {
-        let table = self.lua.create_table()?;
-        let mut token = self.next();
-        if matches!(token.1, Token::ObjectEnd) {
-            return Ok(Value::Table(table));
-        }
-        loop {
-            let Token::String(key) = &token.1 else {
-                return Err(unexpected("object key string", &token));
-            };
-            match self.next() {
-                (_, Token::Colon) => {}
-                token => return Err(unexpected("colon", &token)),
+    fn object(&mut self) -> Result {
+        let (stack, mut token) = (self.stack, self.next());
+        stack.push_table(0, 0, |table| {
+            if matches!(token.1, Token::ObjectEnd) {
+                return Ok(());
             }
-            let first = self.next();
-            let value = self.value(first)?;
-            table.raw_set(self.lua.create_string(key)?, value)?;
-            match self.next() {
-                (_, Token::ObjectEnd) => return Ok(Value::Table(table)),
-                (_, Token::Comma) => token = self.next(),
-                token => return Err(unexpected("comma or object end", &token)),
+            loop {
+                let Token::String(key) = &token.1 else {
+                    return Err(unexpected("object key string", &token));
+                };
+                match self.next() {
+                    (_, Token::Colon) => {}
+                    token => return Err(unexpected("colon", &token)),
+                }
+                let first = self.next();
+                table.insert(|| stack.push(&**key).and_then(|()| self.value(&first)))?;
+                match self.next() {
+                    (_, Token::ObjectEnd) => return Ok(()),
+                    (_, Token::Comma) => token = self.next(),
+                    token => return Err(unexpected("comma or object end", &token)),
+                }
             }
-        }
+        })
     }
 
-    fn array(&mut self) -> Result<Value, CallError> {
-        let table = self.lua.create_table()?;
-        let mut token = self.next();
-        if matches!(token.1, Token::ArrayEnd) {
-            return Ok(Value::Table(table));
-        }
-        for index in 1i64.. {
-            table.raw_set(index, self.value(token)?)?;
-            match self.next() {
-                (_, Token::ArrayEnd) => break,
-                (_, Token::Comma) => token = self.next(),
-                token => return Err(unexpected("comma or array end", &token)),
+    fn array(&mut self) -> Result {
+        let (stack, mut token) = (self.stack, self.next());
+        stack.push_table(0, 0, |table| {
+            if matches!(token.1, Token::ArrayEnd) {
+                return Ok(());
             }
-        }
-        Ok(Value::Table(table))
+            loop {
+                table.append(|| self.value(&token))?;
+                match self.next() {
+                    (_, Token::ArrayEnd) => return Ok(()),
+                    (_, Token::Comma) => token = self.next(),
+                    token => return Err(unexpected("comma or array end", &token)),
+                }
+            }
+        })
     }
 }
 

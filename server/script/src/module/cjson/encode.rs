@@ -1,57 +1,55 @@
 //! Encodes Lua values as JSON.
 
-use super::settings::{DEPTH_MAX, InvalidNumbers, Settings};
-use crate::arguments::{Arguments, CallError, Results, type_name};
-use crate::memory;
-use crate::number::general;
-use mlua::{Table, Value};
+use crate::json_settings::{DEPTH_MAX, InvalidNumbers, JsonSettings};
+use crate::lua::{Call, Error, Result, Table, Value, check_size};
+use crate::number::write_general;
 
 /// `encode(value)`
-pub(super) fn encode(call: &Arguments<'_>, settings: Settings) -> Results {
-    let [value] = call.values() else {
+pub(super) fn encode(call: &Call<'_>) -> Result {
+    if call.count() != 1 {
         return Err(call.bad_argument(1, "expected 1 argument"));
-    };
+    }
     let mut encoder = Encoder {
         call,
-        settings,
+        settings: call.state().json.get(),
         out: Vec::new(),
-        bytes_max: memory::bytes_left(call.lua),
+        bytes_max: call.bytes_left(),
     };
-    encoder.value(value, 0)?;
-    call.returning(call.lua.create_string(&encoder.out)?)
+    encoder.value(call.argument(1), 0)?;
+    call.push(&encoder.out[..])
 }
 
 struct Encoder<'c> {
-    call: &'c Arguments<'c>,
-    settings: Settings,
+    call: &'c Call<'c>,
+    settings: JsonSettings,
     out: Vec<u8>,
     bytes_max: usize,
 }
 
-fn cannot_serialise(value: &Value, reason: &str) -> CallError {
-    let name = type_name(value);
-    CallError(format!("Cannot serialise {name}: {reason}"))
+fn cannot_serialise(value: Value<'_>, reason: &str) -> Error {
+    let name = value.type_name();
+    Error::new(format!("Cannot serialise {name}: {reason}"))
 }
 
 impl Encoder<'_> {
-    fn value(&mut self, value: &Value, depth: i64) -> Result<(), CallError> {
+    fn value(&mut self, value: Value<'_>, depth: i64) -> Result {
         match value {
-            Value::String(text) => self.string(&text.as_bytes())?,
-            Value::Integer(number) => self.number(*number as f64)?,
-            Value::Number(number) => self.number(*number)?,
-            Value::Boolean(value) => self.out.extend(value.to_string().as_bytes()),
-            Value::Nil => self.out.extend(b"null"),
-            Value::LightUserData(pointer) if pointer.0.is_null() => self.out.extend(b"null"),
+            Value::String(text) => self.string(text)?,
+            Value::Number(number) => self.number(number)?,
+            Value::Boolean(true) => self.out.extend(b"true"),
+            Value::Boolean(false) => self.out.extend(b"false"),
+            Value::Nil | Value::Null => self.out.extend(b"null"),
             Value::Table(table) => self.table(table, depth + 1)?,
             other => return Err(cannot_serialise(other, "type not supported")),
         }
-        Ok(memory::check(self.out.len(), self.bytes_max)?)
+        check_size(self.out.len(), self.bytes_max)
     }
 
-    fn string(&mut self, text: &[u8]) -> Result<(), CallError> {
+    fn string(&mut self, text: &[u8]) -> Result {
+        self.call.check_running_for(text)?;
         self.out.push(b'"');
         for byte in text {
-            memory::check(self.out.len(), self.bytes_max)?;
+            check_size(self.out.len(), self.bytes_max)?;
             match byte {
                 b'"' | b'\\' | b'/' => self.out.extend([b'\\', *byte]),
                 8 => self.out.extend(b"\\b"),
@@ -67,12 +65,12 @@ impl Encoder<'_> {
         Ok(())
     }
 
-    fn number(&mut self, number: f64) -> Result<(), CallError> {
+    fn number(&mut self, number: f64) -> Result {
         if !number.is_finite() {
             match self.settings.encode_invalid {
                 InvalidNumbers::Refuse => {
                     return Err(cannot_serialise(
-                        &Value::Number(number),
+                        Value::Number(number),
                         "must not be NaN or Inf",
                     ));
                 }
@@ -88,15 +86,14 @@ impl Encoder<'_> {
                 InvalidNumbers::Write => {}
             }
         }
-        let text = general(number, self.settings.precision as usize);
-        self.out.extend(text.as_bytes());
+        write_general(number, self.settings.precision as u32, &mut self.out);
         Ok(())
     }
 
-    fn table(&mut self, table: &Table, depth: i64) -> Result<(), CallError> {
+    fn table(&mut self, table: Table<'_>, depth: i64) -> Result {
         self.call.check_running()?;
         if depth > self.settings.encode_depth_max.min(DEPTH_MAX) {
-            return Err(CallError(format!(
+            return Err(Error::new(format!(
                 "Cannot serialise, excessive nesting ({depth})"
             )));
         }
@@ -107,31 +104,30 @@ impl Encoder<'_> {
                     if index > 1 {
                         self.out.push(b',');
                     }
-                    self.value(&table.raw_get(index)?, depth)?;
+                    table.get(index as f64, |value| self.value(value, depth))?;
                 }
                 self.out.push(b']');
             }
             _ => {
                 self.out.push(b'{');
                 let mut is_first = true;
-                for pair in table.pairs::<Value, Value>() {
-                    let (key, value) = pair?;
+                table.each(|key, value| {
                     if !std::mem::take(&mut is_first) {
                         self.out.push(b',');
                     }
-                    self.key(&key)?;
-                    self.value(&value, depth)?;
-                }
+                    self.key(key)?;
+                    self.value(value, depth)
+                })?;
                 self.out.push(b'}');
             }
         }
         Ok(())
     }
 
-    fn key(&mut self, key: &Value) -> Result<(), CallError> {
+    fn key(&mut self, key: Value<'_>) -> Result {
         match key {
-            Value::String(text) => self.string(&text.as_bytes())?,
-            Value::Integer(_) | Value::Number(_) => {
+            Value::String(text) => self.string(text)?,
+            Value::Number(_) => {
                 self.out.push(b'"');
                 self.value(key, 0)?;
                 self.out.push(b'"');
@@ -148,22 +144,17 @@ impl Encoder<'_> {
     }
 
     /// Returns the highest index if the table is encoded as an array, and `None` if it is encoded as an object.
-    fn array_length(&self, table: &Table) -> Result<Option<i64>, CallError> {
-        let (mut last, mut count) = (0, 0);
-        for pair in table.pairs::<Value, Value>() {
-            match pair?.0 {
-                Value::Integer(index) if index > 0 => last = last.max(index),
-                _ => return Ok(None),
-            }
-            count += 1;
-        }
+    fn array_length(&self, table: Table<'_>) -> Result<Option<i64>> {
+        let (count, Some(last)) = table.survey()? else {
+            return Ok(None);
+        };
         let settings = &self.settings;
         let is_sparse = settings.sparse_ratio > 0
             && last > i64::saturating_mul(count, settings.sparse_ratio)
             && last > settings.sparse_safe;
         if is_sparse && !settings.converts_sparse {
             let reason = "excessively sparse array";
-            return Err(cannot_serialise(&Value::Table(table.clone()), reason));
+            return Err(cannot_serialise(Value::Table(table), reason));
         }
         Ok((!is_sparse).then_some(last))
     }
