@@ -114,7 +114,8 @@ impl Collection {
     /// hash with long values keeps its order too, because Redis is often configured to.
     pub(crate) fn visit(&self, draft: &Draft<'_>, key: &[u8], mut each: impl FnMut(&[u8], &[u8])) {
         let each = |(name, value): Element<'_>| each(name, &value);
-        match self.small(draft, key) {
+        let is_hash = self.kind == Kind::Hash;
+        match (!is_hash).then(|| self.small(draft, key)).flatten() {
             Some(elements) => elements.into_iter().for_each(each),
             None => draft.by_insertion(key, self.kind).for_each(each),
         }

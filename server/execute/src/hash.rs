@@ -73,12 +73,7 @@ fn set_fields(
         return Err(Refusal::Arity(command));
     };
     is_hash(draft, key)?;
-    let mut new = 0;
-    for [field, value] in pairs {
-        new += i64::from(draft.element(key, Kind::Hash, field).is_none());
-        draft.put(key, Kind::Hash, field, value);
-    }
-    Ok(new)
+    Ok(draft.put_fields(key, pairs).unwrap_or(0) as i64)
 }
 
 /// `HSETNX key field value`

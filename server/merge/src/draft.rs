@@ -12,9 +12,11 @@ pub mod direct;
 mod fields;
 mod insertion;
 mod list;
+mod name_map;
 mod net;
 mod ordered;
 mod pending;
+mod ranges;
 mod roster;
 mod string;
 
@@ -29,10 +31,10 @@ use crate::origin::{OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
 use crate::stamp::{NEVER, Stamp};
+use name_map::NameMap;
 use pending::Pending;
 use std::borrow::Cow;
 use std::cell::Cell;
-use std::collections::BTreeMap;
 
 /// The stored objects that a draft overlays.
 pub trait Objects {
@@ -54,7 +56,9 @@ pub struct Draft<'o> {
     /// Whether the transaction ran `FLUSHDB`, which hides the base of every key.
     pub(crate) flushed: bool,
     pub(crate) flush_watermarks: Vec<u8>,
-    pub(crate) keys: BTreeMap<Vec<u8>, Pending<'o>>,
+    pub(crate) keys: NameMap<Box<Pending<'o>>>,
+    /// The object that was looked up last. A command asks for its key several times.
+    recent: Cell<Option<&'o Object>>,
     /// Number of key changes so far.
     changes: usize,
     /// Number of elements inserted into lists so far.
@@ -116,7 +120,8 @@ impl<'o> Draft<'o> {
             now,
             flushed: false,
             flush_watermarks: Vec::new(),
-            keys: BTreeMap::new(),
+            keys: NameMap::new(),
+            recent: Cell::new(None),
             changes: 0,
             inserted: 0,
             bytes: 0,
@@ -146,7 +151,7 @@ impl<'o> Draft<'o> {
         let Some(kind) = self.kind(key) else { return 0 };
         let mut bytes = 0;
         let mut add = |name: &[u8], value: &[u8]| bytes += name.len() + value.len();
-        match self.base(key).filter(|_| !self.keys.contains_key(key)) {
+        match self.base(key).filter(|_| !self.keys.contains(key)) {
             Some(base) => base.for_each_element(kind, self.now, self.origins, add),
             None => self
                 .elements(key, kind)
@@ -157,7 +162,7 @@ impl<'o> Draft<'o> {
 
     /// Returns the keys that commands have opened for writing, in sorted order.
     pub fn touched(&self) -> impl Iterator<Item = &[u8]> {
-        self.keys.keys().map(Vec::as_slice)
+        self.keys.iter().map(|(key, _)| key)
     }
 
     /// Returns a number that rises whenever a key is changed.
@@ -177,23 +182,24 @@ impl<'o> Draft<'o> {
 
     fn base(&self, key: &[u8]) -> Option<&'o Object> {
         if self.flushed {
-            None
-        } else {
-            self.objects.object(key)
+            return None;
         }
+        if self.recent.get().is_none_or(|object| object.key() != key) {
+            self.recent.set(Some(self.objects.object(key)?));
+        }
+        self.recent.get()
     }
 
     fn pending(&mut self, key: &[u8]) -> Change<'_, 'o> {
+        let (now, origins, mut base) = (self.now, self.origins, None);
         match self.keys.get(key) {
-            None => {
-                let pending = Pending::new(self.base(key), self.now, self.origins);
-                self.keys.insert(key.to_vec(), pending);
-            }
+            None => base = self.base(key),
             Some(pending) if pending.reference.is_some() => self.expand_reference(key),
             Some(_) => {}
         }
         self.changes += 1;
-        let pending = self.keys.get_mut(key).expect("inserted above");
+        let create = || Box::new(Pending::new(base, now, origins));
+        let pending = self.keys.get_or_insert(key, create);
         if pending.order == 0 || (pending.is_cleared && pending.types == 0) {
             pending.order = self.changes;
         }
@@ -291,7 +297,7 @@ impl<'o> Draft<'o> {
     /// written counts by the size of its content.
     pub fn memory_bytes(&self, key: &[u8]) -> Option<usize> {
         let kind = self.kind(key)?;
-        let base = self.base(key).filter(|_| !self.keys.contains_key(key));
+        let base = self.base(key).filter(|_| !self.keys.contains(key));
         Some(base.map_or_else(
             || size_of::<Object>() + key.len() + self.shown_bytes(key),
             |object| size_of_val(object) + object.loaded_bytes(kind),
@@ -334,6 +340,20 @@ impl<'o> Draft<'o> {
         }
         pending.put(kind, element, value, origins);
         true
+    }
+
+    /// `HSET`. Returns how many of the fields are new, or `None`, without any change, if the key has another type.
+    pub fn put_fields(&mut self, key: &[u8], pairs: &[[&[u8]; 2]]) -> Option<usize> {
+        let origins = self.origins;
+        let mut pending = self.pending(key);
+        if !pending.prepare_write(Kind::Hash, origins) {
+            return None;
+        }
+        let before = pending.fields_added;
+        for [field, value] in pairs {
+            pending.put(Kind::Hash, field, value, origins);
+        }
+        Some((pending.fields_added - before) as usize)
     }
 
     /// `INCRBY`, `HINCRBY`, `ZINCRBY` and their float forms. Returns the new visible value.
@@ -446,7 +466,7 @@ impl<'o> Draft<'o> {
 
     /// Removes the expired content of a key (rule 11), or type and TTL cells that have no content left.
     pub fn sweep(&mut self, key: &[u8]) {
-        if self.base(key).is_none() && !self.keys.contains_key(key) {
+        if self.base(key).is_none() && !self.keys.contains(key) {
             return;
         }
         let mut pending = self.pending(key);

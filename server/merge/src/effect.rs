@@ -341,6 +341,54 @@ impl<'a> EffectReader<'a> {
         }
     }
 
+    /// Passes the next effects to `take` while they and `last` put or remove elements of one type of one key, without
+    /// watermarks. An effect that is invalid, or for which `take` returns false, is left for [`Self::next_effect`].
+    #[inline]
+    pub fn take_like(&mut self, last: &Effect<'_>, mut take: impl FnMut(&Effect<'a>) -> bool) {
+        while let Some((_, rest)) = self.peek_like(last).filter(|(effect, _)| take(effect)) {
+            self.reader = rest;
+        }
+    }
+
+    #[inline]
+    fn peek_like(&self, last: &Effect<'_>) -> Option<(Effect<'a>, Reader<'a>)> {
+        let (op, kind) = match last {
+            _ if self.reader.is_empty() => return None,
+            Effect::Put {
+                cell: CellId::Element(kind, _),
+                ..
+            } => (PUT, kind),
+            Effect::Remove {
+                cell: CellId::Element(kind, _),
+                ..
+            } => (REMOVE, kind),
+            _ => return None,
+        };
+        let mut reader = self.reader;
+        if reader.byte("effect op") != Ok(op | SAME_KEY) {
+            return None;
+        }
+        let (key, watermarks) = (self.key, Watermarks::default());
+        let is_alike =
+            |cell: &CellId<'_>| matches!(cell, CellId::Element(other, _) if other == kind);
+        let cell = CellId::decode(&mut reader).ok().filter(is_alike)?;
+        let effect = if op == PUT {
+            Effect::Put {
+                key,
+                cell,
+                value: reader.prefixed("value").ok()?,
+                watermarks,
+            }
+        } else {
+            Effect::Remove {
+                key,
+                cell,
+                watermarks,
+            }
+        };
+        Some((effect, reader))
+    }
+
     /// Returns the next effect, or `None` at the end.
     #[expect(
         clippy::inline_always,

@@ -214,6 +214,12 @@ impl Object {
         {
             return Ok(());
         }
+        if let (Form::Small(small), Effect::Clear { .. }, Context::Everything) =
+            (self.form(), effect, from.context)
+        {
+            self.0 = Repr::Inline(Scalar::void(small.key()).pack(self.flags()));
+            return Ok(());
+        }
         let mut general = self.take_general();
         general.apply(effect, from, origins);
         *self = Self::settle(general);

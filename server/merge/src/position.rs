@@ -128,7 +128,7 @@ fn steps(position: &[u8]) -> impl Iterator<Item = Step> {
 }
 
 fn write(path: &[Step]) -> Vec<u8> {
-    let mut out = Vec::with_capacity(16 * path.len());
+    let mut out = Vec::with_capacity(24 * path.len());
     for step in path {
         step.write(&mut out);
     }
@@ -213,9 +213,9 @@ impl Inserter<'_> {
         let (left, right) = match (left, right, side) {
             (Some(left), Some(right), _) => (left, right),
             (None, end @ Some(_), _) | (None, end, Side::Left) => {
-                return Ok(write(&[self.beyond(end, Side::Left)]));
+                return Ok(self.at_end(end, Side::Left));
             }
-            (end, None, _) => return Ok(write(&[self.beyond(end, Side::Right)])),
+            (end, None, _) => return Ok(self.at_end(end, Side::Right)),
         };
         let (left, right): (Path, Path) = (steps(left).collect(), steps(right).collect());
         let is_before = |one: &Path, other: &Path| {
@@ -240,13 +240,16 @@ impl Inserter<'_> {
         Ok(write(&path))
     }
 
-    /// Returns the position of a pushed element, encoded for a record.
+    /// Returns the position of an element that is pushed beyond `end`.
+    pub(crate) fn at_end(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
+        write(&[self.beyond(end, side)])
+    }
+
+    /// Like [`Self::at_end`], but replaces `out` with the form for a record.
     #[inline]
-    pub(crate) fn pushed(&self, end: Option<&[u8]>, side: Side) -> Vec<u8> {
-        let mut out = Vec::with_capacity(16);
-        self.beyond(end, side)
-            .write_to_record(self.origins, &mut out);
-        out
+    pub(crate) fn pushed(&self, end: Option<&[u8]>, side: Side, out: &mut Vec<u8>) {
+        out.clear();
+        self.beyond(end, side).write_to_record(self.origins, out);
     }
 
     /// Returns a position beyond the element at an end. A single step is always enough.

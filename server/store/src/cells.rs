@@ -325,9 +325,10 @@ impl Cells {
                 self.copy(scope, guards, effects, record, seen)?;
             }
             let mut reader = EffectReader::new(effects);
-            let mut old_tree = None;
+            let (mut old_tree, mut last) = (None, None::<(&[u8], u64, Option<Bucket>)>);
             while let Some(effect) = reader.next_effect()? {
                 let Some(key) = effect.key() else {
+                    last = None;
                     old_tree = Some(self.flush(guards, effect.watermarks(), record, fresh())?);
                     continue;
                 };
@@ -335,19 +336,25 @@ impl Cells {
                     continue;
                 }
                 self.note(&effect, record.dot.origin);
-                let hash = hash_key(key);
+                // The reader returns the same slice while the key stays the same.
+                let known = last
+                    .take()
+                    .filter(|(former, ..)| std::ptr::eq(*former, key));
+                let hash = known.map_or_else(|| hash_key(key), |(_, hash, _)| hash);
                 let stub = guards.stub.take();
                 let Some(stripe) = guards.stripe_mut(hash) else {
                     continue;
                 };
                 let bucket = match stub {
-                    None => stripe.bucket(hash, key),
+                    None => known.map_or_else(|| stripe.bucket(hash, key), |(.., bucket)| bucket),
                     Some(stub) => {
                         self.admit_replaced(stripe, hash, key, &stub, &effect, record.context)?
                     }
                 };
                 self.announce(stripe, hash, key, &effect);
-                stripe.apply(scope, hash, key, bucket, &effect, record)?;
+                let bucket =
+                    stripe.apply(scope, hash, key, bucket, &effect, &mut reader, record)?;
+                last = Some((key, hash, bucket));
                 self.note_use(scope, stripe, hash, key, record);
             }
             Ok(old_tree)

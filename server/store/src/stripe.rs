@@ -26,7 +26,8 @@ use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::{
-    CellId, DecodeError, Dot, Effect, NEVER, Object, OriginIndex, Origins, Stamp, Summary, Wanted,
+    CellId, DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Stamp,
+    Summary, Wanted,
 };
 
 /// The index of an object in the hash table of its slice.
@@ -271,6 +272,12 @@ impl Stripe {
 
     /// Applies one effect to the object in `bucket`, or creates the object, and updates counts, sizes and flags. A void
     /// object is removed unless the tree needs a tombstone. Returns the new bucket.
+    ///
+    /// Also applies the effects [like it](EffectReader::take_like) that follow in `rest`, and updates only once.
+    #[expect(
+        clippy::too_many_arguments,
+        reason = "the hot path borrows everything one by one"
+    )]
     #[inline]
     pub(crate) fn apply(
         &mut self,
@@ -279,6 +286,7 @@ impl Stripe {
         key: &[u8],
         bucket: Option<Bucket>,
         effect: &Effect<'_>,
+        rest: &mut EffectReader<'_>,
         RecordInfo {
             dot,
             stamp,
@@ -305,6 +313,12 @@ impl Stripe {
                 self.unsaved.copied += object.copied_bytes(effect);
             }
             object.apply(effect, dot, stamp, context, origins)?;
+            // What a checkpoint's snapshot costs is measured effect by effect.
+            if flags & flags::FLUSHING == 0 {
+                rest.take_like(effect, |next| {
+                    object.apply(next, dot, stamp, context, origins).is_ok()
+                });
+            }
             let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);
             let known = if is_known { flags::KNOWN } else { 0 };

@@ -23,8 +23,8 @@ pub enum Dialect {
 }
 
 /// The value of an existing key.
-pub(crate) struct Value<'a> {
-    pub(crate) draft: &'a Draft<'a>,
+pub(crate) struct Value<'a, 'o> {
+    pub(crate) draft: &'a Draft<'o>,
     pub(crate) key: &'a [u8],
     pub(crate) kind: Kind,
     /// No field of a hash expires before this time. `NEVER` if none expires.
@@ -33,7 +33,7 @@ pub(crate) struct Value<'a> {
     pub(crate) dialect: Dialect,
 }
 
-impl Value<'_> {
+impl Value<'_, '_> {
     /// Whether it has state that only [`Dialect::Latest`] can hold.
     pub(crate) fn needs_latest(&self) -> bool {
         self.kind == Kind::Stream

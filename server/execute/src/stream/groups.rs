@@ -124,24 +124,20 @@ pub(super) fn xgroup(
 
 /// Removes a group with its cursors, consumers and pending entries.
 fn remove_group(group: GroupRef<'_>, draft: &mut Draft<'_>) -> Done {
-    let names: Vec<Name> = {
-        let stream = Stream::open(draft, group.key)?;
-        let parts = [
-            Name::cursors(group.name),
-            Name::consumers(group.name),
-            Name::all_pending(group.name),
-            Name::pending_by_consumer(group.name),
-        ];
-        let elements = parts
-            .iter()
-            .flat_map(|start| stream.range(stream.prefixed(start)));
-        let names = elements.map(|(name, _)| Name::copied(name));
-        let own = [Name::group(group.name), Name::releases(group.name)].into_iter();
-        names
-            .chain(own.filter(|name| stream.value(name).is_some()))
-            .collect()
-    };
-    remove_all(group.key, &names, draft);
+    for start in [
+        Name::pending_by_consumer(group.name),
+        Name::all_pending(group.name),
+        Name::consumers(group.name),
+        Name::cursors(group.name),
+    ] {
+        let range = Stream::open(draft, group.key)?.prefixed(&start);
+        draft.cut_stream(group.key, range);
+    }
+    remove_all(
+        group.key,
+        &[Name::group(group.name), Name::releases(group.name)],
+        draft,
+    );
     Ok(())
 }
 

@@ -72,11 +72,6 @@ impl Name {
         Self(Vec::with_capacity(USUAL_BYTES)).with(&[part as u8])
     }
 
-    /// Copies the name of an existing element.
-    pub(super) fn copied(name: &[u8]) -> Self {
-        Self(name.to_vec())
-    }
-
     fn with(mut self, bytes: &[u8]) -> Self {
         self.0.extend_from_slice(bytes);
         self

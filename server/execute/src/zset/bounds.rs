@@ -32,17 +32,24 @@ impl Scores {
         Ok(Self { min, max })
     }
 
+    fn is_too_low(self, score: f64) -> bool {
+        let (min, is_exclusive) = self.min;
+        score < min || is_exclusive && score <= min
+    }
+
+    fn is_too_high(self, score: f64) -> bool {
+        let (max, is_exclusive) = self.max;
+        score > max || is_exclusive && score >= max
+    }
+
+    pub(crate) fn contains(self, score: f64) -> bool {
+        !self.is_too_low(score) && !self.is_too_high(score)
+    }
+
     /// The indexes of the members in this range.
     pub(crate) fn find(self, elements: &Elements<'_>) -> Range<usize> {
-        let ((min, above), (max, below)) = (self.min, self.max);
-        let start = elements.partition_point(|_, value| {
-            let score = score(value);
-            score < min || above && score <= min
-        });
-        let end = elements.partition_point(|_, value| {
-            let score = score(value);
-            score < max || !below && score <= max
-        });
+        let start = elements.partition_point(|_, value| self.is_too_low(score(value)));
+        let end = elements.partition_point(|_, value| !self.is_too_high(score(value)));
         start..end.max(start)
     }
 }

@@ -9,6 +9,9 @@ use std::ops::Range;
 use tandem_merge::{Draft, Elements, Kind, score};
 use tandem_proto::{CommandId, Reply};
 
+/// Most members of a sorted set that is stored without its order by score.
+const UNSORTED_MAX: usize = 32;
+
 /// Meaning of the bounds of a range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum By {
@@ -207,10 +210,24 @@ pub(crate) fn remove(
     };
     let span = Span::parse(by, args[2], args[3])?;
     is_zset(draft, args[1])?;
-    let elements = draft.by_score(args[1]);
-    let found = elements.range(span.find(&elements));
-    let found: Vec<Vec<u8>> = found.map(|(member, _)| member.to_vec()).collect();
-    drop(elements);
+    let mut found: Vec<Vec<u8>> = Vec::new();
+    match span {
+        // Sorting a small set takes longer than looking at all its members.
+        Span::Scores(scores) if draft.element_count(args[1], Kind::Zset) <= UNSORTED_MAX => {
+            let members = draft.elements(args[1], Kind::Zset);
+            members
+                .filter(|(_, value)| scores.contains(score(value)))
+                .for_each(|(member, _)| found.push(member.to_vec()));
+        }
+        _ => {
+            let elements = draft.by_score(args[1]);
+            found.extend(
+                elements
+                    .range(span.find(&elements))
+                    .map(|(member, _)| member.to_vec()),
+            );
+        }
+    }
     for member in &found {
         draft.remove(args[1], Kind::Zset, member);
     }

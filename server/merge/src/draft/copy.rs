@@ -70,7 +70,7 @@ impl Draft<'_> {
         let (Some(source), Some(kind)) = (self.base(src), self.kind(src)) else {
             return false;
         };
-        let is_as_stored = !self.keys.contains_key(src) && source.hidden_upto(self.now) == 0;
+        let is_as_stored = !self.keys.contains(src) && source.hidden_upto(self.now) == 0;
         let is_collection = kind != Kind::String && !source.has_other_than(kind);
         if src == dst || !is_as_stored || !is_collection || !self.objects.may_refer_to(source) {
             return false;
@@ -86,9 +86,10 @@ impl Draft<'_> {
             moves,
         });
         pending.order = self.changes;
-        if let Some(replaced) = self.keys.insert(dst.to_vec(), pending) {
+        if let Some(replaced) = self.keys.remove(dst) {
             self.bytes -= replaced.bytes;
         }
+        self.keys.get_or_insert(dst, || Box::new(pending));
         if moves {
             self.pending(src).clear();
         }

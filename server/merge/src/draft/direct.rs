@@ -223,13 +223,14 @@ pub fn push(
     };
     let (left, hide) = operand.prepare_write(Kind::List, shown.is_some(), out);
     let end = left.and_then(|object| object.list_end(side));
+    let mut name = Vec::with_capacity(16);
     for (index, value) in (0..).zip(values) {
         let inserter = Inserter {
             own,
             index,
             origins,
         };
-        let name = inserter.pushed(end.map(|(name, _)| name), side);
+        inserter.pushed(end.map(|(name, _)| name), side, &mut name);
         operand.put(None, CellId::Element(Kind::List, &name), value, out);
     }
     Some(left.map_or(0, |object| object.count_after(Kind::List, hide)) + values.len())

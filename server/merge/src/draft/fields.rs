@@ -64,7 +64,7 @@ impl Draft<'_> {
     /// Removes some of the expired fields of a key, or the key if all have expired. Returns whether there were any.
     pub fn sweep_fields(&mut self, key: &[u8]) -> bool {
         let (now, origins) = (self.now, self.origins);
-        let Some(base) = self.base(key).filter(|_| !self.keys.contains_key(key)) else {
+        let Some(base) = self.base(key).filter(|_| !self.keys.contains(key)) else {
             return false;
         };
         let mut pending = self.pending(key);

@@ -20,7 +20,7 @@ impl Pending<'_> {
         let kind = Kind::Hash;
         let cells = self.cells[kind as usize].iter();
         let mut added: SmallVec<[_; 8]> = cells
-            .filter_map(|(name, cell)| Some((cell.added?, name.as_slice())))
+            .filter_map(|(name, cell)| Some((cell.added?, name)))
             .take(LISTED_MAX + 1)
             .collect();
         if added.is_empty() {
@@ -72,7 +72,7 @@ impl Draft<'_> {
     /// Calls `each` with the elements [by insertion](Self::by_insertion). A large collection that the draft has not
     /// changed is not kept in memory.
     pub fn for_each_element(&self, key: &[u8], kind: Kind, mut each: impl FnMut(&[u8], &[u8])) {
-        let is_unchanged = !self.has_insertion_order(key, kind) && !self.keys.contains_key(key);
+        let is_unchanged = !self.has_insertion_order(key, kind) && !self.keys.contains(key);
         match self.base(key).filter(|_| is_unchanged) {
             Some(object) => object.for_each_element(kind, self.now, self.origins, each),
             None => self

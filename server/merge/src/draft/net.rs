@@ -3,11 +3,13 @@
 //! wake blocked clients.
 
 use super::Draft;
+use super::addition::Addition;
+use super::name_map::NameMap;
 use super::pending::{Pending, Reference, Touched};
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
-use crate::position;
+use crate::position::{self, Side};
 use crate::stamp::{End, Stamp};
 use smallvec::SmallVec;
 
@@ -56,20 +58,33 @@ impl Draft<'_> {
 }
 
 impl Pending<'_> {
+    /// Iterates over the types that have written elements.
+    fn written(&self) -> impl Iterator<Item = (Kind, &NameMap<Touched>)> {
+        Kind::ALL
+            .into_iter()
+            .zip(&self.cells)
+            .filter(|(_, cells)| !cells.is_empty())
+    }
+
     /// Returns value and deadline if the net change is that of a single `SET`.
     fn is_set(&self) -> Option<(&[u8], Stamp)> {
         let strings = &self.cells[Kind::String as usize];
-        let others = self
-            .cells
-            .iter()
-            .map(std::collections::BTreeMap::len)
-            .sum::<usize>();
-        if !self.is_cleared || self.types != Kind::String.bit() || others != 1 {
+        let count = || self.cells.iter().map(NameMap::len).sum::<usize>();
+        if !self.is_cleared || self.types != Kind::String.bit() || count() != 1 {
             return None;
         }
         let value = strings.get(&[][..])?.put.as_deref()?;
         Some((value, self.ttl?))
     }
+}
+
+/// Iterates over a bit set of types.
+fn kinds(mut set: u16) -> impl Iterator<Item = Kind> {
+    std::iter::from_fn(move || {
+        let kind = Kind::from_u8(set.trailing_zeros() as u8)?;
+        set &= set - 1;
+        Some(kind)
+    })
 }
 
 struct KeyEffects<'a, 'o> {
@@ -120,26 +135,22 @@ impl KeyEffects<'_, '_> {
                 watermarks: Watermarks(self.watermarks),
             });
         }
-        for kind in Kind::ALL {
-            if pending.swept & (1 << kind as u16) != 0 {
-                self.observe(Observed::OtherThan(kind));
-                self.out.push(&Effect::Others {
-                    key,
-                    kind,
-                    watermarks: Watermarks(self.watermarks),
-                });
-            }
+        for kind in kinds(pending.swept) {
+            self.observe(Observed::OtherThan(kind));
+            self.out.push(&Effect::Others {
+                key,
+                kind,
+                watermarks: Watermarks(self.watermarks),
+            });
         }
-        for kind in Kind::ALL {
-            if pending.types & (1 << kind as u16) != 0 {
-                let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
-                self.out.push(&Effect::Put {
-                    key,
-                    cell,
-                    value: &[],
-                    watermarks,
-                });
-            }
+        for kind in kinds(pending.types) {
+            let (cell, watermarks) = (CellId::Type(kind), Watermarks::default());
+            self.out.push(&Effect::Put {
+                key,
+                cell,
+                value: &[],
+                watermarks,
+            });
         }
         if let Some(deadline) = pending.ttl {
             let base = pending.base.filter(|_| !pending.is_cleared);
@@ -162,7 +173,11 @@ impl KeyEffects<'_, '_> {
                 watermarks: Watermarks::default(),
             });
         }
-        self.write_cuts();
+        match pending.cut_kind {
+            Some(Kind::Stream) => self.write_removals(),
+            Some(_) => self.write_cuts(),
+            None => {}
+        }
         self.write_cells();
         pending.write_roster(key, self.origins, self.out);
         self.write_adds();
@@ -183,21 +198,44 @@ impl KeyEffects<'_, '_> {
         }
     }
 
-    fn touched(&self) -> impl Iterator<Item = (Kind, &'_ [u8], &'_ Touched)> + use<'_> {
-        let cells = &self.pending.cells;
-        Kind::ALL.into_iter().flat_map(move |kind| {
-            cells[kind as usize]
-                .iter()
-                .map(move |(name, cell)| (kind, name.as_slice(), cell))
-        })
+    /// Removes the stored elements of a stream that were cut, one by one. Only a list has an effect for a range.
+    fn write_removals(&mut self) {
+        let (pending, key, kind) = (self.pending, self.key, Kind::Stream);
+        let Some(base) = pending.base_of(kind) else {
+            return;
+        };
+        let stored = base.view(kind, pending.now, self.origins);
+        let rank = |name| stored.shown().rank(&stored.target(name, self.origins));
+        let mut cuts: Vec<_> = pending.cuts.iter().collect();
+        cuts.sort_unstable();
+        // A later cut may enclose an earlier one.
+        let mut done = 0;
+        for (first, last) in cuts {
+            let start = rank(first).unwrap_or_else(|after| after).max(done);
+            done = rank(last)
+                .map_or_else(|after| after, |at| at + 1)
+                .max(start);
+            stored.shown().visit(start..done, Side::Left, &mut |row| {
+                if pending.touched(kind, row.name).is_none() {
+                    let (cell, watermarks) =
+                        (CellId::Element(kind, row.name), Watermarks::default());
+                    self.out.push(&Effect::Remove {
+                        key,
+                        cell,
+                        watermarks,
+                    });
+                }
+                true
+            });
+        }
     }
 
     fn write_cells(&mut self) {
         let pending = self.pending;
         let key = self.key;
-        for kind in Kind::ALL {
-            let mut cells: SmallVec<[_; 8]> = pending.cells[kind as usize].iter().collect();
-            if kind == Kind::List {
+        for (kind, cells) in pending.written() {
+            let mut cells: SmallVec<[_; 8]> = cells.iter().collect();
+            if kind == Kind::List && cells.len() > 1 {
                 // Pushes are applied fastest in the order in which they were made.
                 cells.sort_by_cached_key(|(name, _)| position::drafted_index(name));
             }
@@ -240,23 +278,18 @@ impl KeyEffects<'_, '_> {
 
     fn write_adds(&mut self) {
         let key = self.key;
-        let mut adds = Vec::new();
-        for (kind, element, touched) in self.touched() {
-            adds.extend(
-                touched
-                    .addition
-                    .map(|addition| (kind, element.to_vec(), addition)),
-            );
-        }
-        for (kind, element, addition) in adds {
-            let (start, sum) = (addition.start, addition.sum);
-            self.out.push(&Effect::Add {
-                key,
-                kind,
-                element: &element,
-                start,
-                sum,
-            });
+        for (kind, cells) in self.pending.written() {
+            for (element, touched) in cells.iter() {
+                if let Some(Addition { start, sum, .. }) = touched.addition {
+                    self.out.push(&Effect::Add {
+                        key,
+                        kind,
+                        element,
+                        start,
+                        sum,
+                    });
+                }
+            }
         }
     }
 }

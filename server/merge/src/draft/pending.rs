@@ -1,8 +1,10 @@
 //! The pending writes of a draft to one key, as an overlay on its object.
 
 use super::addition::{Addition, addition, parts_with_addition};
+use super::name_map::NameMap;
 use crate::cell::Cell;
 use crate::cell::counter::Parts;
+use crate::context::Context;
 use crate::effect::{Kind, Number};
 use crate::object::{Object, Table};
 use crate::origin::{OriginIndex, Origins};
@@ -11,8 +13,6 @@ use crate::position;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::cell::OnceCell;
-use std::collections::BTreeMap;
-use std::ops::Range;
 
 /// Pending writes to one element.
 #[derive(Debug, Clone, Default)]
@@ -55,18 +55,20 @@ pub(crate) struct Pending<'o> {
     /// The written deadline.
     pub(crate) ttl: Option<Stamp>,
     /// Written elements, by type.
-    pub(crate) cells: [BTreeMap<Vec<u8>, Touched>; Kind::ALL.len()],
-    /// Removed ranges of the base's list, as the positions of their first and last elements.
+    pub(crate) cells: [NameMap<Touched>; Kind::ALL.len()],
+    /// Removed ranges of the base's list or stream, as the names of their first and last elements.
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The type from which they were removed.
+    pub(super) cut_kind: Option<Kind>,
     /// Encoded patches to the base's string. Writing the whole value discards them.
     pub(crate) patches: Vec<(patch::Name, Vec<u8>)>,
     /// The visible elements as the transaction sees them. Built on the first ordered read and updated from then on, so
     /// a transaction that only writes never copies the collection.
-    view: OnceCell<Table>,
+    pub(super) view: OnceCell<Box<Table>>,
     /// Number of the base's fields that have expired.
     expired: OnceCell<usize>,
     /// Change in the number of visible elements relative to the base, by type.
-    gain: [isize; Kind::ALL.len()],
+    pub(super) gain: [isize; Kind::ALL.len()],
     /// Number of times that a field was added.
     pub(super) fields_added: u32,
     /// Size of the written names and values, in bytes.
@@ -83,7 +85,7 @@ pub(crate) struct Reference<'o> {
     pub(crate) moves: bool,
 }
 
-fn bytes_of(name: &[u8], cell: &Touched) -> usize {
+pub(super) fn bytes_of(name: &[u8], cell: &Touched) -> usize {
     name.len() + cell.put.as_ref().map_or(0, Vec::len)
 }
 
@@ -101,8 +103,9 @@ impl<'o> Pending<'o> {
             swept: 0,
             types: 0,
             ttl: None,
-            cells: [const { BTreeMap::new() }; Kind::ALL.len()],
+            cells: [const { NameMap::new() }; Kind::ALL.len()],
             cuts: Vec::new(),
+            cut_kind: None,
             patches: Vec::new(),
             view: OnceCell::new(),
             gain: [0; Kind::ALL.len()],
@@ -138,9 +141,13 @@ impl<'o> Pending<'o> {
             return true;
         }
         !touched.is_some_and(|cell| cell.replaced)
+            && !self.is_cut(kind, element)
             && self.base_of(kind).is_some_and(|base| {
-                let cell = base.cell(kind, element, origins);
-                cell.is_visible(self.hide) && !base.has_expired(kind, element, self.now, origins)
+                match kind {
+                    // Reading a string may have to format a number, or to apply patches.
+                    Kind::String => base.cell(kind, element, origins).is_visible(self.hide),
+                    _ => base.element(kind, element, self.now, origins).is_some(),
+                }
             })
     }
 
@@ -150,6 +157,7 @@ impl<'o> Pending<'o> {
         let base = self
             .base_of(kind)
             .filter(|_| !touched.is_some_and(|cell| cell.replaced))
+            .filter(|_| !self.is_cut(kind, element))
             .filter(|base| !base.has_expired(kind, element, self.now, origins));
         if let (Some(base), None, Kind::String) = (base, touched, kind) {
             let parts = base.parts(kind, element, self.hide, origins);
@@ -180,7 +188,18 @@ impl<'o> Pending<'o> {
         element: &[u8],
         origins: &Origins,
     ) -> Option<Cow<'_, [u8]>> {
-        self.parts(kind, element, origins).shown(kind)
+        match self.touched(kind, element) {
+            Some(Touched {
+                replaced: true,
+                put: Some(value),
+                addition: None,
+                ..
+            }) => Some(value.into()),
+            None if self.patches.is_empty() && self.cuts.is_empty() => self
+                .base_of(kind)?
+                .element(kind, element, self.now, origins),
+            _ => self.parts(kind, element, origins).shown(kind),
+        }
     }
 
     pub(crate) fn count(&self, kind: Kind, origins: &Origins) -> usize {
@@ -205,6 +224,11 @@ impl<'o> Pending<'o> {
             && self.gain.iter().all(|gain| *gain >= 0)
         {
             return self.base?.kind_after(self.hide, origins);
+        }
+        if self.is_cleared {
+            // Only the type that was created last can have elements.
+            let kind = Kind::from_u8(self.types.trailing_zeros() as u8)?;
+            return (self.count(kind, origins) > 0).then_some(kind);
         }
         let mut best = None;
         for kind in Kind::ALL.into_iter().filter(|kind| kind.owner() == *kind) {
@@ -249,7 +273,10 @@ impl<'o> Pending<'o> {
     }
 
     fn view_of(&self, kind: Kind) -> Option<&Table> {
-        self.view.get().filter(|view| view.kind == kind)
+        self.view
+            .get()
+            .map(|view| &**view)
+            .filter(|view| view.kind == kind)
     }
 
     /// Returns all visible elements. `kind` must be the visible type.
@@ -258,10 +285,13 @@ impl<'o> Pending<'o> {
             let base = self.base_of(kind);
             let base = base.map(|base| base.view(kind, self.now, origins));
             let mut view = base.map_or_else(|| Table::new(kind), Cow::into_owned);
-            for name in self.cells[kind as usize].keys() {
+            for (first, last) in &self.cuts {
+                view.cut((first, last), Context::Everything, origins);
+            }
+            for (name, _) in self.cells[kind as usize].iter() {
                 view.set_view(name, self.read(kind, name, origins).as_deref(), origins);
             }
-            view
+            Box::new(view)
         })
     }
 
@@ -274,18 +304,20 @@ impl<'o> Pending<'o> {
         origins: &Origins,
         change: impl FnOnce(&mut Touched),
     ) {
-        for (_, replaced) in self.patches.drain(..) {
+        while let Some((_, replaced)) = self.patches.pop() {
             self.bytes -= replaced.len();
         }
-        let before = self.is_visible(kind, element, origins);
-        let cells = &mut self.cells[kind as usize];
-        let cell = match cells.get_mut(element) {
-            Some(cell) => {
-                self.bytes -= bytes_of(element, cell);
-                cell
-            }
-            None => cells.entry(element.to_vec()).or_default(),
+        let is_inserted = kind == Kind::List && position::drafted_index(element).is_some();
+        let before = if is_inserted {
+            self.touched(kind, element).is_some_and(Touched::has_value)
+        } else {
+            self.is_visible(kind, element, origins)
         };
+        let cell = self.cells[kind as usize].get_or_insert(element, || {
+            self.bytes += element.len();
+            Touched::default()
+        });
+        self.bytes -= bytes_of(element, cell);
         change(cell);
         self.bytes += bytes_of(element, cell);
         let after = cell.has_value();
@@ -303,8 +335,9 @@ impl<'o> Pending<'o> {
         self.swept = 0;
         self.types = 0;
         self.ttl = None;
-        self.cells = [const { BTreeMap::new() }; Kind::ALL.len()];
+        self.cells.iter_mut().for_each(NameMap::clear);
         self.cuts.clear();
+        self.cut_kind = None;
         self.patches.clear();
         self.view = OnceCell::new();
         self.gain = [0; Kind::ALL.len()];
@@ -344,14 +377,14 @@ impl<'o> Pending<'o> {
         }
         self.types &= kind.bit();
         for other in Kind::ALL.into_iter().filter(|other| other.owner() != kind) {
-            if self.cells[other as usize].is_empty() && self.gain[other as usize] == 0 {
-                continue;
+            let cells = &mut self.cells[other as usize];
+            if !cells.is_empty() {
+                self.bytes -= cells
+                    .iter()
+                    .map(|(name, cell)| bytes_of(name, cell))
+                    .sum::<usize>();
+                cells.clear();
             }
-            let cells = std::mem::take(&mut self.cells[other as usize]);
-            self.bytes -= cells
-                .iter()
-                .map(|(name, cell)| bytes_of(name, cell))
-                .sum::<usize>();
             self.gain[other as usize] = 0;
         }
         if shown.is_none() {
@@ -388,32 +421,6 @@ impl<'o> Pending<'o> {
         if let Some(view) = self.view.get_mut().filter(|view| view.kind == kind) {
             view.set_view(element, None, origins);
         }
-    }
-
-    /// Removes the elements of a list at these indexes.
-    pub(crate) fn cut(&mut self, range: Range<usize>, origins: &Origins) {
-        self.view(Kind::List, origins);
-        let Some(mut view) = self.view.take() else {
-            return;
-        };
-        let written = &mut self.cells[Kind::List as usize];
-        let mut names = view.shown().iter_range(range.clone()).map(|row| row.name);
-        if !written.is_empty() {
-            // Discard this transaction's own writes in the range.
-            for name in names.clone() {
-                if let Some(cell) = written.remove(name) {
-                    self.bytes -= bytes_of(name, &cell);
-                }
-            }
-        }
-        let is_old = |name: &&[u8]| position::drafted_index(name).is_none();
-        if let Some(first) = names.find(is_old) {
-            let last = names.rfind(is_old).unwrap_or(first);
-            self.cuts.push((first.to_vec(), last.to_vec()));
-        }
-        drop(names);
-        view.remove_range(range, origins);
-        self.view = view.into();
     }
 
     /// Returns the local contribution after adding `delta`, or `None` if the result has to be written as a value.

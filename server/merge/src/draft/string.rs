@@ -26,7 +26,13 @@ impl Draft<'_> {
             Some(pending) => pending.base?.string(self.now, self.origins)?,
             None => self.string(key)?,
         };
-        Some((string, pending.map(Pending::patches).into_iter().flatten()))
+        Some((
+            string,
+            pending
+                .map(|pending| pending.patches())
+                .into_iter()
+                .flatten(),
+        ))
     }
 
     /// Returns the length of a key that is a string.
@@ -78,9 +84,8 @@ impl Draft<'_> {
 impl Pending<'_> {
     /// Patches the value that this transaction has written. Returns false if it has not written one.
     fn patch_written(&mut self, patch: Patch<'_>) -> bool {
-        let cell = self.cells[Kind::String as usize]
-            .values_mut()
-            .find(|cell| cell.addition.is_none());
+        let cell = self.cells[Kind::String as usize].get_mut(&[]);
+        let cell = cell.filter(|cell| cell.addition.is_none());
         let Some(value) = cell.and_then(|cell| cell.put.as_mut()) else {
             return false;
         };

@@ -16,7 +16,7 @@ use crate::collection::leaf::{BYTES_MAX, Content, Leaf, LeafRow, ROWS_MAX, Splic
 use crate::collection::order::{Order, Target};
 use crate::effect::{CellId, Effect, Kind, ROSTER};
 use crate::origin::Origins;
-use crate::stamp::Stamp;
+use crate::stamp::{End, Stamp};
 use smallvec::{SmallVec, smallvec};
 
 /// First byte of this form. As the flags of a packed string it would mean a value without a type, which cannot occur.
@@ -257,7 +257,7 @@ impl<'a> Small<'a> {
     }
 }
 
-/// Writes or removes one element in place. Returns `None`, and changes nothing, if the effect does
+/// Writes the deadline, or writes or removes one element, in place. Returns `None`, and changes nothing, if the effect does
 /// anything else, meets a concurrent write, or leads to another form.
 pub(crate) fn apply(
     bytes: &mut Box<[u8]>,
@@ -271,6 +271,11 @@ pub(crate) fn apply(
             value,
             ..
         } => return put_roster(bytes, value, from),
+        Effect::Put {
+            cell: CellId::Ttl,
+            value,
+            ..
+        } => return put_deadline(bytes, End::decode(value)?, from),
         Effect::Put {
             cell: CellId::Element(kind, name),
             value,
@@ -368,6 +373,26 @@ fn put_roster(bytes: &mut Box<[u8]>, value: &[u8], from: Writer<'_>) -> Option<(
     .concat();
     changed[2] = changed[2] & !ROSTER_DOT | flags;
     *bytes = changed.into_boxed_slice();
+    Some(())
+}
+
+/// Sets the deadline, unless the stored one is concurrent.
+fn put_deadline(bytes: &mut Box<[u8]>, end: End, from: Writer<'_>) -> Option<()> {
+    let small = Small::new(bytes)?;
+    let at = small.ttl_at();
+    match small.ttl() {
+        Some(old) if old.dot != from.dot && !from.context.covers(old.dot) => return None,
+        Some(_) => {}
+        None => {
+            *bytes = [&bytes[..at], &[0; TTL_BYTES], &bytes[at..]]
+                .concat()
+                .into();
+        }
+    }
+    bytes[2] |= HAS_TTL;
+    set_written(bytes, at, (from.dot, from.stamp.max(end.seen)));
+    let deadline = end.deadline.max(from.stamp);
+    bytes[at + WRITTEN_BYTES..at + TTL_BYTES].copy_from_slice(&deadline.to_le_bytes());
     Some(())
 }
 

@@ -27,6 +27,15 @@ impl Object {
                 expires: false,
                 next_end: NEVER,
             },
+            Form::Small(small) => {
+                let next_end = small.ttl().map_or(NEVER, |ttl| ttl.deadline);
+                Summary {
+                    has_content: true,
+                    has_leftovers: false,
+                    expires: next_end != NEVER,
+                    next_end,
+                }
+            }
             _ => self.summarize(),
         }
     }

@@ -392,9 +392,10 @@ impl Table {
         self.show(&self.target(name, origins), row.as_ref());
     }
 
-    /// Removes a range of list elements regardless of their writes.
+    /// Removes a range of a list or a stream, regardless of the writes.
     pub(crate) fn remove_range(&mut self, range: Range<usize>, origins: &Origins) {
-        self.shown.remove_range(range, Order::Position(origins));
+        self.shown
+            .remove_range(range, Order::of(self.kind, origins));
     }
 
     /// Removes the list elements between two positions, inclusive, as far as the context covers them.

@@ -64,7 +64,11 @@ impl Object {
 
     /// Returns the visible type, or `None` if the key is not visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
-        let kind = self.kind_after(self.hidden_upto(now), origins);
+        let hide = self.hidden_upto(now);
+        if let (Form::Small(small), 0) = (self.form(), hide) {
+            return Some(small.kind());
+        }
+        let kind = self.kind_after(hide, origins);
         kind.filter(|kind| *kind != Kind::Hash || !self.has_only_expired_fields(now, origins))
     }
 
@@ -385,8 +389,10 @@ impl Object {
     /// Returns the elements of a type that are visible at `now`.
     pub(crate) fn view(&self, kind: Kind, now: Stamp, origins: &Origins) -> Cow<'_, Table> {
         let mut view = self.view_after(kind, self.hidden_upto(now), origins);
-        for field in self.expired(kind, now, origins) {
-            view.to_mut().set_view(field, None, origins);
+        if self.has_field_expiry() {
+            for field in self.expired(kind, now, origins) {
+                view.to_mut().set_view(field, None, origins);
+            }
         }
         view
     }
@@ -432,7 +438,12 @@ impl Object {
 
     /// Returns the number of visible elements of a type. Takes constant time unless a deadline has passed.
     pub fn element_count(&self, kind: Kind, now: Stamp, origins: &Origins) -> usize {
-        self.count_after(kind, self.hidden_upto(now)) - self.expired(kind, now, origins).count()
+        let count = self.count_after(kind, self.hidden_upto(now));
+        if self.has_field_expiry() {
+            count - self.expired(kind, now, origins).count()
+        } else {
+            count
+        }
     }
 
     pub(crate) fn count_after(&self, kind: Kind, hide: Stamp) -> usize {

@@ -6,6 +6,7 @@
 //!                   └── whole ◀────┘ a script needs a key that is not locked: restart
 //! ```
 
+mod by_database;
 mod locks;
 mod mode;
 mod outbox;
@@ -23,9 +24,11 @@ use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
 use crate::state::turn::Turn;
+use by_database::ByDatabase;
 use mode::has_dynamic_keys;
 use outbox::Outgoing;
 use overlay::Overlay;
+use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,7 +57,7 @@ pub(super) enum Stop {
     /// The store failed.
     Failed(StoreError),
     /// A script needs keys that are not locked.
-    Reach(Needs<'static>),
+    Reach(Box<Needs<'static>>),
     /// A script reached its time limit.
     Slow,
 }
@@ -103,22 +106,24 @@ pub(super) fn run(
     for (database, key) in watched.keys() {
         needs.add_key(*database, key);
     }
+    needs.sort();
     let answers = answer_server_queries(server, session, steps, reply.protocol(), turn)?;
     let start = reply.written().len();
     // A script without keys selects its slot again in each run.
     let slot = session.route.hash_slot;
     let (mut locks, written, outbox) = loop {
         let locks = lock(server, &needs, turn)?;
-        let ran = Locked::read_all(locks.values(), |views| {
+        let ran = Locked::read_all(locks.iter().map(|(_, locked)| locked), |views| {
             if is_changed(server, watched, views) {
                 return Ok(None);
             }
             if let Some(partition) = needs.departed(server) {
                 return Err(StoreError::Moved(partition).into());
             }
-            // `collect` would sort the drafts in a vector first.
-            let mut drafts = BTreeMap::new();
-            drafts.extend(views.iter().map(|view| (view.number(), view.draft())));
+            let mut drafts = ByDatabase::default();
+            views
+                .iter()
+                .for_each(|view| drafts.push(view.number(), view.draft()));
             let mut running = AtomicRun {
                 server,
                 session,
@@ -130,7 +135,10 @@ pub(super) fn run(
                 is_transaction,
             };
             running.run_all(steps, &answers, run_script, reply)?;
-            Ok(Some((finish(running.drafts), running.outbox)))
+            Ok(Some((
+                finish(running.drafts, &mut running.turn.effects),
+                running.outbox,
+            )))
         })?;
         let (written, outbox) = match ran {
             Ok(Some(output)) => output,
@@ -142,7 +150,7 @@ pub(super) fn run(
             }
             Err(Stop::Reach(more)) => {
                 reply.rewind(start);
-                needs.extend(more);
+                needs.extend(&more);
                 session.route.hash_slot = slot;
                 continue;
             }
@@ -151,22 +159,23 @@ pub(super) fn run(
     };
     // Either all databases commit their record, or none does.
     for (number, effects) in &written {
-        if let Some(locked) = locks.get(number) {
+        if let Some(locked) = locks.get(*number) {
             locked.admits(effects)?;
         }
     }
-    for (number, effects) in written {
-        if let Some(locked) = locks.get_mut(&number)
+    for (number, effects) in written.into_iter().rev() {
+        if let Some(locked) = locks.get_mut(number)
             && let Some(receipt) = locked.commit(&effects)?
         {
             note(number, &receipt, session, turn);
         }
+        turn.effects = effects;
     }
     for outgoing in &outbox {
         outgoing.send(server);
     }
     // Descending order: serving blocked clients may relock a database, which is safe only for the highest one held.
-    while let Some((number, locked)) = locks.pop_last() {
+    while let Some((number, locked)) = locks.pop() {
         super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
     }
     Ok(Outcome::Done)
@@ -189,10 +198,10 @@ fn lock<'s>(
     server: &'s Arc<Server>,
     needs: &Needs<'_>,
     turn: &Turn,
-) -> Result<BTreeMap<u32, Locked<'s>>, StoreError> {
-    let mut locks = BTreeMap::new();
-    for (number, need) in &needs.0 {
-        let database = database(server, *number)?;
+) -> Result<ByDatabase<Locked<'s>>, StoreError> {
+    let mut locks = ByDatabase::default();
+    for (number, need) in needs.0.iter() {
+        let database = database(server, number)?;
         let locked = if need.whole {
             let mut locked = database.lock_all(turn.now);
             if need.flushed {
@@ -205,7 +214,7 @@ fn lock<'s>(
         } else {
             database.lock_keys(need.keys.iter().copied(), turn.now)?
         };
-        locks.insert(*number, locked);
+        locks.push(number, locked);
     }
     Ok(locks)
 }
@@ -217,14 +226,19 @@ fn view_of<'a, 'v, 'd>(
     views.iter().find(|view| view.number() == database)
 }
 
-/// Returns the effects of the draft of each database.
-fn finish(drafts: BTreeMap<u32, Draft<'_>>) -> Vec<(u32, EffectWriter)> {
-    let finish = |(number, draft): (u32, Draft<'_>)| {
-        let mut effects = EffectWriter::default();
+/// Returns the effects of the draft of each database, the highest first. `buffer` is used again for them.
+fn finish(
+    mut drafts: ByDatabase<Draft<'_>>,
+    buffer: &mut EffectWriter,
+) -> SmallVec<[(u32, EffectWriter); 1]> {
+    let mut written = SmallVec::new();
+    while let Some((number, draft)) = drafts.pop() {
+        let mut effects = std::mem::take(buffer);
+        effects.clear();
         draft.finish(&mut effects);
-        (number, effects)
-    };
-    drafts.into_iter().map(finish).collect()
+        written.push((number, effects));
+    }
+    written
 }
 
 /// Answers the commands that query the server, before any lock is taken.
@@ -282,7 +296,7 @@ pub(super) struct AtomicRun<'r, 'q, 'l, 'd> {
     pub(super) turn: &'r mut Turn,
     needs: &'r Needs<'q>,
     views: &'l [LockedView<'l, 'd>],
-    drafts: BTreeMap<u32, Draft<'l>>,
+    drafts: ByDatabase<Draft<'l>>,
     outbox: Vec<Outgoing>,
     is_transaction: bool,
 }
@@ -323,7 +337,7 @@ impl AtomicRun<'_, '_, '_, '_> {
 
     /// Fails the whole run if a step's changes do not fit in a record.
     fn check_size(&self) -> Result<(), Stop> {
-        match self.drafts.values().find_map(Draft::refused) {
+        match self.drafts.iter().find_map(|(_, draft)| draft.refused()) {
             Some(TooLarge { bytes }) => Err(StoreError::TooLarge { bytes }.into()),
             None => Ok(()),
         }
@@ -338,7 +352,7 @@ impl AtomicRun<'_, '_, '_, '_> {
             let mut wanted = Needs::default();
             wanted.add(step, self.server, self.session);
             if !self.needs.cover(&wanted) {
-                return Err(Stop::Reach(wanted.widened()));
+                return Err(Stop::Reach(Box::new(wanted.widened())));
             }
         }
         if mode_of(step.spec.id) == Some(Mode::ServerQuery) {
@@ -364,7 +378,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         }
         let start = reply.written().len();
         let notifier = &self.server.frontend.notifier;
-        let before = self.drafts.get(&step.database).and_then(|draft| {
+        let before = self.drafts.get(step.database).and_then(|draft| {
             let shown = notifier.snapshot(step.spec, step.args, draft)?;
             Some((shown, draft.changes()))
         });
@@ -373,7 +387,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         if let Some(restored) = uses::complete(self.server, step, self.turn.now, reply, start) {
             self.outbox.push(Outgoing::Restored(restored));
         }
-        if let Some(((before, changes), draft)) = before.zip(self.drafts.get(&step.database)) {
+        if let Some(((before, changes), draft)) = before.zip(self.drafts.get(step.database)) {
             let answer = &reply.written()[start..];
             let events = events_of(step, self.session, &before, changes, draft, answer);
             self.outbox.extend(events.into_iter().map(Outgoing::event));
@@ -424,7 +438,7 @@ impl AtomicRun<'_, '_, '_, '_> {
 
     /// Fails unless all of these databases are locked as a whole. A partition may have arrived since they were locked.
     fn check_whole(&self, numbers: &[u32]) -> Result<(), StoreError> {
-        let is_whole = |number| self.needs.0.get(number).is_some_and(|need| need.whole);
+        let is_whole = |number: &u32| self.needs.0.get(*number).is_some_and(|need| need.whole);
         let missing = numbers.iter().find(|number| !is_whole(number));
         missing.map_or(Ok(()), |number| Err(StoreError::Moved(*number)))
     }
@@ -437,9 +451,9 @@ impl AtomicRun<'_, '_, '_, '_> {
         if self.server.instance.shards.is_enabled() {
             self.check_whole(&numbers)?;
         }
-        for (number, draft) in &mut self.drafts {
-            if numbers.contains(number)
-                && let Some(view) = view_of(self.views, *number)
+        for (number, draft) in self.drafts.iter_mut() {
+            if numbers.contains(&number)
+                && let Some(view) = view_of(self.views, number)
             {
                 draft.flush(view.contributors());
             }
@@ -452,7 +466,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         let numbers: Vec<u32> = self.server.parts_of(step.database).collect();
         self.check_whole(&numbers)?;
         let overlay = |number: &u32| {
-            let (view, draft) = view_of(self.views, *number).zip(self.drafts.get(number))?;
+            let (view, draft) = view_of(self.views, *number).zip(self.drafts.get(*number))?;
             Some(Overlay { view, draft })
         };
         let parts: Vec<_> = numbers.iter().filter_map(overlay).collect();
@@ -460,7 +474,7 @@ impl AtomicRun<'_, '_, '_, '_> {
     }
 
     fn dispatch_to_data(&mut self, step: Step<'_>, reply: &mut Reply<'_>) {
-        let Some(draft) = self.drafts.get_mut(&step.database) else {
+        let Some(draft) = self.drafts.get_mut(step.database) else {
             return reply.error("ERR database is not open");
         };
         let random = &mut self.turn.random;

@@ -5,7 +5,7 @@ use crate::state::pause::Paused;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named};
 
 /// Whether a command waits during a pause.
 #[cold]
@@ -27,10 +27,13 @@ pub(super) fn has_to_wait(
     }
     match &session.transaction {
         None => writes(server, spec, args, turn),
-        Some(transaction) if spec.id == Exec => transaction.commands.iter().any(|words| {
-            let words: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
-            lookup(words[0]).is_some_and(|spec| writes(server, spec, &words, turn))
-        }),
+        Some(transaction) if spec.id == Exec => {
+            let words = transaction.queue.words();
+            transaction
+                .queue
+                .commands(&words)
+                .any(|(spec, args)| writes(server, spec, args, turn))
+        }
         Some(_) => false,
     }
 }

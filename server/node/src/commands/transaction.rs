@@ -7,11 +7,11 @@ use super::data::database;
 use super::eval::{run_script, set_limit, whole_database_locks};
 use super::step::Step;
 use crate::state::server::Server;
-use crate::state::session::{Login, Session, Transaction, Watched};
+use crate::state::session::{Login, Queue, Session, Transaction, Watched};
 use crate::state::turn::Turn;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, Named, lookup};
+use tandem_proto::command::{CommandId, CommandSpec, Flags, Named};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
@@ -52,15 +52,13 @@ pub(super) fn queue(
     let bytes_max = bytes_max.min(QUEUED_BYTES_MAX);
     if transaction.bytes > bytes_max {
         transaction.broken = true;
-        transaction.commands = Vec::new();
+        transaction.queue = Queue::default();
         reply.error_display(format_args!(
             "ERR transaction is larger than {bytes_max} bytes; split it"
         ));
         return;
     }
-    transaction
-        .commands
-        .push(args.iter().map(|arg| arg.to_vec()).collect());
+    transaction.queue.push(spec, args);
     reply.simple("QUEUED");
 }
 
@@ -130,11 +128,13 @@ fn exec(
         reply.error("EXECABORT Transaction discarded because of previous errors.");
         return Ok(());
     }
-    let words = transaction.commands.iter();
-    let words: Vec<Vec<&[u8]>> = words
-        .map(|command| command.iter().map(Vec::as_slice).collect())
-        .collect();
-    let steps = steps(&words, session, server.instance.store.count());
+    let words = transaction.queue.words();
+    let steps = steps(
+        &transaction.queue,
+        &words,
+        session,
+        server.instance.store.count(),
+    );
     let has_role_change = steps.iter().any(|step| changes_role(step.spec.id));
     // The role and the permissions may have changed since the commands were queued.
     let admit = |step: &Step<'_>| {
@@ -184,12 +184,9 @@ fn exec(
 }
 
 /// The queued commands with the databases that they run in.
-fn steps<'q>(words: &'q [Vec<&'q [u8]>], session: &Session, count: u32) -> Vec<Step<'q>> {
+fn steps<'q>(queue: &Queue, words: &'q [&'q [u8]], session: &Session, count: u32) -> Vec<Step<'q>> {
     let (mut steps, mut number) = (Vec::new(), session.database);
-    for args in words {
-        let Some(spec) = lookup(args[0]) else {
-            continue;
-        };
+    for (spec, args) in queue.commands(words) {
         steps.push(Step {
             spec,
             args,

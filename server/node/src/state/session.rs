@@ -1,8 +1,10 @@
 //! Session of a client: identity, selected database, transaction and subscriptions.
 
 mod parts;
+mod queue;
 
 pub use parts::{Delivery, Login, Migration, Replies, Transaction, Watched, Watches};
+pub use queue::Queue;
 
 use super::clients::{Access, Address, Live};
 use super::server::Server;
@@ -370,7 +372,7 @@ impl Session {
             live.subscriptions[topic as usize].store(count, Relaxed);
         }
         let transaction = self.transaction.as_ref();
-        let queued = transaction.map_or(-1, |one| one.commands.len() as i64);
+        let queued = transaction.map_or(-1, |one| one.queue.count() as i64);
         live.queued.store(queued, Relaxed);
         let queued_bytes = transaction.map_or(0, |one| one.bytes as u64);
         live.queued_bytes.store(queued_bytes, Relaxed);

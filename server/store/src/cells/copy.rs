@@ -50,7 +50,15 @@ impl Cells {
             };
             let clear = Effect::Clear { key, watermarks };
             self.note(&clear, record.dot.origin);
-            stripe.apply(scope, hash, key, stripe.bucket(hash, key), &clear, record)?;
+            stripe.apply(
+                scope,
+                hash,
+                key,
+                stripe.bucket(hash, key),
+                &clear,
+                &mut EffectReader::new(&[]),
+                record,
+            )?;
             if let Some(mut copy) = copy {
                 if !moves {
                     // A page belongs to one key.

@@ -1,18 +1,20 @@
 //! The locks for commands that run atomically.
 
+use super::by_database::ByDatabase;
 use super::mode::{Mode, has_dynamic_keys, mode_of};
 use crate::commands::keyspace::flushed_by;
 use crate::commands::step::Step;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use std::collections::{BTreeMap, BTreeSet};
+use smallvec::SmallVec;
 use tandem_execute::{CopyRequest, is_data_command};
 use tandem_proto::command::CommandId;
 
 /// The locks needed in one database.
 #[derive(Debug, Default)]
 pub(super) struct Need<'k> {
-    pub(super) keys: BTreeSet<&'k [u8]>,
+    /// Sorted and distinct after [`Needs::sort`], unless the whole database is locked.
+    pub(super) keys: SmallVec<[&'k [u8]; 4]>,
     /// Whether the whole database is locked.
     pub(super) whole: bool,
     /// Whether the database is flushed, which requires knowing the contributors of its counters.
@@ -21,17 +23,17 @@ pub(super) struct Need<'k> {
 
 /// The locks needed by database number, which is also the locking order.
 #[derive(Debug, Default)]
-pub(crate) struct Needs<'k>(pub(super) BTreeMap<u32, Need<'k>>);
+pub(crate) struct Needs<'k>(pub(super) ByDatabase<Need<'k>>);
 
 impl<'k> Needs<'k> {
     /// Adds a key.
     pub(super) fn add_key(&mut self, database: u32, key: &'k [u8]) {
-        self.0.entry(database).or_default().keys.insert(key);
+        self.0.entry(database).keys.push(key);
     }
 
     /// Adds a whole database.
     pub(crate) fn add_database(&mut self, database: u32) {
-        self.0.entry(database).or_default().whole = true;
+        self.0.entry(database).whole = true;
     }
 
     /// Adds the locks that a command needs.
@@ -40,7 +42,7 @@ impl<'k> Needs<'k> {
         match step.spec.id {
             id @ (CommandId::FlushAll | CommandId::FlushDb) => {
                 for number in flushed_by(server, id, number) {
-                    let need = self.0.entry(number).or_default();
+                    let need = self.0.entry(number);
                     (need.whole, need.flushed) = (true, true);
                 }
             }
@@ -51,7 +53,7 @@ impl<'k> Needs<'k> {
             }
             CommandId::Copy | CommandId::Move => {
                 let Some(request) = CopyRequest::parse(step.spec.id, step.args) else {
-                    self.0.entry(number).or_default();
+                    self.0.entry(number);
                     return;
                 };
                 let other = request.database.and_then(|n| u32::try_from(n).ok());
@@ -62,13 +64,13 @@ impl<'k> Needs<'k> {
                 self.add_key(number, request.target);
             }
             id if is_data_command(id) => {
-                let need = self.0.entry(number).or_default();
+                let need = self.0.entry(number);
                 need.keys.extend(step.spec.keys_in(step.args));
                 need.whole |= has_dynamic_keys(id, step.args);
             }
             id if mode_of(id) == Some(Mode::Script) => {
                 if !server.instance.shards.is_enabled() {
-                    self.0.entry(number).or_default();
+                    self.0.entry(number);
                 }
                 for key in step.spec.keys_in(step.args) {
                     self.add_key(number, key);
@@ -84,15 +86,20 @@ impl<'k> Needs<'k> {
             .0
             .iter()
             .filter(|(_, need)| need.whole || !need.keys.is_empty());
-        used.find_map(|(number, _)| (!server.instance.shards.shows(*number)).then_some(*number))
+        used.find_map(|(number, _)| (!server.instance.shards.shows(number)).then_some(number))
     }
 
     /// Whether these locks include all of `others`.
     pub(super) fn cover(&self, others: &Needs<'_>) -> bool {
         others.0.iter().all(|(number, need)| {
             self.0.get(number).is_some_and(|held| {
-                let has_keys =
-                    || !need.whole && need.keys.iter().all(|key| held.keys.contains(key));
+                let has_keys = || {
+                    !need.whole
+                        && need
+                            .keys
+                            .iter()
+                            .all(|key| held.keys.binary_search(key).is_ok())
+                };
                 (held.whole || has_keys()) && (held.flushed || !need.flushed)
             })
         })
@@ -101,29 +108,34 @@ impl<'k> Needs<'k> {
     /// Whether these locks include the keys that a command names. This is the fast path for the commands of a script.
     #[inline]
     pub(super) fn cover_keys(&self, step: Step<'_>) -> bool {
-        self.0.get(&step.database).is_some_and(|held| {
+        self.0.get(step.database).is_some_and(|held| {
             let mut keys = step.spec.keys_in(step.args);
-            held.whole || keys.all(|key| held.keys.contains(key))
+            held.whole || keys.all(|key| held.keys.binary_search(&key).is_ok())
         })
     }
 
     /// Replaces the locks on keys with locks on their whole databases.
-    pub(super) fn widened(self) -> Needs<'static> {
-        let widen = |(number, need): (u32, Need<'_>)| {
-            let widened = Need {
-                keys: BTreeSet::new(),
-                whole: true,
-                flushed: need.flushed,
-            };
-            (number, widened)
-        };
-        Needs(self.0.into_iter().map(widen).collect())
+    pub(super) fn widened(&self) -> Needs<'static> {
+        let mut widened = Needs::default();
+        for (number, need) in self.0.iter() {
+            let all = widened.0.entry(number);
+            (all.whole, all.flushed) = (true, need.flushed);
+        }
+        widened
+    }
+
+    /// Prepares the locks for [`Self::cover`] and [`Self::cover_keys`].
+    pub(super) fn sort(&mut self) {
+        for (_, need) in self.0.iter_mut().filter(|(_, need)| !need.whole) {
+            need.keys.sort_unstable();
+            need.keys.dedup();
+        }
     }
 
     /// Adds locks that a script turned out to need.
-    pub(super) fn extend(&mut self, more: Needs<'static>) {
-        for (number, need) in more.0 {
-            let held = self.0.entry(number).or_default();
+    pub(super) fn extend(&mut self, more: &Needs<'_>) {
+        for (number, need) in more.0.iter() {
+            let held = self.0.entry(number);
             held.whole |= need.whole;
             held.flushed |= need.flushed;
         }

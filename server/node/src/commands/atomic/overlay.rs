@@ -16,15 +16,15 @@ use tandem_store::{LockedView, StoreError};
 const CANDIDATES_MAX: usize = 64;
 
 /// A locked database and the draft of a transaction.
-pub(super) struct Overlay<'a, 'd> {
+pub(super) struct Overlay<'a, 'l, 'd> {
     pub(super) view: &'a LockedView<'a, 'd>,
-    pub(super) draft: &'a Draft<'a>,
+    pub(super) draft: &'a Draft<'l>,
 }
 
 /// Runs `SCAN`, `KEYS`, `RANDOMKEY` or `DBSIZE` on the parts of a database.
 pub(super) fn answer(
     server: &Server,
-    parts: &[Overlay<'_, '_>],
+    parts: &[Overlay<'_, '_, '_>],
     Step { spec, args, .. }: Step<'_>,
     draw: u64,
     reply: &mut Reply<'_>,
@@ -52,7 +52,7 @@ pub(super) fn answer(
     Ok(())
 }
 
-impl Overlay<'_, '_> {
+impl Overlay<'_, '_, '_> {
     /// Calls `each` for the visible keys in the order of (hash, key), starting at a hash, until it
     /// returns false.
     fn each_from(

@@ -1,9 +1,9 @@
 //! A single command of a transaction: copies to other databases, and keyspace events.
 
+use super::by_database::ByDatabase;
 use crate::commands::step::Step;
 use crate::notify::keyspace_events::{KeyEvent, KeyStates, Ran, transfer};
 use crate::state::session::Session;
-use std::collections::BTreeMap;
 use tandem_execute::{CopyRequest, copy_across};
 use tandem_merge::Draft;
 use tandem_proto::reply::Reply;
@@ -17,7 +17,7 @@ pub(super) fn copies_across(step: Step<'_>, session: &Session) -> bool {
 
 /// Runs a `COPY` or `MOVE` into another database.
 pub(super) fn copy_step(
-    drafts: &mut BTreeMap<u32, Draft<'_>>,
+    drafts: &mut ByDatabase<Draft<'_>>,
     step: Step<'_>,
     session: &Session,
     reply: &mut Reply<'_>,
@@ -27,18 +27,10 @@ pub(super) fn copy_step(
         .and_then(|r| r.database)
         .and_then(|n| u32::try_from(n).ok())
         .map(|number| session.stored(number));
-    let Some((request, target)) = request.zip(target) else {
-        reply.error("ERR DB index is out of range");
-        return;
-    };
-    let Some(mut into) = drafts.remove(&target) else {
-        reply.error("ERR DB index is out of range");
-        return;
-    };
-    if let Some(source) = drafts.get_mut(&step.database) {
-        copy_across(&request, source, &mut into, reply);
+    match request.zip(target.and_then(|target| drafts.get_both(step.database, target))) {
+        Some((request, [source, into])) => copy_across(&request, source, into, reply),
+        None => reply.error("ERR DB index is out of range"),
     }
-    drafts.insert(target, into);
 }
 
 /// Returns the keyspace events of a command that has written `answer`. `before` contains the

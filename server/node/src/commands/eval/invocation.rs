@@ -45,9 +45,9 @@ impl Body {
         let named = step.args[1];
         let digest: Digest = match step.spec.id {
             CommandId::Eval | CommandId::EvalRo => digest(named),
-            CommandId::EvalSha | CommandId::EvalShaRo => {
-                named.to_ascii_lowercase().try_into().ok()?
-            }
+            CommandId::EvalSha | CommandId::EvalShaRo => Digest::try_from(named)
+                .ok()?
+                .map(|digit| digit.to_ascii_lowercase()),
             CommandId::FCall | CommandId::FCallRo => {
                 let (known, function) = server.functions.known().find(named)?;
                 return Some(Self::Function(known, function));

@@ -85,11 +85,11 @@ pub(crate) fn declares_writes(
 }
 
 /// Returns the databases to lock as a whole, because their scripts have accessed undeclared keys before.
-pub(crate) fn whole_database_locks(
+pub(crate) fn whole_database_locks<'k>(
     server: &Server,
     session: &Session,
     steps: &[Step<'_>],
-) -> Needs<'static> {
+) -> Needs<'k> {
     let mut needs = Needs::default();
     if server.instance.shards.is_enabled() && session.route.hash_slot.is_none() {
         // The first key that a script uses will select the partition.

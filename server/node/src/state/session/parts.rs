@@ -1,5 +1,6 @@
 //! The parts of a session, each of which belongs to one feature.
 
+use super::queue::Queue;
 use crate::auth::account::Account;
 use crate::base::writes::Writes;
 use crate::feed::follower;
@@ -103,8 +104,8 @@ pub struct Following {
 
 #[derive(Debug, Default)]
 pub struct Transaction {
-    /// Commands with their arguments.
-    pub commands: Vec<Vec<Vec<u8>>>,
+    /// The queued commands.
+    pub queue: Queue,
     /// Whether a command was rejected, so that `EXEC` fails.
     pub broken: bool,
     /// Size of the commands in bytes.

@@ -1,0 +1,69 @@
+//! A map from the numbers of databases, of which a transaction nearly always uses one.
+
+use smallvec::SmallVec;
+
+/// Values in the order of their databases.
+#[derive(Debug)]
+pub(super) struct ByDatabase<V>(SmallVec<[(u32, V); 1]>);
+
+impl<V> Default for ByDatabase<V> {
+    fn default() -> Self {
+        Self(SmallVec::new())
+    }
+}
+
+impl<V> ByDatabase<V> {
+    fn find(&self, number: u32) -> Result<usize, usize> {
+        self.0.binary_search_by_key(&number, |(known, _)| *known)
+    }
+
+    pub(super) fn get(&self, number: u32) -> Option<&V> {
+        self.find(number).ok().map(|at| &self.0[at].1)
+    }
+
+    pub(super) fn get_mut(&mut self, number: u32) -> Option<&mut V> {
+        self.find(number).ok().map(|at| &mut self.0[at].1)
+    }
+
+    /// Returns the values of two different databases.
+    pub(super) fn get_both(&mut self, one: u32, other: u32) -> Option<[&mut V; 2]> {
+        let places = [self.find(one).ok()?, self.find(other).ok()?];
+        Some(
+            self.0
+                .get_disjoint_mut(places)
+                .ok()?
+                .map(|(_, value)| value),
+        )
+    }
+
+    /// Returns the value of a database, after adding the default if there is none.
+    pub(super) fn entry(&mut self, number: u32) -> &mut V
+    where
+        V: Default,
+    {
+        let at = self.find(number).unwrap_or_else(|at| {
+            self.0.insert(at, (number, V::default()));
+            at
+        });
+        &mut self.0[at].1
+    }
+
+    /// Adds a database that is higher than all others.
+    pub(super) fn push(&mut self, number: u32, value: V) {
+        debug_assert_eq!(self.find(number), Err(self.0.len()));
+        self.0.push((number, value));
+    }
+
+    /// Removes the highest database.
+    pub(super) fn pop(&mut self) -> Option<(u32, V)> {
+        self.0.pop()
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = (u32, &V)> + Clone {
+        self.0.iter().map(|(number, value)| (*number, value))
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = (u32, &mut V)> {
+        self.0.iter_mut().map(|(number, value)| (*number, value))
+    }
+}
