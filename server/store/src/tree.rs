@@ -12,6 +12,7 @@ mod compact;
 mod error;
 mod fetched;
 mod files;
+mod guide;
 mod health;
 mod memory;
 mod pages;

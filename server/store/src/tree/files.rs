@@ -90,5 +90,5 @@ pub(super) fn open_files(
     sequence.fetch_max(highest);
     visible.fetch_max(highest);
     let empty = tree.table_count() == 0;
-    Ok((Rows::files(tree, visible, readers), empty))
+    Ok((Rows::files(tree, visible, descriptors, readers), empty))
 }
