@@ -1,11 +1,50 @@
 //! The global allocator and its options.
 
+use std::alloc::{GlobalAlloc, Layout};
+use std::ffi::c_void;
+
+use mimalloc::MiMalloc;
+
 /// mimalloc suits the server's load: small, short-lived allocations of many sizes that other threads free.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: Allocator = Allocator;
 
-#[expect(unsafe_code, reason = "the crate has no functions for options")]
+/// The alignment that all blocks of mimalloc have.
+const NATURAL_ALIGNMENT: usize = 8;
+
+/// [`MiMalloc`], but without its slower functions for aligned blocks where they are not needed.
+struct Allocator;
+
+#[expect(unsafe_code, reason = "an allocator cannot be safe")]
+// SAFETY: each call goes to mimalloc, which frees the blocks of all its functions alike.
+unsafe impl GlobalAlloc for Allocator {
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        if layout.align() <= NATURAL_ALIGNMENT {
+            return mi_malloc(layout.size()).cast();
+        }
+        // SAFETY: the caller has the same duties.
+        unsafe { MiMalloc.alloc(layout) }
+    }
+
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        // SAFETY: the caller has the same duties.
+        unsafe { MiMalloc.alloc_zeroed(layout) }
+    }
+
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        // SAFETY: the caller has the same duties.
+        unsafe { MiMalloc.dealloc(block, layout) }
+    }
+
+    unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
+        // SAFETY: the caller has the same duties.
+        unsafe { MiMalloc.realloc(block, layout, size) }
+    }
+}
+
+#[expect(unsafe_code, reason = "the crate has neither function")]
 unsafe extern "C" {
+    safe fn mi_malloc(size: usize) -> *mut c_void;
     safe fn mi_option_set(option: std::ffi::c_int, value: std::ffi::c_long);
 }
 
