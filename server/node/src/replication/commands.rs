@@ -2,9 +2,9 @@
 
 use super::dialer;
 use super::links::Links;
+use super::upstream::Request;
 use crate::instance::RoleError;
 use crate::instance::identity::{StoredRole, Target};
-use std::sync::atomic::Ordering;
 use tandem_link::FullMode;
 use tandem_proto::status::LinkState;
 use tandem_store::StoreError;
@@ -74,18 +74,23 @@ impl Links {
         }
         *instance.import.requested.lock() = Some(target.clone());
         let same = meta.role == StoredRole::Replica && meta.follow.as_ref() == Some(&target);
-        if !same {
-            instance.follow(meta.epoch, target.clone())?;
-        }
-        for dial in dialer::adjust(&self.shared) {
-            if dial.wanted.target == target {
-                dial.by_hand.store(true, Ordering::Relaxed);
-                if force {
-                    *dial.requested_resync.lock() = Some(FullMode::Overwrite);
-                }
-                if !same || force {
-                    dialer::begin(&dial, &self.shared);
-                }
+        // The change of the role may begin the link before this thread does.
+        let request = Request {
+            target: target.clone(),
+            force,
+        };
+        *self.shared.requested.lock() = Some(request);
+        let followed = if same {
+            Ok(())
+        } else {
+            instance.follow(meta.epoch, target)
+        };
+        let dials = dialer::adjust(&self.shared);
+        let unused = self.shared.requested.lock().take();
+        followed?;
+        for dial in dials {
+            if unused.as_ref().is_some_and(|request| request.apply(&dial)) && (!same || force) {
+                dialer::begin(&dial, &self.shared);
             }
         }
         Ok(())

@@ -50,8 +50,9 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
 
 /// Starts and ends links. Returns the current ones.
 pub(super) fn adjust(shared: &Arc<Shared>) -> Vec<Arc<Upstream>> {
-    let wanted = wanted(shared);
     let mut dials = shared.dials.lock();
+    // Under the lock, or an outdated list could replace a newer one.
+    let wanted = wanted(shared);
     let mut ended = Vec::new();
     dials.retain(|upstream| {
         let keep = wanted.contains(&upstream.wanted);
@@ -66,6 +67,10 @@ pub(super) fn adjust(shared: &Arc<Shared>) -> Vec<Arc<Upstream>> {
             let mut ended = ended.iter();
             let older = ended.find(|older| older.has_same_source(&one));
             let upstream = Upstream::new(one, older.map(|older| &**older));
+            shared
+                .requested
+                .lock()
+                .take_if(|request| request.apply(&upstream));
             begin(&upstream, shared);
             dials.push(upstream);
         }

@@ -4,7 +4,7 @@ use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
 use super::seen_messages::SeenMessages;
-use super::upstream::Upstream;
+use super::upstream::{Request, Upstream};
 use super::wire::WireError;
 use super::{reservations, scan};
 use crate::base::live::LiveSet;
@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
     pub(crate) tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
     pub(crate) dials: Mutex<Vec<Arc<Upstream>>>,
+    /// The request of a running `REPLICAOF`, until a link has taken it.
+    pub(crate) requested: Mutex<Option<Request>>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
@@ -101,6 +103,7 @@ impl Shared {
             receivers: Mutex::default(),
             tunnels: Mutex::default(),
             dials: Mutex::default(),
+            requested: Mutex::default(),
             runs: Mutex::default(),
             unfinished: Permits::new(1),
             pulling: Mutex::default(),

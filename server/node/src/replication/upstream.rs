@@ -22,6 +22,26 @@ pub(crate) struct LinkSpec {
     pub(crate) run: u64,
 }
 
+/// An administrator's request for a link to a primary.
+#[derive(Debug)]
+pub(crate) struct Request {
+    pub(crate) target: Target,
+    /// Whether the local state is discarded.
+    pub(crate) force: bool,
+}
+
+impl Request {
+    /// Passes the request on to the next handshake of a link. Returns false if the link has another source.
+    pub(crate) fn apply(&self, upstream: &Upstream) -> bool {
+        let is_meant = upstream.wanted.target == self.target;
+        upstream.by_hand.fetch_or(is_meant, Ordering::Relaxed);
+        if is_meant && self.force {
+            *upstream.requested_resync.lock() = Some(FullMode::Overwrite);
+        }
+        is_meant
+    }
+}
+
 /// Statistics of all links to a source since the start of the process.
 #[derive(Debug, Default)]
 pub(crate) struct LinkCounts {

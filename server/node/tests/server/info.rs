@@ -65,9 +65,10 @@ fn a_primary_lists_its_replicas_and_they_name_it() {
     }
     assert_eq!(shown["slave_repl_offset"], offset.to_string());
     assert_eq!(client.info("stats", "sync_full").as_deref(), Some("0"));
-    // `REPLICAOF` restarts a link that the change of the role has begun, which may have been served already.
-    let partial = client.info("stats", "sync_partial_ok");
-    assert!(matches!(partial.as_deref(), Some("1" | "2")), "{partial:?}");
+    assert_eq!(
+        client.info("stats", "sync_partial_ok").as_deref(),
+        Some("1")
+    );
 }
 
 #[test]
