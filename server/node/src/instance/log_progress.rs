@@ -72,6 +72,7 @@ impl LogNotifier {
 #[derive(Debug, Default)]
 pub struct ProgressSignal {
     sleepers: AtomicUsize,
+    waits: AtomicUsize,
     notify: Notify,
 }
 
@@ -96,8 +97,14 @@ impl ProgressSignal {
         }
     }
 
+    /// Returns how many tasks have begun to wait so far.
+    pub fn waits(&self) -> usize {
+        self.waits.load(Ordering::Relaxed)
+    }
+
     /// Resolves when `holds` returns true. It is called now and after every signal.
     pub async fn until(&self, mut holds: impl FnMut() -> bool) {
+        self.waits.fetch_add(1, Ordering::Relaxed);
         loop {
             let happened = self.notify.notified();
             tokio::pin!(happened);

@@ -18,6 +18,12 @@ const KEPT_BYTES: usize = 8 << 20;
 /// Length of the newest log that is read without expecting to block.
 const CACHED_BYTES: u64 = 256 << 10;
 
+/// Least time between two batches of records for a voter that the majority does not need. A batch costs both sides more
+/// than dozens of its records.
+const SPARE_PERIOD: Duration = Duration::from_millis(2);
+/// Size of a batch after which even such a voter gets the next one at once, so that it can catch up.
+const SPARE_BYTES_MAX: usize = 64 << 10;
+
 /// Reason why a link ends on the source's side.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SendError {
@@ -45,6 +51,8 @@ pub(crate) async fn send_frames(
     let store = &shared.instance.store;
     let mut out = Vec::new();
     let mut tick = Instant::now() + PING_PERIOD;
+    // How often clients had waited for acks at the last batch. `WAIT` may need a spare voter too.
+    let mut waits = 0;
     loop {
         out.clear();
         downstream.outbox.take(session, &mut out);
@@ -65,8 +73,13 @@ pub(crate) async fn send_frames(
             write_bytes(socket, &out, settings.timeout).await?;
             out.shrink_to(KEPT_BYTES);
         }
-        if !is_ready {
-            let logs = &shared.instance.logs;
+        let logs = &shared.instance.logs;
+        if is_ready {
+            let is_awaited = std::mem::replace(&mut waits, logs.acknowledged.waits()) != waits;
+            if !is_awaited && out.len() < SPARE_BYTES_MAX && downstream.receiver.is_spare() {
+                sleep(SPARE_PERIOD).await;
+            }
+        } else {
             let (signal, until) = match pulse_ms {
                 Some(ms) => (
                     &logs.written,

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
@@ -160,6 +160,7 @@ pub struct Receiver {
     last_received_ms: AtomicU64,
     /// When the receiver last made progress, or was not behind.
     moved_ms: AtomicU64,
+    is_spare: AtomicBool,
     /// If the source is a leader: its term, and once the receiver has voted, the `is_durable` of its last vote.
     pub(super) voting: Mutex<Option<(Term, Option<bool>)>>,
 }
@@ -211,6 +212,7 @@ impl Receiver {
             leftovers: Mutex::default(),
             last_received_ms: AtomicU64::new(now.uptime_ms),
             moved_ms: AtomicU64::new(now.uptime_ms),
+            is_spare: AtomicBool::new(false),
             voting: Mutex::default(),
         }
     }
@@ -251,6 +253,8 @@ impl Receiver {
                 let acked = self.progress(ack.database, |progress| {
                     if ack.applied_lsn > progress.applied_lsn {
                         self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
+                        let is_late = progress.database.committed() >= ack.applied_lsn;
+                        self.is_spare.store(is_late, Ordering::Relaxed);
                     }
                     progress.acked(&ack)
                 });
@@ -337,6 +341,12 @@ impl Receiver {
         endpoint
             .quorum
             .count((term, &self.instance_id, is_durable), vote, &held)
+    }
+
+    /// Whether a majority had the records of its last ack before it, so that no reply has waited for it. This is never
+    /// true of all voters at once, and ends with the first ack that a commit needs.
+    pub fn is_spare(&self) -> bool {
+        self.has_voted() && self.is_spare.load(Ordering::Relaxed)
     }
 
     /// Whether it has voted on this link, and so is not receiving a full resync.
