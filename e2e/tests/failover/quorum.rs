@@ -39,9 +39,7 @@ impl Resource {
                 let status = member.instance().and_then(Instance::status);
                 status.is_ok_and(|it| it.quorum.is_some() == (mode == "Quorum"))
             };
-            // `Ready` comes from the runtime's last pass, and may be older than the rest of the report.
             report.is("Ready")
-                && report.primary("a").is_ok()
                 && report.members.iter().all(has_mode)
                 && status_json(&self.local)["syncMode"] == mode
         };

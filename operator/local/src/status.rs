@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
-use tandem_api::{FleetStatus, InstanceName};
+use tandem_api::{Condition, ConditionStatus, FleetStatus, InstanceName};
 use tandem_operator_core::journal::summarize;
 use tandem_operator_core::observe::ask_once;
 use tandem_operator_core::system::clock::unix_ms;
@@ -171,7 +171,18 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     let previous = &published.status.conditions;
     let now_ms = unix_ms();
     let mut status = K::plan(&valid, &observed, previous, now_ms).status;
-    restore(&mut status, &published, is_running, is_paused);
+    let is_silent = |one: &InstanceObservation| {
+        matches!(one.process, Process::Running { .. }) && one.answer.is_none()
+    };
+    let lacks_primary = !observed.instances.values().any(is_silent)
+        && status.groups.iter().any(|group| group.primary.is_none());
+    restore(
+        &mut status,
+        &published,
+        is_running,
+        is_paused,
+        lacks_primary,
+    );
     let mut recent = recent_reports(&layout.failovers())?;
     let location = |name: &str| layout.failovers().join(name).display().to_string();
     summarize(&recent, location, &mut status);
@@ -186,12 +197,14 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     })
 }
 
-/// Adds the information that only the runtime has.
+/// Adds the information that only the runtime has. `lacks_primary` says that all running instances have answered, and a
+/// group has no primary among them.
 fn restore(
     status: &mut FleetStatus,
     published: &PublishedStatus,
     is_running: bool,
     is_paused: bool,
+    lacks_primary: bool,
 ) {
     for service in &mut status.services {
         let known = published
@@ -231,12 +244,19 @@ fn restore(
             .filter(|c| c.reason == "Paused")
         {
             if let Some(known) = published_ready.filter(|_| is_running) {
-                condition.clone_from(known);
+                let is_true = |one: &Condition| one.status == ConditionStatus::True;
+                if lacks_primary && is_true(known) && !is_true(condition) {
+                    condition.reason = "NoMaster".into();
+                    condition.message =
+                        "a group has lost its master since the runtime last looked".into();
+                } else {
+                    condition.clone_from(known);
+                }
             } else {
                 condition.reason = "RuntimeDown".into();
                 condition.message =
                     "there is no automatic failover; start `tandem local` again".into();
-                condition.status = tandem_api::ConditionStatus::Unknown;
+                condition.status = ConditionStatus::Unknown;
             }
         }
     }
