@@ -20,7 +20,8 @@ pub(crate) fn write_general(value: f64, digits: u32, out: &mut Vec<u8>) {
     }
 }
 
-fn general(value: f64, digits: usize) -> String {
+/// Like [`write_general`], as a string.
+pub(crate) fn general(value: f64, digits: usize) -> String {
     if !value.is_finite() {
         let sign = if value.is_sign_negative() { "-" } else { "" };
         let name = if value.is_nan() { "nan" } else { "inf" };

@@ -304,19 +304,10 @@ function numbers.randomseed(seed)
   native.randomseed(seed)
 end
 
-local coroutines, resume, create = copy(lua.coroutine), lua.coroutine.resume, lua.coroutine.create
-function coroutines.resume(...)
-  native.make_room_to_resume(...)
-  return resume(...)
-end
-local function unwrap(is_done, ...)
-  if is_done then return ... end
-  error((...), 3)
-end
-function coroutines.wrap(...)
-  local thread = create(...)
-  return function(...) return unwrap(coroutines.resume(thread, ...)) end
-end
+-- Each coroutine counts its own instructions, so many short ones would never be stopped.
+local coroutines, create, wrap = copy(lua.coroutine), lua.coroutine.create, lua.coroutine.wrap
+function coroutines.create(...) native.poll() return create(...) end
+function coroutines.wrap(...) native.poll() return wrap(...) end
 
 local cjson = copy(native.cjson)
 function cjson.new() return copy(native.cjson) end

@@ -14,6 +14,8 @@ pub(crate) struct State {
     /// Returns whether the running script must stop.
     pub(crate) must_stop: Box<dyn Fn() -> bool>,
     pub(crate) is_stopped: Cell<bool>,
+    /// Number of calls of Rust functions.
+    pub(crate) calls: Cell<u32>,
     /// Chosen by `redis.setresp`.
     pub(crate) protocol: Cell<Protocol>,
     /// Generator state of `math.random`.
@@ -41,6 +43,7 @@ impl State {
             bytes_max,
             must_stop: Box::new(must_stop),
             is_stopped: Cell::new(false),
+            calls: Cell::new(0),
             protocol: Cell::new(Protocol::Resp2),
             random: Cell::new(seed),
             json: Cell::default(),

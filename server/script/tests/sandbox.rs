@@ -103,6 +103,8 @@ fn scripts_reach_no_environment_but_their_own() {
 fn a_script_cannot_evade_being_stopped() {
     for body in [
         "while true do end",
+        "('ping '):rep(1000):gsub('%a+', redis.call)",
+        "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(20)",
         "xpcall(function() while true do end end, function() while true do end end)",
         "while true do pcall(function() while true do end end) end",
         "pcall(coroutine.wrap(function() while true do end end))
@@ -296,6 +298,13 @@ fn a_script_cannot_exceed_its_memory_or_keep_it() {
         ("return ('x'):rep(2^31 - 2)", SHORT),
         ("return ('x'):rep(2^32 + 1)", "too large"),
         ("local s = 'x' while true do s = s .. s end", SHORT),
+        (
+            "local long, calls = ('x'):rep(1e5), {}
+             for i = 1, 200 do calls[i] = loadstring('cjson.encode_keep_buffer(...)', '=' .. i) end
+             for i = 1, 200 do calls[i] = select(2, pcall(calls[i], long)) end
+             error(calls[200], 0)",
+            SHORT,
+        ),
         ("while true do KEYS[#KEYS + 1] = {} end", SHORT),
         ("local function f(...) return 1 + f(1, ...) end f()", SHORT),
         (
@@ -358,9 +367,10 @@ fn coroutines_exchange_values_and_errors() {
             "*3\r\n:2\r\n:10\r\n$28\r\ncannot resume dead coroutine",
         ),
         (
-            "coroutine.wrap(function() error('x', 0) end)()",
+            "return (coroutine.wrap(function() error('x', 0) end)())",
             "-ERR user_script:1: x",
         ),
+        ("coroutine.wrap(error)({err = 42})", "-42 script"),
         (
             "return coroutine.wrap(function() return redis.call('ping') end)()",
             "+OK",
@@ -453,6 +463,7 @@ fn slow_library_functions_can_be_stopped() {
     for work in [
         "for i = 1, 20 do s:find('a*b') end",
         "for i = 1, 20 do redis.sha1hex(s) end",
+        "for i = 1, 20 do pcall(bit.tobit, s) end",
         "for i = 1, 20 do table.sort({s, s}) end",
         "local t = {} for i = 1, 200 do t[i] = s end for i = 1, 2 do table.sort(t) end",
         &format!("{nested} pcall(cmsgpack.pack, t)"),

@@ -12,6 +12,10 @@ use std::ffi::c_int;
 pub(super) const POLL_INSTRUCTIONS: c_int = 2_000;
 /// Length of a string from which a call is slow enough for such a check.
 const LONG_BYTES: usize = 1000;
+/// Number of calls between two such checks. As the callback of `string.gsub`, a function runs without any instruction.
+const POLL_CALLS: u32 = 32;
+/// Longest location that Lua puts before a message.
+const LOCATION_BYTES_MAX: usize = 128;
 
 /// The name and the body of a function. It returns all values that the body pushes.
 pub(crate) struct Native(pub(crate) &'static str, pub(crate) fn(&Call<'_>) -> Result);
@@ -68,10 +72,15 @@ impl Call<'_> {
 
     /// Returns an argument as a number, converting a numeric string.
     pub(crate) fn number(&self, index: usize) -> Result<f64> {
+        match self.argument(index) {
+            Value::Number(number) => return Ok(number),
+            Value::String(text) => self.check_running_for(text)?,
+            _ => return Err(self.expected(index, "number")),
+        }
         let (thread, slot) = (self.stack.thread, index as c_int);
-        // SAFETY: an argument that is not nil has a slot.
+        // SAFETY: the slot holds a string.
         unsafe {
-            if !self.argument(index).is_nil() && ffi::lua_isnumber(thread, slot) != 0 {
+            if ffi::lua_isnumber(thread, slot) != 0 {
                 return Ok(ffi::lua_tonumber(thread, slot));
             }
         }
@@ -114,18 +123,6 @@ impl Call<'_> {
         }
         self.check_running()
     }
-
-    /// Makes room on the stack of a coroutine for all arguments but one. `coroutine.resume` would
-    /// do so outside a protected call, where a failed allocation ends the process.
-    pub(crate) fn make_room_in(&self, coroutine: Value<'_>) -> Result {
-        if self.bytes_left() == 0 {
-            return Err(Error::Memory);
-        }
-        if let Value::Coroutine(slot) = coroutine {
-            slot.grow_coroutine(self.count as c_int - 1);
-        }
-        Ok(())
-    }
 }
 
 impl Push for &'static Native {
@@ -167,7 +164,10 @@ unsafe extern "C" fn run(thread: *mut ffi::lua_State) -> c_int {
         let base = stack.top.get();
         let count = base as usize;
         let call = Call { stack, name, count };
-        let error = match body(&call) {
+        heap.state.calls.update(|calls| calls.wrapping_add(1));
+        let is_due = heap.state.calls.get().is_multiple_of(POLL_CALLS);
+        let polled = if is_due { call.check_running() } else { Ok(()) };
+        let error = match polled.and_then(|()| body(&call)) {
             Ok(()) => return call.stack.top.get() - base,
             Err(Error::Pushed) => return FAILED,
             Err(error) => error,
@@ -179,9 +179,15 @@ unsafe extern "C" fn run(thread: *mut ffi::lua_State) -> c_int {
             if error == Error::Stopped {
                 poll_every(thread, 1);
             }
-            ffi::luaL_where(thread, 1);
-            ffi::lua_pushlstring_(thread, message.as_ptr().cast(), message.len());
-            ffi::lua_concat(thread, 2);
+            // Both parts exist twice for a moment.
+            if 2 * (LOCATION_BYTES_MAX + message.len()) > heap.bytes_left() {
+                // Lua always has this string.
+                ffi::lua_pushstring_(thread, c"not enough memory".as_ptr());
+            } else {
+                ffi::luaL_where(thread, 1);
+                ffi::lua_pushlstring_(thread, message.as_ptr().cast(), message.len());
+                ffi::lua_concat(thread, 2);
+            }
         }
         FAILED
     })

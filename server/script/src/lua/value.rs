@@ -181,19 +181,6 @@ impl Stack<'_> {
     }
 }
 
-impl Slot<'_> {
-    /// Makes room for `count` more values on the stack of the coroutine in this slot.
-    pub(super) fn grow_coroutine(self, count: c_int) {
-        // SAFETY: the slot is lent, and the allocator refuses nothing.
-        unsafe {
-            let coroutine = ffi::lua_tothread(self.stack.thread, self.index);
-            if !coroutine.is_null() {
-                ffi::lua_checkstack(coroutine, count);
-            }
-        }
-    }
-}
-
 impl Table<'_> {
     /// Returns the result of Lua's `#`.
     pub(crate) fn len(self) -> usize {

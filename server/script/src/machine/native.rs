@@ -25,9 +25,6 @@ const FUNCTIONS: &[Native] = &[
         call.push(call.state().is_stopped.get())
     }),
     Native("poll", |call| call.check_running()),
-    Native("make_room_to_resume", |call| {
-        call.make_room_in(call.argument(1))
-    }),
     Native("log", log),
     Native("setresp", choose_protocol),
     Native("random", random),

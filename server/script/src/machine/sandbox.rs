@@ -3,6 +3,7 @@
 use super::native::{self, SANDBOX, read_flags};
 use crate::library::Function;
 use crate::lua::{Error, Kept, Push, Result, Stack, Table, Value, check_size};
+use crate::number::general;
 use crate::reply::{self, FIELDS};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -168,9 +169,11 @@ fn table_of(value: Value<'_>) -> Result<Table<'_>> {
 
 fn text_of(table: Table<'_>, field: &str) -> Result<Option<String>> {
     table.get(field, |value| {
-        Ok(value
-            .as_string()
-            .map(|text| String::from_utf8_lossy(text).into_owned()))
+        Ok(match value {
+            Value::String(text) => Some(String::from_utf8_lossy(text).into_owned()),
+            Value::Number(number) => Some(general(number, 14)),
+            _ => None,
+        })
     })
 }
 
