@@ -305,3 +305,105 @@ fn a_long_string_grows_to_the_limit_and_no_further() {
         Some(Kind::String)
     );
 }
+
+/// Runs random transactions of `lines` after `setup`, and the same commands one by one. Compares all replies, and those
+/// of `checks` after each transaction.
+fn compare_transactions(setup: &[String], lines: &[&str], checks: &[&str]) {
+    let mut start = Site::new();
+    for line in setup {
+        start.run(line);
+    }
+    for round in 1..=60 {
+        let (mut one_by_one, mut as_one, mut seed) = (start.clone(), start.clone(), round);
+        for _ in 0..4 {
+            let mut draw = |below: usize| next_random(&mut seed) as usize % below;
+            let chosen: Vec<&str> = (0..=draw(6)).map(|_| lines[draw(lines.len())]).collect();
+            let single: Vec<u8> = chosen
+                .iter()
+                .flat_map(|line| one_by_one.run(line))
+                .collect();
+            assert_eq!(
+                shown(&as_one.run_as_one(&chosen)),
+                shown(&single),
+                "seed {round}: {chosen:?}"
+            );
+            for line in checks {
+                let (left, right) = (as_one.run(line), one_by_one.run(line));
+                assert_eq!(
+                    shown(&left),
+                    shown(&right),
+                    "seed {round}: {line} after {chosen:?}"
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn a_transaction_pushes_and_pops_at_both_ends_of_a_list() {
+    let lines = [
+        "LPUSH l a b",
+        "RPUSH l c d",
+        "LPUSH l e",
+        "RPUSH l f",
+        "LPOP l",
+        "RPOP l",
+        "LPOP l 70",
+        "RPOP l 3",
+        "LTRIM l 1 -2",
+        "LREM l 1 c",
+        "LMOVE l l RIGHT LEFT",
+        "LINSERT l AFTER a g",
+        "LSET l -1 h",
+        "LLEN l",
+    ];
+    for (push, length) in [("RPUSH", 4), ("LPUSH", 4), ("RPUSH", 200)] {
+        let setup: Vec<_> = (0..length).map(|at| format!("{push} l {at}")).collect();
+        compare_transactions(&setup, &lines, &["LRANGE l 0 -1"]);
+    }
+}
+
+#[test]
+fn a_transaction_destroys_and_creates_the_groups_of_a_stream() {
+    let lines = [
+        "XGROUP DESTROY s g",
+        "XGROUP DESTROY s g",
+        "XGROUP DESTROY s h",
+        "XGROUP CREATE s g 0",
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g ann COUNT 2 STREAMS s >",
+        "XREADGROUP GROUP g bob COUNT 90 STREAMS s >",
+        "XACK s g 1 2 3",
+        "XCLAIM s g cy 0 2 70 JUSTID",
+        "XGROUP DELCONSUMER s g ann",
+        "XPENDING s g",
+    ];
+    let mut setup: Vec<_> = (1..=150).map(|ms| format!("XADD s {ms} f v")).collect();
+    for group in ["g", "h"] {
+        setup.push(format!("XGROUP CREATE s {group} 0"));
+        setup.push(format!(
+            "XREADGROUP GROUP {group} ann COUNT 100 STREAMS s >"
+        ));
+    }
+    compare_transactions(
+        &setup,
+        &lines,
+        &["XINFO GROUPS s", "XPENDING s g", "XPENDING s h"],
+    );
+}
+
+#[test]
+fn a_destroyed_group_leaves_no_element() {
+    let mut site = Site::new();
+    for ms in 1..=300 {
+        site.run(&format!("XADD s {ms} f v"));
+    }
+    let count = |site: &Site| site.draft().element_count(b"s", tandem_merge::Kind::Stream);
+    let before = count(&site);
+    site.run_all(&[
+        "XGROUP CREATE s g 0",
+        "XREADGROUP GROUP g ann STREAMS s >",
+        "XGROUP DESTROY s g",
+    ]);
+    assert_eq!(count(&site), before);
+}

@@ -141,7 +141,7 @@ impl<'o> Pending<'o> {
             return true;
         }
         !touched.is_some_and(|cell| cell.replaced)
-            && !self.is_cut(kind, element)
+            && !self.is_cut(kind, element, origins)
             && self.base_of(kind).is_some_and(|base| {
                 match kind {
                     // Reading a string may have to format a number, or to apply patches.
@@ -157,7 +157,7 @@ impl<'o> Pending<'o> {
         let base = self
             .base_of(kind)
             .filter(|_| !touched.is_some_and(|cell| cell.replaced))
-            .filter(|_| !self.is_cut(kind, element))
+            .filter(|_| !self.is_cut(kind, element, origins))
             .filter(|base| !base.has_expired(kind, element, self.now, origins));
         if let (Some(base), None, Kind::String) = (base, touched, kind) {
             let parts = base.parts(kind, element, self.hide, origins);

@@ -42,10 +42,16 @@ impl Draft<'_> {
 impl Pending<'_> {
     /// Whether a stored element is in a range that was removed.
     #[inline]
-    pub(super) fn is_cut(&self, kind: Kind, name: &[u8]) -> bool {
+    pub(super) fn is_cut(&self, kind: Kind, name: &[u8], origins: &Origins) -> bool {
         // A position is only ever taken from the view, which lacks these elements.
-        let is_within = |(first, last): &(Vec<u8>, Vec<u8>)| (&**first..=&**last).contains(&name);
-        kind == Kind::Stream && self.cuts.iter().any(is_within)
+        let (Kind::Stream, Some((first, last))) = (kind, self.cuts.first()) else {
+            return false;
+        };
+        // A second cut builds the view.
+        match self.view.get() {
+            Some(view) => view.find(name, origins).is_none(),
+            None => (&**first..=&**last).contains(&name),
+        }
     }
 
     fn cut(&mut self, kind: Kind, range: Range<usize>, origins: &Origins) {
