@@ -23,6 +23,8 @@ const CACHED_BYTES: u64 = 256 << 10;
 const SPARE_PERIOD: Duration = Duration::from_millis(2);
 /// Size of a batch after which even such a voter gets the next one at once, so that it can catch up.
 const SPARE_BYTES_MAX: usize = 64 << 10;
+/// Time after a client's `WAIT` in which no voter counts as spare, because the next one may need it.
+const AWAITED_PERIOD: Duration = Duration::from_secs(1);
 
 /// Reason why a link ends on the source's side.
 #[derive(Debug, thiserror::Error)]
@@ -51,8 +53,8 @@ pub(crate) async fn send_frames(
     let store = &shared.instance.store;
     let mut out = Vec::new();
     let mut tick = Instant::now() + PING_PERIOD;
-    // How often clients had waited for acks at the last batch. `WAIT` may need a spare voter too.
-    let mut waits = 0;
+    // How often clients have waited for acks, and until when that counts.
+    let mut waits = (0, Instant::now());
     loop {
         out.clear();
         downstream.outbox.take(session, &mut out);
@@ -75,8 +77,13 @@ pub(crate) async fn send_frames(
         }
         let logs = &shared.instance.logs;
         if is_ready {
-            let is_awaited = std::mem::replace(&mut waits, logs.acknowledged.waits()) != waits;
-            if !is_awaited && out.len() < SPARE_BYTES_MAX && downstream.receiver.is_spare() {
+            if logs.acknowledged.waits() != waits.0 {
+                waits = (logs.acknowledged.waits(), Instant::now() + AWAITED_PERIOD);
+            }
+            if out.len() < SPARE_BYTES_MAX
+                && downstream.receiver.is_spare()
+                && Instant::now() >= waits.1
+            {
                 sleep(SPARE_PERIOD).await;
             }
         } else {

@@ -85,6 +85,24 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
     });
 }
 
+/// Under load, one of the two replicas gets its records later, in batches.
+#[test]
+fn either_replica_can_end_under_load_and_the_other_has_all_writes() {
+    for ended in [1, 2] {
+        let mut sites = group(&[]);
+        let mut client = sites[0].client();
+        for count in 1..=600 {
+            match count {
+                200 => assert_eq!(client.call(&["WAIT", "2", "0"]), Value::Integer(2)),
+                400 => sites[ended].end(),
+                _ => {}
+            }
+            assert_eq!(client.call(&["INCR", "count"]), Value::Integer(count));
+        }
+        converged(&sites[0], &sites[3 - ended]);
+    }
+}
+
 #[test]
 fn writes_that_no_majority_had_are_set_aside_without_a_full_resync() {
     let [mut old, new, third] = group(&[]);
