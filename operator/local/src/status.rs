@@ -174,8 +174,11 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     let is_silent = |one: &InstanceObservation| {
         matches!(one.process, Process::Running { .. }) && one.answer.is_none()
     };
-    let lacks_primary = !observed.instances.values().any(is_silent)
-        && status.groups.iter().any(|group| group.primary.is_none());
+    let lacks_primary = status.groups.iter().any(|group| {
+        let mut instances = observed.instances.iter();
+        group.primary.is_none()
+            && !instances.any(|(name, one)| name.group() == group.name && is_silent(one))
+    });
     restore(
         &mut status,
         &published,
@@ -197,8 +200,8 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     })
 }
 
-/// Adds the information that only the runtime has. `lacks_primary` says that all running instances have answered, and a
-/// group has no primary among them.
+/// Adds the information that only the runtime has. `lacks_primary` says that all running instances of a group have
+/// answered, and none is its primary.
 fn restore(
     status: &mut FleetStatus,
     published: &PublishedStatus,
