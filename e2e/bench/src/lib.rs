@@ -7,6 +7,7 @@
 //!                                       └▶ table
 //! ```
 
+pub mod applications;
 pub mod cgroup;
 pub mod check;
 pub mod collections;
@@ -14,6 +15,7 @@ pub mod commands;
 pub mod cores;
 pub mod disk;
 pub mod host;
+pub mod instructions;
 pub mod lag;
 pub mod latency;
 pub mod load;
@@ -30,5 +32,6 @@ pub mod server;
 pub mod settings;
 pub mod table;
 pub mod throughput;
+pub mod work;
 
 pub use settings::{Comparison, Section, Settings};

@@ -7,18 +7,19 @@ use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Comparison, Section, Settings, collections, commands, disk, host, lag, latency, memory, queue,
-    quorum, restart, resync, throughput,
+    Comparison, Section, Settings, applications, collections, commands, disk, host, instructions,
+    lag, latency, memory, queue, quorum, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
 /// Measures a section and adds its rows.
 type Run = fn(&Settings, &mut Table);
 
-const SECTIONS: [(Section, Run); 9] = [
+const SECTIONS: [(Section, Run); 10] = [
     (Section::Throughput, throughput::run),
     (Section::Memory, memory::run),
     (Section::Commands, commands::run),
+    (Section::Applications, applications::run),
     (Section::Latency, latency::run),
     (Section::Collections, collections::run),
     (Section::Queue, queue::run),
@@ -31,16 +32,12 @@ fn main() -> Result<()> {
     let settings = Settings::parse();
     ensure!(
         settings.comparison.is_none() || settings.only.is_empty(),
-        "`quorum` and `disk` have no sections: leave out --only"
+        "`quorum`, `disk` and `instructions` have no sections: leave out --only"
     );
+    let has_peers = settings.wants(Section::Commands) || settings.wants(Section::Applications);
     ensure!(
-        !matches!(settings.comparison, Some(Comparison::Quorum)) || settings.rows.is_empty(),
-        "`quorum` has no rows to select: leave out --rows"
-    );
-    ensure!(
-        settings.peer.is_empty()
-            || (settings.comparison.is_none() && settings.wants(Section::Commands)),
-        "only section `commands` has several baselines: leave out --peer"
+        settings.peer.is_empty() || (settings.comparison.is_none() && has_peers),
+        "only the sections `commands` and `applications` have several baselines: leave out --peer"
     );
     clean_up_on_exit()?;
     let mut table = Table::default();
@@ -56,6 +53,10 @@ fn main() -> Result<()> {
         Some(Comparison::Disk(disk)) => {
             table.begin("Kvrocks", "Tandem");
             return disk::run(&settings, disk, &mut table);
+        }
+        Some(Comparison::Instructions(options)) => {
+            table.begin("saved", "now");
+            return instructions::run(&settings, options, &mut table);
         }
         None => table.begin("Redis", "Tandem"),
     }

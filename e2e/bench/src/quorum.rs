@@ -1,7 +1,8 @@
 //! The price of quorum mode. Every group has a primary and two replicas, each with a log.
 //!
 //! Writes are compared with Redis or Valkey, whose clients send `WAIT` together with each write, so that they too need
-//! only one round trip. Reads are compared with Tandem in `Async` mode.
+//! only one round trip, and with clients that do not wait at all. Reads are compared with Tandem in `Async`
+//! mode.
 
 use std::time::Duration;
 
@@ -15,6 +16,7 @@ use super::request::{Operation, Order, Requests};
 use super::server::{Fsync, Kind, Server};
 use super::settings::Settings;
 use super::table::{Better, Row, Table};
+use super::work::Work;
 
 const VALUE_BYTES: usize = 100;
 /// How long the replicas may take to catch up.
@@ -28,50 +30,86 @@ enum Mode {
     Quorum,
 }
 
+/// The load on one side of a comparison.
+#[derive(Clone, Copy)]
+enum Side<'r> {
+    Requests(&'r Requests),
+    Jobs,
+}
+
 /// Measures writes with each setting of `appendfsync`, and then reads.
 pub fn run(settings: &Settings, table: &mut Table) -> Result<()> {
     let requests = |operation| Requests::new(operation, VALUE_BYTES);
-    let set = requests(Operation::Set);
-    for (fsync, wait) in [
-        (Fsync::Everysec, "WAIT 1 0"),
-        (Fsync::Always, "WAITAOF 1 1 0"),
-    ] {
-        let baseline = Group::start(settings, Mode::Redis, fsync)?;
-        let quorum = Group::start(settings, Mode::Quorum, fsync)?;
-        let waiting = requests(Operation::Set).followed_by(wait);
-        let name = format!("SET, {}; baseline: `{wait}` after each", fsync.word());
-        table.add(&compare(
-            settings,
-            &name,
-            [(&baseline, &waiting), (&quorum, &set)],
-        )?);
-    }
-    let baseline = Group::start(settings, Mode::Async, Fsync::Everysec)?;
-    let quorum = Group::start(settings, Mode::Quorum, Fsync::Everysec)?;
-    for (name, reads) in [
-        ("GET", requests(Operation::Get)),
+    let (set, get) = (requests(Operation::Set), requests(Operation::Get));
+    let waiting = requests(Operation::Set).followed_by("WAIT 1 0");
+    let syncing = requests(Operation::Set).followed_by("WAITAOF 1 1 0");
+    let mix = requests(Operation::Get).mixed_with(10, requests(Operation::Set));
+    let [set, get, waiting, syncing, mix] =
+        [&set, &get, &waiting, &syncing, &mix].map(Side::Requests);
+    let (redis, fsync) = (Mode::Redis, Fsync::Everysec);
+    for (name, baseline, fsync, sides) in [
         (
-            "GET with 10 % SET",
-            requests(Operation::Get).mixed_with(10, set),
+            "SET, everysec; baseline: no waiting",
+            redis,
+            fsync,
+            [set, set],
+        ),
+        (
+            "BullMQ job, everysec; baseline: no waiting",
+            redis,
+            fsync,
+            [Side::Jobs; 2],
+        ),
+        (
+            "SET, everysec; baseline: `WAIT 1 0` after each",
+            redis,
+            fsync,
+            [waiting, set],
+        ),
+        (
+            "SET, always; baseline: `WAITAOF 1 1 0` after each",
+            redis,
+            Fsync::Always,
+            [syncing, set],
+        ),
+        (
+            "GET, everysec; baseline: Async",
+            Mode::Async,
+            fsync,
+            [get, get],
+        ),
+        (
+            "GET with 10 % SET, everysec; baseline: Async",
+            Mode::Async,
+            fsync,
+            [mix, mix],
         ),
     ] {
-        let name = format!("{name}, everysec; baseline: Async");
-        table.add(&compare(
-            settings,
-            &name,
-            [(&baseline, &reads), (&quorum, &reads)],
-        )?);
+        if settings.wants_row(name) {
+            let groups = [
+                Group::start(settings, baseline, fsync)?,
+                Group::start(settings, Mode::Quorum, fsync)?,
+            ];
+            match compare(settings, name, &groups, sides) {
+                Ok(row) => table.add(&row),
+                Err(error) => table.add_not_available(name, &error),
+            }
+        }
     }
     Ok(())
 }
 
-fn compare(settings: &Settings, name: &str, sides: [(&Group, &Requests); 2]) -> Result<Row> {
+fn compare(
+    settings: &Settings,
+    name: &str,
+    groups: &[Group; 2],
+    sides: [Side<'_>; 2],
+) -> Result<Row> {
     let mut row = Row::new(format!("{name}, /s"), Better::Higher);
-    for round in 0..settings.rounds {
+    for round in 1..=settings.rounds as u64 {
         settings.ensure_time()?;
-        let [baseline, quorum] =
-            sides.map(|(group, requests)| group.measure(settings, requests, round as u64 + 1));
-        let (baseline, quorum) = (baseline?, quorum?);
+        let baseline = groups[0].measure(settings, sides[0], round)?;
+        let quorum = groups[1].measure(settings, sides[1], round)?;
         row.pairs.push((baseline.0, quorum.0));
         row.cpu_us.push((baseline.1, quorum.1));
     }
@@ -114,18 +152,27 @@ impl Group {
     }
 
     /// Returns the requests per second, and the CPU microseconds that all three servers need for one.
-    fn measure(&self, settings: &Settings, requests: &Requests, seed: u64) -> Result<(f64, f64)> {
+    fn measure(&self, settings: &Settings, side: Side<'_>, seed: u64) -> Result<(f64, f64)> {
         let cpu = || -> Result<f64> { self.0.iter().map(|one| cpu_seconds(one.id())).sum() };
         let (primary, before) = (&self.0[0], cpu()?);
         let order = Order::random(settings.key_count(), seed);
-        let load = Load {
-            time_max: Some(settings.cell_time()),
-            ..Load::new(primary.address(), requests, order)
+        let (rate, count) = match side {
+            Side::Requests(requests) => {
+                let report = primary.serve(Load {
+                    time_max: Some(settings.cell_time()),
+                    ..Load::new(primary.address(), requests, order)
+                })?;
+                (
+                    report.rate() / requests.commands as f64,
+                    report.requests / requests.commands,
+                )
+            }
+            Side::Jobs => {
+                let count = Work::Job.scaled(settings.operations());
+                (Work::Job.run(settings, primary, order, count)?, count)
+            }
         };
-        let report = primary.serve(load)?;
         self.wait_for_replicas()?;
-        let commands = requests.commands as f64;
-        let cpu_us = (cpu()? - before) * 1e6 * commands / report.requests as f64;
-        Ok((report.rate() / commands, cpu_us))
+        Ok((rate, (cpu()? - before) * 1e6 / count as f64))
     }
 }

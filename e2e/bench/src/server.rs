@@ -78,7 +78,7 @@ impl Server {
         port: u16,
         more: &[&str],
     ) -> Result<Self> {
-        Self::launch(settings, kind, fsync, port, None, more)
+        Self::launch(settings, kind, fsync, port, Vec::new(), more)
     }
 
     /// Like [`Self::start`], in a control group.
@@ -89,7 +89,20 @@ impl Server {
         more: &[&str],
     ) -> Result<Self> {
         let port = ports::free()?;
-        Self::launch(settings, kind, Fsync::Everysec, port, Some(group), more)
+        Self::launch(settings, kind, Fsync::Everysec, port, group.wrapper(), more)
+    }
+
+    /// Starts Tandem through another program, such as valgrind.
+    pub fn start_under(settings: &Settings, wrapper: &[&str]) -> Result<Self> {
+        let wrapper = wrapper.iter().map(|word| (*word).to_owned()).collect();
+        Self::launch(
+            settings,
+            Kind::Tandem,
+            Fsync::Everysec,
+            ports::free()?,
+            wrapper,
+            &[],
+        )
     }
 
     fn launch(
@@ -97,7 +110,7 @@ impl Server {
         kind: Kind,
         fsync: Fsync,
         port: u16,
-        group: Option<&Cgroup>,
+        mut command: Vec<String>,
         more: &[&str],
     ) -> Result<Self> {
         let directory = ScratchDirectory::new(settings.dir.as_deref())?;
@@ -129,7 +142,6 @@ impl Server {
                 &["server", "--appendfsync", fsync.word()],
             ),
         };
-        let mut command = group.map(Cgroup::wrapper).unwrap_or_default();
         command.push(program.display().to_string());
         let place = ["--port", &port_text, "--dir", &data_text];
         command.extend(words.iter().chain(&place).map(|word| (*word).to_owned()));

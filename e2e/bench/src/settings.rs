@@ -14,6 +14,8 @@ pub enum Section {
     Memory,
     /// Throughput of the commands of each family.
     Commands,
+    /// Scripts, transactions and `BullMQ` jobs.
+    Applications,
     /// Latency of single commands on a million elements.
     Latency,
     /// Memory of small and large collections.
@@ -31,10 +33,23 @@ pub enum Section {
 /// A comparison that runs instead of the sections.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub enum Comparison {
-    /// Three instances in quorum mode: writes beside those of --redis with WAIT, and reads beside Async mode
+    /// Three instances in quorum mode: writes beside those of --redis with and without WAIT, and reads beside Async mode
     Quorum,
     /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
     Disk(DiskSettings),
+    /// Instructions per operation, beside the saved counts; needs valgrind
+    Instructions(InstructionSettings),
+}
+
+/// The options of [`Comparison::Instructions`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct InstructionSettings {
+    /// The saved counts
+    #[arg(long, default_value = "e2e/bench/instructions.txt")]
+    pub file: PathBuf,
+    /// Replaces the saved counts with the new ones
+    #[arg(long)]
+    pub save: bool,
 }
 
 /// The options of [`Comparison::Disk`].
@@ -70,9 +85,12 @@ pub struct Settings {
     /// The Redis or Valkey server
     #[arg(long, default_value = "/usr/bin/redis-server")]
     pub redis: PathBuf,
-    /// Another Redis or Valkey server; may be repeated. In section `commands`, the fastest one is the baseline
+    /// Another Redis or Valkey server; may be repeated. In `commands` and `applications`, the best one is the baseline
     #[arg(long)]
     pub peer: Vec<PathBuf>,
+    /// A directory in which npm has installed bullmq and ioredis
+    #[arg(long, default_value = "e2e/clients/node")]
+    pub bullmq: PathBuf,
     /// The reference load generator
     #[arg(long, default_value = "/usr/bin/redis-benchmark")]
     pub redis_benchmark: PathBuf,
@@ -91,7 +109,7 @@ pub struct Settings {
     /// Only this section; may be repeated
     #[arg(long)]
     pub only: Vec<Section>,
-    /// Only the rows of `commands`, `latency` and `collections` whose names begin like this
+    /// Only the rows whose names begin like this; not for `throughput`, `memory`, `queue`, `lag`, `resync` and `restart`
     #[arg(long, value_delimiter = ',')]
     pub rows: Vec<String>,
     /// Commands per batch in `throughput` and `commands`; may be repeated
@@ -150,6 +168,11 @@ impl Settings {
     /// Returns the time limit for one server in one round of a cell.
     pub fn cell_time(&self) -> Duration {
         Duration::from_millis(if self.quick { 500 } else { 2000 })
+    }
+
+    /// Returns the number of single commands in one round of a cell that is limited by a count.
+    pub fn operations(&self) -> u64 {
+        if self.quick { 50_000 } else { 200_000 }
     }
 
     /// Whether a section is selected.

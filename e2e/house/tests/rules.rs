@@ -200,6 +200,7 @@ const MAY_USE_FILES: &[&str] = &[
     // The directory of a tree belongs to the LSM engine.
     "server/store/src/tree.rs",
     "server/store/src/tree/writeback.rs",
+    "server/store/src/tree/guide.rs",
     "server/store/src/tree/health.rs",
     "server/store/src/tree/scrub.rs",
     "server/store/src/tree/writers.rs",
