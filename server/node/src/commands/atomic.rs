@@ -121,9 +121,9 @@ pub(super) fn run(
                 return Err(StoreError::Moved(partition).into());
             }
             let mut drafts = ByDatabase::default();
-            views
-                .iter()
-                .for_each(|view| drafts.push(view.number(), view.draft()));
+            for view in views {
+                drafts.push(view.number(), view.draft());
+            }
             let mut running = AtomicRun {
                 server,
                 session,

@@ -22,8 +22,9 @@ impl Queue {
         if self.words.is_empty() {
             self.words.reserve(USUAL_BYTES);
         }
-        args.iter()
-            .for_each(|word| put_prefixed(&mut self.words, word));
+        for word in args {
+            put_prefixed(&mut self.words, word);
+        }
     }
 
     /// Returns the number of commands.
