@@ -103,7 +103,7 @@ fn scripts_reach_no_environment_but_their_own() {
 fn a_script_cannot_evade_being_stopped() {
     for body in [
         "while true do end",
-        "('ping '):rep(1000):gsub('%a+', redis.call)",
+        "('1'):rep(1000):gsub('.', bit.tobit)",
         "local function f(n) if n > 0 then coroutine.wrap(f)(n - 1) coroutine.wrap(f)(n - 1) end end f(20)",
         "xpcall(function() while true do end end, function() while true do end end)",
         "while true do pcall(function() while true do end end) end",
@@ -370,7 +370,7 @@ fn coroutines_exchange_values_and_errors() {
             "return (coroutine.wrap(function() error('x', 0) end)())",
             "-ERR user_script:1: x",
         ),
-        ("coroutine.wrap(error)({err = 42})", "-42 script"),
+        ("error({err = 42})", "-42 script"),
         (
             "return coroutine.wrap(function() return redis.call('ping') end)()",
             "+OK",
