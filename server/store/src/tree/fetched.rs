@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 const SLOTS: usize = 512;
 /// Largest row that is kept. For a larger one, the search is a small part of the cost.
-const ROW_BYTES_MAX: usize = 4 << 10;
+pub(super) const ROW_BYTES_MAX: usize = 4 << 10;
 
 /// The key of a row, and its value if it exists.
 type Slot = Mutex<Option<(Slice, Option<Slice>)>>;

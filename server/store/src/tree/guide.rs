@@ -4,6 +4,7 @@
 //! begin with a hash, so a sorted list of numbers does the same. The engine also caches each block of rows, where it
 //! displaces filters and indexes although the object is then kept in its stripe.
 
+use super::fetched::ROW_BYTES_MAX;
 use super::row_key::{HASH_BYTES, PAGE_HASH};
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
@@ -13,10 +14,6 @@ use lsm_tree::{
 };
 use std::fs::File;
 use std::sync::{Arc, OnceLock};
-
-/// Size from which a block of rows is cached, because a command would wait too long to check it again after it was read
-/// ahead.
-const CACHED_BYTES_MIN: u32 = 12 << 10;
 
 /// A table, with the places of the parts of its filter and its index.
 pub(super) struct Guide {
@@ -95,12 +92,21 @@ impl Guide {
             entry.materialize(index.as_slice()).into_inner(),
             metadata.data_block_compression,
         );
-        let rows = if handle.size() < CACHED_BYTES_MIN {
-            Block::from_file(&*self.file()?, handle, compression)?
-        } else {
-            self.cached(handle, compression)?
-        };
-        Ok(DataBlock::new(rows).point_read(key, SeqNo::MAX))
+        if let Some(rows) = self.table.cache.get_block(self.id, handle.offset()) {
+            return Ok(DataBlock::new(rows).point_read(key, SeqNo::MAX));
+        }
+        let rows = Block::from_file(&*self.file()?, handle, compression)?;
+        let row = DataBlock::new(rows.clone()).point_read(key, SeqNo::MAX);
+        // A long row that was read ahead reaches its command through the cache.
+        if row
+            .as_ref()
+            .is_some_and(|row| key.len() + row.value.len() > ROW_BYTES_MAX)
+        {
+            self.table
+                .cache
+                .insert_block(self.id, handle.offset(), rows);
+        }
+        Ok(row)
     }
 
     fn parts(&self) -> Result<Option<&[Parts; 2]>> {
