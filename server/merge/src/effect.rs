@@ -341,13 +341,23 @@ impl<'a> EffectReader<'a> {
         }
     }
 
-    /// Passes the next effects to `take` while they and `last` put or remove elements of one type of one key, without
-    /// watermarks. An effect that is invalid, or for which `take` returns false, is left for [`Self::next_effect`].
+    /// Returns the size of the effects that are left, in bytes.
     #[inline]
-    pub fn take_like(&mut self, last: &Effect<'_>, mut take: impl FnMut(&Effect<'a>) -> bool) {
-        while let Some((_, rest)) = self.peek_like(last).filter(|(effect, _)| take(effect)) {
-            self.reader = rest;
-        }
+    pub(crate) fn bytes_left(&self) -> usize {
+        self.reader.rest().len()
+    }
+
+    /// Returns the next effect if it and `last` put or remove elements of one type of one key, without watermarks. An
+    /// effect that is invalid, or for which `take` returns false, is left for [`Self::next_effect`].
+    #[inline]
+    pub(crate) fn next_like(
+        &mut self,
+        last: &Effect<'_>,
+        take: impl FnOnce(&Effect<'a>) -> bool,
+    ) -> Option<Effect<'a>> {
+        let (effect, rest) = self.peek_like(last).filter(|(effect, _)| take(effect))?;
+        self.reader = rest;
+        Some(effect)
     }
 
     #[inline]

@@ -12,6 +12,7 @@ mod merge;
 mod packed;
 mod part;
 mod prefetch;
+mod run;
 mod small;
 mod stub;
 mod summary;

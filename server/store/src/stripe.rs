@@ -273,7 +273,7 @@ impl Stripe {
     /// Applies one effect to the object in `bucket`, or creates the object, and updates counts, sizes and flags. A void
     /// object is removed unless the tree needs a tombstone. Returns the new bucket.
     ///
-    /// Also applies the effects [like it](EffectReader::take_like) that follow in `rest`, and updates only once.
+    /// Also applies the effects [like it](Object::apply_like) that follow in `rest`, and updates only once.
     #[expect(
         clippy::too_many_arguments,
         reason = "the hot path borrows everything one by one"
@@ -315,9 +315,7 @@ impl Stripe {
             object.apply(effect, dot, stamp, context, origins)?;
             // What a checkpoint's snapshot costs is measured effect by effect.
             if flags & flags::FLUSHING == 0 {
-                rest.take_like(effect, |next| {
-                    object.apply(next, dot, stamp, context, origins).is_ok()
-                });
+                object.apply_like(effect, rest, (dot, stamp, context), origins);
             }
             let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);

@@ -205,16 +205,14 @@ impl KeyEffects<'_, '_> {
             return;
         };
         let stored = base.view(kind, pending.now, self.origins);
-        let rank = |name| stored.shown().rank(&stored.target(name, self.origins));
         let mut cuts: Vec<_> = pending.cuts.iter().collect();
         cuts.sort_unstable();
         // A later cut may enclose an earlier one.
         let mut done = 0;
         for (first, last) in cuts {
-            let start = rank(first).unwrap_or_else(|after| after).max(done);
-            done = rank(last)
-                .map_or_else(|after| after, |at| at + 1)
-                .max(start);
+            let range = stored.between((first, last), self.origins);
+            let start = range.start.max(done);
+            done = range.end.max(start);
             stored.shown().visit(start..done, Side::Left, &mut |row| {
                 if pending.touched(kind, row.name).is_none() {
                     let (cell, watermarks) =

@@ -398,6 +398,14 @@ impl Table {
             .remove_range(range, Order::of(self.kind, origins));
     }
 
+    /// Returns the indexes of the visible elements between two names, inclusive.
+    pub(crate) fn between(&self, (first, last): (&[u8], &[u8]), origins: &Origins) -> Range<usize> {
+        let rank = |name| self.shown.rank(&self.target(name, origins));
+        let start = rank(first).unwrap_or_else(|after| after);
+        let end = rank(last).map_or_else(|after| after, |index| index + 1);
+        start..end.max(start)
+    }
+
     /// Removes the list elements between two positions, inclusive, as far as the context covers them.
     pub(crate) fn cut(
         &mut self,
@@ -409,10 +417,7 @@ impl Table {
             self.remove(first, context, origins);
             return;
         }
-        let rank = |name| self.shown.rank(&self.target(name, origins));
-        let start = rank(first).unwrap_or_else(|after| after);
-        let end = rank(last).map_or_else(|after| after, |index| index + 1);
-        let range = start..end.max(start);
+        let range = self.between((first, last), origins);
         let mut is_seen = |row: LeafRow<'_>| {
             let dots = row.cell().dots;
             dots.iter().all(|one| context.covers(one.dot))
