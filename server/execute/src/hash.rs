@@ -72,8 +72,7 @@ fn set_fields(
     let (pairs, []) = args[2..].as_chunks::<2>() else {
         return Err(Refusal::Arity(command));
     };
-    is_hash(draft, key)?;
-    Ok(draft.put_fields(key, pairs).unwrap_or(0) as i64)
+    Ok(draft.put_fields(key, pairs).ok_or(Refusal::WrongType)? as i64)
 }
 
 /// `HSETNX key field value`

@@ -57,7 +57,8 @@ pub use redis::commands::KeyCommand;
 pub use redis::rdb::reader::RdbError;
 pub use redis::{aof, write_batch};
 pub use stream::{
-    StreamId, StreamPiece, has_consumer, replay_on_stream, stream_additions, stream_length,
+    LargeGroup, StreamId, StreamPiece, has_consumer, replay_on_stream, stream_additions,
+    stream_length,
 };
 pub use string::set::{has_expiry_time, remove_conditions};
 pub use time_limit::{may_wait, time_limit, time_to_retry, waiting_args, with_time_limit};

@@ -42,6 +42,7 @@ mod view;
 pub(crate) use add::xadd_fast;
 pub use commands::replay_on_stream;
 pub use consumer::has_consumer;
+pub use groups::LargeGroup;
 pub use id::StreamId;
 pub(crate) use layout::is_entry;
 pub use piece::StreamPiece;

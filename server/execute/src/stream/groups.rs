@@ -104,7 +104,7 @@ pub(super) fn xgroup(
                 state.write(key, draft);
             } else if creates {
                 // Remove the remains of a deleted group.
-                remove_group(group, draft)?;
+                remove_group(group, usize::MAX, draft);
             }
             let read = options.read.map(|read| read.min(state.added));
             begin(group, last, read, &state, env, draft);
@@ -115,30 +115,61 @@ pub(super) fn xgroup(
         }
         [consumer] => reply.integer(remove_consumer(group, consumer, draft)?),
         _ => {
-            remove_group(group, draft)?;
+            remove_group(group, usize::MAX, draft);
             reply.integer(has_group.into());
         }
     }
     Ok(())
 }
 
-/// Removes a group with its cursors, consumers and pending entries.
-fn remove_group(group: GroupRef<'_>, draft: &mut Draft<'_>) -> Done {
+/// Removes a group, and at most `most` of its other elements. The order keeps what is left valid: an index by consumer
+/// may name entries that are not pending, and a consumer outlasts its entries.
+fn remove_group(group: GroupRef<'_>, mut most: usize, draft: &mut Draft<'_>) {
     for start in [
-        Name::pending_by_consumer(group.name),
         Name::all_pending(group.name),
+        Name::pending_by_consumer(group.name),
         Name::consumers(group.name),
         Name::cursors(group.name),
     ] {
-        let range = Stream::open(draft, group.key)?.prefixed(&start);
-        draft.cut_stream(group.key, range);
+        let range = Stream::of(draft, group.key).prefixed(&start);
+        let count = range.len().min(most);
+        draft.cut_stream(group.key, range.start..range.start + count);
+        most -= count;
     }
     remove_all(
         group.key,
         &[Name::group(group.name), Name::releases(group.name)],
         draft,
     );
-    Ok(())
+}
+
+/// A group with so many pending entries that `XGROUP DESTROY` removes them in several records, to bound its memory.
+///
+/// The first record removes the group itself. Pending entries that a crash then leaves behind are invisible, and go
+/// with the next `CREATE` or `DESTROY` of that name.
+#[derive(Debug)]
+pub struct LargeGroup<'a>(GroupRef<'a>);
+
+impl<'a> LargeGroup<'a> {
+    /// Number of elements per record. A pending entry has two.
+    const PART: usize = 8192;
+
+    /// Returns the group that a command destroys, if it is large.
+    pub fn destroyed_by(id: CommandId, args: &[&'a [u8]], draft: &Draft<'_>) -> Option<Self> {
+        let (CommandId::XGroup, &[_, name, key, group]) = (id, args) else {
+            return None;
+        };
+        let stream = Stream::open(draft, key).ok()?;
+        let is_large = is(name, "destroy")
+            && stream.group(group).is_some()
+            && stream.prefixed(&Name::all_pending(group)).len() > Self::PART / 2;
+        is_large.then(|| Self(GroupRef::new(key, group)))
+    }
+
+    /// Drafts the next record, which is empty once nothing is left.
+    pub fn remove_part(&self, draft: &mut Draft<'_>) {
+        remove_group(self.0, Self::PART, draft);
+    }
 }
 
 /// Removes a consumer, and returns how many pending entries it had.

@@ -8,7 +8,7 @@ use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tandem_execute::{CopyRequest, Env, copy_across, execute, fast, keys_by_content};
+use tandem_execute::{CopyRequest, Env, LargeGroup, copy_across, execute, fast, keys_by_content};
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
@@ -85,8 +85,8 @@ pub(super) fn run(
             let bytes = reply.written().len() - start + effects.bytes().len();
             let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
             turn.timing.is_quick = is_small && !locked.has_waited();
-        } else if spec.id == CommandId::Move || locked.is_unread() {
-            // The command also locks a key in another database, or needs the value after all.
+        } else if matches!(spec.id, CommandId::Move | CommandId::XGroup) || locked.is_unread() {
+            // The command also locks a key in another database, may write several records, or needs the value.
             return false;
         } else {
             let mut draft = view.draft();
@@ -236,16 +236,23 @@ fn several(
     let locked = database.lock_keys(keys(), turn.now)?;
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.frontend.notifier;
-    let before = locked.read(|view| {
+    let (before, large) = locked.read(|view| {
         let before = notifier.snapshot(spec, args, view);
-        run_on(view, spec, args, reply, turn);
-        before
+        let large = LargeGroup::destroyed_by(spec.id, args, &view.draft());
+        if large.is_none() {
+            run_on(view, spec, args, reply, turn);
+        }
+        (before, large)
     })?;
+    if let Some(group) = &large {
+        destroy_in_parts(database, &mut locked, group, session, turn)?;
+        reply.integer(1);
+    }
     let ran = Ran {
         database: locked.number(),
         spec,
         args,
-        has_changed: !turn.effects.is_empty(),
+        has_changed: large.is_some() || !turn.effects.is_empty(),
     };
     match commit(&mut locked, session, turn) {
         Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
@@ -258,6 +265,25 @@ fn several(
     }
     serve_waiting(server, database, locked, turn);
     Ok(())
+}
+
+/// Runs `XGROUP DESTROY` in several records.
+fn destroy_in_parts(
+    database: &Database,
+    locked: &mut Locked<'_>,
+    group: &LargeGroup<'_>,
+    session: &mut Session,
+    turn: &mut Turn,
+) -> Result<(), StoreError> {
+    loop {
+        ((), turn.effects) = locked.draft(|draft| group.remove_part(draft))?;
+        if turn.effects.is_empty() {
+            return Ok(());
+        }
+        commit(locked, session, turn)?;
+        // Otherwise the log's buffer would hold all of them.
+        database.flush_all()?;
+    }
 }
 
 /// Removes the counters of these keys, in several records if necessary.

@@ -1,6 +1,6 @@
 //! Writes at and above the size limit of a record. Accepted ones reach the replica, and rejected ones change nothing.
 
-use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
+use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, simple, until};
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_proto::value::Value;
 
@@ -158,4 +158,62 @@ fn expired_fields_are_freed_after_a_restart_without_being_read() {
     });
     assert_eq!(client.integer(&["HLEN", "part"]), 1);
     assert!(client.integer(&["MEMORY", "USAGE", "part"]) < 10_000);
+}
+
+/// Creates a group with 10,000 pending entries in the stream `s`, and another one with 100.
+fn fill_groups(client: &mut Client) {
+    let add = "for i = 1, 10000 do redis.call('XADD', KEYS[1], i, 'f', 'v') end";
+    client.call(&["EVAL", add, "1", "s"]);
+    for (group, count) in [("g", 10_000), ("h", 100)] {
+        client.call_line(&format!("XGROUP CREATE s {group} 0"));
+        client.call_line(&format!(
+            "XREADGROUP GROUP {group} ann COUNT {count} STREAMS s >"
+        ));
+    }
+}
+
+fn pending(client: &mut Client, group: &str) -> Value {
+    match client.call(&["XPENDING", "s", group]) {
+        Value::Array(mut summary) => summary.remove(0),
+        other => other,
+    }
+}
+
+#[test]
+fn a_large_group_is_destroyed_in_several_records() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut client = primary.client();
+    fill_groups(&mut client);
+    let records = || primary.number("replication", "master_repl_offset");
+    let before = records();
+    let mut follower = primary.client();
+    follower.ask(&["SYNC"]);
+    primary
+        .client()
+        .wait_for_info("replication", "psync_snapshots", "1");
+    let fed = || primary.number("replication", "psync_offset");
+    let fed_before = fed();
+    assert_eq!(client.integer(&["XGROUP", "DESTROY", "s", "g"]), 1);
+    assert_eq!(records() - before, 3);
+    assert!(fed() - fed_before < 1000, "the stream was sent again");
+    assert_eq!(client.integer(&["XGROUP", "DESTROY", "s", "g"]), 0);
+    assert_eq!(records() - before, 3, "nothing was left");
+    converged(&primary, &replica);
+    assert_eq!(pending(&mut replica.client(), "h"), Value::Integer(100));
+    assert_eq!(replica.client().integer(&["XLEN", "s"]), 10_000);
+}
+
+#[test]
+fn masters_converge_when_one_claims_entries_of_a_large_group_that_the_other_destroys() {
+    let (one, two) = pair(&[]);
+    fill_groups(&mut one.client());
+    converged(&one, &two);
+    one.client().ok(&["DEBUG", "CUT-LINKS", "60000"]);
+    two.client()
+        .call_line("XCLAIM s g bob 0 1 700 701 9999 JUSTID");
+    assert_eq!(one.client().integer(&["XGROUP", "DESTROY", "s", "g"]), 1);
+    one.client().ok(&["DEBUG", "CUT-LINKS", "0"]);
+    converged(&one, &two);
+    two.client().ok(&["XGROUP", "CREATE", "s", "g", "$"]);
+    assert_eq!(pending(&mut two.client(), "g"), Value::Integer(0));
 }
