@@ -46,6 +46,25 @@ spec:
                 minimum: 0.0
                 nullable: true
                 type: integer
+              balance:
+                description: What the shards get equally much of. Defaults to Partitions.
+                enum:
+                - Partitions
+                - Size
+                - Load
+                - "Off"
+                - null
+                nullable: true
+                type: string
+              growFrom:
+                description: |-
+                  Name of a SingleMaster in this namespace whose password, keys, functions and users the cluster takes over. That
+                  then redirects its clients, and can be deleted. It can only be set when the resource is created.
+                maxLength: 63
+                minLength: 1
+                nullable: true
+                pattern: ^[a-z]([-a-z0-9]*[a-z0-9])?$
+                type: string
               partitions:
                 default: 64
                 description: |-
@@ -55,7 +74,7 @@ spec:
                 minimum: 1.0
                 type: integer
               shards:
-                description: Number of shards. After a change, partitions move until all shards have equally many.
+                description: Number of shards. After a change, partitions move until the shards are balanced.
                 maximum: 256.0
                 minimum: 1.0
                 type: integer
@@ -702,7 +721,7 @@ spec:
                         - message: this key is set by the operator; remove it from spec.config
                           rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                         - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
                       externalAccess:
                         nullable: true
                         properties:
@@ -2481,7 +2500,7 @@ spec:
                         - message: this key is set by the operator; remove it from spec.config
                           rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                         - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                          rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
                       externalAccess:
                         nullable: true
                         properties:
@@ -3554,10 +3573,6 @@ spec:
                   rule: has(self.singleMaster) == has(oldSelf.singleMaster) || [self, oldSelf].all(t, !has(t.singleMaster) || !has(t.singleMaster.tls) && !has(t.singleMaster.restoreFrom))
                 - message: every shard needs its own server ids; remove serverIds
                   rule: "!has(self.doubleMaster) || !has(self.doubleMaster.serverIds)"
-                - message: a ShardedCluster has no log archive; remove backup.archive and restoreFrom.until
-                  rule: "!has(self.singleMaster) || !(has(self.singleMaster.backup) && has(self.singleMaster.backup.archive) && self.singleMaster.backup.archive || has(self.singleMaster.restoreFrom) && has(self.singleMaster.restoreFrom.until))"
-                - message: a ShardedCluster has no log archive; remove backup.archive and restoreFrom.until
-                  rule: "!has(self.doubleMaster) || !(has(self.doubleMaster.backup) && has(self.doubleMaster.backup.archive) && self.doubleMaster.backup.archive || has(self.doubleMaster.restoreFrom) && has(self.doubleMaster.restoreFrom.until))"
             required:
             - shards
             type: object
@@ -3566,18 +3581,34 @@ spec:
               rule: self.shards <= self.partitions
             - message: partitions can only be set when the resource is created; restore the previous value
               rule: self.partitions == oldSelf.partitions
+            - message: growFrom can only be set when the resource is created; restore the previous value
+              rule: "!has(self.growFrom) || has(oldSelf.growFrom) && self.growFrom == oldSelf.growFrom"
             - message: the kind of the shards cannot change; restore a backup into a new resource
               rule: has(self.template.doubleMaster) == has(oldSelf.template.doubleMaster)
           status:
             description: Status of a ShardedCluster.
             nullable: true
             properties:
+              archive:
+                description: The period to which the archive can restore the data.
+                nullable: true
+                properties:
+                  earliestAt:
+                    description: Earliest moment, RFC 3339. Absent until there is a base backup.
+                    nullable: true
+                    type: string
+                  latestAt:
+                    description: Latest moment, RFC 3339. Updated once a minute.
+                    nullable: true
+                    type: string
+                type: object
               conditions:
                 default: []
                 description: |-
                   Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
                   partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
-                  Restored: all shards have completed restoreFrom.
+                  Archived: the log archive is current. Restored: all shards have completed restoreFrom. Grown: the cluster
+                  has taken over from growFrom.
                   Reconciled: present only while the operator fails to read or write an object.
                 items:
                   description: One condition of a resource.
@@ -3647,7 +3678,7 @@ spec:
                       type: integer
                     phase:
                       default: ""
-                      description: Copying, Switching, Serving or Complete.
+                      description: Copying, Cancelling, Switching, Serving or Complete.
                       type: string
                     to:
                       default: ""
@@ -3664,6 +3695,11 @@ spec:
                 default: 0
                 description: Generation of the resource that this status describes.
                 format: int64
+                type: integer
+              shardCount:
+                default: 0
+                description: Number of shards that have partitions.
+                minimum: 0.0
                 type: integer
               shards:
                 default: []
@@ -3692,6 +3728,11 @@ spec:
                       type: boolean
                   type: object
                 type: array
+              unservedPartitions:
+                default: 0
+                description: Number of partitions that refuse writes, unless that is intended.
+                minimum: 0.0
+                type: integer
             type: object
         required:
         - spec
@@ -3707,4 +3748,7 @@ spec:
     served: true
     storage: true
     subresources:
+      scale:
+        specReplicasPath: .spec.shards
+        statusReplicasPath: .status.shardCount
       status: {}

@@ -40,7 +40,7 @@ What the operator does with objects of the namespaces it serves. A test holds th
 - apiGroups: [batch]
   resources: [cronjobs]
   verbs: [get, list, watch, create, patch, delete]
-# Shows whether backups succeed, and why a Job or its pod was refused. Only spec.restoreFrom creates a Job.
+# Shows whether backups succeed, and why a Job or its pod was refused. Only restoreFrom and growFrom create one.
 - apiGroups: [batch]
   resources: [jobs]
   verbs: [list, create]

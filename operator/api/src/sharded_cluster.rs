@@ -9,11 +9,11 @@
     reason = "the text of a field is its description in the definition, which has no Markdown"
 )]
 
-use kube::core::Rule;
 use kube::{CustomResource, KubeSchema};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use crate::instances::ArchivePeriod;
 use crate::{Condition, DoubleMasterSpec, SingleMasterSpec};
 
 /// The kind, as in manifests.
@@ -33,6 +33,7 @@ pub const PARTITIONS_MAX: u16 = 256;
     category = "tandem",
     namespaced,
     status = "ShardedClusterStatus",
+    scale(spec_replicas_path = ".spec.shards", status_replicas_path = ".status.shardCount"),
     derive = "PartialEq",
     doc = "Keys divided among shards, each a SingleMaster or a DoubleMaster. Clients speak the Redis Cluster protocol.",
     validation = Rule::new("size(self.metadata.name) <= 36")
@@ -53,11 +54,13 @@ pub const PARTITIONS_MAX: u16 = 256;
         .message("every shard needs a partition; lower shards"),
     validation = Rule::new("self.partitions == oldSelf.partitions")
         .message("partitions can only be set when the resource is created; restore the previous value"),
+    validation = Rule::new("!has(self.growFrom) || has(oldSelf.growFrom) && self.growFrom == oldSelf.growFrom")
+        .message("growFrom can only be set when the resource is created; restore the previous value"),
     validation = Rule::new("has(self.template.doubleMaster) == has(oldSelf.template.doubleMaster)")
         .message("the kind of the shards cannot change; restore a backup into a new resource"),
 )]
 pub struct ShardedClusterSpec {
-    /// Number of shards. After a change, partitions move until all shards have equally many.
+    /// Number of shards. After a change, partitions move until the shards are balanced.
     #[schemars(range(min = 1, max = 256))]
     pub shards: u16,
 
@@ -67,6 +70,10 @@ pub struct ShardedClusterSpec {
     #[schemars(range(min = 1, max = 256))]
     pub partitions: u16,
 
+    /// What the shards get equally much of. Defaults to Partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub balance: Option<Balance>,
+
     /// Specification of each shard. Defaults to a SingleMaster with its defaults.
     #[serde(default)]
     pub template: Template,
@@ -74,6 +81,30 @@ pub struct ShardedClusterSpec {
     /// status.mapEpoch, and so only once.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub accept_loss_at_epoch: Option<u64>,
+
+    /// Name of a SingleMaster in this namespace whose password, keys, functions and users the cluster takes over. That
+    /// then redirects its clients, and can be deleted. It can only be set when the resource is created.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(
+        length(min = 1, max = 63),
+        regex(pattern = r"^[a-z]([-a-z0-9]*[a-z0-9])?$")
+    )]
+    pub grow_from: Option<String>,
+}
+
+/// Partitions: their number. Size: bytes on disk. Load: commands at the masters. Off: no move begins, and those under
+/// way are cancelled.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[expect(
+    missing_docs,
+    reason = "a description of each would change the form of the schema"
+)]
+pub enum Balance {
+    #[default]
+    Partitions,
+    Size,
+    Load,
+    Off,
 }
 
 fn default_partitions() -> u16 {
@@ -92,8 +123,6 @@ fn default_partitions() -> u16 {
         .message("tls and restoreFrom can only be set when the resource is created; restore the previous value"),
     validation = Rule::new("!has(self.doubleMaster) || !has(self.doubleMaster.serverIds)")
         .message("every shard needs its own server ids; remove serverIds"),
-    validation = no_archive("singleMaster"),
-    validation = no_archive("doubleMaster"),
 )]
 pub struct Template {
     /// Makes each shard a SingleMaster with this specification. `kubectl explain singlemaster.spec` describes it.
@@ -105,25 +134,14 @@ pub struct Template {
     pub double_master: Option<DoubleMasterSpec>,
 }
 
-/// Message for a template with `backup.archive` or `restoreFrom.until`.
-pub const NO_ARCHIVE: &str =
-    "a ShardedCluster has no log archive; remove backup.archive and restoreFrom.until";
-
-fn no_archive(field: &str) -> Rule {
-    let spec = format!("self.{field}");
-    let archives =
-        format!("has({spec}.backup) && has({spec}.backup.archive) && {spec}.backup.archive");
-    let replays = format!("has({spec}.restoreFrom) && has({spec}.restoreFrom.until)");
-    Rule::new(format!("!has({spec}) || !({archives} || {replays})")).message(NO_ARCHIVE)
-}
-
 /// Status of a ShardedCluster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct ShardedClusterStatus {
     /// Ready: every partition is served by a ready shard. Writable, Redundant: that is so for every shard. Balanced: no
     /// partition has to move. BackedUp: the last backup has succeeded. BackupVerified: so has the last verification.
-    /// Restored: all shards have completed restoreFrom.
+    /// Archived: the log archive is current. Restored: all shards have completed restoreFrom. Grown: the cluster
+    /// has taken over from growFrom.
     /// Reconciled: present only while the operator fails to read or write an object.
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
@@ -137,6 +155,13 @@ pub struct ShardedClusterStatus {
     pub moves: Vec<MoveStatus>,
     /// Number of partitions that still have to move, including those.
     pub moves_left: u32,
+    /// Number of shards that have partitions.
+    pub shard_count: u32,
+    /// Number of partitions that refuse writes, unless that is intended.
+    pub unserved_partitions: u32,
+    /// The period to which the archive can restore the data.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub archive: Option<ArchivePeriod>,
 }
 
 /// One shard.
@@ -163,7 +188,7 @@ pub struct MoveStatus {
     pub from: String,
     /// Name of the new shard.
     pub to: String,
-    /// Copying, Switching, Serving or Complete.
+    /// Copying, Cancelling, Switching, Serving or Complete.
     pub phase: String,
     /// Reason why the move is waiting, if it is.
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -179,4 +204,10 @@ pub fn shard_name(cluster: &str, number: u32) -> String {
 pub fn shard_number(cluster: &str, name: &str) -> Option<u32> {
     let number = name.rsplit_once('-')?.1.parse().ok()?;
     (shard_name(cluster, number) == name).then_some(number)
+}
+
+/// Returns the name of the shard to which an instance or a volume claim of a cluster belongs.
+pub fn shard_of(cluster: &str, part: &str) -> Option<String> {
+    let (_, rest) = part.split_once(&format!("{cluster}-"))?;
+    Some(shard_name(cluster, rest.split_once('-')?.0.parse().ok()?))
 }

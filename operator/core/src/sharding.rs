@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tandem_api::Condition;
+use tandem_api::instances::ArchivePeriod;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, SeenShard, SeenShards, ShardInstances, Sharding};
@@ -36,6 +37,8 @@ pub struct ShardView {
     pub is_ready: bool,
     /// The conditions of its resource.
     pub conditions: Vec<Condition>,
+    /// The period of the archive in the status of its resource.
+    pub archive: Option<ArchivePeriod>,
     /// The instances in the status of its resource.
     pub instances: ShardInstances,
     /// Address at which the operator reaches the instance that takes its writes, if there is one.
@@ -159,12 +162,14 @@ impl<R: ShardRuntime> ShardController<R> {
                 .filter(|it| sharding::has_lost_data(map, &seen, *it))
                 .collect();
         }
+        self.end_archive(&views).await;
         let status = sharding::status(&wanted, &plan, &seen, &self.conditions, unix_ms());
         let mut awaited = status
             .conditions
             .iter()
             .filter(|it| ["Ready", "Balanced"].contains(&&*it.kind));
-        let is_settled = awaited.all(|it| it.status == tandem_api::ConditionStatus::True)
+        let is_settled = awaited
+            .all(|it| it.status == tandem_api::ConditionStatus::True || it.reason == "Paused")
             && status.map_epoch > 1;
         self.conditions.clone_from(&status.conditions);
         self.runtime.publish(status);
@@ -185,6 +190,17 @@ impl<R: ShardRuntime> ShardController<R> {
             }
         }
         kept.map(|()| is_settled)
+    }
+
+    /// Releases the logs of the other shards while the first one ends the archive, which takes at least a minute.
+    async fn end_archive(&mut self, views: &BTreeMap<u32, ShardView>) {
+        let mut conditions = views.get(&0).into_iter().flat_map(|it| &it.conditions);
+        if conditions.any(|it| it.reason == ArchivePeriod::ENDING) {
+            for (_, (_, client)) in self.lines.range_mut(1..) {
+                // The next round tries again.
+                drop(client.end_archive().await);
+            }
+        }
     }
 
     /// Lists the current instances of the shards.
@@ -256,6 +272,7 @@ impl<R: ShardRuntime> ShardController<R> {
                     addresses: view.addresses.clone(),
                     is_ready: view.is_ready,
                     conditions: view.conditions.clone(),
+                    archive: view.archive.clone(),
                     is_unnamed,
                     is_unexposed: is_any_exposed && !view.instances.is_exposed(),
                     ..SeenShard::default()

@@ -5,6 +5,7 @@ mod arrange;
 pub mod backend;
 mod certificate;
 pub mod claims;
+pub(crate) mod growth;
 mod invitations;
 mod nodes;
 mod owned;

@@ -90,6 +90,8 @@ pub enum Reason {
     MoveStarted,
     /// A partition belongs to its new shard.
     MoveCompleted,
+    /// A move was taken back.
+    MoveCancelled,
 }
 
 impl Reason {
@@ -130,6 +132,7 @@ impl Reason {
             | Self::WriterChanged
             | Self::MoveStarted
             | Self::MoveCompleted
+            | Self::MoveCancelled
             | Self::PasswordChanging
             | Self::PasswordChanged => Severity::Normal,
         }

@@ -4,13 +4,15 @@
 //! themselves, and each shard fails over as a resource of its own. The next map follows from the stored one and from
 //! what the shards report, so an operator can stop at any point.
 //!
-//! The stored map can be lost, or restored from a backup, so the shards' copies count too. A map therefore changes
-//! only while every shard in it has confirmed it.
+//! The stored map can be lost, or restored from a backup, so the shards' copies count too. An entry therefore changes
+//! only while the shards that it names have confirmed the map. Entries only advance, so copies that have parted merge
+//! entry by entry.
 //!
 //! ```text
 //! shard answers ─▶ in the map ─▶ move ordered ─▶ new shard reports Complete ─▶ new owner ─▶ old shard drops its copy
 //! ```
 
+mod balance;
 mod map;
 mod roster;
 mod status;
@@ -22,6 +24,7 @@ pub use status::{events, status};
 pub use validate::{ShardSpec, Sharding};
 
 use std::collections::BTreeMap;
+use tandem_api::instances::ArchivePeriod;
 use tandem_api::{Condition, ConditionStatus};
 use tandem_proto::shards::{Shard, ShardStatus};
 
@@ -39,6 +42,8 @@ pub struct SeenShard {
     pub is_ready: bool,
     /// The conditions of its resource.
     pub conditions: Vec<Condition>,
+    /// The period of the archive in the status of its resource.
+    pub archive: Option<ArchivePeriod>,
     /// The answer of the instance that takes its writes, if there was one.
     pub status: Option<ShardStatus>,
     /// Why it has not answered, or has refused the map.

@@ -36,8 +36,8 @@ use args::{Plugin, Verb};
 use cluster::api::Cluster;
 use commands::request::Action;
 use commands::{
-    backup, compare, digest, dups, explain, invite, logs, maintenance, page, rebuild, report,
-    request, status, volume,
+    backup, compare, dups, explain, invite, logs, maintenance, page, rebuild, report, request,
+    sharded, status, volume,
 };
 use error::Error;
 
@@ -75,13 +75,14 @@ pub fn run(arguments: Arguments) -> ExitCode {
     }
 }
 
-async fn carry_out(arguments: Arguments) -> Result<(), Error> {
+async fn carry_out(mut arguments: Arguments) -> Result<(), Error> {
     if let Verb::Invite(options) = &arguments.verb
         && let Some(path) = &options.local
     {
         return invite::run_local(path, options);
     }
     let cluster = Cluster::connect(&arguments.target).await?;
+    sharded::choose_shard(&cluster, &mut arguments.verb).await?;
     match arguments.verb {
         Verb::Status { name, output } => status::run(&cluster, &name, output).await,
         Verb::Explain { name } => explain::run(&cluster, &name).await,
@@ -97,7 +98,7 @@ async fn carry_out(arguments: Arguments) -> Result<(), Error> {
         Verb::Report { name, file } => report::run(&cluster, name.as_deref(), &file).await,
         Verb::Page { name, port } => page::run(&cluster, &name, port).await,
         Verb::DeleteVolume { name, volume } => volume::run(&cluster, &name, &volume).await,
-        Verb::Digest { name, timeout } => digest::run(&cluster, &name, timeout).await,
+        Verb::Digest { name, timeout } => sharded::digest(&cluster, &name, timeout).await,
         Verb::Invite(options) => invite::run(&cluster, &options).await,
         Verb::Backup(options) => backup::backup(&cluster, options).await,
         Verb::Restore(options) => backup::restore(&cluster, options).await,

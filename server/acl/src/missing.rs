@@ -6,7 +6,7 @@ const COMMANDS: &str = "\
     arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset \
     arnext arop arring arscan arseek arset cluster|cancelslotmigrations \
     cluster|flushslot cluster|getslotmigrations cluster|migrateslots cluster|migration \
-    cluster|slot-stats cluster|syncslots clusterscan host: module|load \
+    cluster|slot-stats cluster|syncslots host: module|load \
     module|loadex module|unload pfselftest post sentinel sflush \
     stralgo trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
     vrem vsetattr vsim \

@@ -57,6 +57,8 @@ pub struct Config {
     pub external_port_offset: u16,
     /// Where external clients reach those ports.
     pub external_address: Option<Contact>,
+    /// The address at which an unsharded server appears to cluster clients as the only node.
+    pub cluster_emulation: Option<Address>,
     /// Port for metrics and probes over HTTP; 0 for none.
     pub metrics_port: u16,
     /// Addresses for metrics and probes; if empty, those of `bind`.
@@ -287,6 +289,7 @@ impl Default for Config {
             sentinel_master_name: "mymaster".to_owned(),
             external_port_offset: 0,
             external_address: None,
+            cluster_emulation: None,
             metrics_port: 0,
             metrics_bind: Vec::new(),
             tcp_backlog: 511,

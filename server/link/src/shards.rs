@@ -16,6 +16,10 @@
 //! instances could be promoted. So its leader first writes `Intent`, and keeps serving until all have that on disk. In
 //! Async mode, `Intent` counts as `Leave`.
 //!
+//! The map can cancel a move that has no mark yet. The first mark is written under the lock of the stored map, so an
+//! instance that has the cancellation and no mark will never write one. The order is taken back once all instances of
+//! the old shard are known to be so.
+//!
 //! A move has no state of its own. Each step follows from the [`Place`](tandem_store::Place) of the partition, which
 //! follows from the stored map and marks, so any instance can continue after a crash or a failover:
 //!

@@ -27,6 +27,7 @@ mod failover;
 mod feed;
 mod flow;
 mod functions;
+mod hand_over;
 mod hotkeys;
 mod keyspace;
 mod latency;
@@ -270,6 +271,11 @@ fn admit(
                 return Admission::Refused;
             }
         }
+    } else if server.instance.succession.is_complete()
+        && let Some(error) = hand_over::redirection(server, named, args)
+    {
+        reply.error(&error);
+        return Admission::Refused;
     }
     admit_now(server, session, named, args, reply, turn)
 }
@@ -423,6 +429,7 @@ fn run_non_data(
     use CommandId as Id;
     match spec.id {
         Id::Scan
+        | Id::ClusterScan
         | Id::Keys
         | Id::RandomKey
         | Id::DbSize
@@ -467,6 +474,9 @@ fn run_non_data(
         }
         Id::ReplConf => Ok(feed::configure(session, args, reply)),
         Id::PSync | Id::Sync => Ok(feed::follow(server, session, args, reply)),
+        Id::Cluster if let Some(flow) = hand_over::relay(server, args, session.protocol) => {
+            Ok(flow)
+        }
         Id::Tandem => Ok(tandem::run(server, session, args, reply)),
         Id::SlaveOf | Id::ReplicaOf | Id::Role | Id::Failover | Id::Dup => {
             Ok(replication::run(server, spec.id, args, reply))

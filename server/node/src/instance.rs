@@ -19,6 +19,7 @@ mod role;
 pub mod routing;
 pub mod socket;
 mod state;
+pub(crate) mod succession;
 pub mod syncer;
 pub mod tenure;
 

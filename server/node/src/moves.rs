@@ -9,8 +9,10 @@
 //! The new shard calls the address at which clients write to the old one, so a move follows a failover on either side.
 
 mod arrive;
-pub(crate) mod definitions;
+mod definitions;
 pub(crate) mod leave;
+mod room;
+pub(crate) mod sharing;
 
 use crate::base::machine::now;
 use crate::base::random::random_u64;
@@ -108,6 +110,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         let on_change = &server.instance.shards.on_change;
         on_change.get_or_init(|| OnChange(Box::new(tell_clients)));
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
+        server.spawn(sharing::run(Arc::clone(server)));
         server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));
     }
 }
@@ -157,7 +160,9 @@ fn period(server: &Server, layout: &Layout) -> Duration {
 
 async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
     let round = || {
-        let due = discard::due(&*shared)?;
+        let mut due = discard::due(&*shared)?;
+        // The new shard has the log only from its copy on.
+        due.retain(|it| !server.upkeep.archived.awaits(&server.instance, it));
         if due.is_empty() {
             return Ok(());
         }
@@ -189,5 +194,6 @@ pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStat
             arrival.reason = server.arrivals.reason(*number);
         }
     }
+    status.loads = block_in_place(|| server.loads.report(&server.instance, Instant::now()));
     Some(status)
 }

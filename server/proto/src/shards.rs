@@ -33,6 +33,13 @@ pub fn slot_of(key: &[u8]) -> u16 {
     CRC16.checksum(tag_of(key).unwrap_or(key)) % SLOTS as u16
 }
 
+/// Returns a hash tag that has this slot.
+pub fn tag_for(slot: u16) -> String {
+    let mut tags = (0u32..).map(|number| format!("{number:x}"));
+    tags.find(|tag| slot_of(tag.as_bytes()) == slot % SLOTS as u16)
+        .unwrap_or_default()
+}
+
 /// Returns the partition of a slot, in a cluster with `count` partitions.
 #[inline]
 pub fn partition_of(slot: u16, count: u32) -> u32 {
@@ -72,6 +79,21 @@ pub struct Shard {
     pub replicas: Option<Address>,
 }
 
+impl Shard {
+    /// A host name that never resolves (RFC 6761).
+    const NOWHERE: &str = "copy.invalid";
+
+    /// Removes the addresses, because they lead to another cluster.
+    pub fn forget(&mut self) {
+        (self.primary.host, self.replicas) = (Self::NOWHERE.to_owned(), None);
+    }
+
+    /// Whether it has its addresses.
+    pub fn is_known(&self) -> bool {
+        self.primary.host != Self::NOWHERE
+    }
+}
+
 /// The entry of a partition in the map.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
@@ -80,12 +102,42 @@ pub struct Partition {
     /// Number of its completed moves.
     #[serde(default)]
     pub moves: u32,
-    /// The shard to which it is moving. A move is never cancelled.
+    /// The shard to which it is moving.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub to: Option<u32>,
+    /// Whether the owner is asked to keep it. The order stays until the owner [confirms](ShardStatus::kept) that.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub is_cancelled: bool,
+    /// Number of orders that were taken back since the last completed move.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub cancelled: u32,
+}
+
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 impl Partition {
+    /// Returns an entry without cancellations.
+    pub fn new(shard: u32, moves: u32, to: Option<u32>) -> Self {
+        Self {
+            shard,
+            moves,
+            to,
+            ..Self::default()
+        }
+    }
+
+    /// Returns a value that rises with every change of the entry.
+    pub fn progress(&self) -> impl Ord + use<> {
+        (
+            self.moves,
+            self.cancelled,
+            self.to.is_some(),
+            self.is_cancelled,
+        )
+    }
+
     /// Whether a shard owns the partition or is receiving it.
     pub fn involves(&self, shard: u32) -> bool {
         self.shard == shard || self.to == Some(shard)
@@ -175,6 +227,15 @@ pub enum Health {
     Failed,
 }
 
+/// The cluster into which a single master grows.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Successor {
+    /// Its id.
+    pub cluster: String,
+    /// The address to which clients are sent, once it has taken over.
+    pub address: Option<Address>,
+}
+
 /// Identifies one move of a partition.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Move {
@@ -198,6 +259,24 @@ pub struct ShardStatus {
     pub leftovers: BTreeSet<u32>,
     /// Version of the stored directory, or 0. Absent before the first map, and in releases without a directory.
     pub directory_version: Option<u64>,
+    /// Partitions whose move is cancelled, and that no instance of this shard has begun to give away or can begin to.
+    pub kept: BTreeSet<u32>,
+    /// Partitions that have begun to leave although the map orders no move, each with its new shard.
+    pub departures: BTreeMap<u32, u32>,
+    /// The partitions that it serves.
+    pub loads: BTreeMap<u32, Load>,
+}
+
+/// The size and the use of a partition.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Load {
+    /// Estimated bytes on disk.
+    pub disk_bytes: u64,
+    /// Bytes that count against `maxdata`, if that is set.
+    pub data_bytes: u64,
+    /// Commands per second at the master, averaged over minutes; `None` during the first seconds.
+    pub commands: Option<u64>,
 }
 
 /// Progress of a partition towards its new shard.

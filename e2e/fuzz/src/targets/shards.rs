@@ -42,7 +42,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         epoch: 3,
         shards: [(0, shard("a")), (1, shard("10.0.0.2"))].into(),
         partitions: partitions
-            .map(|(shard, moves, to)| Partition { shard, moves, to })
+            .map(|(shard, moves, to)| Partition::new(shard, moves, to))
             .into(),
     };
     vec![serde_json::to_vec(&Assignment { shard: 1, map }).unwrap()]

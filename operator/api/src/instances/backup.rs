@@ -159,6 +159,8 @@ pub struct ArchivePeriod {
 impl ArchivePeriod {
     /// Type of the condition that reports whether the archive is current.
     pub const CONDITION: &'static str = "Archived";
+    /// Its reason after `spec.backup.archive` was removed.
+    pub const ENDING: &str = "ArchiveEnding";
 }
 
 /// Outcome of the latest backups or verifications.

@@ -119,7 +119,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 45] = [
+pub const LIVE_KEYS: [LiveKey; 46] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -130,6 +130,7 @@ pub const LIVE_KEYS: [LiveKey; 45] = [
         "client-output-buffer-limit",
         "normal 1073741824 0 0 slave 268435456 67108864 60 pubsub 33554432 8388608 60",
     ),
+    live("cluster-emulation", ""),
     live("commandlog-request-larger-than", "1048576"),
     live("commandlog-large-request-max-len", "128"),
     live("commandlog-reply-larger-than", "1048576"),

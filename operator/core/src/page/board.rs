@@ -71,16 +71,27 @@ impl Board {
 
     pub(super) fn describe(&self, id: &str) -> Option<Value> {
         if let Some(cluster) = self.clusters.lock().get(id) {
-            return Some(json!({"status": *cluster.upgrade()?.0.lock()}));
+            let status = cluster.upgrade()?.0.lock().clone();
+            return Some(json!({"activity": self.activity(id, &status), "status": status}));
         }
         let panel = self.resources.lock().get(id)?.upgrade()?;
-        let reports = panel.journal.recent().into_iter();
-        let failovers: Vec<Value> = reports
-            .map(|(report, _)| json!({"at": report.lost_at_ms, "text": report.headline(), "phases": report.phases}))
-            .collect();
+        let failovers = panel.failovers();
         let status = panel.status.lock().clone();
         let samples = panel.history.lock().samples();
         Some(json!({"status": status, "failovers": failovers, "samples": samples}))
+    }
+
+    /// Returns the failovers and the latest sample of each shard of a cluster, by its name.
+    fn activity(&self, id: &str, status: &ShardedClusterStatus) -> BTreeMap<String, Value> {
+        let place = |id: &str| Some(id.split_once('/')?.1.rsplit_once('/')?.0.to_owned());
+        let all = self.resources.lock();
+        let shards = all.values().filter_map(Weak::upgrade).filter_map(|panel| {
+            let name = panel.id.rsplit('/').next()?;
+            let is_own = place(&panel.id) == place(id) && status.shards.iter().any(|it| it.name == name);
+            let describe = || json!({"failovers": panel.failovers(), "latest": panel.history.lock().samples().last()});
+            is_own.then(|| (name.to_owned(), describe()))
+        });
+        shards.collect()
     }
 }
 
@@ -99,6 +110,13 @@ impl ClusterPanel {
 }
 
 impl Panel {
+    fn failovers(&self) -> Vec<Value> {
+        let reports = self.journal.recent().into_iter();
+        reports
+            .map(|(report, _)| json!({"at": report.lost_at_ms, "text": report.headline(), "phases": report.phases}))
+            .collect()
+    }
+
     /// Stores the result of a reconcile.
     pub fn update(&self, status: FleetStatus, observed: &Observed) {
         self.history

@@ -172,21 +172,25 @@ function shardId(cluster, name, resources) {
   return resources.find(({ id, shards }) => !shards && id.slice(id.indexOf("/") + 1) === path)?.id;
 }
 
-function shard({ name, ready, address, partitions }, moves, id, chosen) {
+function shard({ name, ready, address, partitions }, moves, id, chosen, latest) {
   const leaves = (number) => moves.some(({ partition }) => partition === number);
   return tag("div", { id: `shard/${name}`, class: `card ${ready ? (id === chosen ? "master" : "") : "down"}` },
     tag("a", id ? { href: `#${id}`, "aria-current": id === chosen } : {}, `${sign(ready)} ${name}`),
     tag("small", {}, `${address} · ${partitions.length} partition${partitions.length === 1 ? "" : "s"}`),
+    tag("small", {}, latest ? `${count(latest.writes)} writes per second · ${bytes(latest.disk)} on disk` : ""),
     tag("ul", { class: "partitions" },
       partitions.map((number) => tag("li", { class: leaves(number) ? "moving" : "" }, leaves(number) ? `${number} →` : `${number}`)),
       moves.filter(({ to }) => to === name).map(({ partition }) => tag("li", { class: "moving" }, `→ ${partition}`))));
 }
 
-function sharding({ conditions, shards, moves }, idOf, chosen) {
+function sharding({ status: { conditions, shards, moves }, activity }, idOf, chosen) {
   const condition = ({ type, status, message }) =>
     tag("p", {}, tag("b", tone(status === "True"), status === "True" ? `✓ ${type}. ` : `✕ Not ${type.toLowerCase()}. `), message);
   show("balance", conditions.map(condition));
-  show("shards", shards.map((one) => shard(one, moves, idOf(one.name), chosen)));
+  show("shards", shards.map((one) => shard(one, moves, idOf(one.name), chosen, activity[one.name]?.latest)));
+  const all = Object.entries(activity).flatMap(([name, { failovers }]) =>
+    failovers.map((one) => ({ ...one, text: `${name}: ${one.text}` })));
+  show("all-failovers", all.sort((a, b) => b.at - a.at).slice(0, 5).map(failover), !all.length && "None so far.");
   show("moves", moves.map(({ partition, from, to, phase, message }) =>
     tag("li", {}, tag("b", {}, `Partition ${partition}`), ` ${from} → ${to}: ${phase}`, message && `, ${message}`)));
 }
@@ -209,7 +213,7 @@ async function refresh() {
   if (cluster) {
     const idOf = (name) => shardId(cluster, name, resources);
     if (chosen === cluster.id) chosen = cluster.shards.map(idOf).find(Boolean);
-    sharding((await (await call(`resources/${cluster.id}`)).json()).status, idOf, chosen);
+    sharding(await (await call(`resources/${cluster.id}`)).json(), idOf, chosen);
   }
   const isKnown = resources.some(({ id }) => id === chosen);
   document.querySelector("main").hidden = !isKnown;

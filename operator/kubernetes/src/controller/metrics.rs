@@ -12,6 +12,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::{Registry, Unit};
 use tandem_api::FleetStatus;
 use tandem_api::instances::{ArchivePeriod, BackupStatus};
+use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::report::FailoverReport;
 
 use crate::cache::store::Key;
@@ -81,6 +82,52 @@ impl Drop for DuplicationState {
     }
 }
 
+/// The time series of one `ShardedCluster`. Dropping the value removes them.
+#[derive(Debug)]
+pub(super) struct ClusterState {
+    families: [Family<Of, Gauge>; CLUSTER_GAUGES.len()],
+    of: Of,
+}
+
+/// Names and descriptions, in the order of [`ClusterState::set`].
+const CLUSTER_GAUGES: [(&str, &str); 4] = [
+    ("cluster_shards", "Shards that have partitions"),
+    (
+        "cluster_unserved_partitions",
+        "Partitions that refuse writes",
+    ),
+    ("cluster_moves_left", "Partitions that still have to move"),
+    (
+        "cluster_map_epoch",
+        "Epoch of the map, which rises with each step of a move",
+    ),
+];
+
+impl ClusterState {
+    pub(super) fn set(&self, status: &ShardedClusterStatus) {
+        let counts = [
+            status.shard_count,
+            status.unserved_partitions,
+            status.moves_left,
+        ];
+        let values = counts
+            .map(i64::from)
+            .into_iter()
+            .chain([status.map_epoch as i64]);
+        for (family, value) in self.families.iter().zip(values) {
+            family.get_or_create(&self.of).set(value);
+        }
+    }
+}
+
+impl Drop for ClusterState {
+    fn drop(&mut self) {
+        for family in &self.families {
+            family.remove(&self.of);
+        }
+    }
+}
+
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
@@ -97,6 +144,7 @@ pub struct Metrics {
     verifications: Jobs,
     archive_failing: Family<Of, Gauge>,
     duplications: Family<OfDuplication, Gauge>,
+    clusters: [Family<Of, Gauge>; CLUSTER_GAUGES.len()],
     calls: Family<OfCall, Counter>,
     leader: Gauge,
     log_lines_dropped: Counter,
@@ -157,6 +205,7 @@ impl Metrics {
             verifications: Jobs::default(),
             archive_failing: Family::default(),
             duplications: Family::default(),
+            clusters: Default::default(),
             calls: Family::default(),
             leader: Gauge::default(),
             log_lines_dropped: Counter::default(),
@@ -164,6 +213,9 @@ impl Metrics {
         };
         metrics.register();
         metrics.register_backups();
+        for ((name, help), family) in CLUSTER_GAUGES.into_iter().zip(&metrics.clusters) {
+            metrics.registry.register(name, help, family.clone());
+        }
         metrics
     }
 
@@ -337,6 +389,13 @@ impl Metrics {
         }
         self.backups.set(&of, status.backup.as_ref());
         self.verifications.set(&of, status.verification.as_ref());
+    }
+
+    pub(super) fn cluster(&self, key: &Key) -> ClusterState {
+        ClusterState {
+            families: self.clusters.clone(),
+            of: key.into(),
+        }
     }
 
     pub(super) fn duplication(&self, namespace: &str, name: &str) -> DuplicationState {

@@ -25,9 +25,11 @@ use tokio::time::sleep;
 
 use super::announce;
 use super::dispatch::{Shared, key_of};
+use super::metrics::ClusterState;
 use super::publish::patch;
 use crate::cache::store::Key;
 use crate::objects::shards::Cluster;
+use crate::runtime::growth;
 use crate::runtime::shards::{KubernetesShards, Report};
 use crate::watch::decoded::Decoded;
 use crate::watch::shards::Shards;
@@ -95,12 +97,17 @@ impl Running {
         let written = object.and_then(|it| it.status.clone()).unwrap_or_default();
         let (report, reports) = watch::channel(Report {
             status: written.clone(),
+            has_grown: written
+                .conditions
+                .iter()
+                .any(|it| it.reason == growth::COMPLETE),
             ..Report::default()
         });
         let mut tasks = JoinSet::new();
         let api = shared.world.api(Some(&key.namespace));
         let panel = shared.board.add_cluster(&key.to_string());
-        tasks.spawn(write_status(api, key, panel, reports, written));
+        let shown = (panel, shared.metrics.cluster(&key));
+        tasks.spawn(write_status(api, key, shown, reports, written));
         Self {
             uid: decoded.uid(),
             report,
@@ -118,6 +125,17 @@ impl Running {
         let cluster = read(decoded, &shared.image).map(Arc::new);
         self.report.send_modify(|report| {
             (report.generation, report.invalid) = (generation, cluster.as_ref().err().cloned());
+            // The first status must not be Ready without the keys.
+            let source = cluster
+                .as_ref()
+                .ok()
+                .and_then(|it| it.wanted.grow_from.as_deref());
+            let first = if report.has_grown {
+                growth::handed_over
+            } else {
+                growth::waiting
+            };
+            report.growth = report.growth.take().or(source.map(first));
         });
         let Ok(cluster) = cluster else {
             return;
@@ -157,13 +175,14 @@ fn read(decoded: &Decoded<ShardedCluster>, image: &str) -> Result<Cluster, Strin
 async fn write_status(
     api: Api<Decoded<ShardedCluster>>,
     key: Key,
-    panel: Arc<ClusterPanel>,
+    (panel, metrics): (Arc<ClusterPanel>, ClusterState),
     mut reports: watch::Receiver<Report>,
     mut written: ShardedClusterStatus,
 ) {
     while reports.changed().await.is_ok() {
         let status = compose(&reports.borrow_and_update(), &written.conditions);
         panel.update(&status);
+        metrics.set(&status);
         if status == written {
             continue;
         }
@@ -181,10 +200,14 @@ async fn write_status(
 /// Adds the problems that the planner does not know to its status.
 fn compose(report: &Report, previous: &[Condition]) -> ShardedClusterStatus {
     let mut status = report.status.clone();
-    let mut refuse = |kind: &str, reason: &str, message: &str| {
+    let is_ready = status
+        .conditions
+        .iter()
+        .any(|it| it.kind == "Ready" && it.status == ConditionStatus::True);
+    let mut state = |kind: &str, reason: &str, message: &str| {
         let condition = Condition {
             kind: kind.into(),
-            status: ConditionStatus::False,
+            status: ConditionStatus::of(reason == growth::COMPLETE),
             reason: reason.into(),
             message: message.chars().take(MESSAGE_MAX).collect(),
             observed_generation: report.generation,
@@ -193,15 +216,20 @@ fn compose(report: &Report, previous: &[Condition]) -> ShardedClusterStatus {
         status.conditions.retain(|old| old.kind != kind);
         status.conditions.push(condition.keep_transition(previous));
     };
+    if let Some((reason, message)) = &report.growth {
+        state(growth::CONDITION, reason, message);
+        if is_ready && *reason != growth::COMPLETE {
+            state("Ready", "Growing", message);
+        }
+    }
     if let Some(failure) = report.failures.values().next() {
-        refuse(RECONCILED, "Failed", failure);
-        let mut planned = report.status.conditions.iter();
-        if !planned.any(|it| it.kind == "Ready" && it.status == ConditionStatus::True) {
-            refuse("Ready", "Failed", failure);
+        state(RECONCILED, "Failed", failure);
+        if !is_ready {
+            state("Ready", "Failed", failure);
         }
     }
     if let Some(problem) = &report.invalid {
-        refuse("Ready", "InvalidSpecification", problem);
+        state("Ready", "InvalidSpecification", problem);
         status.observed_generation = report.generation;
     }
     status

@@ -25,7 +25,7 @@ const VOLUME: &str = "/backups";
 /// Mount path of `spec.backup.secretName`, for variables that name a file.
 const CREDENTIALS: &str = "/etc/tandem-store";
 
-/// Mount path of the volume into which a verification restores.
+/// Mount path of the volume into which a verification restores, and a restore that divides the keys differently.
 const SCRATCH: &str = "/scratch";
 
 /// A pod that never starts would otherwise block all later backups.
@@ -55,22 +55,9 @@ pub(super) fn verification(desired: &Desired) -> Option<CronJob> {
         SUFFIX_RW
     };
     let mut pod = pod_template(desired, backup, suffix, &arguments)?;
-    let volume = match &verify.scratch_claim_name {
-        Some(name) => json!({"name": "scratch", "persistentVolumeClaim": {"claimName": name}}),
-        None => json!({"name": "scratch", "emptyDir": {}}),
-    };
-    for (list, entry) in [
-        ("/spec/volumes", volume),
-        (
-            "/spec/containers/0/volumeMounts",
-            json!({"name": "scratch", "mountPath": SCRATCH}),
-        ),
-        (
-            "/spec/containers/0/env",
-            json!({"name": "TMPDIR", "value": SCRATCH}),
-        ),
-    ] {
-        pod.pointer_mut(list)?.as_array_mut()?.push(entry);
+    if let Some(name) = &verify.scratch_claim_name {
+        let volume = pod["spec"]["volumes"].as_array_mut()?.last_mut()?;
+        *volume = json!({"name": "scratch", "persistentVolumeClaim": {"claimName": name}});
     }
     if backup.resources.is_none() {
         // A restore holds several copies of the longest string.
@@ -173,6 +160,50 @@ pub(crate) fn restore(desired: &Desired) -> Option<Job> {
     })
 }
 
+/// Returns the name of the Job for `spec.growFrom`. Like that of a restore, it depends on the uid.
+pub(crate) fn growth_name(cluster: &Desired) -> String {
+    restore_name(cluster).replacen("-restore-", "-grow-", 1)
+}
+
+/// Builds the Job that fills a cluster from the `SingleMaster` named `source`. `first` is the name of its first shard.
+pub(crate) fn growth(cluster: &Desired, first: &str, source: &str) -> Option<Job> {
+    let mut settings = cluster.valid.backup.clone().unwrap_or_default();
+    (settings.secret_name, settings.claim_name) = (None, None);
+    settings.service_account_name = Some(first.into());
+    let address = |name: &str| {
+        format!(
+            "{name}-{SUFFIX_RW}.{}.svc:{PORT_REDIS}",
+            cluster.key.namespace
+        )
+    };
+    let mut arguments = vec![
+        "copy".into(),
+        address(source),
+        "--hand-over".into(),
+        format!("--server={}", address(first)),
+    ];
+    arguments.extend(
+        cluster
+            .valid
+            .tls
+            .as_ref()
+            .map(|_| format!("--other-tls-dir={CERTIFICATE}")),
+    );
+    let mut pod = pod_template(cluster, &settings, SUFFIX_RW, &arguments)?;
+    let password =
+        json!({"name": format!("{source}-connection"), "key": "password", "optional": true});
+    let variables = pod["spec"]["containers"][0]["env"].as_array_mut()?;
+    variables
+        .push(json!({"name": "TANDEM_OTHER_PASSWORD", "valueFrom": {"secretKeyRef": password}}));
+    // A second pod could overwrite what clients write after the first has handed over.
+    let spec = json!({"backoffLimit": 6, "podReplacementPolicy": "Failed", "template": pod});
+    Some(Job {
+        metadata: meta(cluster, &growth_name(cluster)),
+        spec: serde_json::from_value(spec).ok()?,
+        status: None,
+    })
+}
+
 /// Returns the template of a pod that runs `tandem` against the Service with this suffix.
 fn pod_template(
     desired: &Desired,
@@ -231,6 +262,8 @@ fn pod_spec(
             VOLUME,
         );
     }
+    mount(json!({"name": "scratch", "emptyDir": {}}), SCRATCH);
+    variables.push(json!({"name": "TMPDIR", "value": SCRATCH}));
     let scheduling = backup.scheduling.clone().unwrap_or_default();
     let servers = &template.scheduling;
     let account = backup.service_account_name.as_deref();

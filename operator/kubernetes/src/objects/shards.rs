@@ -94,13 +94,13 @@ impl Cluster {
         };
         let mut auth = valid.auth.clone();
         auth.secret_name.clone_from(&valid.secret_name);
-        // One backup has all partitions. Other shards need the settings only for the pod of their restore.
+        // One backup and one archive have all partitions. Other shards need the settings only for the pod of their restore.
         let mut backup = valid
             .backup
             .clone()
             .filter(|_| number == 0 || restore.is_some());
         if let Some(backup) = backup.as_mut().filter(|_| number > 0) {
-            (backup.schedule, backup.verify) = (None, None);
+            (backup.schedule, backup.verify, backup.archive) = (None, None, false);
         }
         spec["auth"] = json!(auth);
         spec["backup"] = json!(backup);
@@ -126,12 +126,12 @@ impl Cluster {
         }
     }
 
-    /// Builds the Service that leads to any shard. It selects the pods of `-ro`, which has none during a restore.
-    pub(crate) fn seed(&self) -> Option<Child> {
+    /// Builds a Service that leads to any shard. It selects the pods of `-ro`, which has none during a restore.
+    pub(crate) fn seed(&self, name: &str) -> Option<Child> {
         let mut selector = names::cluster_selector(&self.wanted.name);
         selector.insert(READER.into(), "true".into());
         child(&Service {
-            metadata: meta(&self.shared, &self.wanted.name),
+            metadata: meta(&self.shared, name),
             spec: Some(ServiceSpec {
                 selector: Some(selector),
                 ports: Some(vec![port("redis", PORT_REDIS)]),

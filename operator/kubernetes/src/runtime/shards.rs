@@ -12,8 +12,8 @@ use kube::ResourceExt as _;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use parking_lot::Mutex;
 use serde_json::json;
-use tandem_api::labels;
 use tandem_api::sharded_cluster::{ShardedClusterStatus, shard_number};
+use tandem_api::{ConditionStatus, labels};
 use tandem_config::deployment::password_in;
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
@@ -22,10 +22,12 @@ use tandem_operator_core::sharding::{ShardRuntime, ShardView};
 use tandem_operator_core::view::Announcer;
 use tandem_plan::Address;
 use tandem_plan::sharding::{self, Sharding};
+use tandem_plan::suffix::{SUFFIX_RO, SUFFIX_RW};
 use tandem_proto::shards::Map;
 use tokio::sync::watch;
 
 use super::certificate::Certificate;
+use super::growth::{self, Growth};
 use super::owned::Owned;
 use super::password::random;
 use super::secret::{self, Replacement, SecretValue};
@@ -51,6 +53,10 @@ pub(crate) struct Report {
     pub(crate) invalid: Option<String>,
     /// The operations whose latest attempt has failed, and why.
     pub(crate) failures: BTreeMap<&'static str, String>,
+    /// The state of `spec.growFrom`.
+    pub(crate) growth: Option<Growth>,
+    /// Whether an earlier status has said that this is complete.
+    pub(crate) has_grown: bool,
 }
 
 /// The credentials that all shards share.
@@ -161,6 +167,27 @@ impl KubernetesShards {
         let passwords = &mut known.access.passwords;
         if passwords.is_empty() {
             passwords.extend(self.published_password(cluster).await?);
+        }
+        if let Some(source) = cluster
+            .wanted
+            .grow_from
+            .as_ref()
+            .filter(|_| passwords.is_empty() && !self.has_grown())
+        {
+            let found = secret::read(
+                world,
+                &desired.key.namespace,
+                &format!("{source}-connection"),
+            )
+            .await?;
+            let problem = format!(
+                "no SingleMaster {source} has a password; correct spec.growFrom, or turn off auth"
+            );
+            passwords.push(
+                found
+                    .and_then(|it| secret::text(&it, "password"))
+                    .ok_or(Error::Secret(problem))?,
+            );
         }
         let is_users = valid.auth.secret_name.is_some() || known.password.is_foreign(name, desired);
         let replacement = Replacement {
@@ -284,8 +311,44 @@ impl KubernetesShards {
         Ok(())
     }
 
-    async fn keep_seed(&self, cluster: &Cluster) -> Result<(), Error> {
-        let Some(seed) = cluster.seed() else {
+    fn has_grown(&self) -> bool {
+        let report = self.report.borrow();
+        report.has_grown
+            || report
+                .growth
+                .as_ref()
+                .is_some_and(|it| it.0 == growth::COMPLETE)
+    }
+
+    /// Advances `spec.growFrom`. Once the `SingleMaster` has handed over and is deleted, its Services become seeds.
+    async fn keep_growth(&self, cluster: &Cluster) -> Result<(), Error> {
+        let Some(source) = &cluster.wanted.grow_from else {
+            self.report
+                .send_if_modified(|report| report.growth.take().is_some());
+            return Ok(());
+        };
+        let state = if self.has_grown() {
+            growth::handed_over(source)
+        } else {
+            let conditions = self.report.borrow().status.conditions.clone();
+            let are_ready = conditions
+                .iter()
+                .any(|it| it.kind == "Ready" && it.status == ConditionStatus::True);
+            growth::keep(&self.world, cluster, source, are_ready).await?
+        };
+        self.report
+            .send_if_modified(|report| report.growth.replace(state.clone()) != Some(state));
+        let old = Key::new(cluster.shared.key.namespace.clone(), source.clone());
+        for name in [SUFFIX_RW, SUFFIX_RO].map(|suffix| format!("{source}-{suffix}")) {
+            if self.has_grown() && self.world.child("Service", &old, &name).is_none() {
+                self.keep_seed(cluster, &name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn keep_seed(&self, cluster: &Cluster, name: &str) -> Result<(), Error> {
+        let Some(seed) = cluster.seed(name) else {
             return Ok(());
         };
         let desired = &cluster.shared;
@@ -324,6 +387,7 @@ impl ShardRuntime for KubernetesShards {
                 addresses: cluster.addresses(number),
                 is_ready: is_staying && sharding::is_ready(&conditions),
                 conditions,
+                archive: shard.status.as_ref().and_then(|it| it.archive.clone()),
                 instances: shard
                     .status
                     .as_ref()
@@ -361,9 +425,12 @@ impl ShardRuntime for KubernetesShards {
         if own.keys().all(|number| shards.contains(number)) {
             self.note("remove", Ok(()))?;
         }
+        let seed = Box::pin(self.keep_seed(&cluster, &cluster.wanted.name)).await;
         self.note(
             "keep",
-            outcome.and(Box::pin(self.keep_seed(&cluster)).await),
+            outcome
+                .and(seed)
+                .and(Box::pin(self.keep_growth(&cluster)).await),
         )
     }
 

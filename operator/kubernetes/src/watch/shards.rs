@@ -36,6 +36,7 @@ pub(crate) struct Specification {
 #[serde(default)]
 pub(crate) struct Status {
     pub(crate) conditions: Vec<Condition>,
+    pub(crate) archive: Option<tandem_api::instances::ArchivePeriod>,
     groups: Vec<GroupStatus>,
     services: Vec<ServiceStatus>,
     members: Vec<MemberStatus>,

@@ -108,6 +108,11 @@ fn check<K: Kind>(
         (DUPLICATED_SHARDS_MAX, " with a Duplication")
     };
     let wanted = Sharding::of(cluster).map_err(|problem| manifest.invalid(problem))?;
+    if wanted.grow_from.is_some() {
+        let problem =
+            "`tandem local` runs no Jobs; remove spec.growFrom, and run `tandem copy --hand-over`";
+        return Err(manifest.invalid(problem.to_owned()));
+    }
     if wanted.shards > shards_max {
         let problem =
             format!("`tandem local` has ports for {shards_max} shards{case}; lower spec.shards");

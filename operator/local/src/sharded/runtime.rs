@@ -211,6 +211,7 @@ impl Shard {
         let writer = targets.get(&rw).and_then(|all| all.first());
         let FleetStatus {
             conditions,
+            archive,
             members,
             services,
             ..
@@ -222,6 +223,7 @@ impl Shard {
             },
             is_ready: sharding::is_ready(&conditions),
             conditions,
+            archive,
             instances: ShardInstances { members, services },
             writer: writer.map(|name| ports.instance(name)),
             access: runtime.access(),

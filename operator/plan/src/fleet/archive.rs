@@ -84,7 +84,7 @@ pub(super) fn report(is_ending: bool, previous: &[Condition], status: &mut Fleet
         let condition = Condition {
             kind: ArchivePeriod::CONDITION.into(),
             status: ConditionStatus::False,
-            reason: "ArchiveEnding".into(),
+            reason: ArchivePeriod::ENDING.into(),
             message: "The servers release their log a minute after the archiver has stopped."
                 .into(),
             observed_generation: status.observed_generation,

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use tandem_proto::shards::{ArrivalPhase, Map, Partition};
+use tandem_api::sharded_cluster::Balance;
+use tandem_proto::shards::{ArrivalPhase, Map, Partition, ShardStatus};
 
+use super::balance::Scales;
 use super::{SeenShard, SeenShards, Sharding};
 
 /// The result of planning.
@@ -34,7 +36,10 @@ pub fn plan(wanted: &Sharding, stored: Option<&Map>, seen: &SeenShards) -> MapPl
         None => Some(first(wanted, seen)),
         Some(map) if Some(&map) != stored || !may_change(wanted, &map, seen) => Some(map),
         Some(map) => {
-            shards = needed;
+            // A silent shard may have a map with more of them.
+            if have_all_confirmed(wanted, &map, seen) {
+                shards = needed;
+            }
             Some(advance(wanted, &map, seen))
         }
     };
@@ -52,12 +57,16 @@ fn newest(stored: Option<&Map>, seen: &SeenShards) -> Option<Map> {
     let all = || held().chain(stored).filter(|it| it.id == *id);
     let newest = all().max_by_key(|it| it.epoch)?;
     let mut map = newest.clone();
-    // A shard that was added just before the stored map was lost can have another map of the same epoch.
-    for other in all().filter(|it| it.epoch == newest.epoch && *it != newest) {
-        map.epoch = newest.epoch + 1;
-        map.shards.extend(other.shards.clone());
-        for (own, other) in map.partitions.iter_mut().zip(&other.partitions) {
-            *own = std::cmp::max_by_key(*other, *own, |it| (it.moves, it.to.is_some()));
+    // Shards that were silent, or were added just before the stored map was lost, can know of other changes.
+    for other in all().filter(|it| *it != newest) {
+        let is_ahead = |(own, other): (&Partition, &Partition)| other.progress() > own.progress();
+        if other.epoch == newest.epoch || map.partitions.iter().zip(&other.partitions).any(is_ahead)
+        {
+            map.epoch = newest.epoch + 1;
+            map.shards.extend(other.shards.clone());
+            for (own, other) in map.partitions.iter_mut().zip(&other.partitions) {
+                *own = std::cmp::max_by_key(*other, *own, Partition::progress);
+            }
         }
     }
     Some(map)
@@ -90,14 +99,30 @@ fn conflict(
     ))
 }
 
-/// Whether no shard can have acted on a newer map, and all have reported their leftovers under this one.
+/// Whether a shard has this very map, and has reported its leftovers under it.
+fn has_confirmed(map: &Map, seen: &SeenShards, shard: u32) -> bool {
+    seen.get(&shard).and_then(SeenShard::epoch) == Some(map.epoch)
+}
+
+fn have_all_confirmed(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
+    map.shards
+        .keys()
+        .all(|number| match seen.get(number).and_then(SeenShard::epoch) {
+            // A new shard that refuses the map can be taken out again.
+            Some(0) => *number >= wanted.shards && !is_used(map, *number),
+            epoch => epoch == Some(map.epoch),
+        })
+}
+
+/// Whether the map may change. An epoch with which shards begin without data lasts until all of them have it.
 fn may_change(wanted: &Sharding, map: &Map, seen: &SeenShards) -> bool {
-    let has_confirmed = |number: &u32| match seen.get(number).and_then(SeenShard::epoch) {
-        // A new shard that refuses the map can be taken out again.
-        Some(0) => *number >= wanted.shards && !is_used(map, *number),
-        epoch => epoch == Some(map.epoch),
-    };
-    !wanted.template.is_paused() && map.shards.keys().all(has_confirmed)
+    !wanted.template.is_paused()
+        && (!is_used_up(wanted, map) || have_all_confirmed(wanted, map, seen))
+}
+
+/// Whether a later epoch has to show that all shards have had data, or that an accepted loss is over.
+fn is_used_up(wanted: &Sharding, map: &Map) -> bool {
+    map.epoch == 1 || wanted.accept_loss_at_epoch == Some(map.epoch)
 }
 
 /// Returns the shards without a map that may get this one. All shards must have answered, and none may have a newer
@@ -155,38 +180,64 @@ fn first(wanted: &Sharding, seen: &SeenShards) -> Map {
 }
 
 fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
-    let mut map = current.clone();
+    let (mut map, is_whole) = (current.clone(), have_all_confirmed(wanted, current, seen));
     for (number, shard) in seen {
-        let is_new = *number < wanted.shards && shard.status.is_some();
+        let is_new = is_whole && *number < wanted.shards && shard.status.is_some();
         if is_new || map.shards.contains_key(number) {
             map.shards.insert(*number, shard.addresses.clone());
         }
     }
-    for (number, partition) in (0..).zip(&mut map.partitions) {
-        if let Some(shard) = partition
-            .to
-            .filter(|_| is_complete(number, partition, seen))
-        {
-            *partition = Partition {
-                shard,
-                moves: partition.moves + 1,
-                to: None,
-            };
-        }
+    let confirmed = |shard: u32| {
+        seen.get(&shard)?
+            .status
+            .as_ref()
+            .filter(|_| has_confirmed(current, seen, shard))
+    };
+    for (number, entry) in (0..).zip(&mut map.partitions) {
+        *entry = followed(number, *entry, seen, confirmed(entry.shard), current);
     }
     // The old shard reports its leftovers only once it has the map that completes the move.
     if map == *current {
+        for number in 0..map.partitions.len() {
+            let entry = map.partitions[number];
+            let is_regretted = |to| Scales::new(wanted, &map, seen).regrets(entry.shard, to);
+            if confirmed(entry.shard).is_some() && entry.to.is_some_and(is_regretted) {
+                map.partitions[number].is_cancelled = true;
+            }
+        }
         while start_move(wanted, &mut map, seen) {}
         map.shards.retain(|number, _| {
-            *number < wanted.shards
+            !is_whole
+                || *number < wanted.shards
                 || is_used(current, *number)
                 || !leftovers(seen, *number).is_empty()
         });
     }
-    // A later epoch shows that all shards have had data, and that an accepted loss is over.
-    let is_used_up = current.epoch == 1 || wanted.accept_loss_at_epoch == Some(current.epoch);
-    map.epoch += u64::from(map != *current || is_used_up);
+    map.epoch += u64::from(map != *current || is_used_up(wanted, current));
     map
+}
+
+/// Returns the entry that follows from what the shards have done. `owner` is its status under the map `current`.
+fn followed(
+    number: u32,
+    entry: Partition,
+    seen: &SeenShards,
+    owner: Option<&ShardStatus>,
+    current: &Map,
+) -> Partition {
+    let departure = owner.and_then(|it| it.departures.get(&number).copied());
+    match entry.to {
+        Some(to) if is_complete(number, &entry, seen) => Partition::new(to, entry.moves + 1, None),
+        Some(_) if owner.is_some_and(|it| it.kept.contains(&number)) => Partition {
+            cancelled: entry.cancelled + 1,
+            ..Partition::new(entry.shard, entry.moves, None)
+        },
+        None => Partition {
+            to: departure.filter(|to| current.shards.contains_key(to)),
+            ..entry
+        },
+        Some(_) => entry,
+    }
 }
 
 /// Whether the new shard reports this very move as complete.
@@ -196,7 +247,8 @@ fn is_complete(number: u32, partition: &Partition, seen: &SeenShards) -> bool {
         .and_then(map_of)
         .and_then(|it| it.partitions.get(number as usize));
     let arrival = shard.and_then(|it| it.status.as_ref()?.arrivals.get(&number));
-    entry == Some(partition) && arrival.is_some_and(|it| it.phase == ArrivalPhase::Complete)
+    let is_same = entry.is_some_and(|it| (it.moves, it.to) == (partition.moves, partition.to));
+    is_same && arrival.is_some_and(|it| it.phase == ArrivalPhase::Complete)
 }
 
 fn leftovers(seen: &SeenShards, shard: u32) -> &BTreeSet<u32> {
@@ -205,36 +257,25 @@ fn leftovers(seen: &SeenShards, shard: u32) -> &BTreeSet<u32> {
     status.map_or(&NONE, |it| &it.leftovers)
 }
 
-/// Returns how many partitions a shard has above its quota, once the ordered moves are complete.
-pub(super) fn surplus(wanted: &Sharding, map: &Map, shard: u32) -> i64 {
-    let partitions = map.partitions.iter();
-    let count = partitions
-        .filter(|it| it.to.unwrap_or(it.shard) == shard)
-        .count();
-    count as i64 - i64::from(wanted.quota(shard))
-}
-
 /// Orders one move between two ready shards that take part in no other. Returns whether there was one.
 fn start_move(wanted: &Sharding, map: &mut Map, seen: &SeenShards) -> bool {
-    let is_idle = |shard: &u32| {
-        let is_moving = |it: &Partition| it.to.is_some() && it.involves(*shard);
-        seen.get(shard).is_some_and(|it| it.is_ready) && !map.partitions.iter().any(is_moving)
+    let is_idle = |shard: u32| {
+        let is_moving = |it: &Partition| it.to.is_some() && it.involves(shard);
+        let is_ready =
+            seen.get(&shard).is_some_and(|it| it.is_ready) && has_confirmed(map, seen, shard);
+        wanted.balance != Balance::Off && is_ready && !map.partitions.iter().any(is_moving)
     };
-    let idle = map.shards.keys().copied().filter(is_idle);
-    let idle: Vec<(i64, u32)> = idle
-        .map(|shard| (surplus(wanted, map, shard), shard))
-        .collect();
-    let is_reachable = |(_, shard): &&(i64, u32)| {
-        seen.get(shard)
-            .is_some_and(|it| !it.is_unnamed && !it.is_unexposed)
+    let may_take = |shard: u32| {
+        is_idle(shard)
+            && seen
+                .get(&shard)
+                .is_some_and(|it| !it.is_unnamed && !it.is_unexposed)
     };
-    let (Some(&(1.., from)), Some(&(..0, to))) =
-        (idle.iter().max(), idle.iter().filter(is_reachable).min())
+    let can_arrive = |from: u32, (number, to): (u32, u32)| {
+        map.partitions[number as usize].shard == from && !leftovers(seen, to).contains(&number)
+    };
+    let Some((number, to)) = Scales::new(wanted, map, seen).next((is_idle, may_take), can_arrive)
     else {
-        return false;
-    };
-    let can_arrive = |number: &u32| !leftovers(seen, to).contains(number);
-    let Some(number) = map.owned_by(from).rev().find(can_arrive) else {
         return false;
     };
     map.partitions[number as usize].to = Some(to);

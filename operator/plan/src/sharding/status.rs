@@ -2,14 +2,15 @@
 
 use tandem_api::condition::rfc3339;
 use tandem_api::instances::RestoreFrom;
-use tandem_api::instances::{BackupStatus, Verify};
-use tandem_api::sharded_cluster::{MoveStatus, ShardSummary, ShardedClusterStatus};
+use tandem_api::instances::{ArchivePeriod, BackupStatus, Verify};
+use tandem_api::sharded_cluster::{Balance, MoveStatus, ShardSummary, ShardedClusterStatus};
 use tandem_api::{Condition, ConditionStatus};
-use tandem_proto::shards::Map;
+use tandem_proto::shards::{ArrivalPhase, Map};
 
 use super::SeenShard;
+use super::balance::Scales;
 use super::map::has_lost_data;
-use super::map::{MapPlan, is_used, surplus};
+use super::map::{MapPlan, is_used};
 use super::{SeenShards, Sharding};
 use crate::duplication::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};
 use crate::events::{Event, Reason};
@@ -37,11 +38,13 @@ pub fn status(
         partitions: map.owned_by(*number).collect(),
     };
     let moves = moves(wanted, map, seen);
-    let unordered = map
-        .shards
-        .keys()
-        .map(|shard| surplus(wanted, map, *shard).max(0));
-    let moves_left = moves.len() as u32 + unordered.sum::<i64>() as u32;
+    let unordered = Scales::new(wanted, map, seen).moves_left();
+    let moves_left = moves.len() as u32
+        + if wanted.balance == Balance::Off {
+            0
+        } else {
+            unordered
+        };
     let condition = |kind: &str, (holds, reason, message): Verdict<'_>| {
         let condition = Condition {
             kind: kind.into(),
@@ -60,7 +63,12 @@ pub fn status(
     for kind in ["Writable", "Redundant"] {
         conditions.push(condition(kind, of_all(wanted, plan, seen, kind)));
     }
-    let of_backups = [BackupStatus::CONDITION, Verify::CONDITION].into_iter();
+    let of_backups = [
+        BackupStatus::CONDITION,
+        Verify::CONDITION,
+        ArchivePeriod::CONDITION,
+    ]
+    .into_iter();
     let of_backups = of_backups.filter_map(|kind| seen.get(&0)?.condition(kind));
     conditions.extend(of_backups.map(|it| Condition {
         observed_generation: wanted.generation,
@@ -74,19 +82,59 @@ pub fn status(
         shards: plan.shards.iter().map(summary).collect(),
         moves,
         moves_left,
+        shard_count: map
+            .shards
+            .keys()
+            .filter(|it| map.owned_by(**it).next().is_some())
+            .count() as u32,
+        unserved_partitions: unserved(map, seen),
+        archive: seen.get(&0).and_then(|it| it.archive.clone()),
     }
 }
 
-/// Returns the moves that a change of the map has ordered or completed.
+impl SeenShard {
+    fn has_reason(&self, reasons: &[&str]) -> bool {
+        self.condition("Ready")
+            .is_some_and(|it| reasons.contains(&it.reason.as_str()))
+    }
+
+    fn is_hibernating(&self) -> bool {
+        self.has_reason(&["Hibernated", "Hibernating"])
+    }
+
+    /// Whether it should take writes and does not. Its own status lags behind a failure, but its silence can have other
+    /// causes.
+    fn is_out(&self) -> bool {
+        let refuses = self
+            .condition("Writable")
+            .is_some_and(|it| it.status != ConditionStatus::True);
+        let is_intended =
+            self.is_hibernating() || self.has_reason(&[WRITER_ELSEWHERE, WRITER_UNREACHABLE]);
+        !is_intended
+            && (refuses || self.epoch() == Some(0) || (self.status.is_none() && !self.is_ready))
+    }
+}
+
+/// Counts the partitions that refuse writes. A cluster that has never served any has none.
+fn unserved(map: &Map, seen: &SeenShards) -> u32 {
+    let is_out = |shard: u32| map.epoch > 1 && seen.get(&shard).is_none_or(SeenShard::is_out);
+    map.partitions.iter().filter(|it| is_out(it.shard)).count() as u32
+}
+
+/// Returns the moves that a change of the map has ordered, completed or cancelled.
 pub fn events(wanted: &Sharding, old: &Map, new: &Map) -> Vec<Event> {
     let entries = new.numbered().zip(&old.partitions);
-    let changed = entries.filter(|((_, new), old)| new != old);
-    let events = changed.map(|((number, new), _)| {
+    let changed = entries.filter(|((_, new), old)| (new.moves, new.to) != (old.moves, old.to));
+    let events = changed.map(|((number, new), old)| {
         let owner = wanted.shard_name(new.shard);
         match new.to.map(|to| wanted.shard_name(to)) {
             Some(to) => Event::new(
                 Reason::MoveStarted,
                 format!("partition {number} moves from {owner} to {to}"),
+            ),
+            None if new.moves == old.moves => Event::new(
+                Reason::MoveCancelled,
+                format!("partition {number} stays with {owner}"),
             ),
             None => Event::new(
                 Reason::MoveCompleted,
@@ -104,11 +152,16 @@ fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
             .get(&to)
             .and_then(|it| it.status.as_ref()?.arrivals.get(&partition));
         let arrival = arrival.cloned().unwrap_or_default();
+        let is_cancelling = entry.is_cancelled && arrival.phase == ArrivalPhase::Copying;
         Some(MoveStatus {
             partition,
             from: wanted.shard_name(entry.shard),
             to: wanted.shard_name(to),
-            phase: format!("{:?}", arrival.phase),
+            phase: if is_cancelling {
+                "Cancelling".into()
+            } else {
+                format!("{:?}", arrival.phase)
+            },
             message: arrival.reason,
         })
     });
@@ -132,15 +185,16 @@ fn trouble(wanted: &Sharding, seen: &SeenShards, number: u32) -> Option<String> 
     }
 }
 
-/// Joins the problems of some shards, and counts the others.
+/// Joins the problems of some shards, and only names the others. Each problem begins with the name of its shard.
 fn listed(problems: &[String]) -> String {
     const LISTED_MAX: usize = 3;
-    let first = problems
+    let (first, rest) = problems.split_at(problems.len().min(LISTED_MAX));
+    let first = first.iter().map(|it| it.trim_end_matches('.').to_owned());
+    let names: Vec<&str> = rest
         .iter()
-        .take(LISTED_MAX)
-        .map(|it| it.trim_end_matches('.').to_owned());
-    let more = problems.len().saturating_sub(LISTED_MAX);
-    let rest = (more > 0).then(|| format!("and {more} more"));
+        .filter_map(|it| it.split([' ', ':']).next())
+        .collect();
+    let rest = (!names.is_empty()).then(|| format!("see also {}", names.join(", ")));
     first.chain(rest).collect::<Vec<_>>().join("; ")
 }
 
@@ -225,11 +279,47 @@ fn ready<'a>(
     if let Some(lost) = lost(wanted, plan, seen) {
         return lost;
     }
-    let troubles: Vec<String> = in_use(plan)
-        .filter_map(|it| trouble(wanted, seen, it))
+    let mut used: Vec<u32> = in_use(plan).collect();
+    if !used.is_empty()
+        && used
+            .iter()
+            .all(|it| seen.get(it).is_some_and(SeenShard::is_hibernating))
+    {
+        let message =
+            "all shards are stopped or stopping; remove maintenance.hibernate to start them";
+        return (false, "Hibernated", message.into());
+    }
+    used.sort_by_key(|it| !seen.get(it).is_none_or(SeenShard::is_out));
+    let troubles: Vec<String> = used
+        .iter()
+        .filter_map(|it| trouble(wanted, seen, *it))
         .collect();
-    if !troubles.is_empty() {
-        return (false, "ShardNotReady", listed(&troubles));
+    let serves = |number: &u32| {
+        let shard = seen.get(number).filter(|it| it.epoch() > Some(0));
+        shard
+            .and_then(|it| it.condition("Writable"))
+            .is_some_and(|it| it.status == ConditionStatus::True)
+    };
+    match (
+        plan.map.as_ref().map_or(0, |map| unserved(map, seen)),
+        listed(&troubles),
+    ) {
+        _ if troubles.is_empty() => {}
+        (0, troubles) if used.iter().all(serves) => {
+            return (
+                false,
+                "ShardNotReady",
+                format!("all partitions are served, but {troubles}"),
+            );
+        }
+        (0, troubles) => return (false, "ShardNotReady", troubles),
+        (count, troubles) => {
+            let message = format!(
+                "{count} of {} partitions refuse writes: {troubles}",
+                wanted.partitions
+            );
+            return (false, "PartitionsUnserved", message);
+        }
     }
     if plan.map.is_none() {
         return (false, "ShardNotReady", "the map is not stored yet".into());
@@ -279,6 +369,11 @@ fn balanced(
             "Paused",
             "no move starts or ends while the template has `pause`".into(),
         ),
+        (None, _) if wanted.balance == Balance::Off && plan.map.is_some() => (
+            false,
+            "Paused",
+            "no move begins while spec.balance is Off".into(),
+        ),
         (Some(one), None) => {
             let (partition, to) = (one.partition, &one.to);
             (
@@ -296,6 +391,17 @@ fn balanced(
             "RemovingShards",
             "empty shards are being removed".into(),
         ),
+        _ if plan
+            .map
+            .as_ref()
+            .is_some_and(|map| !Scales::new(wanted, map, seen).is_measured) =>
+        {
+            (
+                false,
+                "Measuring",
+                "the size or the load of some partitions is not known yet".into(),
+            )
+        }
         _ => (
             true,
             "Balanced",

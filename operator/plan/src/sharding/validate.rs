@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tandem_api::instances::{Backup, RestoreFrom};
-use tandem_api::sharded_cluster::{NO_ARCHIVE, PARTITIONS_MAX, shard_name};
+use tandem_api::instances::RestoreFrom;
+use tandem_api::sharded_cluster::{Balance, PARTITIONS_MAX, shard_name};
 use tandem_api::{DoubleMasterSpec, ShardedCluster, SingleMasterSpec};
 
 /// A valid `ShardedCluster`.
@@ -19,10 +19,14 @@ pub struct Sharding {
     pub shards: u32,
     /// Number of partitions.
     pub partitions: u32,
+    /// What the shards get equally much of.
+    pub balance: Balance,
     /// The specification of each shard.
     pub template: ShardSpec,
     /// The epoch of the map at which shards without data may serve their partitions empty.
     pub accept_loss_at_epoch: Option<u64>,
+    /// The `SingleMaster` whose keys it takes over.
+    pub grow_from: Option<String>,
 }
 
 /// The specification of a shard.
@@ -66,15 +70,17 @@ impl Sharding {
             (Some(single), None) => ShardSpec::Single(single),
             (None, None) => ShardSpec::Single(SingleMasterSpec::with_defaults()),
         };
-        let (backup, restore) = template.backups();
-        if backup.is_some_and(|it| it.archive) || restore.is_some_and(|it| it.until.is_some()) {
-            return Err(format!("spec.template: {NO_ARCHIVE}"));
-        }
-        if restore.is_some_and(|it| it.backup.is_none()) {
+        if template
+            .restore()
+            .is_some_and(|it| it.backup.is_none() && it.until.is_none())
+        {
             return Err(
-                "spec.template: set restoreFrom.backup, so that all shards restore the same backup"
+                "spec.template: set restoreFrom.backup or until, so that all shards restore the same data"
                     .into(),
             );
+        }
+        if template.restore().is_some() && spec.grow_from.is_some() {
+            return Err("set either spec.growFrom or restoreFrom in the template".into());
         }
         let partitions = spec.partitions.to_string();
         for (key, value) in [("cluster-enabled", "yes"), ("databases", &partitions)] {
@@ -97,7 +103,9 @@ impl Sharding {
             generation: meta.generation.unwrap_or_default(),
             shards: spec.shards.into(),
             partitions: spec.partitions.into(),
+            balance: spec.balance.unwrap_or_default(),
             accept_loss_at_epoch: spec.accept_loss_at_epoch,
+            grow_from: spec.grow_from.clone(),
             template,
         })
     }
@@ -130,10 +138,10 @@ impl ShardSpec {
         }
     }
 
-    fn backups(&self) -> (Option<&Backup>, Option<&RestoreFrom>) {
+    fn restore(&self) -> Option<&RestoreFrom> {
         match self {
-            Self::Single(spec) => (spec.backup.as_ref(), spec.restore_from.as_ref()),
-            Self::Double(spec) => (spec.backup.as_ref(), spec.restore_from.as_ref()),
+            Self::Single(spec) => spec.restore_from.as_ref(),
+            Self::Double(spec) => spec.restore_from.as_ref(),
         }
     }
 

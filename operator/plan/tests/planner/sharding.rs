@@ -1,5 +1,6 @@
 //! The planner of a `ShardedCluster`, against simulated shards.
 
+mod balance;
 mod roster;
 mod world;
 
@@ -138,14 +139,6 @@ fn each_move_is_announced_at_its_start_and_its_end() {
 #[test]
 fn a_template_with_what_shards_cannot_do_is_refused() {
     for (template, remedy) in [
-        (
-            json!({"backup": {"url": "s3://b", "archive": true}}),
-            "no log archive",
-        ),
-        (
-            json!({"restoreFrom": {"url": "s3://b", "until": "2026-01-01T00:00:00Z"}}),
-            "no log archive",
-        ),
         (
             json!({"config": {"databases": "3"}}),
             "the operator sets `databases`",

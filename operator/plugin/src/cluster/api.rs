@@ -119,6 +119,28 @@ impl Cluster {
         }
     }
 
+    /// Merges a change into the template of a `ShardedCluster`. Returns whether that has changed.
+    pub(crate) async fn patch_template(
+        &self,
+        object: &ShardedCluster,
+        change: Value,
+    ) -> Result<bool, Error> {
+        let kind = if object.spec.template.double_master.is_some() {
+            "doubleMaster"
+        } else {
+            "singleMaster"
+        };
+        let change = Patch::Merge(serde_json::json!({"spec": {"template": {kind: change}}}));
+        let (name, api) = (
+            object.metadata.name.as_deref().unwrap_or_default(),
+            self.api::<ShardedCluster>(),
+        );
+        let patched =
+            Box::pin(api.patch(name, &PatchParams::default().validation_strict(), &change)).await;
+        let patched = patched.map_err(Error::api(format!("patch shardedclusters/{name}")))?;
+        Ok(patched.metadata.generation != object.metadata.generation)
+    }
+
     /// Calls the API for the resource with this name. Names are unique across kinds.
     async fn of_any_kind(
         &self,

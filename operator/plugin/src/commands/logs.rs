@@ -18,13 +18,17 @@ use crate::error::Error;
 const LINES_MAX: usize = 256;
 
 pub(crate) async fn run(cluster: &Cluster, options: &Logs) -> Result<(), Error> {
-    let snapshot = Snapshot::take(cluster, &options.name).await?;
-    let members: Vec<String> = snapshot
-        .status
-        .members
-        .iter()
-        .map(|member| member.name.clone())
-        .collect();
+    let mut members = Vec::new();
+    for part in super::sharded::parts(cluster, &options.name).await? {
+        let snapshot = Snapshot::take(cluster, &part).await?;
+        members.extend(
+            snapshot
+                .status
+                .members
+                .into_iter()
+                .map(|member| member.name),
+        );
+    }
     let chosen = match &options.instance {
         None => members,
         Some(instance) if members.contains(instance) => vec![instance.clone()],

@@ -196,6 +196,27 @@ async fn edit(
     change: impl Fn(&Resource) -> Result<Value, Error>,
     is_done: impl Fn(&FleetStatus) -> bool,
 ) -> Result<(), Error> {
+    if let Some(object) = cluster.sharded(&resource.name).await? {
+        let mut shards = Vec::new();
+        for name in super::sharded::parts(cluster, &resource.name).await? {
+            let generation = cluster.resource(&name).await?.metadata.generation;
+            shards.push((name, generation.unwrap_or_default()));
+        }
+        let change = change(&cluster.resource_or_first_shard(&resource.name).await?)?;
+        let has_changed = cluster.patch_template(&object, change).await?;
+        for (name, generation) in shards {
+            view::put(&format!("{name}:\n"));
+            let shard = OfResource { name, ..*resource };
+            await_change(
+                cluster,
+                &shard,
+                generation + i64::from(has_changed),
+                &is_done,
+            )
+            .await?;
+        }
+        return Ok(());
+    }
     let deadline = Instant::now() + resource.timeout;
     let generation = loop {
         let object = cluster.resource(&resource.name).await?;
@@ -209,6 +230,16 @@ async fn edit(
             patched => break patched?.metadata.generation.unwrap_or_default(),
         }
     };
+    await_change(cluster, resource, generation, is_done).await
+}
+
+/// Waits until the operator has processed a generation of the resource, and its status is done.
+async fn await_change(
+    cluster: &Cluster,
+    resource: &OfResource,
+    generation: i64,
+    is_done: impl Fn(&FleetStatus) -> bool,
+) -> Result<(), Error> {
     let look = async || {
         let status = cluster
             .resource(&resource.name)

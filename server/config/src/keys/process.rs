@@ -56,6 +56,13 @@ pub(super) static KEYS: &[Key] = &[
         |c| show::join(c.external_address.as_slice())
     ),
     key!(
+        "cluster-emulation",
+        AtRunTime,
+        Words,
+        |c, v| c.cluster_emulation = value::address(v)?,
+        |c| show::address(c.cluster_emulation.as_ref())
+    ),
+    key!(
         "daemonize",
         AtStart,
         One,

@@ -50,10 +50,13 @@ impl<'s> RdbWriter<'s> {
 
     /// Writes the libraries of functions, from the hash that has their code.
     pub fn libraries(&mut self, state: &KeyState<'_>) {
-        state.visit(Kind::Hash, |_, code| {
-            self.out.push(LIBRARY);
-            self.string(code);
-        });
+        state.visit(Kind::Hash, |_, code| self.library(code));
+    }
+
+    /// Writes one library of functions.
+    pub fn library(&mut self, code: &[u8]) {
+        self.out.push(LIBRARY);
+        self.string(code);
     }
 
     /// Writes a key, unless it is invisible. Databases can come in any order, and repeatedly.

@@ -57,7 +57,7 @@ fn id_of(numbering: &Numbering) -> Option<(u64, u64)> {
 }
 
 /// The end of the logs of an instance.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
     /// The records that the instance holds.
     pub position: Position,
@@ -66,6 +66,14 @@ pub struct Head {
 }
 
 impl Head {
+    /// Returns the end of the logs of two shards.
+    #[must_use]
+    pub fn joined(mut self, other: &Self) -> Self {
+        self.position.join(&other.position);
+        self.after_ms = self.after_ms.max(other.after_ms);
+        self
+    }
+
     /// Returns the current end of the logs.
     pub fn of(store: &Store, now: Stamp) -> Self {
         let numbering = store.numberings().current();

@@ -1,5 +1,8 @@
 //! Reads the logs of all databases for an archive. It reads only committed records, because quorum mode may discard the
 //! others.
+//!
+//! A shard has only a part of the records. It reads the partitions that it serves or has served, as far as its log
+//! continues the position, and says for which of them that is all.
 
 use super::error::BackupError;
 use super::frames::without_numbering;
@@ -15,7 +18,7 @@ use tandem_merge::effect::has_copies;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Dot, RecordHeader, Stamp};
 use tandem_store::log::{Class, LogReader};
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Place, Store};
 
 /// Bytes of each log that one step reads.
 const STEP_BYTES: u64 = 2 << 20;
@@ -43,17 +46,36 @@ pub struct Batch {
     /// That happens if a new primary ran the command before it fetched the last records of the old one.
     #[serde(default)]
     pub is_reordered: bool,
+    /// In a shard, the partitions for which `complete_ms` holds.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub served: BTreeSet<u32>,
+    /// In a shard, the served partitions whose log begins after the position.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub gaps: BTreeSet<u32>,
+}
+
+/// The state of the logs at one time.
+#[derive(Debug, Default)]
+struct Moment {
+    ms: u64,
+    /// The LSN that each reader has to reach.
+    ends: BTreeMap<u32, u64>,
+    /// The partitions that a shard served.
+    served: BTreeSet<u32>,
 }
 
 /// A reader of all logs.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Tail {
     position: Position,
     /// Log readers, by the stored number of their database.
     readers: BTreeMap<u32, LogReader>,
-    /// The next value of `complete_ms`, and the LSN that each reader has to reach first.
-    mark: Option<(u64, BTreeMap<u32, u64>)>,
-    complete_ms: u64,
+    /// The moment that is to be complete next.
+    next: Option<Moment>,
+    complete: Moment,
+    is_shard: bool,
+    /// The stay of each partition that has a reader.
+    stays: BTreeMap<u32, u64>,
     /// Number of steps so far. Each begins with another database, so that none starves.
     steps: usize,
     /// Stored numbers of the databases in which a rename or copy of a large collection was read.
@@ -68,13 +90,24 @@ impl Tail {
         position.meet(&Head::of(store, 0).position);
         Self {
             position,
-            readers: BTreeMap::new(),
-            mark: None,
-            complete_ms: 0,
-            steps: 0,
-            referring: BTreeSet::new(),
-            is_reordered: false,
+            ..Self::default()
         }
+    }
+
+    /// Creates the reader of a shard, which has to be [given](Self::resume) its position.
+    pub fn of_shard() -> Self {
+        Self {
+            is_shard: true,
+            ..Self::default()
+        }
+    }
+
+    /// Continues from a position that includes what the other shards have contributed.
+    pub fn resume(&mut self, position: Position) {
+        let is_same = |number: &u32| self.position.frontier(*number) == position.frontier(*number);
+        self.readers.retain(|number, _| is_same(number));
+        self.referring.retain(is_same);
+        self.position = position;
     }
 
     /// Appends the next records, with the origins of their databases. After an error, the frames are invalid.
@@ -88,13 +121,18 @@ impl Tail {
         if !self.position.has_numbering(&numbering) {
             return Err(SWAPPED);
         }
-        let (mark_ms, ends) = self.mark.take().unwrap_or_else(|| {
-            let ends = store
-                .selectable()
-                .map(|one| (one.number, one.last_record()));
+        let moment = self.next.take().unwrap_or_else(|| Moment {
             // The current millisecond may still get records.
-            (ms_of(now).saturating_sub(1), ends.collect())
+            ms: ms_of(now).saturating_sub(1),
+            served: (0..store.count())
+                .filter(|it| self.is_shard && store.place(*it).is_served())
+                .collect(),
+            ends: store
+                .selectable()
+                .map(|one| (one.number, one.last_record()))
+                .collect(),
         });
+        let mut gaps = BTreeSet::new();
         let mut databases: Vec<_> = store.selectable().collect();
         let first = self.steps.checked_rem(databases.len()).unwrap_or(0);
         databases.rotate_left(first);
@@ -105,26 +143,74 @@ impl Tail {
                 (has_more, is_complete) = (true, false);
                 break;
             }
-            let (lsn, limit) = self.read(database, numbering.number_of(database.number), out)?;
+            let (lsn, limit) = if self.is_shard {
+                let Some(read) = self.read_partition(database, out)? else {
+                    gaps.extend(moment.served.get(&database.number));
+                    continue;
+                };
+                read
+            } else {
+                self.read(database, numbering.number_of(database.number), out)?
+            };
             has_more |= lsn < limit;
-            is_complete &= ends.get(&database.number).is_none_or(|end| lsn >= *end);
+            is_complete &= moment
+                .ends
+                .get(&database.number)
+                .is_none_or(|end| lsn >= *end);
         }
         if !self.position.has_numbering(&store.numberings().current()) {
             return Err(SWAPPED);
         }
         if is_complete {
-            self.complete_ms = mark_ms;
+            self.complete = moment;
+            self.complete.served.retain(|it| !gaps.contains(it));
         } else {
-            self.mark = Some((mark_ms, ends));
+            self.next = Some(moment);
         }
         Ok(Batch {
             from,
             to: self.position.clone(),
             read_ms: ms_of(now),
-            complete_ms: self.complete_ms,
+            complete_ms: self.complete.ms,
             has_more,
             is_reordered: self.is_reordered,
+            served: self.complete.served.clone(),
+            gaps,
         })
+    }
+
+    /// Like [`Self::read`], but returns `None` if this shard's copy of the partition does not continue the position.
+    fn read_partition(
+        &mut self,
+        database: &Database,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<(u64, u64)>, BackupError> {
+        let (number, place, length) = (database.number, database.place(), out.len());
+        if self.stays.insert(number, place.stay()) != Some(place.stay()) {
+            self.readers.remove(&number);
+        }
+        if matches!(place, Place::Arriving { .. } | Place::Due { .. }) {
+            return Ok(None);
+        }
+        let end = database.last_record();
+        if !self.readers.contains_key(&number)
+            && self
+                .position
+                .frontier(number)
+                .lacks(&Frontier::of(database))
+                == 0
+        {
+            return Ok(Some((u64::MAX, end)));
+        }
+        match self.read(database, number, out) {
+            // A copy that has left can be removed at any moment.
+            Err(error) if !place.is_served() || matches!(error, BackupError::Gap(_)) => {
+                self.readers.remove(&number);
+                out.truncate(length);
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
     }
 
     /// Appends records of one database. Returns the LSN after them, and the LSN up to which the log may be read.
@@ -178,7 +264,11 @@ impl Tail {
             out.truncate(length);
         } else {
             let held = Frontier::new(&held, &origins);
-            self.position.databases.insert(number, held);
+            self.position
+                .databases
+                .entry(number)
+                .or_default()
+                .join(&held);
         }
         Ok((reader.lsn(), limit))
     }

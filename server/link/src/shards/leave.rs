@@ -3,14 +3,16 @@
 use super::group::{Member, agrees_on};
 use super::layout::Layout;
 use super::marks::Marks;
+use super::state::Stored as _;
 use super::{MoveError, require};
 use crate::Hello;
 use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_merge::Origin;
-use tandem_proto::shards::Move;
-use tandem_store::{Database, Place, Store, StoreError};
+use tandem_proto::shards::{Assignment, Move};
+use tandem_store::{Database, Place, SYSTEM, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
 pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), MoveError> {
@@ -65,18 +67,24 @@ pub fn give(
     confirm()?;
     // A master cannot tell whether the replicas of another one have `Intent`.
     if member.endpoint().quorum.is_member() && member.group().masters.len() == 1 {
-        spread_intent(member, database, layout.marks, id.number, to, intent_lsn)?;
+        spread_intent(member, database, layout.marks, id, to, intent_lsn)?;
     }
     // This leaves less to sync while clients wait.
     database.sync()?;
     confirm()?;
-    mark(
-        member,
-        database,
-        layout
-            .marks
-            .leave(id.number, to, member.group().masters.len()),
-    )?;
+    let leave = layout
+        .marks
+        .leave(id.number, to, member.group().masters.len());
+    if layout
+        .marks
+        .intents()
+        .handoff(id.number, &database.commit().history)
+        .is_some()
+    {
+        mark(member, database, leave)?;
+    } else {
+        first_mark(member, database, (id, to), leave)?;
+    }
     tracing::info!(partition = id.partition, to, "partition leaves");
     Ok(())
 }
@@ -86,17 +94,17 @@ fn spread_intent(
     member: &dyn Member,
     database: &Database,
     marks: Marks,
-    number: u32,
+    id: &Move,
     to: u32,
     intent_lsn: &mut Option<u64>,
 ) -> Result<(), MoveError> {
     let (group, quorum) = (member.group(), &member.endpoint().quorum);
     let intents = marks.intents();
     if intents
-        .handoff(number, &database.commit().history)
+        .handoff(id.number, &database.commit().history)
         .is_none()
     {
-        mark(member, database, intents.leave(number, to, 1))?;
+        first_mark(member, database, (id, to), intents.leave(id.number, to, 1))?;
     }
     let lsn = *intent_lsn.get_or_insert_with(|| {
         let lsn = database.last_record();
@@ -153,9 +161,68 @@ pub fn close(member: &dyn Member) -> Result<(), StoreError> {
     Ok(())
 }
 
+/// Returns the partitions whose move is cancelled and cannot begin any more, and those that have a mark although the map
+/// orders no move. The latter would take a master that is paused across a cancellation; the operator then repeats the
+/// order.
+pub(super) fn report(member: &dyn Member, layout: &Layout) -> (BTreeSet<u32>, BTreeMap<u32, u32>) {
+    let (store, own, mut kept, mut departures) = (
+        member.store(),
+        layout.assignment.shard,
+        BTreeSet::new(),
+        BTreeMap::new(),
+    );
+    for (number, entry) in layout
+        .assignment
+        .map
+        .numbered()
+        .filter(|(_, it)| it.shard == own && member.is_master())
+    {
+        let (database, system) = (store.get(number), store.get(SYSTEM));
+        let agrees = |one: &Receiver| {
+            system.is_some_and(|it| one.reaches(it)) && database.is_none_or(|it| one.is_within(it))
+        };
+        let is_final = entry.is_cancelled && member.group().find_lacking(agrees).is_none();
+        let last = database.and_then(|it| layout.marks.last_intended(&it.commit().history, own));
+        match last.filter(|it| it.number > entry.moves) {
+            Some(handoff) if entry.to.is_none() => drop(departures.insert(number, handoff.to)),
+            None if is_final => drop(kept.insert(number)),
+            _ => {}
+        }
+    }
+    (kept, departures)
+}
+
+/// Writes the mark that begins a move, unless the stored map has cancelled that.
+fn first_mark(
+    member: &dyn Member,
+    database: &Database,
+    (id, to): (&Move, u32),
+    mark: Origin,
+) -> Result<(), MoveError> {
+    let locked = member
+        .store()
+        .open_stored(SYSTEM)?
+        .lock_one(Assignment::KEY, member.stamp())?;
+    let stored: Option<Assignment> = member.shards().stored(&locked)?;
+    let entry = stored.and_then(|it| it.map.partitions.get(id.partition as usize).copied());
+    require(
+        entry.is_some_and(|it| {
+            (it.moves + 1, it.to, it.is_cancelled) == (id.number, Some(to), false)
+        }),
+        "the move is being cancelled",
+    )?;
+    let receipt = database.append_heartbeat(member.stamp(), false, &[mark])?;
+    drop(locked);
+    Ok(announce(member, database, receipt.lsn)?)
+}
+
 fn mark(member: &dyn Member, database: &Database, mark: Origin) -> Result<(), StoreError> {
     let receipt = database.append_heartbeat(member.stamp(), false, &[mark])?;
-    database.flush(receipt.lsn)?;
+    announce(member, database, receipt.lsn)
+}
+
+fn announce(member: &dyn Member, database: &Database, lsn: u64) -> Result<(), StoreError> {
+    database.flush(lsn)?;
     member.announce();
     member.refresh()
 }

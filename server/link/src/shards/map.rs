@@ -2,7 +2,7 @@
 
 use super::group::Member;
 use super::state::Stored;
-use super::{MoveError, arrive, discard, require};
+use super::{MoveError, arrive, discard, leave, require};
 use crate::Rule;
 use tandem_proto::shards::{Assignment, Partition, ShardStatus};
 use tandem_store::SYSTEM;
@@ -15,18 +15,26 @@ pub fn status(member: &dyn Member) -> Option<ShardStatus> {
         return Some(ShardStatus::default());
     };
     let is_lasting = system.committed() >= shards.first_map_lsn().min(system.last_record());
+    let (kept, departures) = leave::report(member, &layout);
     (is_lasting || shards.omits(Rule::FirstMap)).then(|| ShardStatus {
         assignment: Some(Assignment::clone(&layout.assignment)),
         arrivals: arrive::report(member, &layout),
         leftovers: discard::leftovers(member, &layout, true),
         directory_version: Some(shards.directory().map_or(0, |it| it.version)),
+        kept,
+        departures,
+        ..ShardStatus::default()
     })
 }
 
-/// Whether an entry of the map can follow another. One that goes back would make a shard discard the only copy.
-fn continues(new: &Partition, old: &Partition) -> bool {
-    let is_same_stay = (new.moves, new.shard) == (old.moves, old.shard);
-    new.moves > old.moves || (is_same_stay && old.to.is_none_or(|to| new.to == Some(to)))
+/// Whether an entry of the map can follow another in the shard `own`. One that goes back would make it discard the only
+/// copy. Entries of other shards only direct clients.
+fn continues(new: &Partition, old: &Partition, own: u32) -> bool {
+    let is_same_order = new.shard == old.shard && old.to.is_none_or(|to| new.to == Some(to));
+    let (stay, previous) = ((new.moves, new.cancelled), (old.moves, old.cancelled));
+    stay > previous
+        || (stay == previous && is_same_order)
+        || !(new.involves(own) || old.involves(own))
 }
 
 /// Stores a map and puts it into effect, unless a newer one is stored. Blocks.
@@ -52,7 +60,7 @@ pub fn assign(member: &dyn Member, new: &Assignment) -> Result<(), MoveError> {
         )?;
         let mut entries = map.partitions.iter().zip(&old.partitions);
         require(
-            map.epoch <= old.epoch || entries.all(|(new, old)| continues(new, old)),
+            map.epoch <= old.epoch || entries.all(|(new, old)| continues(new, old, *shard)),
             "the map takes back a move that this shard knows of; delete the stored map, and the operator recovers it",
         )?;
         for number in discard::leftovers(member, &layout, false) {

@@ -29,9 +29,9 @@ pub struct Marks {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Handoff {
     /// Number of the move.
-    number: u32,
+    pub(super) number: u32,
     /// The new shard.
-    to: u32,
+    pub(super) to: u32,
     /// Number of masters in the old shard.
     masters: usize,
     /// Server ids of those that have written their last record.
@@ -162,11 +162,7 @@ mod tests {
     fn no_prefix_of_the_marks_lets_two_shards_serve_whatever_their_maps_say() {
         let marks = Marks::of("cluster");
         let log = [marks.leave(1, 7, 2), marks.closed(1, 1), marks.closed(1, 2)];
-        let entries = [None, Some(7)].map(|to| Partition {
-            shard: 3,
-            moves: 0,
-            to,
-        });
+        let entries = [None, Some(7)].map(|to| Partition::new(3, 0, to));
         for length in 0..=log.len() {
             let handoff = marks.last_handoff(&history(&log[..length]));
             for entry in &entries {
@@ -187,11 +183,7 @@ mod tests {
             others.leave(5, 7, 1),
         ];
         let handoff = marks.last_handoff(&history(&log));
-        let entry = Partition {
-            shard: 3,
-            moves: 2,
-            to: None,
-        };
+        let entry = Partition::new(3, 2, None);
         let place = place_of(&entry, handoff.as_ref(), 3, 1);
         assert_eq!(place, Place::Here { moves: 2 });
         assert_eq!(marks.former_masters(&history(&log)), BTreeSet::from([1]));

@@ -16,9 +16,6 @@ use tandem_merge::{Kind, Origin, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
 use tandem_store::{Locked, Place, SYSTEM, Store, StoreError};
 
-/// A host name that never resolves (RFC 6761).
-const NOWHERE: &str = "copy.invalid";
-
 /// A versioned value that the operator stores in every shard: the map or the directory.
 pub trait Stored: Serialize + DeserializeOwned {
     /// Its key in the system database.
@@ -40,7 +37,7 @@ impl Stored for Assignment {
 
     fn forget_addresses(&mut self) {
         for shard in self.map.shards.values_mut() {
-            (shard.primary.host, shard.replicas) = (NOWHERE.to_owned(), None);
+            shard.forget();
         }
     }
 }
@@ -290,7 +287,7 @@ impl Shards {
         system.sync().map(drop)
     }
 
-    fn stored<T: Stored>(&self, locked: &Locked<'_>) -> Result<Option<T>, StoreError> {
+    pub(super) fn stored<T: Stored>(&self, locked: &Locked<'_>) -> Result<Option<T>, StoreError> {
         locked.read(|view| {
             let draft = view.draft();
             let values = draft.elements(T::KEY, Kind::Hash);
@@ -326,6 +323,6 @@ mod tests {
         let value = serde_json::to_vec(&("production/shop-0", &original)).unwrap();
         assert_eq!(decode(&value, Some("production/shop-0")), Some(original));
         let copy: Assignment = decode(&value, Some("staging/shop-0")).unwrap();
-        assert_eq!(copy.map.shards[&0].primary.host, NOWHERE);
+        assert!(!copy.map.shards[&0].is_known());
     }
 }

@@ -103,6 +103,7 @@ fn change(
     }
     turn.effects = effects;
     commit(&mut locked, session, turn)?;
+    server.sharing.changed.notify_one();
     users.load_locked(&mut locked)
 }
 

@@ -5,6 +5,7 @@ use super::flow::Flow;
 use crate::report::info;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
+use crate::state::sharing::{Edit, SHARED_SETTINGS};
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use tandem_config::Effect;
@@ -139,7 +140,7 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
                 .iter()
                 .map(|[k, v]| (k.as_str(), v.as_str()))
                 .collect();
-            match set(server, &pairs) {
+            match server.define(|edits| set(server, &pairs, edits)) {
                 Ok(effect) => {
                     for warning in &effect.warnings {
                         tracing::warn!(warning = warning.as_str(), "CONFIG SET");
@@ -166,7 +167,7 @@ fn config(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>, turn: &mu
 }
 
 /// Sets several keys. If one is rejected or names an invalid certificate, none is changed.
-fn set(server: &Server, pairs: &[(&str, &str)]) -> Result<Effect, String> {
+fn set(server: &Server, pairs: &[(&str, &str)], edits: &mut Vec<Edit>) -> Result<Effect, String> {
     let mut config = server.instance.config.write();
     let mut next = config.clone();
     let effect = next.set(pairs).map_err(|error| error.to_string())?;
@@ -174,6 +175,11 @@ fn set(server: &Server, pairs: &[(&str, &str)]) -> Result<Effect, String> {
         let loaded = server.instance.tls.load(&next);
         loaded.map_err(|error| format!("CONFIG SET failed - {error}"))?;
     }
+    let shared = effect
+        .changed
+        .iter()
+        .filter(|key| SHARED_SETTINGS.contains(key));
+    edits.extend(shared.filter_map(|key| Some(Edit::Setting(key, next.get(key)?))));
     *config = next;
     Ok(effect)
 }

@@ -8,7 +8,7 @@ use crate::replication::backup::{Served, Transfer, Transient, database};
 use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
@@ -142,10 +142,6 @@ fn archive(
     reply: &mut Reply<'_>,
 ) -> Result<()> {
     let instance = &server.instance;
-    ensure!(
-        !instance.shards.is_enabled(),
-        "the log of a shard cannot be archived, because its partitions move; take backups instead"
-    );
     let progress = match command {
         ArchiveCommand::Head => {
             let head = Head::of(&instance.store, instance.clock.now());
@@ -153,12 +149,15 @@ fn archive(
             return Ok(());
         }
         ArchiveCommand::Read(position) => {
-            let mut reading = match (position, std::mem::take(transfer)) {
-                (Some(position), _) => {
-                    Reading::new(instance, serde_json::from_slice(&position)?).into()
+            let previous = match std::mem::take(transfer) {
+                Transfer::Archive(reading) => Some(reading),
+                _ => None,
+            };
+            let mut reading = match position {
+                Some(position) => {
+                    Reading::new(instance, serde_json::from_slice(&position)?, previous)
                 }
-                (None, Transfer::Archive(reading)) => reading,
-                (None, _) => bail!("no reading has begun; give a position"),
+                None => previous.context("no reading has begun; give a position")?,
             };
             // Before the batch, so that the functions are never newer than its time.
             let functions = dump_functions(instance)?;

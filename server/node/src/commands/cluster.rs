@@ -21,7 +21,7 @@ pub(super) fn run(
     now: Stamp,
 ) -> Result<(), StoreError> {
     match id {
-        _ if !server.instance.shards.is_enabled() => {
+        _ if !server.speaks_cluster() => {
             reply.error("ERR This instance has cluster support disabled");
         }
         CommandId::Cluster if reads_keys(args) => return keys_in_slot(server, args, reply, now),
@@ -93,6 +93,7 @@ fn keys_in_slot(
         return Ok(());
     };
     let (instance, mut found, mut count) = (&server.instance, FoundKeys::for_reply(reply), 0);
+    // Without shards, that is database 0.
     let partition = instance.shards.partition_of(slot);
     let database = instance.store.get(partition);
     if let Some(database) =

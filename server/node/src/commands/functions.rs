@@ -7,6 +7,7 @@ use crate::state::functions::{KEY, Libraries};
 use crate::state::interpreter::Limit;
 use crate::state::server::Server;
 use crate::state::session::Session;
+use crate::state::sharing::Edit;
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -175,12 +176,19 @@ fn apply(
             return Ok(());
         }
     };
-    if let Err(refusal) = check(change, &present) {
+    if let Err(refusal) = check(change, &present)
+        && !is_repeated(server, change, &present)
+    {
         reply.error_display(format_args!("ERR {refusal}"));
         return Ok(());
     }
     ((), turn.effects) = locked.draft(|draft| write(change, draft))?;
     commit(&mut locked, session, turn)?;
+    server.define(|edits| {
+        if let Change::Load { libraries, .. } = change {
+            edits.extend(libraries.iter().map(|it| Edit::Library(it.name.clone())));
+        }
+    });
     match change {
         Change::Load {
             libraries,
@@ -192,6 +200,19 @@ fn apply(
         _ => reply.ok(),
     }
     Ok(())
+}
+
+/// Whether this very change has just arrived from another shard. Cluster clients send it to all of them.
+fn is_repeated(server: &Server, change: &Change<'_>, present: &Libraries) -> bool {
+    match change {
+        Change::Flush => false,
+        Change::Delete(name) => server.sharing.is_repeated(name),
+        Change::Load { libraries, .. } => libraries.iter().all(|library| {
+            let known = present.all.get(&library.name);
+            known.is_some_and(|it| it.library.code == library.code)
+                && server.sharing.is_repeated(library.name.as_bytes())
+        }),
+    }
 }
 
 /// Checks a change for conflicts with the loaded libraries. The errors are those of Redis.

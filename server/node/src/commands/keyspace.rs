@@ -1,5 +1,6 @@
 //! Commands on all keys of a database. In a shard, they cover the partitions that it serves.
 
+mod cluster_scan;
 mod flush;
 mod swap;
 
@@ -10,7 +11,7 @@ use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use std::sync::Arc;
-use tandem_merge::Kind;
+use tandem_merge::{Kind, Stamp};
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
 use tandem_proto::number::{parse_cursor, parse_i64};
@@ -34,11 +35,7 @@ pub(super) fn run(
     match id {
         CommandId::Scan => {
             let step = |part: &Database, cursor, count, each: &mut dyn FnMut(&[u8], Kind)| {
-                let origins = part.commit().history.origins.clone();
-                part.scan(cursor, count, |object| {
-                    let kind = object.kind(now, &origins);
-                    kind.map(|kind| each(object.key(), kind)).is_some()
-                })
+                scan_step(part, now, cursor, count, each)
             };
             // Passing over an empty partition takes thousands of lookups.
             let is_single = parts.len() == 1;
@@ -47,6 +44,7 @@ pub(super) fn run(
                 .filter(|it| is_single || it.cells.keys() > 0);
             scan(server, args, parts.map(|it| (it.number, it)), step, reply)?;
         }
+        CommandId::ClusterScan => cluster_scan::run(server, args, now, reply)?,
         CommandId::Keys => {
             let mut found = FoundKeys::for_reply(reply);
             for part in parts {
@@ -75,6 +73,21 @@ pub(super) fn run(
         }
     }
     Ok(Flow::Next)
+}
+
+/// Visits about `count` visible keys from a cursor on, and returns the next cursor.
+fn scan_step(
+    database: &Database,
+    now: Stamp,
+    cursor: u64,
+    count: usize,
+    each: &mut dyn FnMut(&[u8], Kind),
+) -> Result<u64, StoreError> {
+    let origins = database.commit().history.origins.clone();
+    database.scan(cursor, count, |object| {
+        let kind = object.kind(now, &origins);
+        kind.map(|kind| each(object.key(), kind)).is_some()
+    })
 }
 
 /// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.

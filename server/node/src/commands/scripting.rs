@@ -2,6 +2,7 @@
 
 use super::compile::{add, interpreter};
 use crate::state::server::Server;
+use crate::state::sharing::Edit;
 use crate::state::turn::Turn;
 use std::sync::atomic::Ordering;
 use tandem_proto::command::{CommandId, write_help};
@@ -75,12 +76,18 @@ pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: 
             if !is_known {
                 return reply.error("ERR SCRIPT FLUSH only support SYNC|ASYNC option");
             }
-            server.scripts.flush();
+            server.define(|edits| {
+                server.scripts.flush();
+                edits.push(Edit::ScriptFlush);
+            });
             reply.ok();
         }
         (b"kill", _) => kill(server, false, reply),
         (b"load", [body]) => {
-            let added = interpreter(turn).and_then(|one| add(server, one, body, true));
+            let added = server.define(|edits| {
+                let added = interpreter(turn).and_then(|one| add(server, one, body, true));
+                added.inspect(|_| edits.push(Edit::Script(body.to_vec())))
+            });
             match added {
                 Ok(known) => reply.bulk(&known.script.digest),
                 Err(refusal) => reply.error(&refusal),

@@ -4,7 +4,7 @@ use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
 use crate::base::publication::Topic;
 use crate::duplication;
-use crate::moves::{self, definitions, leave};
+use crate::moves::{self, leave, sharing};
 use crate::replication::backup::Transfer;
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
@@ -76,7 +76,13 @@ async fn answer(
             None => reply.null(),
         },
         ShardsCommand::Definitions(id) => {
-            block_in_place(|| definitions::list(shared, transfer.lock().tunnel(), &id, reply))?;
+            block_in_place(|| {
+                sharing::list((server, shared), transfer.lock().tunnel(), &id, reply)
+            })?;
+        }
+        ShardsCommand::Share(cluster, digest, theirs) => {
+            ensure_primary_of(server, &cluster)?;
+            block_in_place(|| sharing::answer(server, &digest, &theirs, reply))?;
         }
         ShardsCommand::Pull(id, received) => {
             let begun = match std::mem::take(&mut *transfer.lock()) {
@@ -88,24 +94,30 @@ async fn answer(
             reply.bulk(&piece);
         }
         ShardsCommand::Publish(cluster, messages) => {
-            let layout = server.instance.shards.layout();
-            ensure!(
-                layout.is_some_and(|it| it.assignment.map.id == cluster)
-                    && server.instance.is_writable(),
-                "this instance is not a primary of that cluster; send the messages to one"
-            );
+            ensure_primary_of(server, &cluster)?;
             for (channel, payload) in &messages {
                 publish_in_group(server, SYSTEM, Topic::Channel, channel, payload);
             }
             reply.ok();
         }
         ShardsCommand::Give(id, version) => {
-            block_in_place(|| leave::give(shared, transfer.lock().tunnel(), &id, version))?;
+            block_in_place(|| {
+                leave::give((server, shared), transfer.lock().tunnel(), &id, version)
+            })?;
             reply.ok();
         }
         ShardsCommand::Relay(cluster, shard) => bail!(
             "this instance does not take the writes of shard {shard} in the cluster {cluster}"
         ),
     }
+    Ok(())
+}
+
+fn ensure_primary_of(server: &Server, cluster: &str) -> Result<()> {
+    let layout = server.instance.shards.layout();
+    ensure!(
+        layout.is_some_and(|it| it.assignment.map.id == cluster) && server.instance.is_writable(),
+        "this instance is not a primary of that cluster; send the command to one"
+    );
     Ok(())
 }

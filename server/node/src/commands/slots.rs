@@ -81,6 +81,7 @@ pub(super) fn route(
         CommandId::Exec => queued,
         // A client can always unsubscribe.
         CommandId::SUnsubscribe => None,
+        CommandId::ClusterScan if args[1] == b"0" => None,
         _ => only_slot(spec, args, queued)?,
     };
     session.route.hash_slot = slot;
@@ -115,6 +116,7 @@ pub(super) fn route(
         transaction.slot = Some(slot);
     }
     session.database = partition;
+    server.loads.count(partition);
     Ok(())
 }
 

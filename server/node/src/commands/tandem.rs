@@ -76,6 +76,9 @@ pub(super) fn run(
         (Ok(Command::Shards(command)), Some(links)) => {
             return shards::run(server, &links.shared, session, command, reply);
         }
+        (Ok(Command::HandOver(command)), _) => {
+            return super::hand_over::run(server, session.id, command);
+        }
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
             reply.ok_or_error(links.follow(epoch, primary));

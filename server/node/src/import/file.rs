@@ -1,34 +1,41 @@
-//! `tandem import`: sends the keys of an RDB file to a server as ordinary commands.
+//! `tandem import`: turns the keys of an RDB file into ordinary commands.
 
 use super::aof::is_rdb;
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read as _, Seek, Write};
-use std::time::Duration;
-use tandem_client::{Connection, Pipeline};
 use tandem_execute::{KeyCommand, PieceWriter, RdbError, RdbFile, RdbItem, RdbKey};
-use tandem_proto::value::{Value, encode_command, encode_command_into};
-use tokio::runtime::Runtime;
+use tandem_proto::value::encode_command;
 
-/// Size of the commands that are sent together.
-const BATCH_BYTES: usize = 64 << 10;
 /// Size of the mark that ends a snapshot on the wire. `redis-cli --rdb -` cannot cut it off.
 const MARK_BYTES: usize = 40;
-const TIMEOUT: Duration = Duration::from_mins(5);
 
 /// An RDB file that was read to its end and found valid.
 #[derive(Debug)]
-pub struct Snapshot(File);
+pub struct Snapshot {
+    file: File,
+    /// A database other than 0 that has keys.
+    pub other_database: Option<String>,
+}
 
 impl Snapshot {
     /// Reads the whole file. Returns `None` unless it has RDB data and nothing else.
-    pub(crate) fn check(file: File) -> anyhow::Result<Option<Self>> {
+    pub fn check(file: File) -> anyhow::Result<Option<Self>> {
         let mut input = BufReader::new(&file);
         input.rewind()?;
         if !is_rdb(&mut input)? {
             return Ok(None);
         }
-        convert(&mut input, &mut |_| Ok(())).map_err(|error| match error.downcast_ref() {
+        let mut other_database = None;
+        let mut note = |command: &[&[u8]]| {
+            if let [b"SELECT", number] = command
+                && *number != b"0"
+            {
+                other_database = Some(number.escape_ascii().to_string());
+            }
+            Ok(())
+        };
+        convert(&mut input, &mut note).map_err(|error| match error.downcast_ref() {
             Some(RdbError::Read(_)) => {
                 error.context("the file is cut off or unreadable; copy it again")
             }
@@ -40,48 +47,27 @@ impl Snapshot {
             |rest: &[u8]| rest.len() == MARK_BYTES && rest.iter().all(u8::is_ascii_hexdigit);
         Ok((rest.len() < 2 * MARK_BYTES
             && (rest.trim_ascii().is_empty() || is_mark(rest.trim_ascii())))
-        .then_some(Self(file)))
+        .then_some(Self {
+            file,
+            other_database,
+        }))
     }
 
     /// Returns the file, whose position shows how far it has been sent.
     pub fn file(&self) -> &File {
-        &self.0
+        &self.file
     }
 
-    /// Sends the keys and functions to a server, and returns the number of keys.
-    pub fn send(&self, connection: Connection, runtime: &Runtime) -> anyhow::Result<u64> {
-        let mut pipeline = Pipeline::new(connection, TIMEOUT)?;
-        let mut flush = |(request, count): (Vec<u8>, usize)| {
-            for reply in runtime.block_on(pipeline.exchange(&request, count))? {
-                if let Value::Error(text) = reply {
-                    bail!("the server answered `{text}`");
-                }
-            }
-            Ok(())
-        };
-        let mut batch = (Vec::new(), 0);
-        let keys = self.commands(&mut |command| {
-            encode_command_into(command, &mut batch.0);
-            batch.1 += 1;
-            // If `SELECT` fails, the following commands would run in another database.
-            if batch.0.len() >= BATCH_BYTES || command[0] == b"SELECT" {
-                flush(std::mem::take(&mut batch))?;
-            }
-            Ok(())
-        });
-        let sent = keys.and_then(|keys| flush(batch).map(|()| keys));
-        sent.context("the import is incomplete, and can be repeated")
-    }
-
-    /// Writes the commands to the standard output instead, for `redis-cli --pipe`.
+    /// Writes the commands to the standard output, for `redis-cli --pipe`.
     pub fn print(&self) -> anyhow::Result<()> {
         let mut out = BufWriter::new(io::stdout().lock());
         self.commands(&mut |command| Ok(out.write_all(&encode_command(command))?))?;
         Ok(out.flush()?)
     }
 
-    fn commands(&self, output: Output<'_>) -> anyhow::Result<u64> {
-        let mut input = BufReader::new(&self.0);
+    /// Passes the commands for the keys and functions to `output`, and returns the number of keys.
+    pub fn commands(&self, output: Output<'_>) -> anyhow::Result<u64> {
+        let mut input = BufReader::new(&self.file);
         input.rewind()?;
         convert(&mut input, output)
     }

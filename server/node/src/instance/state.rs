@@ -6,6 +6,7 @@ use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
 use super::routing::SharedRouting;
+use super::succession::Succession;
 use super::syncer::Syncer;
 use super::tenure::SharedTenure;
 use crate::base::machine::{Machine, uptime_ms};
@@ -39,6 +40,7 @@ pub struct Instance {
     pub started: Instant,
     /// State of an import from Redis.
     pub(crate) import: Import,
+    pub(crate) succession: Succession,
     pub clock: InstanceClock,
     /// Memory pressure, which throttles writers.
     pub(crate) pressure: Pressure,
@@ -171,6 +173,7 @@ impl Instance {
             config: RwLock::new(config),
             started: Instant::now(),
             import: Import::default(),
+            succession: Succession::default(),
             clock,
             pressure: Pressure::default(),
             tls: Tls::default(),
@@ -294,6 +297,7 @@ impl Instance {
     /// Reads the catalog of duplications and the map of shards, and closes the databases that others write.
     pub(crate) fn refresh_catalog(&self) -> Result<Arc<Catalog>, StoreError> {
         self.refresh_shards()?;
+        self.succession.refresh(&self.store)?;
         self.catalog.refresh(&self.store, self.clock.now())
     }
 

@@ -1,21 +1,21 @@
 //! The new shard's connection to the old one.
 
-use super::definitions;
 use super::leave::PIECE_BYTES;
+use super::room;
+use super::sharing::{self, REPLY_BYTES_MAX};
 use crate::instance::caller::{CallError, Caller};
 use crate::replication::shared::Shared;
 use crate::replication::single;
 use crate::replication::upstream::Upstream;
 use crate::state::server::Server;
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_link::shards::{Member as _, arrive};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::shards::Move;
+use tandem_proto::shards::{Load, Move, ShardStatus};
 use tandem_proto::status::LinkState;
 use tandem_proto::{Address, Value};
-use tandem_store::resync::SPARE_BYTES;
 use tandem_store::{Database, SYSTEM};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::block_in_place;
@@ -23,9 +23,7 @@ use tokio::time::sleep;
 
 /// Timeout of a command to the old shard.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest reply of the old shard, which sends all its function libraries at once.
-const REPLY_BYTES_MAX: usize = 1 << 30;
-/// Longest wait for mirrored definitions to reach the other instances. Without it, the switch would follow only after
+/// Longest wait for inherited definitions to reach the other instances. Without it, the switch would follow only after
 /// the next `PULL`, and frequent changes would prevent it.
 const SPREAD_WAIT: Duration = Duration::from_millis(50);
 /// Delay after a failed session.
@@ -98,7 +96,7 @@ impl Carrier<'_> {
         }
     }
 
-    /// Fails if the copy would fill the volume, which would stop the writes of all partitions here.
+    /// Fails if the copy would stop the writes of all partitions here.
     async fn check_room(&mut self) -> Result<()> {
         let reply = self.call(ShardsCommand::Size(self.id.clone())).await?;
         // Without a size, the old shard has stopped serving it, and clients wait for the rest.
@@ -108,30 +106,24 @@ impl Carrier<'_> {
         else {
             return Ok(());
         };
-        let store = &self.shared.instance.store;
-        let (copied, space) = block_in_place(|| {
-            let copied = store.get(self.id.partition).map(|it| it.state_bytes());
-            (copied.unwrap_or(0), store.space())
-        });
-        let needed = (size as u64)
-            .saturating_sub(copied)
-            .saturating_add(SPARE_BYTES);
-        ensure!(
-            space?.free_bytes >= needed,
-            "the new shard needs {} MiB of free space for it; enlarge its volumes",
-            needed.div_ceil(1 << 20)
-        );
-        Ok(())
+        let status = self.call(ShardsCommand::Status).await?;
+        let status: ShardStatus = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
+        let load = Load {
+            disk_bytes: size as u64,
+            ..status
+                .loads
+                .get(&self.id.partition)
+                .copied()
+                .unwrap_or_default()
+        };
+        room::check(self.shared, self.id.partition, load).await
     }
 
-    /// Takes over the old shard's definitions if this is the first partition. Names an instance that differs.
+    /// Merges the old shard's definitions. Names an instance that differs.
     async fn inherit(&mut self) -> Result<Option<String>> {
         let instance = &self.shared.instance;
-        if (0..instance.store.count()).any(|it| instance.shards.serves(it)) {
-            return Ok(None);
-        }
         let system = instance.store.open_stored(SYSTEM)?;
-        // Another master may have mirrored earlier ones, which only go away if they are known here.
+        // Another master may have inherited earlier ones, which only go away if they are known here.
         if let Some(name) = self.shared.group().find_lacking(|it| it.is_within(system)) {
             return Ok(Some(name));
         }
@@ -139,7 +131,7 @@ impl Carrier<'_> {
         let reply = self.call(command).await?;
         let lacking = || self.shared.group().find_lacking(|it| it.reaches(system));
         if reply != Value::Null {
-            block_in_place(|| definitions::mirror(self.server, &reply))?;
+            block_in_place(|| sharing::inherit(self.server, &reply))?;
             let begun = Instant::now();
             while lacking().is_some() && begun.elapsed() < SPREAD_WAIT {
                 sleep(Duration::from_millis(1)).await;

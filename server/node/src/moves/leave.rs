@@ -2,6 +2,7 @@
 
 use crate::replication::shared::Shared;
 use crate::replication::single::{self, Tunnel};
+use crate::state::server::Server;
 use anyhow::{Result, bail, ensure};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -80,7 +81,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
 
 /// Answers the request for a partition. `version` is that of the catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
-    shared: &Shared,
+    (server, shared): (&Server, &Shared),
     mut tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
@@ -93,8 +94,8 @@ pub(crate) fn give(
             "waiting until all instances of the new shard have the duplications of shard 0",
         )?;
         require(
-            !tunnel.as_deref_mut().is_some_and(Tunnel::take_change),
-            "users or functions have just changed",
+            server.sharing.is_stored() && !tunnel.as_deref_mut().is_some_and(Tunnel::take_change),
+            "users, functions, scripts or settings have just changed",
         )
     });
     if let Some(tunnel) = tunnel {

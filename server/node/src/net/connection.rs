@@ -287,7 +287,9 @@ impl Connection {
                 .is_some_and(|it| it.spec.is_write())
         };
         self.wait.as_ref().is_some_and(|wait| {
-            if instance.is_writable() {
+            if instance.succession.is_complete() {
+                true
+            } else if instance.is_writable() {
                 is_closed() && writes()
             } else {
                 wait.began_on_writer || writes()

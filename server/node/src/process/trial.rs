@@ -1,14 +1,17 @@
-//! A restore of one database into `TMPDIR`, for `tandem backup --verify`. No server runs on it, so no key expires.
+//! A restore of one database into `TMPDIR`, for the tools that verify or convert it. No server runs on it, so no key expires.
 
 use super::scratch::Scratch;
+use crate::feed::objects::copy_objects;
 use anyhow::{Context as _, Result, ensure};
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use tandem_execute::{KeyState, RdbWriter};
 use tandem_link::Frontier;
 use tandem_link::backup::{Compared, Digest, Restore, Restored};
+use tandem_merge::stamp::stamp_of_ms;
 use tandem_store::disk::RealDisk;
 use tandem_store::tree::Engine;
-use tandem_store::{Options, Store};
+use tandem_store::{Options, Store, read_copies};
 
 /// Memory for blocks, and as much for changed objects.
 const MEMORY_BYTES: usize = 16 << 20;
@@ -48,6 +51,29 @@ impl Trial {
     /// Consumes the next bytes of a backup. Returns whether the restore is complete.
     pub fn push(&mut self, bytes: &[u8]) -> Result<bool> {
         Ok(self.restore.push(bytes, &|| {})? != Restored::Partly)
+    }
+
+    /// Writes the keys that have not expired at `wall_ms` to an RDB file, as those of the database `number`.
+    pub fn write_keys(&self, number: u32, wall_ms: u64, file: &mut RdbWriter<'_>) -> Result<()> {
+        let database = self.store.open_stored(0)?;
+        let (origins, mut cursor) = (database.commit().history.origins.clone(), Some(0));
+        while let Some(from) = cursor {
+            let (objects, next) = copy_objects(database, from)?;
+            read_copies(|| {
+                for (_, object) in &objects {
+                    let state = KeyState {
+                        key: object.key(),
+                        object: Some(object),
+                        origins: &origins,
+                        now: stamp_of_ms(wall_ms),
+                        wall_ms,
+                    };
+                    file.key(number, &state);
+                }
+            })?;
+            cursor = (next != 0).then_some(next);
+        }
+        Ok(())
     }
 
     /// Fails if the result differs from a digest. Without one, all keys count as left out.

@@ -7,6 +7,7 @@ use crate::instance::Instance;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tandem_link::Frontier;
 use tandem_link::backup::{BackupError, Batch, Position, Progress, Tail};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
@@ -39,12 +40,24 @@ pub(crate) enum Piece {
 }
 
 impl Reading {
-    pub(crate) fn new(instance: &Instance, position: Position) -> Self {
-        Self {
+    /// Begins after a position. In a shard, that continues the `previous` reading.
+    pub(crate) fn new(
+        instance: &Instance,
+        position: Position,
+        previous: Option<Box<Self>>,
+    ) -> Box<Self> {
+        let begin = |tail| Self {
             origin: instance.current_origin(),
-            tail: Tail::new(&instance.store, position),
+            tail,
             unread: None,
+        };
+        if !instance.shards.is_enabled() {
+            return begin(Tail::new(&instance.store, position)).into();
         }
+        let previous = previous.filter(|it| it.unread.is_none());
+        let mut reading = previous.unwrap_or_else(|| begin(Tail::of_shard()).into());
+        reading.tail.resume(position);
+        reading
     }
 
     /// Returns the next piece. Blocks.
@@ -131,6 +144,15 @@ impl Archived {
         let reports = self.reports.lock().clone();
         let needs = reports.iter().map(|one| horizon(instance, database, one));
         needs.flatten().min()
+    }
+
+    /// Whether an archive has yet to read records of a database.
+    pub(crate) fn awaits(&self, instance: &Instance, database: &Database) -> bool {
+        let (reports, held) = (self.reports.lock().clone(), Frontier::of(database));
+        let lacks = |one: &Progress| one.position.frontier(database.number).lacks(&held) > 0;
+        reports
+            .iter()
+            .any(|one| lacks(one) && horizon(instance, database, one).is_some())
     }
 
     /// Reads the reports, and warns if an archive is behind. To be called once a second, before the logs are purged.

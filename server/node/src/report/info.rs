@@ -81,11 +81,7 @@ fn one(server: &Server, section: &str, out: &mut String) {
         "latencystats" => commands::latency(server, out),
         "cluster" => {
             line(out, "# Cluster");
-            field(
-                out,
-                "cluster_enabled",
-                u8::from(server.instance.shards.is_enabled()),
-            );
+            field(out, "cluster_enabled", u8::from(server.speaks_cluster()));
         }
         "tandem" => about_tandem(server, out),
         "keyspace" => about_keyspace(server, out),

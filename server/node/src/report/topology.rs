@@ -58,7 +58,7 @@ impl Topology {
     pub(crate) fn of(server: &Server, side: Side) -> Self {
         let instance = &server.instance;
         let Some(layout) = instance.shards.layout() else {
-            return Self::default();
+            return Self::emulated(server);
         };
         let (map, is_primary) = (&layout.assignment.map, instance.is_writable());
         // A mark can name a shard that the map does not have yet.
@@ -99,6 +99,33 @@ impl Topology {
             epoch: map.epoch,
             is_encrypted,
             offset: super::info::offset(server),
+        }
+    }
+
+    /// Returns an unsharded server as the only node, if `cluster-emulation` gives its address.
+    fn emulated(server: &Server) -> Self {
+        let (offset, config) = (super::info::offset(server), server.instance.config.read());
+        let address = config
+            .cluster_emulation
+            .clone()
+            .filter(|_| !config.cluster_enabled);
+        let shard = address.map(|address| Shard {
+            id: digest(format!("{address}/shard").as_bytes()),
+            nodes: vec![Node {
+                id: digest(format!("{address}/master").as_bytes()),
+                address,
+                is_master: true,
+                is_myself: true,
+                health: Health::Online,
+            }],
+            ranges: vec![slots_of(0, 1)],
+            is_down: false,
+        });
+        Self {
+            shards: Vec::from_iter(shard),
+            epoch: 0,
+            is_encrypted: config.port == 0,
+            offset,
         }
     }
 

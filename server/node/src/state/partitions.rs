@@ -20,11 +20,19 @@ impl Server {
 
     /// Returns the mode that `INFO` and `HELLO` report.
     pub(crate) fn mode(&self) -> &'static str {
-        if self.instance.shards.is_enabled() {
+        if self.speaks_cluster() {
             "cluster"
         } else {
             "standalone"
         }
+    }
+
+    /// Whether this is a shard, or appears as a node of a cluster.
+    pub(crate) fn speaks_cluster(&self) -> bool {
+        let instance = &self.instance;
+        instance.shards.is_enabled()
+            || instance.succession.is_complete()
+            || instance.config.read().cluster_emulation.is_some()
     }
 
     /// Returns a number that changes when a partition leaves and comes back.

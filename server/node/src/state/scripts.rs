@@ -111,6 +111,12 @@ impl Scripts {
         added
     }
 
+    /// Removes one script.
+    pub(crate) fn remove(&self, digest: &[u8]) {
+        self.known.write().retain(|known, _| known != digest);
+        self.flushes.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Empties the cache.
     pub fn flush(&self) {
         self.known.write().clear();

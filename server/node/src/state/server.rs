@@ -5,9 +5,12 @@ use super::arrivals::Arrivals;
 use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
+use super::loads::Loads;
 use super::pause::Pause;
+use super::pause_guard::HandOverPause;
 use super::rate_limits::RateLimits;
 use super::scripts::Scripts;
+use super::sharing::Sharing;
 use super::tuning::Tuning;
 use super::turn::OutputLimits;
 use super::upkeep::Upkeep;
@@ -70,6 +73,9 @@ pub struct Server {
     pub tracker: Arc<Tracker>,
     pub(crate) feed: Arc<Feed>,
     pub(crate) arrivals: Arrivals,
+    pub(crate) loads: Loads,
+    pub(crate) sharing: Sharing,
+    pub(crate) hand_over: parking_lot::Mutex<Option<HandOverPause>>,
     pub(crate) relay: Relay,
     /// The reasons for which commands wait.
     pub pause: Pause,
@@ -100,6 +106,7 @@ impl Server {
         let names = instance.config.read().command_names.clone();
         let server = Arc::new(Self {
             feed: Arc::new(Feed::new(&instance)),
+            loads: Loads::new(instance.store.count()),
             instance,
             frontend,
             names,
@@ -114,6 +121,8 @@ impl Server {
             functions: Functions::default(),
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
+            sharing: Sharing::default(),
+            hand_over: parking_lot::Mutex::default(),
             relay: Relay::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),

@@ -6,7 +6,6 @@ mod scripted;
 use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};
 use std::collections::BTreeMap;
 use std::path::Path;
-use tandem_client::Connection;
 use tandem_node::process::scratch::open_snapshot;
 use tandem_proto::value::Value;
 use tandem_support::reference::Redis;
@@ -220,11 +219,24 @@ pub(crate) fn assert_same_contents(ours: &mut Client, theirs: &mut Client) {
 
 /// Imports as `tandem import` does. Returns the number of keys, or the message of the error.
 fn import_file(path: &Path, site: &Site) -> Result<u64, String> {
-    let runtime = tokio::runtime::Runtime::new().expect("a runtime");
-    let stream = runtime.block_on(tandem_client::connect(("127.0.0.1", site.port)));
-    let connection = Connection::new(stream.expect("a connection"));
-    let keys = open_snapshot(path, &|path| Ok(std::fs::File::open(path)?))
-        .and_then(|snapshot| snapshot.send(connection, &runtime));
+    let (mut client, mut count) = (site.client(), 0);
+    let read = |client: &mut Client, count: usize| {
+        (0..count).try_for_each(|_| match client.reply() {
+            Value::Error(text) => anyhow::bail!("the server answered `{text}`"),
+            _ => Ok(()),
+        })
+    };
+    let keys = open_snapshot(path, &|path| Ok(std::fs::File::open(path)?)).and_then(|snapshot| {
+        let keys = snapshot.commands(&mut |words| {
+            client.ask(words);
+            count += 1;
+            if count < 100 && words[0] != b"SELECT" {
+                return Ok(());
+            }
+            read(&mut client, std::mem::take(&mut count))
+        })?;
+        read(&mut client, count).map(|()| keys)
+    });
     keys.map_err(|error| format!("{error:#}"))
 }
 

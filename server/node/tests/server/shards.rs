@@ -1,5 +1,6 @@
 //! Shards without an operator: the tests set the map themselves.
 
+mod cancelling;
 mod clients;
 mod commands;
 mod duplication;
@@ -9,6 +10,8 @@ mod growth;
 mod messages;
 mod moves;
 mod nodes;
+mod scanning;
+mod sharing;
 
 use crate::support::{Client, Site, until};
 use std::collections::BTreeMap;

@@ -57,6 +57,24 @@ pub enum AdminCommand {
     Bulk(BulkCommand),
     /// `SHARDS ...`: sets the map of a sharded cluster, or moves a partition.
     Shards(ShardsCommand),
+    /// `HANDOVER ...`: sends the clients of a single master to the cluster that has a copy of its keys.
+    HandOver(HandOverCommand),
+}
+
+/// A subcommand of `TANDEM HANDOVER`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HandOverCommand {
+    /// `STATUS`: returns the [successor](crate::shards::Successor) as JSON, which is `null` if there is none.
+    Status,
+    /// `BEGIN cluster`: records that the cluster with this id was empty, and is being filled from here.
+    Begin(String),
+    /// `PAUSE`: holds back writes for under a second. Returns a name, which follows the names of all written keys for
+    /// clients that track all keys.
+    Pause,
+    /// `TO host port`: redirects all clients for good, if the pause of this connection has not ended.
+    To(Address),
+    /// `UNDO`: forgets the successor, and serves the keys as they were.
+    Undo,
 }
 
 /// A subcommand of `TANDEM SHARDS`. A move is written as the id of the cluster, the partition and its number.
@@ -70,9 +88,12 @@ pub enum ShardsCommand {
     Directory(Directory),
     /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk; null once it is given away.
     Size(Move),
-    /// `DEFINITIONS move`: returns the function libraries and the stored users, each as an array of names and values;
-    /// null if the session on this connection has them already.
+    /// `DEFINITIONS move`: returns the function libraries, the stored users, the scripts, the settings and the times of
+    /// their changes, each as an array of names and values; null if the session on this connection has them already.
     Definitions(Move),
+    /// `SHARE cluster digest definitions`: merges definitions of another shard, unless they are empty. Then returns the
+    /// local ones as `DEFINITIONS` does, or null if they have that digest.
+    Share(String, String, Vec<u8>),
     /// `PULL move bytes`: exchanges bytes of the replication session that sends a partition to its new shard.
     Pull(Move, Vec<u8>),
     /// `GIVE move version`: stops serving the partition, if the session on this connection has caught up, and the new

@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, ImportCommand, QuorumCommand, RwCommand,
-    ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, QuorumCommand,
+    RwCommand, ShardsCommand,
 };
 use crate::address::Address;
 use crate::secret::Secret;
@@ -38,6 +38,7 @@ impl AdminCommand {
             Self::Bulk(BulkCommand::KeyDigests { .. }) => "KEYDIGESTS",
             Self::Bulk(BulkCommand::Archive(_)) => "ARCHIVE",
             Self::Shards(_) => "SHARDS",
+            Self::HandOver(_) => "HANDOVER",
         }
     }
 
@@ -48,6 +49,13 @@ impl AdminCommand {
         match self {
             Self::Status | Self::Disconnect => &mut out,
             Self::FullStatus => out.arg("FULL"),
+            Self::HandOver(command) => match command {
+                HandOverCommand::Status => out.arg("STATUS"),
+                HandOverCommand::Begin(cluster) => out.arg("BEGIN").arg(cluster),
+                HandOverCommand::Pause => out.arg("PAUSE"),
+                HandOverCommand::To(address) => out.arg("TO").address(address),
+                HandOverCommand::Undo => out.arg("UNDO"),
+            },
             Self::Probe { hang_timeout_ms } => out.arg("PROBE").arg(hang_timeout_ms),
             Self::Promote {
                 epoch,
@@ -147,6 +155,11 @@ impl Encoder {
             ShardsCommand::Definitions(id) => self.arg("DEFINITIONS").move_id(id),
             ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),
             ShardsCommand::Give(id, version) => self.arg("GIVE").move_id(id).arg(version),
+            ShardsCommand::Share(cluster, digest, definitions) => self
+                .arg("SHARE")
+                .arg(cluster)
+                .arg(digest)
+                .bytes(definitions.clone()),
             ShardsCommand::Relay(cluster, shard) => self.arg("RELAY").arg(cluster).arg(shard),
             ShardsCommand::Publish(cluster, messages) => {
                 self.arg("PUBLISH").arg(cluster);

@@ -4,8 +4,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, ImportCommand, Peer, QuorumCommand, RwCommand,
-    ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, Peer, QuorumCommand,
+    RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
 use crate::number::parse_i64;
@@ -30,9 +30,12 @@ pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
          RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
-         BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS"
+         BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER"
     )]
     Unknown,
+    /// Invalid arguments of `HANDOVER`.
+    #[error("ERR usage: TANDEM HANDOVER STATUS | BEGIN cluster | PAUSE | TO host port | UNDO")]
+    HandOverUsage,
     #[error("ERR use TANDEM STATUS [FULL | PROBE hang-timeout-ms], with at least 100 ms")]
     StatusUsage,
     #[error("ERR use TANDEM FOLLOW epoch host port")]
@@ -127,6 +130,7 @@ impl AdminCommand {
             },
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id)).collect()),
             (b"disconnect", []) => Self::Disconnect,
+            (b"handover", words) => Self::HandOver(hand_over(words)?),
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
             (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
@@ -392,6 +396,9 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
         [verb, cluster, partition, number, version] if is(verb, "give") => {
             ShardsCommand::Give(id(cluster, partition, number)?, integer(version)?)
         }
+        [verb, cluster, digest, definitions] if is(verb, "share") => {
+            ShardsCommand::Share(text(cluster), text(digest), definitions.to_vec())
+        }
         [verb, cluster, shard] if is(verb, "relay") => {
             ShardsCommand::Relay(text(cluster), integer(shard)?)
         }
@@ -401,6 +408,17 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
             ShardsCommand::Publish(text(cluster), messages.collect())
         }
         _ => return None,
+    })
+}
+
+fn hand_over(words: &[&[u8]]) -> Result<HandOverCommand, ParseError> {
+    Ok(match words {
+        [verb] if is(verb, "status") => HandOverCommand::Status,
+        [verb, cluster] if is(verb, "begin") => HandOverCommand::Begin(text(cluster)),
+        [verb] if is(verb, "pause") => HandOverCommand::Pause,
+        [verb, host, port] if is(verb, "to") => HandOverCommand::To(address(host, port)?),
+        [verb] if is(verb, "undo") => HandOverCommand::Undo,
+        _ => return Err(ParseError::HandOverUsage),
     })
 }
 

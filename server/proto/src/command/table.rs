@@ -127,11 +127,11 @@ impl CommandSpec {
         self.keys_with_access(args).map(|(key, _)| key)
     }
 
-    /// Returns the positions of the arguments whose slot selects a shard: the keys, or the shard channels.
+    /// Returns the positions of the arguments whose slot selects a shard: the keys, the shard channels, or a cursor.
     #[inline]
     pub fn routed(&self) -> &'static [KeySpec] {
         match self.id {
-            CommandId::SPublish => const { &[at(1, Access::Channel)] },
+            CommandId::SPublish | CommandId::ClusterScan => const { &[at(1, Access::Channel)] },
             CommandId::SSubscribe | CommandId::SUnsubscribe => {
                 const { &[from(1, Access::Channel)] }
             }

@@ -9,7 +9,7 @@ use serde_json::json;
 use tandem_api::ShardedCluster;
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_plan::sharding::{SeenShard, SeenShards, Sharding, newcomers, plan, status};
-use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, Map, Partition, ShardStatus};
+use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, Load, Map, Partition, ShardStatus};
 
 /// Validates a specification.
 pub(super) fn sharding(spec: serde_json::Value) -> Result<Sharding, String> {
@@ -56,6 +56,8 @@ impl Shard {
                 status.arrivals.insert(partition, Arrival { phase, reason });
             } else if !entry.involves(own) {
                 status.leftovers.insert(partition);
+            } else if entry.shard == own && entry.is_cancelled && number <= entry.moves {
+                status.kept.insert(partition);
             }
         }
         status
@@ -67,6 +69,13 @@ impl Shard {
                 return;
             }
             assert_eq!(old.map.id, map.id);
+            // Like a server, it refuses a map that takes back what it knows of its own partitions.
+            let mut entries = map.partitions.iter().zip(&old.map.partitions);
+            if entries.any(|(new, old)| {
+                (new.involves(shard) || old.involves(shard)) && takes_back(new, old)
+            }) {
+                return;
+            }
             for partition in self.status(shard).leftovers {
                 let entry = map.partitions[partition as usize];
                 assert!(
@@ -85,6 +94,11 @@ impl Shard {
     }
 }
 
+fn takes_back(new: &Partition, old: &Partition) -> bool {
+    let (stay, previous) = ((new.moves, new.cancelled), (old.moves, old.cancelled));
+    stay < previous || (stay == previous && old.to.is_some_and(|to| new.to != Some(to)))
+}
+
 pub(super) struct World {
     pub(super) wanted: Sharding,
     pub(super) shards: BTreeMap<u32, Shard>,
@@ -96,6 +110,8 @@ pub(super) struct World {
     pub(super) stale: f32,
     /// Chance that a message is lost, that a shard makes no progress, or that the operator ends after a step.
     pub(super) mishap: f32,
+    /// The size and the load of each partition, if the shards report them.
+    pub(super) weights: Vec<u64>,
 }
 
 impl World {
@@ -108,6 +124,7 @@ impl World {
             rng: Rng::with_seed(seed),
             stale: 0.0,
             mishap: 0.0,
+            weights: Vec::new(),
         }
     }
 
@@ -134,7 +151,22 @@ impl World {
             {
                 shard.assign(number, map);
             }
-            shard.answers.push(shard.status(number));
+            let mut status = shard.status(number);
+            for (partition, weight) in (0..)
+                .zip(&self.weights)
+                .filter(|(it, _)| shard.serves(number, *it))
+            {
+                let (disk_bytes, commands) = (weight << 20, Some(*weight));
+                status.loads.insert(
+                    partition,
+                    Load {
+                        disk_bytes,
+                        data_bytes: 0,
+                        commands,
+                    },
+                );
+            }
+            shard.answers.push(status);
             let is_stale = self.rng.f32() < self.stale;
             let oldest = shard
                 .answers
@@ -202,7 +234,7 @@ impl World {
                 let Some(entry) = self
                     .shard(to)
                     .entry(partition)
-                    .filter(|it| it.to == Some(to))
+                    .filter(|it| it.to == Some(to) && !it.is_cancelled)
                 else {
                     continue;
                 };
@@ -255,7 +287,7 @@ impl World {
         ) = (self.stored.as_ref().unwrap(), &self.wanted);
         let existing = self.shards.iter().filter(|(_, it)| it.exists);
         assert!(existing.map(|(number, _)| *number).eq(0..*shards));
-        for shard in 0..*shards {
+        for shard in (0..*shards).filter(|_| self.weights.is_empty()) {
             let count = map.owned_by(shard).count() as u32;
             assert!(
                 (partitions / shards..=partitions.div_ceil(*shards)).contains(&count),

@@ -213,7 +213,6 @@ fn clients_see_database_0_only() {
         ("SORT {a} GET {b}*", "GET option of SORT denied"),
         ("PSYNC ? -1", "no feed"),
         ("SYNC", "no feed"),
-        ("TANDEM ARCHIVE HEAD", "cannot be archived"),
         (
             &format!("TANDEM IMPORT 127.0.0.1 {} REPLACE", site.port),
             "cannot import",

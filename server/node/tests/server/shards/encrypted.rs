@@ -46,7 +46,7 @@ fn a_partition_moves_and_is_duplicated_between_shards_that_speak_only_tls() {
     };
     let mut publish = |shard, moves, to| {
         map.epoch += 1;
-        map.partitions[0] = Partition { shard, moves, to };
+        map.partitions[0] = Partition::new(shard, moves, to);
         for (shard, site) in (0..).zip([&old, &new]) {
             let map = map.clone();
             let set = AdminCommand::Shards(ShardsCommand::Set(Assignment { shard, map }));

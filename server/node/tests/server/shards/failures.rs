@@ -140,7 +140,7 @@ impl World {
         for host in &self.group(from).hosts {
             assert_ends_with_marks(&host.site, moves);
         }
-        self.cluster.map.partitions[0] = Partition { shard, moves, to };
+        self.cluster.map.partitions[0] = Partition::new(shard, moves, to);
         self.cluster.publish();
     }
 

@@ -3,12 +3,12 @@
 use super::moves::with_replica;
 use super::{Cluster, key_of, keys_of, words};
 use crate::gate::Gate;
-use crate::support::{Site, until};
+use crate::support::{Site, until, wait_for_replica};
 use tandem_proto::shards::ArrivalPhase;
 use tandem_store::resync::SPARE_BYTES;
 
 /// Creates a user and a function of this name. The function returns `result`.
-fn define(site: &Site, name: &str, result: i64) {
+pub(super) fn define(site: &Site, name: &str, result: i64) {
     let mut client = site.client();
     client.ok(&["ACL", "SETUSER", name, "on", ">secret", "~*", "+@all"]);
     let body = format!("redis.register_function('{name}', function() return {result} end)");
@@ -17,31 +17,28 @@ fn define(site: &Site, name: &str, result: i64) {
 }
 
 /// Calls the function of this name as the user of this name.
-fn call_as(site: &Site, name: &str, partition: u32) -> i64 {
+pub(super) fn call_as(site: &Site, name: &str, partition: u32) -> i64 {
     let mut client = site.client();
     client.ok(&["AUTH", name, "secret"]);
     client.integer(&["FCALL", name, "1", &key_of(partition)])
 }
 
 #[test]
-fn a_shard_takes_over_functions_and_users_with_its_first_partition_only() {
+fn a_new_shard_has_the_latest_functions_and_users_at_each_switch() {
     let (old, [mut new, replica]) = (Site::start(&words("1")), with_replica("2"));
     let mut cluster = Cluster::new(&[&old]);
-    let number = cluster.add_shard(&new);
-    define(&old, "app", 1);
-    define(&new, "app", 0);
+    // As on a volume that an earlier release has left.
     define(&new, "stale", 0);
-    cluster.relocate(0, number);
-    assert_eq!(call_as(&new, "app", 0), 1);
+    let number = cluster.add_shard(&new);
+    for partition in 0..2 {
+        define(&old, "app", partition.into());
+        cluster.relocate(partition, number);
+        assert_eq!(call_as(&new, "app", partition), i64::from(partition));
+    }
     new.client().expect(&[
         ("ACL USERS", "[app default]"),
         ("FUNCTION LIST LIBRARYNAME stale", "[]"),
     ]);
-
-    // Clients reach the shard now, so its own definitions count.
-    define(&old, "app", 2);
-    cluster.relocate(1, number);
-    assert_eq!(call_as(&new, "app", 1), 1);
 
     new.end();
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
@@ -110,4 +107,43 @@ fn a_partition_stays_until_the_new_shard_has_room_for_it() {
     client.expect(&[("TANDEM SHARDS SIZE test 0 1", "nil")]);
     cluster.complete(0);
     assert_eq!(new.client().text(&["GET", &key_of(0)]), "meanwhile");
+}
+
+#[test]
+fn a_partition_stays_while_it_would_exceed_maxdata_or_the_volume_of_a_replica() {
+    let (old, new, gate) = (
+        Site::start(&words("1")),
+        Site::start(&words("2")),
+        Gate::default(),
+    );
+    let replica = Site::start_on(&words("2"), gate.machine());
+    replica.follow(&new);
+    wait_for_replica(&new, &replica);
+    let mut cluster = Cluster::new(&[&old, &new]);
+    old.client().ok(&["CONFIG", "SET", "maxdata", "3mb"]);
+    for (site, partition) in [(&old, 0), (&new, 1)] {
+        for key in keys_of(partition).take(32) {
+            let mut value = vec![0; 64 << 10];
+            fastrand::fill(&mut value);
+            site.client().ok(&[b"SET", key.as_bytes(), &value]);
+        }
+    }
+    until("both have measured their data", || {
+        [&old, &new]
+            .iter()
+            .all(|site| site.number("memory", "used_data") >= 2 << 20)
+    });
+    gate.report_free(SPARE_BYTES + (1 << 20));
+    cluster.order(0, 1);
+    let waits_for = |text: &str| {
+        until(text, || {
+            cluster.status(1).arrivals[&0].reason.contains(text)
+        })
+    };
+    waits_for("raise `maxdata`");
+    old.client().ok(&["CONFIG", "SET", "maxdata", "8mb"]);
+    waits_for(&format!(":{} in the new shard needs", replica.port));
+    assert_eq!(new.database(0).last_record(), 0);
+    gate.report_free(SPARE_BYTES + (64 << 20));
+    cluster.complete(0);
 }

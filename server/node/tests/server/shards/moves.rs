@@ -201,11 +201,7 @@ fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
     cluster.order(0, 1);
     cluster.await_phase(0, ArrivalPhase::Complete);
     third.end();
-    cluster.map.partitions[0] = Partition {
-        shard: 1,
-        moves: 1,
-        to: None,
-    };
+    cluster.map.partitions[0] = Partition::new(1, 1, None);
     cluster.publish();
     until("the primary's copy is gone", || {
         primary.database(0).cells.keys() == 0

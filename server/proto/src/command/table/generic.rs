@@ -99,6 +99,10 @@ macro_rules! generic_commands {
             "2.8.0" "O(1) per call, O(N) for a whole database of N keys"
             "cursor [MATCH pattern] [COUNT count] [TYPE type]"
             "Iterates over the keys of a database with a cursor.",
+        ClusterScan "clusterscan" -2 [READONLY NOSCRIPT NO_MULTI] []
+            "9.1.0" "O(1) per call, O(N) for a whole cluster of N keys"
+            "cursor [MATCH pattern] [COUNT count] [TYPE type] [SLOT slot]"
+            "Iterates over the keys of a sharded cluster with a cursor, which is routed like a key.",
         Keys "keys" 2 [READONLY] []
             "1.0.0" "O(N) for a database of N keys"
             "pattern"

@@ -1,0 +1,63 @@
+//! Checks that a partition fits into its new shard.
+
+use crate::instance::caller::ask_status;
+use crate::replication::shared::Shared;
+use crate::state::eviction::totals;
+use anyhow::{Result, ensure};
+use std::time::Duration;
+use tandem_link::shards::Member as _;
+use tandem_proto::Address;
+use tandem_proto::shards::Load;
+use tandem_store::resync::SPARE_BYTES;
+use tokio::task::block_in_place;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Fails if a partition would exceed `maxdata`, or fill the volume of this instance or of one that copies from it.
+pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result<()> {
+    let (instance, store) = (&shared.instance, &shared.instance.store);
+    let config = instance.config.read().clone();
+    // A cache makes room.
+    if config.eviction.maxdata > 0
+        && config.get("maxmemory-policy").as_deref() == Some("noeviction")
+    {
+        let served = store
+            .selectable()
+            .filter(|it| instance.shards.serves(it.number));
+        let needed = totals(served).bytes + load.data_bytes;
+        ensure!(
+            needed <= config.eviction.maxdata,
+            "the new shard would have {} MiB of data with it; raise `maxdata`",
+            needed.div_ceil(1 << 20)
+        );
+    }
+    let (copied, space) = block_in_place(|| {
+        (
+            store.get(partition).map(|it| it.state_bytes()),
+            store.space(),
+        )
+    });
+    let needed = load
+        .disk_bytes
+        .saturating_sub(copied.unwrap_or(0))
+        .saturating_add(SPARE_BYTES);
+    let mut volumes = vec![("the new shard".to_owned(), space?.free_bytes)];
+    for other in shared.group().linked {
+        let address = Address {
+            host: other.host.clone(),
+            port: other.port,
+        };
+        let volume = ask_status(instance, &address, STATUS_TIMEOUT)
+            .await
+            .and_then(|it| it.volume);
+        volumes.extend(volume.map(|it| (format!("{address} in the new shard"), it.free_bytes)));
+    }
+    for (name, free_bytes) in volumes {
+        ensure!(
+            free_bytes >= needed,
+            "{name} needs {} MiB of free space for it; enlarge its volumes",
+            needed.div_ceil(1 << 20)
+        );
+    }
+    Ok(())
+}

@@ -1,0 +1,296 @@
+//! Keeps the [definitions](super::definitions) of all shards equal, and puts them into effect on each instance.
+//!
+//! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
+//! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
+
+use super::definitions::{Definitions, KEYS, SCRIPTS, SETTINGS};
+use crate::instance::caller::Caller;
+use crate::replication::shared::Shared;
+use crate::replication::single::Tunnel;
+use crate::state::server::Server;
+use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
+use anyhow::{Context as _, Result, ensure};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tandem_config::{Config, Effect};
+use tandem_link::shards::leave;
+use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::reply::{Protocol, Reply, encoded};
+use tandem_proto::shards::Move;
+use tandem_proto::value::decode;
+use tandem_proto::{Address, Value};
+use tandem_script::Script;
+use tandem_store::{SYSTEM, StoreError};
+use tokio::task::block_in_place;
+use tokio::time::timeout;
+
+/// Interval at which an instance looks for changes that other instances have made.
+const PERIOD: Duration = Duration::from_millis(250);
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Largest reply of another shard, which sends all its definitions at once.
+pub(super) const REPLY_BYTES_MAX: usize = 1 << 30;
+
+/// Shares the definitions until the runtime stops.
+pub(super) async fn run(server: Arc<Server>) {
+    // The exchange has a loop of its own, so that a silent shard does not hold up the local changes.
+    let (stored, mut line) = (tokio::sync::Notify::new(), None);
+    let storing = async {
+        loop {
+            drop(timeout(PERIOD, server.sharing.changed.notified()).await);
+            if let Err(error) = block_in_place(|| refresh(&server)) {
+                // Failures of the disk are reported elsewhere.
+                tracing::debug!(%error, "failed to update the definitions");
+            }
+            stored.notify_one();
+        }
+    };
+    let exchanging = async {
+        loop {
+            stored.notified().await;
+            if let Err(error) = exchange(&server, &mut line).await {
+                tracing::debug!(%error, "failed to share the definitions");
+            }
+        }
+    };
+    tokio::join!(storing, exchanging);
+}
+
+/// Merges with the first shard, if this instance takes the writes of another one.
+async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Result<()> {
+    let instance = &server.instance;
+    let layout = instance
+        .shards
+        .layout()
+        .filter(|_| instance.is_writable() && instance.is_entrance());
+    let first = layout.as_ref().and_then(|layout| {
+        let (number, shard) = layout.assignment.map.shards.first_key_value()?;
+        (*number != layout.assignment.shard && shard.is_known())
+            .then_some((&layout.assignment.map.id, &shard.primary))
+    });
+    let previous = line.take();
+    let Some((cluster, address)) = first else {
+        return Ok(());
+    };
+    let connect = || Caller::new(address.clone(), None).with_reply_bytes_max(REPLY_BYTES_MAX);
+    let mut caller = previous
+        .filter(|it| it.0 == *address)
+        .map_or_else(connect, |it| it.1);
+    let mut share = async |digest: String, own: Vec<u8>| {
+        let args =
+            AdminCommand::Shards(ShardsCommand::Share(cluster.clone(), digest, own)).to_args();
+        caller.call(instance, &args, CALL_TIMEOUT).await
+    };
+    let digest = server.sharing.applied.lock().digest.clone();
+    let reply = share(digest, Vec::new()).await?;
+    if reply != Value::Null {
+        let theirs =
+            Definitions::decode(&reply).context("the reply is not a list of definitions")?;
+        let own = block_in_place(|| merge(server, &theirs))?;
+        let digest = own.digest();
+        if digest != theirs.digest() {
+            share(
+                digest,
+                encoded(Protocol::Resp2, |reply| own.without(&theirs).encode(reply)),
+            )
+            .await?;
+        }
+    }
+    *line = Some((address.clone(), caller));
+    Ok(())
+}
+
+/// Writes the reply to `TANDEM SHARDS SHARE`. Blocks.
+pub(crate) fn answer(
+    server: &Server,
+    digest: &str,
+    theirs: &[u8],
+    reply: &mut Reply<'_>,
+) -> Result<()> {
+    if let Some((theirs, _)) = decode(theirs)? {
+        merge(
+            server,
+            &Definitions::decode(&theirs).context("these are not definitions")?,
+        )?;
+    }
+    refresh(server)?;
+    if server.sharing.applied.lock().digest == digest {
+        reply.null();
+    } else {
+        update(server, |_| {})?.encode(reply);
+    }
+    Ok(())
+}
+
+/// Writes the reply to `TANDEM SHARDS DEFINITIONS`. Blocks.
+pub(crate) fn list(
+    (server, shared): (&Server, &Shared),
+    tunnel: Option<&mut Tunnel>,
+    id: &Move,
+    reply: &mut Reply<'_>,
+) -> Result<()> {
+    leave::ordered(shared, id)?;
+    let tunnel = tunnel.context("no session has begun on this connection")?;
+    refresh(server)?;
+    if !tunnel.take_change() && !tunnel.watches.is_empty() {
+        reply.null();
+        return Ok(());
+    }
+    // Before the reading, so that no change falls between the two.
+    let system = server.instance.store.open_stored(SYSTEM)?;
+    let mut locked = system.lock_keys(KEYS.into_iter(), server.instance.clock.now())?;
+    tunnel.watches = KEYS.map(|key| locked.watch(key)).into();
+    drop(locked);
+    update(server, |_| {})?.encode(reply);
+    Ok(())
+}
+
+/// Takes over the definitions in a reply of [`list`], durably. Blocks.
+pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
+    let (instance, theirs) = (&server.instance, Definitions::decode(reply));
+    let theirs = theirs.context("the reply is not a list of definitions")?;
+    ensure!(instance.is_writable(), StoreError::NotWriter);
+    if theirs.are_stamped() {
+        merge(server, &theirs)?;
+    } else if server.parts_of(0).next().is_none() {
+        update(server, |own| own.mirror(&theirs))?;
+    }
+    let system = instance.store.open_stored(SYSTEM)?;
+    let durable = system.log.durable();
+    if system.sync()? > durable {
+        instance.logs.announce_durable();
+    }
+    Ok(())
+}
+
+fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
+    update(server, |own| {
+        for library in own.merge(theirs) {
+            server.sharing.receive(library);
+        }
+    })
+}
+
+/// Runs an [`update`] if anything has changed since the last one. Blocks.
+fn refresh(server: &Server) -> Result<(), StoreError> {
+    let applied = server.sharing.applied.lock();
+    let is_current =
+        !applied.watches.is_empty() && !applied.watches.iter().any(|it| it.load(Ordering::Relaxed));
+    let lacks_stamps = applied.digest.is_empty() && is_stamping(server);
+    drop(applied);
+    if is_current && !lacks_stamps && server.sharing.edits.lock().is_empty() {
+        return Ok(());
+    }
+    update(server, |_| {}).map(drop)
+}
+
+/// Whether this instance writes the stamps. Without a map, it cannot tell whether its definitions are in use.
+fn is_stamping(server: &Server) -> bool {
+    server.instance.is_writable() && server.instance.shards.layout().is_some()
+}
+
+/// Stores the local changes and those of `change` in one record, and puts the result into effect. A replica only does
+/// the latter. Blocks.
+fn update(
+    server: &Server,
+    change: impl FnOnce(&mut Definitions),
+) -> Result<Definitions, StoreError> {
+    let (instance, mut applied) = (&server.instance, server.sharing.applied.lock());
+    let (edits, now) = (
+        std::mem::take(&mut *server.sharing.edits.lock()),
+        instance.clock.now(),
+    );
+    let Some(system) = instance.store.get(SYSTEM) else {
+        return Ok(Definitions::default());
+    };
+    let mut locked = system.lock_keys(KEYS.into_iter(), now)?;
+    let old = locked.read(|view| Definitions::read(&view.draft()))?;
+    let (mut new, is_stamping) = (old.clone(), is_stamping(server) && locked.own().is_some());
+    if is_stamping {
+        // A volume of an earlier release that is used again must not bring back a deleted user.
+        let layout = instance.shards.layout();
+        let is_unused = layout.is_some_and(|it| {
+            it.assignment
+                .map
+                .owned_by(it.assignment.shard)
+                .next()
+                .is_none()
+        });
+        if !new.are_stamped() && is_unused && server.parts_of(0).next().is_none() {
+            new = Definitions::default();
+        }
+        new.stamp(edits, now);
+        change(&mut new);
+        let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
+        locked.commit(&effects)?;
+    }
+    applied.watches = KEYS.map(|key| locked.watch(key)).into();
+    applied.digest = if is_stamping {
+        new.digest()
+    } else {
+        String::new()
+    };
+    drop(locked);
+    if new != old {
+        system.flush_all()?;
+        instance.announce_log();
+        server.frontend.users.load_stored(&instance.store, now)?;
+    }
+    let effect = apply(server, &new, &mut applied);
+    drop(applied);
+    if !effect.changed.is_empty() {
+        server.reconfigured(&effect);
+    }
+    Ok(new)
+}
+
+/// Puts the stored scripts and settings into effect, unless a command has just changed them again.
+fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {
+    let (edits, mut effect) = (server.sharing.edits.lock(), Effect::default());
+    if !edits.is_empty() {
+        return effect;
+    }
+    let scripts = &stored.0[SCRIPTS];
+    for digest in applied
+        .scripts
+        .iter()
+        .filter(|it| !scripts.contains_key(*it))
+    {
+        server.scripts.remove(digest);
+    }
+    let added = scripts
+        .iter()
+        .filter(|(digest, _)| applied.scripts.binary_search(digest).is_err());
+    for script in added.filter_map(|(_, body)| Script::parse(body).ok()) {
+        server.scripts.add(script, true);
+    }
+    applied.scripts = scripts.keys().cloned().collect();
+    let (mut config, before) = (
+        server.instance.config.write(),
+        applied.settings.replace(stored.0[SETTINGS].clone()),
+    );
+    for (key, value) in changed_settings(&stored.0[SETTINGS], before.as_ref(), &config) {
+        match config.set(&[(key, &value)]) {
+            Ok(one) => effect.changed.extend(one.changed),
+            Err(error) => tracing::warn!(key, %error, "failed to apply a setting of the cluster"),
+        }
+    }
+    effect
+}
+
+/// Returns the stored settings that differ from `before`. At the start, those in the configuration take precedence.
+fn changed_settings(
+    stored: &Fields,
+    before: Option<&Fields>,
+    config: &Config,
+) -> Vec<(&'static str, String)> {
+    let changed = SHARED_SETTINGS.into_iter().filter_map(|key| {
+        let value = stored.get(key.as_bytes())?;
+        let is_due = match before {
+            Some(before) => before.get(key.as_bytes()) != Some(value),
+            None => config.get(key) == Config::default().get(key),
+        };
+        is_due.then(|| (key, String::from_utf8_lossy(value).into_owned()))
+    });
+    changed.collect()
+}

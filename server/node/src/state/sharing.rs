@@ -1,0 +1,113 @@
+//! The changes of definitions that commands have made, on their way to the [other shards](crate::moves::sharing).
+
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::{Duration, Instant};
+use tokio::sync::Notify;
+
+/// Time within which a client that sends a change to every shard is expected to reach this one.
+const REPEAT_PERIOD: Duration = Duration::from_secs(10);
+
+/// The live keys that describe behaviour, and not one instance or its machine.
+pub(crate) const SHARED_SETTINGS: [&str; 26] = [
+    "acl-pubsub-default",
+    "acllog-max-len",
+    "appendfsync",
+    "busy-reply-threshold",
+    "client-output-buffer-limit",
+    "commandlog-large-reply-max-len",
+    "commandlog-large-request-max-len",
+    "commandlog-reply-larger-than",
+    "commandlog-request-larger-than",
+    "latency-monitor-threshold",
+    "lfu-decay-time",
+    "lfu-log-factor",
+    "maxclients",
+    "maxdata",
+    "maxmemory-policy",
+    "maxmemory-samples",
+    "notify-keyspace-events",
+    "read-throttling",
+    "slowlog-log-slower-than",
+    "slowlog-max-len",
+    "stream-node-max-entries",
+    "tcp-keepalive",
+    "timeout",
+    "tracking-table-max-keys",
+    "write-throttling",
+    "write-throttling-by-size",
+];
+
+/// A change that is in effect on this instance.
+#[derive(Debug)]
+pub(crate) enum Edit {
+    /// `SCRIPT LOAD`, with the body.
+    Script(Vec<u8>),
+    ScriptFlush,
+    /// `CONFIG SET`, with a key and its value.
+    Setting(&'static str, String),
+    /// A library with this name was stored, perhaps with the code that it had.
+    Library(String),
+}
+
+/// The names and values of one kind of definitions.
+pub(crate) type Fields = BTreeMap<Vec<u8>, Vec<u8>>;
+
+/// The stored definitions as this instance has last put them into effect.
+#[derive(Debug, Default)]
+pub(crate) struct Applied {
+    /// Flags that are set when they change. Empty before the first time.
+    pub(crate) watches: Vec<Arc<AtomicBool>>,
+    /// Equal in all shards that have the same definitions.
+    pub(crate) digest: String,
+    pub(crate) scripts: Vec<Vec<u8>>,
+    /// `None` before the first time.
+    pub(crate) settings: Option<Fields>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Sharing {
+    /// Held during each update. Its lock comes before those of the store.
+    pub(crate) applied: Mutex<Applied>,
+    /// Edits that are not stored yet. Held while the scripts or the settings change.
+    pub(crate) edits: Mutex<Vec<Edit>>,
+    /// Signalled after a command has changed a definition.
+    pub(crate) changed: Notify,
+    /// When other shards have last changed each library.
+    received: Mutex<BTreeMap<Vec<u8>, Instant>>,
+}
+
+impl Sharing {
+    /// Whether all edits so far are in the system database.
+    pub(crate) fn is_stored(&self) -> bool {
+        let _no_update = self.applied.lock();
+        self.edits.lock().is_empty()
+    }
+
+    /// Notes that another shard has changed a library.
+    pub(crate) fn receive(&self, library: Vec<u8>) {
+        let mut received = self.received.lock();
+        received.retain(|_, at| at.elapsed() < REPEAT_PERIOD);
+        received.insert(library, Instant::now());
+    }
+
+    /// Whether a command may be the one that has just changed a library by way of another shard. That holds once.
+    pub(crate) fn is_repeated(&self, library: &[u8]) -> bool {
+        let at = self.received.lock().remove(library);
+        at.is_some_and(|at| at.elapsed() < REPEAT_PERIOD)
+    }
+}
+
+impl super::server::Server {
+    /// Runs a change of the definitions, and in a shard passes on the edits that it adds.
+    pub(crate) fn define<T>(&self, change: impl FnOnce(&mut Vec<Edit>) -> T) -> T {
+        if !self.instance.shards.is_enabled() {
+            return change(&mut Vec::new());
+        }
+        let result = change(&mut self.sharing.edits.lock());
+        self.sharing.changed.notify_one();
+        result
+    }
+}
