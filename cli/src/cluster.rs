@@ -61,6 +61,7 @@ pub(crate) struct Visit {
     pub(crate) server: Connection,
 }
 
+#[derive(Clone)]
 pub(crate) struct Cluster {
     /// The newest map that any shard has shown.
     pub(crate) map: Map,
@@ -131,7 +132,7 @@ impl Cluster {
         }))
     }
 
-    /// Calls the given shard at the user's address from now on.
+    /// Limits the tool to the given shard, and calls that at the user's address from now on.
     pub(crate) fn keep_address(&mut self) {
         self.keeps_address = true;
     }
@@ -206,14 +207,23 @@ impl Cluster {
         Ok((Visit { shard, server }, status))
     }
 
-    /// Returns the addresses of the shards that own partitions.
-    pub(crate) fn owners(&self) -> Vec<Endpoint> {
-        let owners = self
-            .map
-            .shards
-            .keys()
-            .filter(|shard| self.map.owned_by(**shard).next().is_some());
-        owners.filter_map(|shard| self.endpoint(*shard)).collect()
+    /// Iterates over the shards that the tool may call.
+    pub(crate) fn scope(&self) -> impl Iterator<Item = u32> {
+        let all = self.map.shards.keys().copied();
+        all.filter(|shard| !self.keeps_address || *shard == self.given_shard)
+    }
+
+    /// Iterates over those of them that own or receive partitions.
+    pub(crate) fn used(&self) -> impl Iterator<Item = u32> {
+        self.scope()
+            .filter(|shard| self.map.partitions.iter().any(|it| it.involves(*shard)))
+    }
+
+    /// Returns their addresses.
+    pub(crate) fn masters(&self) -> Vec<Endpoint> {
+        self.used()
+            .filter_map(|shard| self.endpoint(shard))
+            .collect()
     }
 
     fn endpoint(&self, shard: u32) -> Option<Endpoint> {

@@ -1,4 +1,4 @@
-//! `tandem copy`: copies a database from a server that has no `PSYNC`.
+//! `tandem copy`: copies a database between any two servers or clusters, without `PSYNC`.
 //!
 //! Its one operation replaces a key with the value that the source has now. That can be repeated at any time, so a
 //! resumed copy needs no exact position, and following the source needs only the names of the keys that changed.
@@ -7,10 +7,16 @@
 //! state         the file from which a copy resumes
 //! transfer      replaces keys
 //! changes       learns which keys have changed
+//! messages      its subscriptions
+//! checks        what the two servers must be like
+//! hand_over     moves the clients of a single master to a cluster
 //! run           scan ─▶ follow ─▶ verify
 //! ```
 
 mod changes;
+mod checks;
+mod hand_over;
+mod messages;
 mod progress;
 pub(crate) mod run;
 mod state;

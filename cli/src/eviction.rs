@@ -4,7 +4,8 @@
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
+use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
 use tandem_operator_core::view;
 use tokio::time::{Instant, sleep};
 
@@ -69,10 +70,6 @@ impl Cache {
 pub(crate) struct Evictions(Option<Cache>);
 
 impl Evictions {
-    pub(crate) async fn before_import(server: &mut Connection) -> Result<Self> {
-        Cache::of(server).await.map(Self)
-    }
-
     /// After a restore, only `maxdata` makes a server evict.
     pub(crate) async fn before_restore(server: &mut Connection) -> Result<Self> {
         let mut cache = Cache::of(server).await?;
@@ -82,10 +79,6 @@ impl Evictions {
             );
         }
         Ok(Self(cache))
-    }
-
-    pub(crate) fn is_possible(&self) -> bool {
-        self.0.is_some()
     }
 
     /// Waits until the server has measured its data, and fails if it has evicted keys.
@@ -113,6 +106,29 @@ impl Evictions {
             view::complain(
                 "warning: the server is a cache that is full or still growing, so keys may be evicted\n",
             );
+        }
+        Ok(())
+    }
+}
+
+/// The masters of a target that may evict keys, with their states before keys are sent.
+pub(crate) struct Caches(Vec<(Endpoint, Evictions)>);
+
+impl Caches {
+    pub(crate) async fn before_import(masters: Vec<Endpoint>) -> Result<Self> {
+        let mut all = Vec::new();
+        for master in masters {
+            let cache = Cache::of(&mut master.connect(PASSWORD_VARIABLE).await?).await?;
+            all.extend(cache.map(|cache| (master, Evictions(Some(cache)))));
+        }
+        Ok(Self(all))
+    }
+
+    pub(crate) async fn ensure_no_evictions(&self) -> Result<()> {
+        for (master, evictions) in &self.0 {
+            evictions
+                .ensure_none(&mut master.connect(PASSWORD_VARIABLE).await?)
+                .await?;
         }
         Ok(())
     }

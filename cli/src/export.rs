@@ -1,4 +1,4 @@
-//! `tandem export`: saves a snapshot of a server as an RDB file.
+//! `tandem export`: saves a snapshot of a server or a sharded cluster as an RDB file.
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io::{self, BufReader, IsTerminal as _, Read, Write as _};
@@ -8,13 +8,14 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_execute::{Piece, RdbError, RdbFile, RdbItem};
+use tandem_execute::{Dialect, Piece, RdbError, RdbFile, RdbItem};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Endpoint};
 use tandem_operator_core::view;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
-use crate::cluster::shard_status;
+use crate::backup::convert;
+use crate::cluster::Cluster;
 
 /// Longest first line of the reply to `SYNC`.
 const LINE_BYTES_MAX: u64 = 1024;
@@ -102,10 +103,14 @@ async fn download(
     mut write: impl FnMut(&[u8]) -> io::Result<()>,
 ) -> Result<()> {
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
-    ensure!(
-        shard_status(&mut server).await?.is_none(),
-        "a shard has only some of the keys; use `tandem copy --no-follow` into an unsharded server, and export that"
-    );
+    if let Some(cluster) = Cluster::of(&mut server, &options.endpoint, PASSWORD_VARIABLE).await? {
+        let dialect = if options.valkey {
+            Dialect::Valkey
+        } else {
+            Dialect::Redis
+        };
+        return convert::export(cluster, dialect, write).await;
+    }
     let mut request = vec!["REPLCONF", "capa", "eof", "rdb-only", "1"];
     if options.valkey {
         request.extend(["version", "9.0.0"]);

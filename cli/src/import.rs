@@ -1,11 +1,11 @@
-//! `tandem import`: reads a file of Redis or Valkey, and sends its keys to a server or prints them.
+//! `tandem import`: reads files of Redis or Valkey, and sends their keys to a server or a cluster, or prints them.
 
 mod input;
+pub(crate) mod send;
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_node::import::file::Snapshot;
 use tandem_node::process::scratch::open_snapshot;
@@ -13,16 +13,15 @@ use tandem_operator_core::instance_client::{Endpoint, Server};
 use tandem_operator_core::view;
 use tokio::runtime::Runtime;
 
-use crate::cluster::shard_status;
-use crate::eviction::Evictions;
-
-const LOGIN_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::eviction::Caches;
+use crate::keyspace::remote::Remote;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct ImportOptions {
     /// RDB or append-only file, which gzip or zstd may have compressed; `-` for the standard input; or an append-only
-    /// directory or its manifest
-    file: PathBuf,
+    /// directory or its manifest. For a Redis Cluster, name those of all its masters
+    #[arg(required = true, value_name = "FILE")]
+    files: Vec<PathBuf>,
     /// HOST:PORT or URL of the server, instead of --host and --port
     #[arg(long, conflicts_with_all = ["host", "port"])]
     server: Option<Server>,
@@ -45,17 +44,14 @@ pub(crate) struct ImportOptions {
 
 /// Runs `tandem import`.
 pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
-    if options
-        .file
-        .file_name()
-        .is_some_and(|name| name.to_string_lossy().contains(".base.rdb"))
-    {
+    let mut names = options.files.iter().filter_map(|path| path.file_name());
+    if names.any(|name| name.to_string_lossy().contains(".base.rdb")) {
         view::complain(
             "warning: this is the base of an append-only directory; import the directory for the later writes\n",
         );
     }
     if options.print {
-        return read(&options.file)?.print();
+        return read(&options.files)?.iter().try_for_each(Snapshot::print);
     }
     let (host, port) = (options.host, options.port);
     let address = match host.parse() {
@@ -69,37 +65,48 @@ pub(crate) fn run(options: ImportOptions, runtime: &Runtime) -> Result<()> {
         user: Some(options.user),
         tls_dir: options.tls_dir.or(tls_variable.map(PathBuf::from)),
     };
-    let connect = async || {
-        let mut connection = endpoint.connect(PASSWORD_VARIABLE).await?;
-        connection.call(&["SELECT", "0"], LOGIN_TIMEOUT).await?;
-        anyhow::Ok(connection)
-    };
-    let connect_first = || {
-        runtime.block_on(connect()).with_context(|| {
+    let connect = || {
+        let target = runtime.block_on(Remote::for_writing(&endpoint, PASSWORD_VARIABLE));
+        target.with_context(|| {
             format!("nothing was imported; check --host, --port, --tls-dir and {PASSWORD_VARIABLE}")
         })
     };
     // Reading can take longer than a connection may be idle, so this one only finds mistakes early.
-    ensure!(
-        runtime
-            .block_on(shard_status(&mut connect_first()?))?
-            .is_none(),
-        "a shard takes only some of the keys; import into an unsharded server, and use `tandem copy` from there"
-    );
-    let snapshot = read(&options.file)?;
-    let mut server = connect_first()?;
-    let evictions = runtime.block_on(Evictions::before_import(&mut server))?;
-    let keys = input::watch("importing", |watch| {
-        watch(snapshot.file());
-        snapshot.send(server, runtime)
-    })?;
-    runtime.block_on(async { evictions.ensure_none(&mut connect().await?).await })?;
+    connect()?;
+    let snapshots = read(&options.files)?;
+    let (mut target, mut keys) = (connect()?, 0);
+    for (path, snapshot) in options.files.iter().zip(&snapshots) {
+        if let Some(number) = snapshot
+            .other_database
+            .as_ref()
+            .filter(|_| target.is_sharded())
+        {
+            bail!(
+                "nothing was imported: `{}` has keys in database {number}, and a cluster has only database 0; import \
+                 into an unsharded server, and use `tandem copy` from there",
+                path.display()
+            );
+        }
+    }
+    let caches = runtime.block_on(Caches::before_import(target.masters(&endpoint)))?;
+    for snapshot in snapshots {
+        let sent = input::watch("importing", |watch| {
+            watch(snapshot.file());
+            runtime.block_on(send::send(snapshot, &mut target, |_| true))
+        });
+        keys += sent.context("the import is incomplete, and can be repeated")?;
+    }
+    runtime.block_on(caches.ensure_no_evictions())?;
     view::put(&format!("imported {keys} keys\n"));
     Ok(())
 }
 
-fn read(path: &Path) -> Result<Snapshot> {
-    input::watch("checking", |watch| {
-        open_snapshot(path, &|path| input::open(path).inspect(watch))
-    })
+/// Reads and checks all files.
+fn read(paths: &[PathBuf]) -> Result<Vec<Snapshot>> {
+    let read = |path: &Path| {
+        input::watch("checking", |watch| {
+            open_snapshot(path, &|it| input::open(it).inspect(watch))
+        })
+    };
+    paths.iter().map(|path| read(path)).collect()
 }

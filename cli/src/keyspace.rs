@@ -2,7 +2,9 @@
 //!
 //! ```text
 //! remote       one database of a server, and its scan
-//! shards       a sharded cluster as one database
+//! router       a cluster as one database
+//! shards       the scan of a ShardedCluster
+//! nodes        the masters of a Redis Cluster, and their scan
 //! part         pieces of a value, in a form that can be written or hashed
 //! stream       the steps that read a stream
 //! reading      reads many keys at once, each in parts
@@ -10,8 +12,10 @@
 //! ```
 
 pub(crate) mod difference;
+pub(crate) mod nodes;
 pub(crate) mod part;
 pub(crate) mod reading;
 pub(crate) mod remote;
+pub(crate) mod router;
 mod shards;
 mod stream;

@@ -16,7 +16,7 @@ use jiff::civil::DateTime;
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use tandem_link::backup::Position;
+use tandem_link::backup::{Head, Position};
 use tandem_operator_core::view;
 use tandem_proto::status::VvRow;
 
@@ -72,6 +72,17 @@ pub(super) struct Base {
     pub(super) begun_ms: u64,
     /// All records of the backup are earlier than this.
     pub(super) ended_ms: u64,
+}
+
+impl Base {
+    /// Returns the place of a backup that was taken between two ends of the log, if both are known.
+    pub(super) fn between(begun: Option<Head>, ended: Option<Head>) -> Option<Self> {
+        begun.zip(ended).map(|(begun, ended)| Self {
+            position: begun.position,
+            begun_ms: begun.after_ms,
+            ended_ms: ended.after_ms,
+        })
+    }
 }
 
 impl Manifest {

@@ -5,22 +5,18 @@ use std::cell::RefCell;
 use std::convert::Infallible;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
-use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_link::backup::{Batch, Position, Progress};
-use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
+use anyhow::{Context as _, Result, bail};
+use tandem_link::backup::{Position, Progress};
+use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::system::signals::shutdown_signal;
-use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::ArchiveStatus;
-use tandem_proto::value::Value;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use super::archive::{Archive, Manifest};
 use super::chunks::{Header, Log};
-use super::create::{SaveOptions, head};
-use super::transfer::keep_alive;
+use super::create::SaveOptions;
+use super::source::{Read, Source};
 use super::upkeep::{Upkeep, bases};
-use crate::cluster::shard_status;
 use crate::telemetry;
 
 /// Pause after a read that has reached the end of the log.
@@ -31,8 +27,6 @@ const CHUNK_INTERVAL: Duration = Duration::from_secs(2);
 const IDLE_INTERVAL: Duration = Duration::from_secs(30);
 /// Size at which a chunk ends early.
 const CHUNK_BYTES: usize = 8 << 20;
-/// Time after which a silent server is given up, because its address may lead to a new primary by then.
-const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 const RECONNECT_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(options: SaveOptions) -> Result<()> {
@@ -48,14 +42,10 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     };
     tokio::select! {
         reason = stopped => tracing::info!(reason, "archiving ends"),
-        refusal = archiver.repeat() => return Err(refusal),
+        never = archiver.repeat() => match never {},
     }
     Ok(())
 }
-
-#[derive(Debug, thiserror::Error)]
-#[error("the log of a sharded cluster cannot be archived; run `tandem backup` regularly instead")]
-struct Sharded;
 
 struct Archiver<'a> {
     endpoint: &'a Endpoint,
@@ -65,19 +55,12 @@ struct Archiver<'a> {
     last: RefCell<Option<(String, Header)>>,
 }
 
-/// A batch of the server, with its functions and its frames.
-struct Read(Batch, Vec<u8>, Vec<u8>);
-
 impl Archiver<'_> {
-    /// Archives until the server turns out to be a shard.
-    async fn repeat(&self) -> anyhow::Error {
+    async fn repeat(&self) -> Infallible {
         let mut known = String::new();
         loop {
             let begun = Instant::now();
             let Err(error) = self.session().await;
-            if error.is::<Sharded>() {
-                return error;
-            }
             let error = format!("{error:#}");
             if error != known || begun.elapsed() > CHUNK_INTERVAL {
                 tracing::warn!(error, "archiving is interrupted, retrying");
@@ -87,28 +70,20 @@ impl Archiver<'_> {
         }
     }
 
-    /// Archives over one connection.
+    /// Archives until a connection fails.
     async fn session(&self) -> Result<Infallible> {
-        let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
-        ensure!(in_time(shard_status(&mut server)).await?.is_none(), Sharded);
-        let status = in_time(full_status(&mut server)).await?;
-        ensure!(
-            status.incarnation.is_some(),
-            "this instance is not a master; use its primary"
-        );
-        let data_set = status.cluster_id;
-        let last = keep_alive(&mut server, self.last_chunk(&data_set)).await?;
-        let backups = keep_alive(&mut server, self.upkeep.backups(&data_set)).await?;
+        let mut server = Source::connect(self.endpoint).await?;
+        let (data_set, now_ms) = (server.data_set.clone(), server.now_ms);
+        let last = server.keep_alive(self.last_chunk(&data_set)).await?;
+        let backups = server.keep_alive(self.upkeep.backups(&data_set)).await?;
         // After the store was read, so that only a loss explains a record that the server lacks.
-        let head = in_time(head(&mut server)).await?;
-        let head =
-            head.context("the server refuses TANDEM ARCHIVE; upgrade it, or allow the command")?;
+        let head = server.head().await?;
         let previous_ms = last.as_ref().map_or(0, |last| last.read_ms);
         let mut diverged_ms = last.as_ref().map_or(0, |last| last.diverged_ms);
         let lost_ms = last_loss(&head.position, last.as_ref(), &backups);
         let mut found = None;
         if let Some(last) = last {
-            let first = read(&mut server, Some(&last.to)).await?;
+            let first = server.read(Some(&last.to)).await?;
             if let Err(reason) = &first {
                 tracing::warn!(
                     reason,
@@ -122,11 +97,9 @@ impl Archiver<'_> {
         if found.is_none() {
             self.upkeep.earliest_ms.set(0);
             let newest = backups.into_iter().rev().find_map(|one| one.base);
-            let newest = newest.map(|base| (base.position, base.begun_ms.min(status.now_ms)));
-            for (position, complete_ms) in
-                newest.into_iter().chain([(head.position, status.now_ms)])
-            {
-                if let Ok(first) = read(&mut server, Some(&position)).await? {
+            let newest = newest.map(|base| (base.position, base.begun_ms.min(now_ms)));
+            for (position, complete_ms) in newest.into_iter().chain([(head.position, now_ms)]) {
+                if let Ok(first) = server.read(Some(&position)).await? {
                     found = Some((first, position, complete_ms));
                     break;
                 }
@@ -142,9 +115,6 @@ impl Archiver<'_> {
             diverged_ms = first.0.read_ms.max(lost_ms + 1);
             self.upkeep.earliest_ms.set(0);
         }
-        let incarnation = status
-            .incarnation
-            .and_then(|hex| u64::from_str_radix(&hex, 16).ok());
         tracing::info!(server = %self.endpoint.server, data_set, "archiving");
         let header = Header {
             since,
@@ -153,15 +123,13 @@ impl Archiver<'_> {
             read_ms: previous_ms,
             complete_ms,
             functions: None,
-            writer: incarnation.map(|incarnation| (status.server_id, status.epoch, incarnation)),
+            writer: server.writer,
             diverged_ms,
             broken_ms: self.upkeep.broken_ms.get(),
         };
-        let id = keep_alive(
-            &mut server,
-            Log::new(&self.archive.store, &data_set).id(None),
-        )
-        .await?;
+        let id = server
+            .keep_alive(Log::new(&self.archive.store, &data_set).id(None))
+            .await?;
         tokio::select! {
             biased;
             failed = self.write(&mut server, &data_set, &id, header.clone(), first) => failed,
@@ -193,7 +161,7 @@ impl Archiver<'_> {
     /// Writes chunks until the server or the store fails.
     async fn write(
         &self,
-        server: &mut Connection,
+        server: &mut Source,
         data_set: &str,
         id: &str,
         mut header: Header,
@@ -212,7 +180,7 @@ impl Archiver<'_> {
             if dump != functions || self.upkeep.broken_ms.get() != header.broken_ms {
                 header.functions = None;
                 if !dump.is_empty() {
-                    header.functions = Some(keep_alive(server, log.put_functions(&dump)).await?);
+                    header.functions = Some(server.keep_alive(log.put_functions(&dump)).await?);
                 }
                 (functions, stored_at, idle) = (dump, None, CHUNK_INTERVAL / 2);
             }
@@ -247,13 +215,13 @@ impl Archiver<'_> {
                     batch.read_ms,
                     std::mem::take(&mut frames),
                 );
-                keep_alive(server, stored).await?;
+                server.keep_alive(stored).await?;
                 reported_ms = self.report(server, id, &header).await?;
             }
             if !batch.has_more {
                 sleep(POLL_INTERVAL).await;
             }
-            let failure = match read(server, None).await {
+            let failure = match server.read(None).await {
                 Ok(Ok(read)) => {
                     next = read;
                     continue;
@@ -291,7 +259,7 @@ impl Archiver<'_> {
     }
 
     /// Tells the server what is stored, and returns the start of the period that can be restored.
-    async fn report(&self, server: &mut Connection, id: &str, header: &Header) -> Result<u64> {
+    async fn report(&self, server: &mut Source, id: &str, header: &Header) -> Result<u64> {
         // A backup counts once the log has reached its end.
         let earliest_ms =
             Some(self.upkeep.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
@@ -303,11 +271,7 @@ impl Archiver<'_> {
                 latest_ms: header.complete_ms,
             },
         };
-        call(
-            server,
-            ArchiveCommand::Stored(serde_json::to_vec(&progress)?),
-        )
-        .await?;
+        server.report(&progress).await?;
         Ok(progress.period.earliest_ms)
     }
 }
@@ -322,39 +286,4 @@ fn last_loss(head: &Position, last: Option<&Header>, backups: &[Manifest]) -> Op
     let lost =
         all.filter(|(_, stored)| stored.numbering == head.numbering && !head.reaches(stored));
     lost.map(|(time_ms, _)| time_ms).max()
-}
-
-async fn in_time<T, E: Into<anyhow::Error>>(
-    reply: impl Future<Output = Result<T, E>>,
-) -> Result<T> {
-    let reply = timeout(SERVER_TIMEOUT, reply).await;
-    reply
-        .context("the server does not answer")?
-        .map_err(Into::into)
-}
-
-async fn call(server: &mut Connection, command: ArchiveCommand) -> Result<Value> {
-    let args = AdminCommand::Bulk(BulkCommand::Archive(command)).to_args();
-    Ok(server.call(&args, SERVER_TIMEOUT).await?)
-}
-
-/// Reads the next batch, or the first one after a position. The inner error is the reason why the server's log does
-/// not continue there.
-async fn read(server: &mut Connection, after: Option<&Position>) -> Result<Result<Read, String>> {
-    let (mut after, mut frames) = (after.map(serde_json::to_vec).transpose()?, Vec::new());
-    loop {
-        let reply = call(server, ArchiveCommand::Read(after.take())).await?;
-        if let Some(reason) = reply.as_str() {
-            return Ok(Err(reason.to_owned()));
-        }
-        let elements = reply.as_elements().unwrap_or_default();
-        let fields: Vec<&[u8]> = elements.iter().filter_map(Value::as_bytes).collect();
-        let [batch, functions, piece] = fields[..] else {
-            bail!("the reply to TANDEM ARCHIVE READ has an unknown form");
-        };
-        frames.extend_from_slice(piece);
-        if let Some(batch) = serde_json::from_slice(batch)? {
-            return Ok(Ok(Read(batch, functions.to_vec(), frames)));
-        }
-    }
 }

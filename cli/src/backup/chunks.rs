@@ -124,7 +124,8 @@ impl<'s> Log<'s> {
     pub(super) fn new(store: &'s Store, data_set: &str) -> Self {
         Self {
             store,
-            data_set: data_set.to_owned(),
+            // That of a sharded cluster has an address.
+            data_set: data_set.replace(['@', '.', ':', '[', ']'], "_"),
             page: RefCell::default(),
             flat_end_ms: Cell::new(u64::MAX),
         }

@@ -8,8 +8,7 @@ use tandem_operator_core::view;
 
 use super::archive::Manifest;
 use super::create::{SaveOptions, retain, take};
-use super::{sharded, verify};
-use crate::cluster::Cluster;
+use super::verify;
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct BackupOptions {
@@ -52,13 +51,9 @@ pub(crate) async fn run(
         return Ok(());
     }
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
-    let cluster = Cluster::of(&mut server, &options.endpoint, PASSWORD_VARIABLE).await?;
     options.store.create()?;
     let archive = options.store.open()?;
-    let backup = match cluster {
-        Some(mut cluster) => sharded::take(&mut cluster, &archive).await?,
-        None => take(&mut server, &archive).await?,
-    };
+    let backup = take(&mut server, &options.endpoint, &archive).await?;
     show(std::slice::from_ref(&backup));
     match options.keep {
         Some(count) => retain(&archive, &backup, count)

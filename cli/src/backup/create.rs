@@ -4,6 +4,7 @@ use std::num::NonZeroUsize;
 
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
+use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::Head;
 use tandem_operator_core::instance_client::{
     BULK_TIMEOUT, Connection, Endpoint, Failure, full_status,
@@ -15,7 +16,9 @@ use tandem_proto::status::{Role, SYSTEM_DATABASE};
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::Log;
 use super::location::Location;
+use super::sharded;
 use super::transfer::{libraries, save, save_functions};
+use crate::cluster::Cluster;
 
 /// A server, and the store to which it is saved.
 #[derive(Debug, clap::Args)]
@@ -43,8 +46,15 @@ pub(super) async fn retain(
         .await
 }
 
-/// Takes a complete backup.
-pub(super) async fn take(server: &mut Connection, archive: &Archive) -> Result<Manifest> {
+/// Takes a complete backup of the server at `endpoint`, or of its cluster.
+pub(super) async fn take(
+    server: &mut Connection,
+    endpoint: &Endpoint,
+    archive: &Archive,
+) -> Result<Manifest> {
+    if let Some(mut cluster) = Cluster::of(server, endpoint, PASSWORD_VARIABLE).await? {
+        return sharded::take(&mut cluster, archive).await;
+    }
     let begun = head(server).await?;
     let status = full_status(server).await?;
     let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
@@ -69,13 +79,7 @@ pub(super) async fn take(server: &mut Connection, archive: &Archive) -> Result<M
         "this instance has not received any data yet; back up its primary"
     );
     save_functions(archive, &mut backup, &libraries(server).await?).await?;
-    if let Some((begun, ended)) = begun.zip(head(server).await?) {
-        backup.base = Some(Base {
-            position: begun.position,
-            begun_ms: begun.after_ms,
-            ended_ms: ended.after_ms,
-        });
-    }
+    backup.base = Base::between(begun, head(server).await?);
     archive.complete(&backup).await?;
     Ok(backup)
 }

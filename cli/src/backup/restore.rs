@@ -1,4 +1,4 @@
-//! `tandem restore`. Each database is restored completely or not at all, so an interrupted run can be repeated.
+//! `tandem restore`. An interrupted run can be repeated.
 
 use anyhow::{Context as _, Result, ensure};
 use tandem_config::deployment::PASSWORD_VARIABLE;
@@ -10,9 +10,9 @@ use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Listing, Manifest};
 use super::location::Location;
-use super::sharded;
 use super::transfer::{Outcome, keep_alive, libraries, load_functions, send};
 use super::until::{self, Plan};
+use super::{convert, sharded};
 use crate::cluster::{Cluster, await_map};
 use crate::eviction::Evictions;
 
@@ -44,12 +44,15 @@ pub(crate) async fn run(
     let archive = store.open()?;
     let mut server = endpoint.connect(PASSWORD_VARIABLE).await?;
     await_map(&mut server).await?;
-    let cluster = Cluster::of(&mut server, &endpoint, PASSWORD_VARIABLE).await?;
-    let own = if let Some(cluster) = &cluster {
+    let mut cluster = Cluster::of(&mut server, &endpoint, PASSWORD_VARIABLE).await?;
+    let own = if let Some(cluster) = &mut cluster {
         ensure!(
-            selection.until.is_none() && selection.into.is_none(),
-            "a sharded cluster has no archived log, and its partitions keep their numbers; leave out --until and --into"
+            selection.into.is_none_or(|number| number == 0),
+            "a sharded cluster has only database 0; leave out --into"
         );
+        if own_partitions {
+            cluster.keep_address();
+        }
         sharded::data_set(&cluster.map)
     } else {
         ensure!(
@@ -59,15 +62,23 @@ pub(crate) async fn run(
         full_status(&mut server).await?.cluster_id
     };
     let plan = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
-    sharded::ensure_fits(&plan.backup, cluster.as_ref())?;
     view::put(&format!("restoring backup {}\n", plan.backup.id));
+    if plan.backup.partitions.len() != cluster.as_ref().map_or(0, |it| it.map.partitions.len()) {
+        let target = convert::Target {
+            endpoint: &endpoint,
+            cluster,
+            database: selection.into.unwrap_or(0),
+            if_missing,
+        };
+        return convert::restore(&target, &archive, plan).await;
+    }
     let mut outcome = Outcome {
         if_missing,
         is_new: false,
         has_skipped: false,
     };
     if let Some(mut cluster) = cluster {
-        return sharded::restore(&mut cluster, &archive, plan, own_partitions, &mut outcome).await;
+        return sharded::restore(&mut cluster, &archive, plan, &mut outcome).await;
     }
     let evictions = Evictions::before_restore(&mut server).await?;
     let progress = Progress::new("restoring", plan.size());

@@ -3,15 +3,17 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
+use tandem_link::backup::Head;
 use tandem_operator_core::instance_client::{Connection, call_for_bytes, full_status};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
-use super::archive::{Archive, Manifest};
+use super::archive::{Archive, Base, Manifest};
+use super::create;
 use super::transfer::{Libraries, Outcome, libraries, load_functions, save, save_functions, send};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
@@ -25,6 +27,7 @@ pub(super) fn data_set(map: &Map) -> String {
 
 /// Takes a complete backup.
 pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Manifest> {
+    let begun = head(cluster).await?;
     let mut backup = Manifest::new(&data_set(&cluster.map), Timestamp::now())?;
     let mut functions = BTreeMap::new();
     let progress = Progress::new("backing up", cluster.partition_count().into());
@@ -55,8 +58,26 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
     }
     save_functions(archive, &mut backup, &unite(functions)).await?;
     backup.set_partitions(cluster.map.partitions.iter().map(last_move).collect());
+    backup.base = Base::between(begun, head(cluster).await?);
     archive.complete(&backup).await?;
     Ok(backup)
+}
+
+/// Returns the end of the logs of all partitions, or `None` if a shard refuses to tell, as earlier releases do.
+pub(super) async fn head(cluster: &mut Cluster) -> Result<Option<Head>> {
+    let (mut all, mut asked) = (Some(Head::default()), BTreeSet::new());
+    // A shard can join or leave the map meanwhile.
+    for number in 0..cluster.partition_count() {
+        let entry = cluster.map.partitions[number as usize];
+        if entry.to.is_some() || !asked.contains(&entry.shard) {
+            let ask =
+                async |mut visit: Visit| Ok((visit.shard, create::head(&mut visit.server).await?));
+            let (shard, head) = cluster.attempt(Goal::Partition(number), ask).await?;
+            asked.insert(shard);
+            all = all.zip(head).map(|(all, head)| all.joined(&head));
+        }
+    }
+    Ok(all)
 }
 
 /// Returns the number of the last move that the map has ordered.
@@ -111,69 +132,38 @@ fn unite(by_shard: BTreeMap<u32, Libraries>) -> Libraries {
     all
 }
 
-/// Refuses a target in which clients would not find the keys of a backup.
-pub(super) fn ensure_fits(backup: &Manifest, target: Option<&Cluster>) -> Result<()> {
-    let (id, saved) = (&backup.id, backup.partitions.len());
-    let Some(Cluster { map, .. }) = target else {
-        ensure!(
-            saved == 0,
-            "backup {id} is of a sharded cluster; restore it into one with {saved} partitions, and use `tandem copy` \
-             from there"
-        );
-        return Ok(());
-    };
-    match saved {
-        0 => bail!(
-            "backup {id} is not of a sharded cluster; restore it into an unsharded server, and use `tandem copy` from \
-             there"
-        ),
-        _ if saved != map.partitions.len() => bail!(
-            "backup {id} has {saved} partitions, and this cluster {}; restore it into one with {saved}, and use \
-             `tandem copy` from there",
-            map.partitions.len()
-        ),
-        _ => {}
-    }
+/// Refuses a target that has the id of the saved cluster, and lacks moves of it.
+fn ensure_fits(plan: &Plan, map: &Map) -> Result<()> {
+    let (backup, id) = (&plan.backup, &plan.backup.id);
+    let has_log = plan.databases.values().any(Option::is_some);
     // The marks of such a move would send the restored partition away (`tandem_link::shards`).
     let mut moves = backup.partitions.iter().zip(&map.partitions);
     ensure!(
         !backup.data_set.starts_with(&format!("{}@", map.id))
-            || moves.all(|(saved, entry)| *saved <= last_move(entry)),
-        "backup {id} has moves of partitions that this cluster of the same id has not made; restore into a new resource"
+            || !has_log && moves.all(|(saved, entry)| *saved <= last_move(entry)),
+        "backup {id} can have moves of partitions that this cluster of the same id has not made; restore into a new resource"
     );
     Ok(())
 }
 
-/// Restores each partition to the shard that serves it, and the functions to every shard. With `is_own_only`, this
-/// covers only the given shard.
+/// Restores each partition to the shard that serves it, and the functions to every shard, within the cluster's scope.
 pub(super) async fn restore(
     cluster: &mut Cluster,
     archive: &Archive,
-    plan: Plan,
-    is_own_only: bool,
+    mut plan: Plan,
     outcome: &mut Outcome,
 ) -> Result<()> {
-    let mut shards: BTreeSet<u32> = cluster.map.shards.keys().copied().collect();
-    if is_own_only {
-        shards = BTreeSet::from([cluster.given_shard]);
-        cluster.keep_address();
-    }
-    let mut numbers: Vec<u32> = plan.databases.into_keys().collect();
+    ensure_fits(&plan, &cluster.map)?;
     let owner = |number: u32| cluster.map.partitions[number as usize].shard;
-    numbers.retain(|number| shards.contains(&owner(*number)));
-    let parts = numbers
-        .iter()
-        .filter_map(|number| plan.backup.databases.get(number));
-    let (progress, mut evictions) = (
-        Progress::new("restoring", parts.flatten().count() as u64),
-        BTreeMap::new(),
-    );
-    for number in numbers {
+    plan.databases
+        .retain(|number, _| cluster.scope().any(|shard| shard == owner(*number)));
+    let (progress, mut evictions) = (Progress::new("restoring", plan.size()), BTreeMap::new());
+    for (number, rest) in plan.databases {
         let work = async |mut visit: Visit| {
             if let Entry::Vacant(entry) = evictions.entry(visit.shard) {
                 entry.insert(Evictions::before_restore(&mut visit.server).await?);
             }
-            let saved = (&plan.backup, None);
+            let saved = (&plan.backup, rest.clone());
             send(
                 &mut visit.server,
                 archive,
@@ -187,9 +177,7 @@ pub(super) async fn restore(
         let is_restored = sent.with_context(|| format!("partition {number} was not restored"))?;
         outcome.note(&format!("partition {number}"), is_restored);
     }
-    if !is_own_only {
-        shards = cluster.map.shards.keys().copied().collect();
-    }
+    let shards = cluster.scope().collect();
     match plan.functions {
         Some(dump) => restore_functions(cluster, shards, &dump, outcome).await?,
         None => outcome.ensure_useful()?,

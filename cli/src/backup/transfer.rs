@@ -61,14 +61,24 @@ pub(super) async fn keep_alive<T>(
     server: &mut Connection,
     request: impl Future<Output = Result<T>>,
 ) -> Result<T> {
+    keep_all_alive(vec![server], request).await
+}
+
+/// Like [`keep_alive`], for several servers.
+pub(super) async fn keep_all_alive<T>(
+    mut servers: Vec<&mut Connection>,
+    request: impl Future<Output = Result<T>>,
+) -> Result<T> {
     let mut request = Box::pin(request);
     loop {
         if let Ok(result) = tokio::time::timeout(PING_INTERVAL, &mut request).await {
             return result;
         }
-        match server.call(&["PING"], BULK_TIMEOUT).await {
-            Ok(_) | Err(Failure::Refused(_)) => {}
-            Err(error) => return Err(error).context("lost the connection to the server"),
+        for server in &mut servers {
+            match server.call(&["PING"], BULK_TIMEOUT).await {
+                Ok(_) | Err(Failure::Refused(_)) => {}
+                Err(error) => return Err(error).context("lost the connection to the server"),
+            }
         }
     }
 }

@@ -63,6 +63,7 @@ fn is_selected(only: Option<u32>, number: u32) -> bool {
 }
 
 /// The archived records of one database between a backup and a moment.
+#[derive(Clone)]
 pub(super) struct Continuation {
     database: u32,
     until: Stamp,

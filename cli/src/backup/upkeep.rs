@@ -123,7 +123,7 @@ impl<'a> Upkeep<'a> {
         }
         if !self.find_earliest(&all, first).await? {
             let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
-            let backup = take(&mut server, self.archive).await?;
+            let backup = take(&mut server, &self.options.endpoint, self.archive).await?;
             tracing::info!(backup = backup.id, keys = backup.keys, "backup taken");
             all = self.backups(data_set).await?;
             self.find_earliest(&all, first).await?;

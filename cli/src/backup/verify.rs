@@ -16,21 +16,21 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::{TryStreamExt as _, future};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::{Compared, Digest, Position};
-use tandem_node::process::trial::Trial;
 use tandem_operator_core::instance_client::{Endpoint, full_status};
 use tandem_operator_core::view::{self, Progress};
 use tokio::time::{Instant, sleep};
 
 use super::archive::{Archive, Manifest};
 use super::chunks::{Chunk, Log};
+use super::convert::try_out;
 use super::create::head;
 use super::sharded;
 use super::store::Damaged;
 use super::time::time_at;
-use super::transfer::{digest, frames};
+use super::transfer::digest;
 use super::until::{Plan, plan_exactly};
 use super::upkeep::bases;
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, Goal, Visit};
 
 /// Longest wait for the archive to reach the server's writes.
 const ARCHIVE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -132,10 +132,12 @@ impl<'e> Source<'e> {
     /// Returns the digests of all databases, and the records whose result they describe, once those are archived.
     async fn digests(&self, archive: &Archive) -> Result<(Digests, Position)> {
         let mut server = self.endpoint.connect(PASSWORD_VARIABLE).await?;
-        let mut position = head(&mut server)
-            .await?
-            .context("the server refuses TANDEM ARCHIVE")?
-            .position;
+        let mut cluster = Cluster::of(&mut server, self.endpoint, PASSWORD_VARIABLE).await?;
+        let head = match &mut cluster {
+            Some(cluster) => sharded::head(cluster).await?,
+            None => head(&mut server).await?,
+        };
+        let mut position = head.context("the server refuses TANDEM ARCHIVE")?.position;
         position
             .databases
             .retain(|_, held| held.rows().next().is_some());
@@ -144,10 +146,13 @@ impl<'e> Source<'e> {
             Digests::new(),
         );
         for (number, held) in &mut position.databases {
-            let taken = digest(&mut server, *number, |share| {
-                progress.set(all.len() as f64 + share);
-            })
-            .await;
+            let report = |share| progress.set(all.len() as f64 + share);
+            let at_shard =
+                async |mut visit: Visit| digest(&mut visit.server, *number, report).await;
+            let taken = match &mut cluster {
+                Some(cluster) => cluster.attempt(Goal::Partition(*number), at_shard).await,
+                None => digest(&mut server, *number, report).await,
+            };
             let taken = taken
                 .with_context(|| format!("the server gives no digest; upgrade it, {OFFLINE}"))?;
             held.clone_from(&taken.held);
@@ -316,24 +321,10 @@ async fn read_log(log: &Log<'_>, backup: &Manifest, last: &Chunk) -> Result<()> 
 
 /// Restores one database after the other, and compares each that has a digest.
 async fn restore(archive: &Archive, plan: Plan, digests: &Digests) -> Result<Compared> {
-    let (log, progress) = (
-        Log::new(&archive.store, &plan.backup.data_set),
-        Progress::new("restoring", plan.size()),
-    );
+    let progress = Progress::new("restoring", plan.size());
     let mut sum = Compared::default();
     for (number, rest) in plan.databases {
-        let (mut trial, mut is_complete) = (Trial::begin()?, false);
-        let mut all = pin!(frames((archive, &log), (&plan.backup, rest), number));
-        while !is_complete {
-            let bytes = all
-                .try_next()
-                .await?
-                .with_context(|| format!("database {number} is incomplete"))?;
-            is_complete = trial
-                .push(&bytes)
-                .with_context(|| format!("failed to restore database {number} into TMPDIR"))?;
-            progress.step();
-        }
+        let trial = try_out(archive, (&plan.backup, rest), number, &progress).await?;
         let compared = trial
             .compare(digests.get(&number))
             .with_context(|| format!("database {number}"))?;

@@ -15,22 +15,23 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::tools::compare::{EXIT_DIFFERENT, SHOWN_MAX};
 use tandem_operator_core::view;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
+use super::checks::{ensure_current, ensure_empty, ensure_related, report_the_rest};
+use super::hand_over;
+use super::messages::Method;
 use super::progress::Progress;
 use super::state::{State, StateFile};
 use super::transfer::copy_keys;
-use crate::cluster::Cluster;
-use crate::eviction::Evictions;
-use crate::exchange::{Bytes, Request, info_field};
-use crate::keyspace::difference::{Difference, Walk};
-use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote, Scan};
+use crate::eviction::Caches;
+use crate::exchange::Bytes;
+use crate::keyspace::difference::{Difference, Walk, differences};
+use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Pair, Remote};
 
 /// Time between two polls of the source, and between two saves of the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,10 +39,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const VERIFY_PASSES: usize = 2;
 /// Time without a write after which the writers count as stopped.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
-/// Number of keys of the target that are looked up in the source before a copy resumes.
-const SAMPLE_KEYS: usize = 500;
 
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "they are flags")]
 pub(crate) struct CopyOptions {
     #[command(flatten)]
     pair: Pair,
@@ -51,22 +51,28 @@ pub(crate) struct CopyOptions {
     /// Copy and verify without following changes. Writes to the source must have stopped
     #[arg(long)]
     no_follow: bool,
+    /// Follow changes with CLIENT TRACKING, which needs no setting. That is the default for a cluster
+    #[arg(long, conflicts_with_all = ["no_follow", "assume_notifications"])]
+    follow: bool,
     /// Follow keyspace notifications, for a source that has them enabled but refuses CONFIG GET
     #[arg(long, conflicts_with = "no_follow")]
     assume_notifications: bool,
+    /// Fill a `ShardedCluster` from a single Tandem master, pause that for under a second, and make it redirect its
+    /// clients
+    #[arg(long, conflicts_with_all = ["no_follow", "assume_notifications", "state"])]
+    hand_over: bool,
     /// Resume even if that deletes most keys of the target, because the source no longer has them
     #[arg(long)]
     allow_deletions: bool,
 }
 
-struct Copier {
-    source: Remote,
-    target: Remote,
-    /// The masters of the target that may evict keys.
-    caches: Vec<(Endpoint, Evictions)>,
+pub(super) struct Copier {
+    pub(super) source: Remote,
+    pub(super) target: Remote,
+    pub(super) caches: Caches,
     feed: Option<Feed>,
     file: StateFile,
-    state: State,
+    pub(super) state: State,
     progress: Progress,
     polled_at: Instant,
     /// Whether the source has reported a write since the current pass of the verification began.
@@ -75,6 +81,13 @@ struct Copier {
     changing: BTreeSet<Bytes>,
     /// Number of times that changes were missed.
     gap_count: usize,
+    /// The [doubts](Remote::doubts) about the target that were counted among them.
+    pub(super) doubts: usize,
+    /// A name that the source is going to report as changed, until it has.
+    pub(super) awaited: Option<Bytes>,
+    /// The keys whose last copy has failed.
+    pub(super) failed: BTreeSet<Bytes>,
+    is_verifying: bool,
     /// Messages about keys that have been printed.
     reported: BTreeSet<String>,
 }
@@ -89,7 +102,21 @@ struct Pass {
 
 /// Runs `tandem copy`.
 pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
-    let mut copier = Copier::open(options).await?;
+    let hands_over = options.hand_over;
+    let Some(mut copier) = Copier::open(options).await? else {
+        view::put("the cluster has taken over already\n");
+        return Ok(view::exit_code());
+    };
+    if hands_over {
+        let handed = async {
+            copier.scan().await?;
+            copier.hand_over().await
+        };
+        handed
+            .await
+            .context("the hand-over is incomplete; the same command resumes it")?;
+        return Ok(view::exit_code());
+    }
     let path = copier.file.path.display().to_string();
     let is_equal = copier.run().await;
     if is_equal.context("the copy is incomplete; the same command resumes it")? {
@@ -103,8 +130,9 @@ pub(crate) async fn run(options: CopyOptions) -> Result<ExitCode> {
 }
 
 impl Copier {
-    async fn open(options: CopyOptions) -> Result<Self> {
-        let [(here, database), (there, other_database)] = options.pair.resolve()?;
+    /// Returns `None` if a hand-over is complete.
+    async fn open(options: CopyOptions) -> Result<Option<Self>> {
+        let [(here, database), (there, other_database)] = options.pair.clone().resolve()?;
         let connection = there.connect(OTHER_PASSWORD_VARIABLE).await?;
         let mut source = Remote::open(
             connection,
@@ -119,26 +147,10 @@ impl Copier {
         )
         .await?;
         target.ensure_distinct(&mut source).await?;
-        ensure!(
-            options.no_follow || !source.is_sharded(),
-            "the changes of a sharded cluster cannot be followed; stop its writes, and add --no-follow"
-        );
-
-        let path = options
-            .state
-            .unwrap_or_else(|| format!("tandem-copy-{database}.json").into());
-        let file = StateFile::lock(&std::path::absolute(path)?)?;
-        let route = format!(
-            "from {}/{} to {}/{database}",
-            source.address, source.database, target.address
-        );
-        let saved = file.load(&route)?;
+        let Some((file, route, saved)) = recall(&options, &mut source, &mut target).await? else {
+            return Ok(None);
+        };
         let is_resumed = saved.is_some();
-        if !is_resumed {
-            ensure_empty(&mut target).await?;
-        } else if !options.allow_deletions {
-            ensure_related(&mut source, &mut target).await?;
-        }
         let mut state = saved.unwrap_or(State {
             route,
             ..State::default()
@@ -150,7 +162,10 @@ impl Copier {
                 &mut source,
                 there,
                 state.sequence,
-                options.assume_notifications,
+                (
+                    options.assume_notifications,
+                    options.follow || options.hand_over,
+                ),
             )
             .await?
         };
@@ -168,11 +183,17 @@ impl Copier {
             format!("copying {}\n", state.route)
         });
         view::put(how_changes_arrive(feed.as_ref(), options.no_follow));
-        report_the_rest(&mut source).await?;
-        Ok(Self {
+        if !options.hand_over {
+            report_the_rest(&mut source).await?;
+        }
+        Ok(Some(Self {
+            caches: Caches::before_import(target.masters(&here)).await?,
+            doubts: 0,
+            awaited: None,
+            failed: BTreeSet::new(),
+            is_verifying: false,
             source,
             target,
-            caches: caches(&here).await?,
             feed,
             file,
             state,
@@ -182,11 +203,11 @@ impl Copier {
             changing: BTreeSet::new(),
             gap_count: 0,
             reported: BTreeSet::new(),
-        })
+        }))
     }
 
-    /// Returns whether the target equals the source.
-    async fn run(&mut self) -> Result<bool> {
+    /// Copies each key once.
+    async fn scan(&mut self) -> Result<()> {
         self.progress.begin_pass(
             "copying",
             self.state.key_count,
@@ -200,6 +221,12 @@ impl Copier {
         }
         self.file.save(&self.state)?;
         view::put(&format!("scanned {} keys\n", self.state.key_count));
+        Ok(())
+    }
+
+    /// Returns whether the target equals the source.
+    async fn run(&mut self) -> Result<bool> {
+        self.scan().await?;
         if self.feed.is_none() {
             return self.verify().await;
         }
@@ -227,7 +254,7 @@ impl Copier {
         }
     }
 
-    async fn catch_up(&mut self) -> Result<()> {
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
         loop {
             self.progress.enter("catching up");
             let is_behind = self.poll().await?;
@@ -247,6 +274,7 @@ impl Copier {
 
     async fn verify(&mut self) -> Result<bool> {
         view::put("verifying all keys\n");
+        self.is_verifying = true;
         for _ in 0..VERIFY_PASSES {
             while self.poll().await? {}
             self.is_written = false;
@@ -257,11 +285,7 @@ impl Copier {
             }
             while self.poll().await? && !self.is_written {}
             ensure_current(&mut self.source).await?;
-            for (endpoint, evictions) in &self.caches {
-                evictions
-                    .ensure_none(&mut endpoint.connect(PASSWORD_VARIABLE).await?)
-                    .await?;
-            }
+            self.caches.ensure_no_evictions().await?;
             if pass.repaired > 0 {
                 view::put(&format!(
                     "{} keys differed, and were copied again\n",
@@ -338,12 +362,25 @@ impl Copier {
     }
 
     /// Copies the keys that have changed. Returns whether the source has more to report.
-    async fn poll(&mut self) -> Result<bool> {
+    pub(super) async fn poll(&mut self) -> Result<bool> {
         let Some(feed) = &mut self.feed else {
             return Ok(false);
         };
-        let changes = feed.poll(&mut self.source).await?;
+        let mut changes = feed.poll(&mut self.source).await?;
         let sequence = feed.sequence();
+        if std::mem::replace(&mut self.doubts, self.target.doubts()) != self.doubts {
+            changes.gap = Some("a master of the target has failed");
+        }
+        self.awaited.take_if(|name| changes.touched.remove(name));
+        if self.is_verifying {
+            // A key that has only expired is gone on both sides.
+            let touched = Vec::from_iter(std::mem::take(&mut changes.touched));
+            let found = differences(&mut self.target, &mut self.source, &touched).await?;
+            changes
+                .written
+                .extend(found.into_iter().map(|(key, _)| key));
+        }
+        changes.expired.append(&mut changes.touched);
         if let Some(reason) = changes.gap {
             view::put(&format!("{reason}, so all keys will be compared\n"));
             self.state.is_stale = true;
@@ -364,6 +401,12 @@ impl Copier {
     async fn copy(&mut self, keys: &[Bytes]) -> Result<BTreeMap<Bytes, String>> {
         let on_bytes = |bytes| self.progress.add(bytes);
         let outcome = copy_keys(&mut self.source, &mut self.target, keys, on_bytes).await?;
+        if !self.failed.is_empty() {
+            for key in keys {
+                self.failed.remove(key);
+            }
+        }
+        self.failed.extend(outcome.failures.keys().cloned());
         for (key, reason) in &outcome.failures {
             self.report("not copied", key, reason);
         }
@@ -386,115 +429,46 @@ impl Copier {
     }
 }
 
+/// Returns the place of the state, the route, and the state of an earlier run, once the target is known to be fit for
+/// the copy. Returns `None` if a hand-over is complete.
+async fn recall(
+    options: &CopyOptions,
+    source: &mut Remote,
+    target: &mut Remote,
+) -> Result<Option<(StateFile, String, Option<State>)>> {
+    let database = target.database;
+    let route = format!(
+        "from {}/{} to {}/{database}",
+        source.address, source.database, target.address
+    );
+    if options.hand_over {
+        let is_complete = hand_over::begin(source, target).await?;
+        return Ok((!is_complete).then(|| (StateFile::none(), route, None)));
+    }
+    let default = || format!("tandem-copy-{database}.json").into();
+    let file = StateFile::lock(&std::path::absolute(
+        options.state.clone().unwrap_or_else(default),
+    )?)?;
+    let saved = file.load(&route)?;
+    if saved.is_none() {
+        ensure_empty(target).await?;
+    } else if !options.allow_deletions {
+        ensure_related(source, target).await?;
+    }
+    Ok(Some((file, route, saved)))
+}
+
 fn how_changes_arrive(feed: Option<&Feed>, no_follow: bool) -> &'static str {
     match feed {
         Some(Feed::Log(_)) => "following changes with POLLUPDATES\n",
-        Some(Feed::Notifications(_)) => "following changes with keyspace notifications\n",
+        Some(Feed::Messages(it)) if it.method == Method::Tracking => {
+            "following changes with CLIENT TRACKING\n"
+        }
+        Some(Feed::Messages(_)) => "following changes with keyspace notifications\n",
         None if no_follow => "Changes are not followed: writes to the source must stop now.\n",
         None => {
             "The source offers neither POLLUPDATES nor `notify-keyspace-events KA`, so changes cannot be followed: \
-             writes to the source must stop now.\n"
+             writes to the source must stop now. For Redis 6 or later, you can add --follow instead.\n"
         }
     }
-}
-
-async fn caches(target: &Endpoint) -> Result<Vec<(Endpoint, Evictions)>> {
-    let cluster = Cluster::of(
-        &mut target.connect(PASSWORD_VARIABLE).await?,
-        target,
-        PASSWORD_VARIABLE,
-    )
-    .await?;
-    let mut all = Vec::new();
-    for endpoint in cluster.map_or_else(|| vec![target.clone()], |it| it.owners()) {
-        let evictions =
-            Evictions::before_import(&mut endpoint.connect(PASSWORD_VARIABLE).await?).await?;
-        all.extend(evictions.is_possible().then_some((endpoint, evictions)));
-    }
-    Ok(all)
-}
-
-/// Fails unless the source is known to be a master, or a replica that has its link.
-async fn ensure_current(source: &mut Remote) -> Result<()> {
-    match source.info("replication").await? {
-        Some(info) => ensure!(
-            info_field(&info, "master_link_status") != Some("down"),
-            "the source is a replica without a link to its master, and may lack writes; reconnect it"
-        ),
-        None => ensure!(
-            source.hello("role").await?.as_deref() == Some("master"),
-            "the source refuses INFO, and may be a replica that lacks writes; allow INFO, or copy from the master"
-        ),
-    }
-    Ok(())
-}
-
-/// Refuses a target with keys, because the copy deletes those that the source does not have.
-async fn ensure_empty(target: &mut Remote) -> Result<()> {
-    let mut scan = Scan::default();
-    while let Some(keys) = scan.next(target).await? {
-        ensure!(
-            keys.is_empty(),
-            "database {} of {} is not empty; choose another --database, or name the --state of the copy to resume",
-            target.database,
-            target.address
-        );
-    }
-    Ok(())
-}
-
-/// Refuses to resume if most keys of the target would be deleted. The source may have lost its data, or the target may
-/// have got other data since.
-async fn ensure_related(source: &mut Remote, target: &mut Remote) -> Result<()> {
-    let (mut scan, mut request) = (Scan::default(), Request::default());
-    while request.count < SAMPLE_KEYS
-        && let Some(keys) = scan.next(target).await?
-    {
-        for key in keys {
-            request.push(&[b"EXISTS", &key]);
-        }
-    }
-    let replies = source.send(&request).await?;
-    let missing = replies.iter().filter(|reply| reply.as_integer() == Some(0));
-    ensure!(
-        2 * missing.count() <= replies.len(),
-        "resuming would delete most keys of {}, because the source does not have them; check both servers, and add \
-         --allow-deletions if that is right",
-        target.address
-    );
-    Ok(())
-}
-
-/// Names the data of the source that this copy does not include.
-async fn report_the_rest(source: &mut Remote) -> Result<()> {
-    let keyspace = source.info("keyspace").await?;
-    if keyspace.is_none() {
-        view::put(
-            "note: the source refuses INFO, so it is unknown whether other databases have keys too\n",
-        );
-    }
-    for line in keyspace.unwrap_or_default().lines() {
-        if let Some((number, counts)) = line
-            .strip_prefix("db")
-            .and_then(|rest| rest.split_once(":keys="))
-            && number != source.database.to_string()
-            && !counts.starts_with("0,")
-        {
-            view::put(&format!(
-                "note: database {number} has keys too; copy it with --database {number}\n"
-            ));
-        }
-    }
-    let functions = source.call(&["FUNCTION", "LIST"]).await?;
-    if functions.as_elements().is_some_and(|all| !all.is_empty()) {
-        view::put("note: the source has functions; load them with FUNCTION LOAD\n");
-    } else if functions
-        .as_error()
-        .is_some_and(|text| text.starts_with("NOPERM") || source.dialect.has_expiry_time)
-    {
-        view::put(
-            "note: the source refuses FUNCTION LIST, so it is unknown whether it has functions\n",
-        );
-    }
-    Ok(())
 }

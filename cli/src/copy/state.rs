@@ -27,11 +27,19 @@ pub(super) struct State {
 /// The location of a state, which one process uses at a time.
 pub(super) struct StateFile {
     pub(super) path: PathBuf,
-    /// A separate file, because each save replaces the state's.
-    _lock: File,
+    /// A separate file, because each save replaces the state's. `None` if nothing is saved.
+    lock: Option<File>,
 }
 
 impl StateFile {
+    /// Returns a location for a state that is not saved.
+    pub(super) fn none() -> Self {
+        Self {
+            path: PathBuf::new(),
+            lock: None,
+        }
+    }
+
     pub(super) fn lock(path: &Path) -> Result<Self> {
         let lock = File::create(path.with_added_extension("lock")).with_context(|| {
             format!(
@@ -47,7 +55,7 @@ impl StateFile {
         })?;
         Ok(Self {
             path: path.to_owned(),
-            _lock: lock,
+            lock: Some(lock),
         })
     }
 
@@ -70,6 +78,9 @@ impl StateFile {
     }
 
     pub(super) fn save(&self, state: &State) -> Result<()> {
+        if self.lock.is_none() {
+            return Ok(());
+        }
         Ok(write_atomically(
             &self.path,
             &serde_json::to_vec(state)?,

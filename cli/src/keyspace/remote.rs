@@ -8,7 +8,9 @@ use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Serv
 use tandem_operator_core::view;
 use tandem_proto::value::Value;
 
-use super::shards::{Router, SliceScan};
+use super::nodes::{NodeScan, Nodes};
+use super::router::{Router, Topology};
+use super::shards::SliceScan;
 use crate::cluster::Cluster;
 use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, errors, field, info_field, page};
 
@@ -18,7 +20,7 @@ pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
 const PROBE_KEY: &str = "tandem-copy:probe";
 
 /// The options that name a database on each of two servers.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, clap::Args)]
 pub(crate) struct Pair {
     /// HOST:PORT or URL of the other server, which need not be Tandem. Its password is read from
     /// `TANDEM_OTHER_PASSWORD`
@@ -67,8 +69,8 @@ pub(crate) struct Dialect {
 
 pub(crate) struct Remote {
     pipeline: Pipeline,
-    /// Takes the commands with keys, if the server is a shard.
-    router: Option<Router>,
+    /// Takes the commands instead, if the server is part of a cluster.
+    pub(crate) router: Option<Router>,
     pub(crate) address: String,
     pub(crate) database: u32,
     pub(crate) dialect: Dialect,
@@ -79,26 +81,56 @@ pub(crate) struct Remote {
 }
 
 impl Remote {
-    /// Selects the database, and finds out which commands the server has. A shard stands for its whole cluster.
+    /// Takes over a connection without asking anything. With `cluster`, it stands for those shards.
+    pub(crate) fn over(
+        connection: Connection,
+        endpoint: &Endpoint,
+        cluster: Option<Cluster>,
+    ) -> Result<Self> {
+        Ok(Self {
+            pipeline: Pipeline::new(connection, REPLY_TIMEOUT)?,
+            router: cluster.map(|it| Router::new(Topology::Shards(it))),
+            address: endpoint.server.address.clone(),
+            database: 0,
+            dialect: Dialect::default(),
+            run_id: None,
+            first_part_bytes: None,
+        })
+    }
+
+    /// Connects to a server that only has to take writes.
+    pub(crate) async fn for_writing(
+        endpoint: &Endpoint,
+        password_variable: &'static str,
+    ) -> Result<Self> {
+        let mut connection = endpoint.connect(password_variable).await?;
+        let cluster = Cluster::of(&mut connection, endpoint, password_variable).await?;
+        let mut remote = Self::over(connection, endpoint, cluster)?;
+        if !remote.is_sharded() && remote.hello("mode").await?.as_deref() == Some("cluster") {
+            let nodes = Nodes::discover(endpoint, password_variable, 0).await?;
+            remote.router = Some(Router::new(Topology::Nodes(nodes)));
+        }
+        remote.ask(&["SELECT", "0"]).await?;
+        Ok(remote)
+    }
+
+    /// Selects the database, and finds out which commands the server has. A node stands for its whole cluster.
     pub(crate) async fn open(
         connection: Connection,
         (endpoint, password_variable): (&Endpoint, &'static str),
         database: u32,
     ) -> Result<Self> {
-        let address = endpoint.server.address.as_str();
-        let mut remote = Self {
-            pipeline: Pipeline::new(connection, REPLY_TIMEOUT)?,
-            router: None,
-            address: address.to_owned(),
-            database,
-            dialect: Dialect::default(),
-            run_id: None,
-            first_part_bytes: None,
-        };
+        let (address, mut remote) = (
+            &endpoint.server.address,
+            Self::over(connection, endpoint, None)?,
+        );
+        remote.database = database;
         remote.ask(&["PING"]).await?;
         let server = remote.info("server").await?.unwrap_or_default();
         remote.run_id = info_field(&server, "run_id").map(str::to_owned);
-        if info_field(&server, "tandem_version").is_some()
+        // An unsharded Tandem may appear as a node of a cluster.
+        let is_tandem = info_field(&server, "tandem_version").is_some();
+        if is_tandem
             && let mut connection = endpoint.connect(password_variable).await?
             && let Some(cluster) = Cluster::of(&mut connection, endpoint, password_variable).await?
         {
@@ -106,13 +138,12 @@ impl Remote {
                 database == 0,
                 "{address} is a shard, which has only database 0; choose that one"
             );
-            remote.run_id = Some(cluster.map.id.clone());
-            remote.router = Some(Router::new(cluster));
+            remote.router = Some(Router::new(Topology::Shards(cluster)));
+        } else if !is_tandem && remote.is_cluster().await? {
+            let nodes = Nodes::discover(endpoint, password_variable, database).await?;
+            remote.router = Some(Router::new(Topology::Nodes(nodes)));
         }
-        ensure!(
-            remote.is_sharded() || !remote.is_cluster().await?,
-            "{address} is a node of a cluster and has only some of the keys; use a server without cluster mode"
-        );
+        remote.run_id = remote.router.as_ref().map(Router::id).or(remote.run_id);
         let expiry = remote.call(&["PEXPIRETIME", PROBE_KEY]).await?;
         let field_expiry = remote
             .call(&["HPEXPIRETIME", PROBE_KEY, "FIELDS", "1", "f"])
@@ -184,10 +215,40 @@ impl Remote {
 
     /// Returns the number of keys; 0 if it is unknown.
     pub(crate) async fn key_count(&mut self) -> Result<u64> {
-        let count = self.call(&["DBSIZE"]).await?.as_integer();
-        Ok(count
-            .filter(|_| !self.is_sharded())
-            .map_or(0, i64::unsigned_abs))
+        let counts = self.call_each(&[b"DBSIZE"]).await?;
+        Ok(counts
+            .iter()
+            .filter_map(Value::as_integer)
+            .map(i64::unsigned_abs)
+            .sum())
+    }
+
+    /// Returns the reply of each master to a command.
+    pub(crate) async fn call_each(&mut self, words: &[&[u8]]) -> Result<Vec<Value>> {
+        let mut request = Request::default();
+        for slot in self.sample_slots() {
+            request.push_for(Some(slot), words);
+        }
+        self.send(&request).await
+    }
+
+    /// Returns one slot of each master.
+    pub(crate) fn sample_slots(&self) -> Vec<u16> {
+        self.router
+            .as_ref()
+            .map_or_else(|| vec![0], Router::sample_slots)
+    }
+
+    /// Returns the addresses of the masters. `given` is that of this server.
+    pub(crate) fn masters(&self, given: &Endpoint) -> Vec<Endpoint> {
+        self.router
+            .as_ref()
+            .map_or_else(|| vec![given.clone()], Router::masters)
+    }
+
+    /// Returns how often a failover may have made commands run twice or out of order, or have undone them.
+    pub(crate) fn doubts(&self) -> usize {
+        self.router.as_ref().map_or(0, |router| router.doubts)
     }
 
     pub(crate) fn is_sharded(&self) -> bool {
@@ -233,9 +294,7 @@ impl Remote {
 
     /// Returns one reply for each command, including error replies.
     pub(crate) async fn send(&mut self, request: &Request) -> Result<Vec<Value>> {
-        if let Some(router) = &mut self.router
-            && request.slot(0..request.count).is_some()
-        {
+        if let Some(router) = &mut self.router {
             let replies = router.send(request).await;
             return replies.with_context(|| format!("the cluster of {} failed", self.address));
         }
@@ -292,13 +351,22 @@ pub(crate) struct Scan {
     /// Replaces the cursor in a sharded cluster.
     #[serde(default)]
     slices: SliceScan,
+    /// Replaces it in a Redis Cluster.
+    #[serde(default)]
+    nodes: NodeScan,
 }
 
 impl Scan {
     /// Returns the next keys, which may be none or repeat earlier ones; `None` at the end.
     pub(crate) async fn next(&mut self, remote: &mut Remote) -> Result<Option<Vec<Bytes>>> {
         if let Some(router) = &mut remote.router {
-            return self.slices.next(router).await;
+            return match &router.topology {
+                Topology::Shards(cluster) => {
+                    let partitions = cluster.partition_count();
+                    self.slices.next(router, partitions).await
+                }
+                Topology::Nodes(_) => self.nodes.next(router).await,
+            };
         }
         let cursor = match self.cursor.as_deref() {
             Some(b"0") => return Ok(None),

@@ -87,10 +87,10 @@ fn random_faults_heal_without_a_person() {
 fn play(story: &Story, seed: u64) -> Result<()> {
     let mut random = Rng::with_seed(seed);
     let mut world = World::draw(seed, &mut random)?;
-    let has_archive = world.kind != Kind::Shards && random.u8(..3) == 0;
+    let has_archive = world.kind == Kind::Shards || random.u8(..3) == 0;
     story.says(format_args!("seed {seed}: {world}, archive: {has_archive}"));
     let archiver = has_archive
-        .then(|| Archiver::start(world.entrances("")?[0]))
+        .then(|| Archiver::start(world.entrances(&world.tags()[0])?[0]))
         .transpose()?;
     let mut ledgers: Vec<Ledger> = world.tags().iter().map(|_| Ledger::default()).collect();
     for number in 0..ROUNDS {
@@ -104,7 +104,8 @@ fn play(story: &Story, seed: u64) -> Result<()> {
         ));
     }
     archiver.map_or(Ok(()), |it| {
-        it.check(&ledgers[0]).with_context(|| world.keep_logs())
+        it.check(&ledgers, &world.tags()[0])
+            .with_context(|| world.keep_logs())
     })
 }
 

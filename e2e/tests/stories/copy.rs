@@ -4,7 +4,7 @@ mod files;
 mod hosted;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -21,28 +21,37 @@ use crate::duplication::site::ask;
 use crate::stage::{EQUAL_TIMEOUT, fails, tool, wait_for_value};
 
 const LIST_LENGTH: usize = 30_000;
-const CAUGHT_UP: &str = "The copy has caught up";
+pub(crate) const CAUGHT_UP: &str = "The copy has caught up";
 
 /// A running `tandem copy`, whose state and output are in the target's directory.
-struct Copying {
-    process: ServerProcess,
+pub(crate) struct Copying {
+    pub(crate) process: ServerProcess,
     output: PathBuf,
 }
 
 impl Copying {
     fn start(source: Instance, target: &Server, options: &[&str]) -> Result<Self> {
-        let (_, output) = tempfile::NamedTempFile::new_in(target.directory())?.keep()?;
+        Self::start_in(target.directory(), source, target.instance(), options)
+    }
+
+    pub(crate) fn start_in(
+        directory: &Path,
+        source: Instance,
+        target: Instance,
+        options: &[&str],
+    ) -> Result<Self> {
+        let (_, output) = tempfile::NamedTempFile::new_in(directory)?.keep()?;
         let mut command = Command::new(binary::path()?);
         command
             .args(["copy", &source.address().to_string()])
             .args(options)
-            .env("TANDEM_SERVER", target.instance().address().to_string())
-            .current_dir(target.directory());
+            .env("TANDEM_SERVER", target.address().to_string())
+            .current_dir(directory);
         let process = ServerProcess::spawn(&mut command, &output)?;
         Ok(Self { process, output })
     }
 
-    fn wait_for(&self, text: &str) -> Result<()> {
+    pub(crate) fn wait_for(&self, text: &str) -> Result<()> {
         wait_for(text, EQUAL_TIMEOUT, || {
             let output = fs::read_to_string(&self.output)?;
             ensure!(output.contains(text), "the output is {output}");
@@ -50,7 +59,7 @@ impl Copying {
         })
     }
 
-    fn ends_with(mut self, code: i32, texts: &[&str]) -> Result<()> {
+    pub(crate) fn ends_with(mut self, code: i32, texts: &[&str]) -> Result<()> {
         let status = wait_for("the end of the copy", EQUAL_TIMEOUT, || {
             Ok(self.process.ended())
         })?;

@@ -36,8 +36,9 @@ impl Archiver {
         })
     }
 
-    /// Fails unless the archive catches up, and a restore from it has every acknowledged write.
-    pub(super) fn check(&self, ledger: &Ledger) -> Result<()> {
+    /// Fails unless the archive catches up, and a restore from it has every acknowledged write. Keys with `tag`
+    /// are at the archiver's address.
+    pub(super) fn check(&self, ledgers: &[Ledger], tag: &str) -> Result<()> {
         let copy = Server::start(&[("server-id", "9")])?;
         let has_reached = |time: Timestamp| -> Result<bool> {
             let period = self.source.status()?.archive.unwrap_or_default();
@@ -48,13 +49,15 @@ impl Archiver {
             let now = Timestamp::now();
             // An idle archiver is up to half a minute behind.
             self.source
-                .ask::<()>(&["SET", "archived", "1", "PX", "3000"])?;
+                .ask::<()>(&["SET", &format!("{tag}archived"), "1", "PX", "3000"])?;
             std::thread::sleep(Duration::from_secs(5));
             Ok(has_reached(now)?.then_some(now))
         });
         let until = until.map_err(|error| error.context(self.process.last_output()))?;
         let mut restore = tool("restore", &self.directory, copy.instance())?;
         output_of(restore.args(["--until", &until.to_string()]))?;
-        ledger.check_all(&[copy.instance()]).map(drop)
+        ledgers
+            .iter()
+            .try_for_each(|it| it.check_all(&[copy.instance()]).map(drop))
     }
 }

@@ -1,5 +1,10 @@
 //! The tools on sharded clusters, whose maps the stories set themselves.
 
+mod archive;
+mod growth;
+mod redis_cluster;
+mod writers;
+
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
@@ -269,12 +274,15 @@ fn a_partition_that_leaves_is_neither_read_nor_restored() -> Result<()> {
 fn tools_refuse_what_would_hide_keys() -> Result<()> {
     let _story = Story::begin();
     let mut cluster = Cluster::start(&["1", "2"], PARTITIONS)?;
-    let (plain, narrow) = (Server::start(&[])?, Cluster::start(&["3"], 2)?);
+    let plain = Server::start(&[])?;
     let (sharded, whole) = (store_of(&cluster.servers[0]), store_of(&plain));
     let (shard, unsharded) = (cluster.at(0), plain.instance());
     cluster.fill()?;
     cluster.relocate(0, 1)?;
-    ask::<()>(unsharded, "SET k v")?;
+    ask::<()>(unsharded, "MSET k v other v")?;
+    ask::<()>(unsharded, "MOVE other 1")?;
+    let dump = plain.directory().join("dump.rdb").display().to_string();
+    succeeds(unsharded, &format!("export {dump}"))?;
     let listing = succeeds(shard, &format!("backup {sharded}"))?;
     succeeds(unsharded, &format!("backup {whole}"))?;
     let mut twin = Cluster::prepare(&["4"], PARTITIONS)?;
@@ -282,37 +290,29 @@ fn tools_refuse_what_would_hide_keys() -> Result<()> {
     twin.publish()?;
     let id = listing.lines().last().and_then(|it| it.split(' ').next());
     let named = format!("restore {sharded} --backup {}", id.context("no id")?);
-    let until = "--until 2026-01-01T00:00:00Z";
     let (own, other) = (shard.address(), cluster.at(1).address());
     for (at, command, expected) in [
-        (unsharded, named.clone(), "into one with 4 partitions"),
-        (
-            narrow.at(0),
-            named.clone(),
-            "has 4 partitions, and this cluster 2",
-        ),
-        (twin.at(0), named, "has moves of partitions"),
+        (unsharded, named.clone(), "the target has keys"),
+        (twin.at(0), named, "have moves of partitions"),
         (
             shard,
             format!("restore {whole}"),
-            "into an unsharded server",
+            "choose it with --database",
         ),
-        (shard, format!("restore {whole} {until}"), "no archived log"),
+        (
+            shard,
+            format!("restore {whole} --database 0"),
+            "the target has keys",
+        ),
         (
             unsharded,
             format!("restore {whole} --own-partitions"),
             "not a shard",
         ),
-        (shard, format!("archive {sharded}"), "cannot be archived"),
         (
             shard,
-            format!("export {whole}/dump.rdb"),
-            "only some of the keys",
-        ),
-        (
-            shard,
-            format!("import dump.rdb --port {}", shard.port),
-            "only some of the keys",
+            format!("import {dump} --port {}", shard.port),
+            "has keys in database 1",
         ),
         (shard, format!("compare {other}"), "the same database"),
         (
@@ -320,7 +320,11 @@ fn tools_refuse_what_would_hide_keys() -> Result<()> {
             format!("compare {own} --database 1"),
             "only database 0",
         ),
-        (unsharded, format!("copy {own}"), "--no-follow"),
+        (
+            unsharded,
+            format!("copy {own} --hand-over"),
+            "needs a ShardedCluster",
+        ),
     ] {
         fails(at, &command, expected)?;
     }
@@ -372,4 +376,82 @@ fn a_copy_reaches_every_shard_while_a_partition_moves() -> Result<()> {
     ensure!(code == 3 && text.contains("2 keys differ"), "{text}");
     ensure!(expected.iter().all(|line| text.contains(line)), "{text}");
     Ok(())
+}
+
+#[test]
+fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
+    let _story = Story::begin();
+    let old = Cluster::start(&["1", "2"], PARTITIONS)?;
+    let (store, first) = (store_of(&old.servers[0]), old.at(0));
+    old.fill()?;
+    let stream = keys_of(1).nth(999).context("no key")?;
+    ask::<()>(old.at(1), &format!("XADD {stream} * f v"))?;
+    ask::<()>(old.at(1), &format!("XGROUP CREATE {stream} group 0"))?;
+    ask::<()>(old.at(1), &format!("PEXPIREAT {stream} 99999999999000"))?;
+    load_library(first, "library")?;
+    succeeds(first, &format!("backup {store}"))?;
+    let is_equal = |at: Instance| {
+        let text = succeeds(at, &format!("compare {} --timeout 0", first.address()))?;
+        ensure!(text.contains("0 keys differ, 151 were read"), "{text}");
+        ask::<()>(at, "FCALL library 0")
+    };
+
+    let plain = Server::start(&[("server-id", "9")])?;
+    succeeds(plain.instance(), &format!("restore {store}"))?;
+    is_equal(plain.instance())?;
+    fails(
+        plain.instance(),
+        &format!("restore {store}"),
+        "the target has keys",
+    )?;
+
+    let (whole, other) = (store_of(&plain), Cluster::start(&["11", "12"], 7)?);
+    succeeds(plain.instance(), &format!("backup {whole}"))?;
+    succeeds(other.at(1), &format!("restore {whole}"))?;
+    is_equal(other.at(1))?;
+
+    let last = Cluster::start(&["21", "22"], 3)?;
+    for at in [last.at(0), last.at(1), last.at(0)] {
+        succeeds(
+            at,
+            &format!("restore {store} --own-partitions --if-missing"),
+        )?;
+    }
+    is_equal(last.at(1))
+}
+
+#[test]
+fn an_exported_cluster_is_imported_into_other_shards() -> Result<()> {
+    let _story = Story::begin();
+    let (mut old, new) = (
+        Cluster::start(&["1", "2"], PARTITIONS)?,
+        Cluster::start(&["11", "12"], 5)?,
+    );
+    old.fill()?;
+    load_library(old.at(0), "library")?;
+    // The map still names the old shard, which has a copy.
+    old.hand_over(0, 1)?;
+    old.at(1).ask::<()>(&["SET", &key_of(0), "later"])?;
+    let extra = Server::start(&[])?;
+    let [one, two] =
+        ["one.rdb", "two.rdb"].map(|name| extra.directory().join(name).display().to_string());
+    ensure!(succeeds(old.at(0), &format!("export {one}"))?.contains("exported 151 keys"));
+    ask::<()>(extra.instance(), "SET extra 1")?;
+    succeeds(extra.instance(), &format!("export {two}"))?;
+    let text = succeeds(
+        new.at(0),
+        &format!("import {one} {two} --port {}", new.at(1).port),
+    )?;
+    ensure!(text.contains("imported 152 keys"), "{text}");
+    let (_, text) = tool(
+        new.at(0),
+        &format!("compare {} --timeout 0", old.at(0).address()),
+    )?;
+    ensure!(
+        text.starts_with("only here: extra\n") && text.contains("1 keys differ"),
+        "{text}"
+    );
+    new.servers
+        .iter()
+        .try_for_each(|it| ask(it.instance(), "FCALL library 0"))
 }
