@@ -22,6 +22,27 @@ groups:
           summary: '{{ $labels.namespace }}/{{ $labels.resource }} is not Ready'
           description: 'It accepts writes, but a primary, a replica or the replication between the masters is down. `kubectl get tandem` shows which.'
           runbook_url: 'RUNBOOKS#tandemdegraded'
+      - alert: TandemPartitionsUnserved
+        expr: >-
+          max by (namespace, resource) (tandem_operator_cluster_unserved_partitions) > 0
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $value }} partitions of {{ $labels.namespace }}/{{ $labels.resource }} refuse writes'
+          description: 'A shard is down or has lost its data. `kubectl tandem explain` shows which, and what to do.'
+          runbook_url: 'RUNBOOKS#tandempartitionsunserved'
+      - alert: TandemMoveStuck
+        expr: >-
+          max by (namespace, resource) (tandem_operator_cluster_moves_left) > 0
+          unless max by (namespace, resource) (changes(tandem_operator_cluster_map_epoch[30m])) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The partitions of {{ $labels.namespace }}/{{ $labels.resource }} do not move'
+          description: 'No move has begun or ended for an hour. `kubectl tandem status` shows what each one waits for.'
+          runbook_url: 'RUNBOOKS#tandemmovestuck'
       - alert: TandemPairCut
         expr: >-
           max by (namespace, pod) (tandem_link_state{kind="peer", state!="streaming"}) > 0

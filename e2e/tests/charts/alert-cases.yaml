@@ -208,3 +208,19 @@
   silent: 9m
   fires: 15m
   labels: '{namespace="shop", resource="bad"}'
+- alert: TandemPartitionsUnserved
+  series:
+    'tandem_operator_cluster_unserved_partitions{namespace="shop", resource="bad"}': 0x4 16x10
+    'tandem_operator_cluster_unserved_partitions{namespace="shop", resource="good"}': 0x15
+  silent: 4m
+  fires: 7m
+  labels: '{namespace="shop", resource="bad"}'
+- alert: TandemMoveStuck
+  series:
+    'tandem_operator_cluster_moves_left{namespace="shop", resource="bad"}': 0 3x90
+    'tandem_operator_cluster_map_epoch{namespace="shop", resource="bad"}': 2 3x90
+    'tandem_operator_cluster_moves_left{namespace="shop", resource="good"}': 200-1x90
+    'tandem_operator_cluster_map_epoch{namespace="shop", resource="good"}': 2+2x90
+  silent: 55m
+  fires: 65m
+  labels: '{namespace="shop", resource="bad"}'
