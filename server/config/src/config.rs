@@ -9,7 +9,7 @@ use crate::renames::CommandNames;
 use crate::secret::{LinkSecrets, Secret};
 use crate::throttling::Throttling;
 use crate::value::{GIB, LINK_PORT_OFFSET, MIB};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -259,6 +259,8 @@ pub struct Config {
     pub file: Option<PathBuf>,
     /// Warnings to be logged at start: settings without effect or with a risk.
     pub warnings: Vec<String>,
+    /// The keys that the file or the arguments have set, even to their defaults.
+    pub named: BTreeSet<&'static str>,
 }
 
 impl Default for Config {
@@ -386,6 +388,7 @@ impl Default for Config {
             clients_possible: u32::MAX,
             file: None,
             warnings: Vec::new(),
+            named: BTreeSet::new(),
         }
     }
 }

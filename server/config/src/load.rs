@@ -141,6 +141,7 @@ impl Assembly {
             self.config
                 .warnings
                 .extend(setting.pika_precedence_warning(earlier));
+            self.config.named.insert(key.name);
             self.applied.insert(key.name, setting);
         } else if setting.key == RENAME_COMMAND {
             let renamed = match setting.values.as_slice() {

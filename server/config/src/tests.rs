@@ -32,6 +32,7 @@ fn settings(config: Config) -> Config {
     Config {
         file: None,
         warnings: Vec::new(),
+        named: [].into(),
         ..config
     }
 }
@@ -140,7 +141,15 @@ fn a_redis_file_is_read() {
         file: Some(PathBuf::from("t.conf")),
         ..Config::default()
     };
-    assert_eq!(by_file(text), Ok(expected));
+    let found = by_file(text).unwrap();
+    assert!(found.named.contains("timeout") && !found.named.contains("maxdata"));
+    assert_eq!(
+        Config {
+            named: [].into(),
+            ..found
+        },
+        expected
+    );
 }
 
 #[test]
@@ -188,7 +197,7 @@ fn arguments_have_several_forms() {
     assert_eq!(config.requirepass, Secret::new("--x"));
     assert_eq!(config.bind.len(), 2);
     assert_eq!(
-        by_args(&["--slaveof", "no", "one"]).unwrap(),
+        settings(by_args(&["--slaveof", "no", "one"]).unwrap()),
         Config::default()
     );
     assert_eq!(
@@ -288,6 +297,7 @@ fn unusual() -> Config {
         double-master-ip ::2\ndouble-master-port 7002\ndouble-master-server-id 126\n\
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
         duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
+        cluster-emulation seed 6379\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
         stream-node-max-entries 7\nrepl-backlog-size 1mb\n\

@@ -27,7 +27,7 @@ mod failover;
 mod feed;
 mod flow;
 mod functions;
-mod hand_over;
+pub(crate) mod hand_over;
 mod hotkeys;
 mod keyspace;
 mod latency;

@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
+use std::sync::LazyLock;
 
 use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
@@ -35,9 +36,15 @@ pub fn slot_of(key: &[u8]) -> u16 {
 
 /// Returns a hash tag that has this slot.
 pub fn tag_for(slot: u16) -> String {
-    let mut tags = (0u32..).map(|number| format!("{number:x}"));
-    tags.find(|tag| slot_of(tag.as_bytes()) == slot % SLOTS as u16)
-        .unwrap_or_default()
+    static TAGS: LazyLock<Vec<u32>> = LazyLock::new(|| {
+        let mut tags = vec![0; SLOTS as usize];
+        // These numbers cover all slots. The least one of each slot is written last.
+        for number in (0..0x5_0000).rev() {
+            tags[usize::from(slot_of(format!("{number:x}").as_bytes()))] = number;
+        }
+        tags
+    });
+    format!("{:x}", TAGS[usize::from(slot) % TAGS.len()])
 }
 
 /// Returns the partition of a slot, in a cluster with `count` partitions.
@@ -245,6 +252,8 @@ pub struct Move {
     pub partition: u32,
     /// Number of the move among those of the partition, from 1.
     pub number: u32,
+    /// Number of cancelled orders that had the same `number`. The new shard of one may not know of its end.
+    pub cancelled: u32,
 }
 
 /// The reply to `TANDEM SHARDS STATUS`. Only a master reports arrivals.

@@ -45,6 +45,7 @@ impl Layout {
             cluster: map.id.clone(),
             partition,
             number: entry.moves + 1,
+            cancelled: entry.cancelled,
         })
     }
 

@@ -33,7 +33,18 @@ pub(super) fn run(
         (b"setuser", [name, rules @ ..]) => {
             let channels = server.instance.config.read().acl_pubsub_default;
             change(server, session, reply, turn, |draft, reply| {
-                set_user(users, name, rules, channels, draft).map(|()| reply.ok())
+                let mut result = set_user(users, name, rules, channels, draft);
+                // The same command may have removed a password by way of another shard.
+                if result.is_err() && server.sharing.is_repeated(KEY, name) {
+                    let additions: Vec<_> =
+                        rules.iter().filter_map(|rule| addition_of(rule)).collect();
+                    let all = additions
+                        .iter()
+                        .map(Vec::as_slice)
+                        .chain(rules.iter().copied());
+                    result = set_user(users, name, &all.collect::<Vec<_>>(), channels, draft);
+                }
+                result.map(|()| reply.ok())
             })?;
         }
         (b"deluser", names) => change(server, session, reply, turn, |draft, reply| {
@@ -105,6 +116,15 @@ fn change(
     commit(&mut locked, session, turn)?;
     server.sharing.changed.notify_one();
     users.load_locked(&mut locked)
+}
+
+/// Returns the rule that adds the password which this one removes.
+fn addition_of(rule: &[u8]) -> Option<Vec<u8>> {
+    match rule {
+        [b'<', password @ ..] => Some([b">", password].concat()),
+        [b'!', hash @ ..] => Some([b"#", hash].concat()),
+        _ => None,
+    }
 }
 
 fn set_user(

@@ -175,10 +175,11 @@ fn set(server: &Server, pairs: &[(&str, &str)], edits: &mut Vec<Edit>) -> Result
         let loaded = server.instance.tls.load(&next);
         loaded.map_err(|error| format!("CONFIG SET failed - {error}"))?;
     }
-    let shared = effect
-        .changed
-        .iter()
-        .filter(|key| SHARED_SETTINGS.contains(key));
+    // A value that is already in effect here may differ in other shards.
+    let is_named = |key: &str| pairs.iter().any(|(name, _)| name.eq_ignore_ascii_case(key));
+    let shared = SHARED_SETTINGS
+        .into_iter()
+        .filter(|key| effect.changed.contains(key) || is_named(key));
     edits.extend(shared.filter_map(|key| Some(Edit::Setting(key, next.get(key)?))));
     *config = next;
     Ok(effect)

@@ -206,11 +206,11 @@ fn apply(
 fn is_repeated(server: &Server, change: &Change<'_>, present: &Libraries) -> bool {
     match change {
         Change::Flush => false,
-        Change::Delete(name) => server.sharing.is_repeated(name),
+        Change::Delete(name) => server.sharing.is_repeated(KEY, name),
         Change::Load { libraries, .. } => libraries.iter().all(|library| {
             let known = present.all.get(&library.name);
             known.is_some_and(|it| it.library.code == library.code)
-                && server.sharing.is_repeated(library.name.as_bytes())
+                && server.sharing.is_repeated(KEY, library.name.as_bytes())
         }),
     }
 }

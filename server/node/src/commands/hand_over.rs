@@ -11,8 +11,8 @@ use super::flow::Flow;
 use crate::base::random::random_hex;
 use crate::instance::caller::Caller;
 use crate::instance::succession::KEY;
-use crate::state::pause::Paused;
-use crate::state::pause_guard::{COMMANDS_TIMEOUT, HandOverPause, PauseGuard};
+use crate::state::pause::{HandOverPause, Paused};
+use crate::state::pause_guard::{COMMANDS_TIMEOUT, PauseGuard};
 use crate::state::server::Server;
 use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
@@ -45,6 +45,7 @@ pub(super) fn run(server: &Arc<Server>, client: u64, command: HandOverCommand) -
 
 /// `prefix` begins the names of this client's pauses. Blocks.
 fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Result<Option<String>> {
+    let _step = server.instance.succession.step.lock();
     let (instance, successor) = (&server.instance, server.instance.succession.successor());
     ensure!(
         instance.is_writable(),
@@ -60,13 +61,17 @@ fn answer(server: &Arc<Server>, prefix: &str, command: HandOverCommand) -> Resul
         HandOverCommand::Status => return Ok(Some(serde_json::to_string(&successor)?)),
         HandOverCommand::Undo => store(server, None)?,
         _ if instance.succession.is_complete() => anyhow::bail!("a cluster has taken over already"),
-        HandOverCommand::Begin(cluster) => store(
-            server,
-            Some(&Successor {
-                cluster,
-                address: None,
-            }),
-        )?,
+        HandOverCommand::Begin(cluster) => {
+            // Another tool must not complete it with the address of its own cluster.
+            server.hand_over.lock().take();
+            store(
+                server,
+                Some(&Successor {
+                    cluster,
+                    address: None,
+                }),
+            )?;
+        }
         HandOverCommand::Pause => {
             return pause(server, format!("{prefix}{}", random_hex(16))).map(Some);
         }
@@ -91,7 +96,7 @@ fn pause(server: &Arc<Server>, name: String) -> Result<String> {
     *server.hand_over.lock() = Some(HandOverPause {
         name: name.clone(),
         origin: instance.current_origin(),
-        _guard: PauseGuard::new(Arc::clone(server), Paused::Writes),
+        _guard: Box::new(PauseGuard::new(Arc::clone(server), Paused::Writes)),
     });
     let (held, own) = (Arc::clone(server), name.clone());
     server.spawn(async move {
@@ -138,19 +143,32 @@ fn store(server: &Server, successor: Option<&Successor>) -> Result<()> {
     Ok(())
 }
 
-/// Returns the error that sends a command to the cluster, unless it neither has a key nor writes.
+/// Returns the error that sends a command to the cluster, unless it concerns only this instance.
 #[cold]
 pub(super) fn redirection(server: &Server, named: Named, args: &[&[u8]]) -> Option<String> {
-    let (instance, spec): (_, &CommandSpec) = (&server.instance, named.spec);
+    use CommandId::{DbSize, Exec, Keys, PSubscribe, Publish, RandomKey, Scan, Subscribe};
+    let spec: &CommandSpec = named.spec;
     let key = spec
         .routed()
         .iter()
         .flat_map(|keys| keys.indexes(args))
         .next();
-    let may_write = named.is_write()
-        || spec.id == CommandId::Exec
+    let is_for_cluster = named.is_write()
+        || matches!(
+            spec.id,
+            Exec | DbSize | Keys | RandomKey | Scan | Publish | Subscribe | PSubscribe
+        )
         || (spec.group == Group::Scripting && !spec.keys.is_empty());
-    let slot = key.map(|at| slot_of(args[at])).or(may_write.then_some(0))?;
+    moved(
+        server,
+        key.map(|at| slot_of(args[at]))
+            .or(is_for_cluster.then_some(0))?,
+    )
+}
+
+/// Returns the error that sends a client to the cluster, if one has taken over.
+pub(crate) fn moved(server: &Server, slot: u16) -> Option<String> {
+    let instance = &server.instance;
     Some(match instance.succession.destination(&instance.store)? {
         (_, false) if instance.is_writable() => {
             "TRYAGAIN a cluster is taking over the keys".to_owned()

@@ -14,6 +14,8 @@ pub(crate) struct Succession {
     /// The stored value, and an LSN of the system database that includes it.
     known: Mutex<(Option<Successor>, u64)>,
     is_complete: AtomicBool,
+    /// Held during each step of a hand-over.
+    pub(crate) step: Mutex<()>,
 }
 
 impl Succession {

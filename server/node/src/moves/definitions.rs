@@ -1,8 +1,8 @@
 //! The functions, users, scripts and settings that all shards have in common, and how two copies of them merge.
 //!
-//! Each kind is a hash in the system database. One more hash has a *stamp* for each name: the time of its last change,
-//! and a hash of the value, which is empty after a removal. The later stamp wins. A value that does not match its
-//! stamp was changed in this shard, so commands need not write stamps, and a crash cannot lose one.
+//! Each kind is a hash in the system database. One more hash has a *stamp* for each name: its version, and a hash of
+//! the value, which is empty after a removal. The greater version wins. A value that does not match its stamp was
+//! changed in this shard, so commands need not write stamps, and a crash cannot lose one.
 
 use crate::auth::users;
 use crate::state::functions;
@@ -22,12 +22,13 @@ pub(super) const KEYS: [&[u8]; 5] = [
     b"settings",
     b"stamps",
 ];
-pub(super) const LIBRARIES: usize = 0;
+const LIBRARIES: usize = 0;
 const USERS: usize = 1;
 pub(super) const SCRIPTS: usize = 2;
-pub(super) const SETTINGS: usize = 3;
+const SETTINGS: usize = 3;
 const STAMPS: usize = 4;
-/// Number of removals that are remembered. A shard that was away for more of them brings those definitions back.
+/// Number of removals of each kind that are remembered, besides others of the same time as the oldest.
+/// A shard that was away for more of them brings those definitions back.
 const REMOVALS_MAX: usize = 10_000;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -43,11 +44,17 @@ fn subject(field: &[u8]) -> Option<(usize, &[u8])> {
     Some((usize::from(*kind), name)).filter(|(kind, _)| *kind < STAMPS)
 }
 
-fn split(stamp: &[u8]) -> (Stamp, &[u8]) {
-    let parts = stamp.split_first_chunk();
-    parts.map_or((0, &[]), |(time, digest)| {
-        (Stamp::from_be_bytes(*time), digest)
-    })
+/// How often a user was created or deleted, and the time of the last change. The count comes first, so that a deletion
+/// wins over a later edit in a shard that has not heard of it.
+type Version = (u64, Stamp);
+
+fn split(stamp: &[u8]) -> (Version, &[u8]) {
+    stamp
+        .split_first_chunk()
+        .map_or(((0, 0), &[]), |(version, digest)| {
+            let version = u128::from_be_bytes(*version);
+            (((version >> 64) as u64, version as Stamp), digest)
+        })
 }
 
 impl Definitions {
@@ -122,20 +129,16 @@ impl Definitions {
     pub(super) fn stamp(&mut self, edits: Vec<Edit>, now: Stamp) {
         let mut changed = BTreeSet::new();
         for edit in edits {
-            let (kind, name, value) = match edit {
-                Edit::Script(body) => (SCRIPTS, digest(&body).to_vec(), body),
-                Edit::Setting(key, value) => (SETTINGS, key.into(), value.into()),
-                Edit::ScriptFlush => {
-                    self.0[SCRIPTS].clear();
-                    continue;
+            match edit {
+                // Clients load known scripts all the time, which must not count as a change.
+                Edit::Script(body) => drop(self.0[SCRIPTS].insert(digest(&body).to_vec(), body)),
+                Edit::ScriptFlush => self.0[SCRIPTS].clear(),
+                Edit::Setting(key, value) => {
+                    changed.insert(field(SETTINGS, key.as_bytes()));
+                    self.0[SETTINGS].insert(key.into(), value.into());
                 }
-                Edit::Library(name) => {
-                    changed.insert(field(LIBRARIES, name.as_bytes()));
-                    continue;
-                }
-            };
-            changed.insert(field(kind, &name));
-            self.0[kind].insert(name, value);
+                Edit::Library(name) => drop(changed.insert(field(LIBRARIES, name.as_bytes()))),
+            }
         }
         let present =
             (0..STAMPS).flat_map(|kind| self.0[kind].keys().map(move |name| field(kind, name)));
@@ -143,10 +146,14 @@ impl Definitions {
         for field in fields {
             let value = subject(&field).and_then(|(kind, name)| self.0[kind].get(name));
             let actual = value.map_or_else(Vec::new, |value| hash_key(value).to_be_bytes().into());
-            let (time, stamped) = split(self.0[STAMPS].get(&field).map_or(&[], Vec::as_slice));
+            let ((lives, time), stamped) =
+                split(self.0[STAMPS].get(&field).map_or(&[], Vec::as_slice));
             if changed.remove(&field) || stamped != actual {
                 let time = now.max(time.saturating_add(1)).to_be_bytes();
-                self.0[STAMPS].insert(field, [&time[..], &actual].concat());
+                let is_user = subject(&field).is_some_and(|(kind, _)| kind == USERS);
+                let lives = lives
+                    .saturating_add((is_user && stamped.is_empty() != actual.is_empty()).into());
+                self.0[STAMPS].insert(field, [&lives.to_be_bytes()[..], &time, &actual].concat());
             }
         }
         // The empty field shows that there are stamps.
@@ -154,9 +161,9 @@ impl Definitions {
         self.forget_removals();
     }
 
-    /// Takes over each definition whose stamp is later there. Returns the names of the libraries that have changed.
-    pub(super) fn merge(&mut self, theirs: &Self) -> Vec<Vec<u8>> {
-        let mut libraries = Vec::new();
+    /// Takes over each definition whose stamp is greater there. Returns the libraries and users that have changed.
+    pub(super) fn merge(&mut self, theirs: &Self) -> Vec<(&'static [u8], Vec<u8>)> {
+        let mut changed = Vec::new();
         for (field, stamp) in &theirs.0[STAMPS] {
             let Some((kind, name)) =
                 subject(field).filter(|_| Some(stamp) > self.0[STAMPS].get(field))
@@ -169,10 +176,19 @@ impl Definitions {
                 Some(value) => self.0[kind].insert(name.to_vec(), value.clone()),
                 None => self.0[kind].remove(name),
             };
-            libraries.extend((kind == LIBRARIES && old.as_ref() != value).then(|| name.to_vec()));
+            changed.extend(
+                (kind <= USERS && old.as_ref() != value).then(|| (KEYS[kind], name.to_vec())),
+            );
         }
         self.forget_removals();
-        libraries
+        changed
+    }
+
+    /// Returns a setting, and the time of its last change.
+    pub(super) fn setting(&self, key: &str) -> Option<(String, Stamp)> {
+        let value = String::from_utf8_lossy(self.0[SETTINGS].get(key.as_bytes())?);
+        let ((_, time), _) = split(self.0[STAMPS].get(&field(SETTINGS, key.as_bytes()))?);
+        Some((value.into_owned(), time))
     }
 
     /// Leaves out what the others have.
@@ -186,15 +202,21 @@ impl Definitions {
     }
 
     fn forget_removals(&mut self) {
-        let all = self.0[STAMPS]
-            .iter()
-            .filter(|(field, stamp)| !field.is_empty() && split(stamp).1.is_empty());
-        let mut removals: Vec<_> = all
-            .map(|(field, stamp)| (split(stamp).0, field.clone()))
-            .collect();
-        removals.sort_unstable();
-        for (_, field) in removals.iter().rev().skip(REMOVALS_MAX) {
-            self.0[STAMPS].remove(field);
+        for kind in 0..STAMPS as u8 {
+            let removed_at = |field: &[u8], stamp: &[u8]| {
+                let ((_, time), digest) = split(stamp);
+                (field.first() == Some(&kind) && digest.is_empty()).then_some(time)
+            };
+            let all = self.0[STAMPS].iter();
+            let mut times: Vec<_> = all
+                .filter_map(|(field, stamp)| removed_at(field, stamp))
+                .collect();
+            if let Some(surplus) = times.len().checked_sub(REMOVALS_MAX) {
+                let oldest = *times.select_nth_unstable(surplus).1;
+                self.0[STAMPS].retain(|field, stamp| {
+                    removed_at(field, stamp).is_none_or(|time| time >= oldest)
+                });
+            }
         }
     }
 }
@@ -213,12 +235,12 @@ mod tests {
                 let other = shards[random.usize(..3)].clone();
                 match random.u8(..3) {
                     0 => drop(shards[at].merge(&other)),
-                    1 if shards[at].0[USERS].remove(&name).is_some() => {
+                    1 if shards[at].0[LIBRARIES].remove(&name).is_some() => {
                         drop(expected.remove(&name));
                     }
                     _ => {
                         expected.insert(name.clone(), vec![now as u8]);
-                        shards[at].0[USERS].insert(name, vec![now as u8]);
+                        shards[at].0[LIBRARIES].insert(name, vec![now as u8]);
                     }
                 }
                 shards[at].stamp(Vec::new(), now);
@@ -229,7 +251,7 @@ mod tests {
             }
             for shard in &shards {
                 assert_eq!(
-                    (&shard.0[USERS], shard.digest()),
+                    (&shard.0[LIBRARIES], shard.digest()),
                     (&expected, shards[0].digest()),
                     "seed {seed}"
                 );
@@ -238,11 +260,26 @@ mod tests {
     }
 
     #[test]
-    fn the_stamps_of_removed_definitions_are_bounded() {
-        let mut all = Definitions::default();
-        let scripts = (0..REMOVALS_MAX + 50).map(|number| Edit::Script(number.to_string().into()));
-        all.stamp(scripts.collect(), 1);
-        all.stamp(vec![Edit::ScriptFlush], 2);
-        assert_eq!(all.0[STAMPS].len(), REMOVALS_MAX + 1);
+    fn a_deleted_user_survives_neither_a_stale_edit_nor_many_other_removals() {
+        let scripts = |prefix: u8| {
+            (0..REMOVALS_MAX + 50).map(move |it| Edit::Script(format!("{prefix}-{it}").into()))
+        };
+        let mut one = Definitions::default();
+        one.0[USERS].insert(b"bob".into(), b"old".into());
+        one.stamp(scripts(0).collect(), 1);
+        let mut stale = one.clone();
+        one.0[USERS].clear();
+        one.stamp(vec![Edit::ScriptFlush], 2);
+        stale.0[USERS].insert(b"bob".into(), b"edited".into());
+        stale.stamp(Vec::new(), 3);
+        one.merge(&stale);
+        assert!(one.0[USERS].is_empty() && one.0[SCRIPTS].is_empty());
+
+        one.stamp(scripts(1).collect(), 4);
+        let before = one.digest();
+        one.stamp(scripts(1).take(1).collect(), 5);
+        assert_eq!(one.digest(), before, "a known script is no change");
+        one.stamp(vec![Edit::ScriptFlush], 6);
+        assert_eq!(one.0[STAMPS].len(), REMOVALS_MAX + 52);
     }
 }

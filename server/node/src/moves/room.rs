@@ -17,18 +17,17 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result<()> {
     let (instance, store) = (&shared.instance, &shared.instance.store);
     let config = instance.config.read().clone();
-    // A cache makes room.
-    if config.eviction.maxdata > 0
-        && config.get("maxmemory-policy").as_deref() == Some("noeviction")
-    {
+    // Only a cache that may evict any key is sure to make room.
+    let policy = config.get("maxmemory-policy").unwrap_or_default();
+    if config.eviction.maxdata > 0 && !policy.starts_with("allkeys") {
         let served = store
             .selectable()
             .filter(|it| instance.shards.serves(it.number));
         let needed = totals(served).bytes + load.data_bytes;
         ensure!(
             needed <= config.eviction.maxdata,
-            "the new shard would have {} MiB of data with it; raise `maxdata`",
-            needed.div_ceil(1 << 20)
+            "the new shard would have {needed} bytes of data with it; raise `maxdata` from {}",
+            config.eviction.maxdata
         );
     }
     let (copied, space) = block_in_place(|| {

@@ -3,17 +3,17 @@
 //! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
 
-use super::definitions::{Definitions, KEYS, SCRIPTS, SETTINGS};
+use super::definitions::{Definitions, KEYS, SCRIPTS};
 use crate::instance::caller::Caller;
 use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
 use crate::state::server::Server;
-use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
+use crate::state::sharing::{Applied, SHARED_SETTINGS};
 use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tandem_config::{Config, Effect};
+use tandem_config::Effect;
 use tandem_link::shards::leave;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::reply::{Protocol, Reply, encoded};
@@ -33,6 +33,8 @@ pub(super) const REPLY_BYTES_MAX: usize = 1 << 30;
 
 /// Shares the definitions until the runtime stops.
 pub(super) async fn run(server: Arc<Server>) {
+    let now = server.instance.clock.now();
+    server.sharing.applied.lock().begun.get_or_insert(now);
     // The exchange has a loop of its own, so that a silent shard does not hold up the local changes.
     let (stored, mut line) = (tokio::sync::Notify::new(), None);
     let storing = async {
@@ -165,8 +167,8 @@ pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
 
 fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
     update(server, |own| {
-        for library in own.merge(theirs) {
-            server.sharing.receive(library);
+        for subject in own.merge(theirs) {
+            server.sharing.receive(subject);
         }
     })
 }
@@ -200,6 +202,7 @@ fn update(
         std::mem::take(&mut *server.sharing.edits.lock()),
         instance.clock.now(),
     );
+    applied.begun.get_or_insert(now);
     let Some(system) = instance.store.get(SYSTEM) else {
         return Ok(Definitions::default());
     };
@@ -265,32 +268,20 @@ fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect
         server.scripts.add(script, true);
     }
     applied.scripts = scripts.keys().cloned().collect();
-    let (mut config, before) = (
-        server.instance.config.write(),
-        applied.settings.replace(stored.0[SETTINGS].clone()),
-    );
-    for (key, value) in changed_settings(&stored.0[SETTINGS], before.as_ref(), &config) {
+    let mut config = server.instance.config.write();
+    for key in SHARED_SETTINGS {
+        let Some((value, time)) = stored.setting(key) else {
+            continue;
+        };
+        // The configuration takes precedence over changes from before the start.
+        let is_overridden = config.named.contains(key) && Some(time) < applied.begun;
+        if applied.settings.insert(key, time) == Some(time) || is_overridden {
+            continue;
+        }
         match config.set(&[(key, &value)]) {
             Ok(one) => effect.changed.extend(one.changed),
             Err(error) => tracing::warn!(key, %error, "failed to apply a setting of the cluster"),
         }
     }
     effect
-}
-
-/// Returns the stored settings that differ from `before`. At the start, those in the configuration take precedence.
-fn changed_settings(
-    stored: &Fields,
-    before: Option<&Fields>,
-    config: &Config,
-) -> Vec<(&'static str, String)> {
-    let changed = SHARED_SETTINGS.into_iter().filter_map(|key| {
-        let value = stored.get(key.as_bytes())?;
-        let is_due = match before {
-            Some(before) => before.get(key.as_bytes()) != Some(value),
-            None => config.get(key) == Config::default().get(key),
-        };
-        is_due.then(|| (key, String::from_utf8_lossy(value).into_owned()))
-    });
-    changed.collect()
 }

@@ -270,6 +270,12 @@ impl Connection {
                 || (session.access == Access::Administrator && idle > ADMIN_TIMEOUT))
     }
 
+    /// Whether the client awaits messages or invalidations, although a cluster has taken over.
+    pub(crate) fn listens_in_vain(&self, server: &Server) -> bool {
+        server.instance.succession.is_complete()
+            && (self.session.subscriptions.is_some() || self.session.caching.tracking.is_some())
+    }
+
     /// Whether the client is blocked by a command that this instance can no longer serve.
     pub(crate) fn waits_in_vain(&self, server: &Server) -> bool {
         let (instance, session) = (&server.instance, &self.session);

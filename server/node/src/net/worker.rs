@@ -24,6 +24,7 @@ use std::time::{Duration, Instant};
 use tandem_link::quorum::Gate;
 use tandem_link::tenure::WriteVerdict;
 use tandem_proto::resp::Limits;
+use tandem_proto::shards::slot_of;
 
 /// Interval at which idle times and limits are checked.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
@@ -153,7 +154,11 @@ impl Worker {
             if self.housekept.elapsed() >= HOUSEKEEPING {
                 self.housekept = Instant::now();
                 self.housekeeping();
-                if !self.server.instance.is_writable() || self.server.instance.catalog.is_in_use() {
+                let instance = &self.server.instance;
+                if !instance.is_writable()
+                    || instance.catalog.is_in_use()
+                    || instance.succession.is_complete()
+                {
                     self.refuse_waits();
                 }
             }
@@ -262,8 +267,14 @@ impl Worker {
         let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
         for ticket in blocked {
             if self.server.frontend.blocked.take(ticket.client).is_some() {
-                self.connections[ticket.index].session.awaited.shown = None;
-                self.unblock(ticket, ROLE_LOST, Vec::new());
+                let connection = &mut self.connections[ticket.index];
+                connection.session.awaited.shown = None;
+                let key = connection.wait.as_ref().and_then(|wait| wait.keys.first());
+                let moved =
+                    key.and_then(|key| commands::hand_over::moved(&self.server, slot_of(key)));
+                let reply =
+                    moved.map_or_else(|| ROLE_LOST.to_vec(), |text| format!("-{text}\r\n").into());
+                self.unblock(ticket, &reply, Vec::new());
             }
         }
     }
@@ -496,7 +507,8 @@ impl Worker {
         let now = self.turn.timing.clock;
         let mut ended = Vec::new();
         for (index, connection) in &mut self.connections {
-            let is_idle = connection.has_timed_out(timeout);
+            let is_idle =
+                connection.has_timed_out(timeout) || connection.listens_in_vain(&self.server);
             // A client that does not read causes no events.
             let is_over = connection.is_over(&self.turn, now);
             if is_over {

@@ -1,8 +1,10 @@
 //! Delays the commands of clients: for `CLIENT PAUSE`, and while a failover, a swap or a step-down needs them stopped.
 
 use parking_lot::Mutex;
+use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tandem_merge::Origin;
 
 /// Commands that a pause delays. The greater value includes the smaller one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -13,6 +15,17 @@ pub enum Paused {
     Data,
     /// All commands except administrative ones and those about the connection.
     All,
+}
+
+/// The pause of writes during which a cluster takes over.
+#[derive(Debug)]
+pub(crate) struct HandOverPause {
+    /// The name that was announced for it, which begins with the client's id.
+    pub(crate) name: String,
+    /// The origin of this instance at its start.
+    pub(crate) origin: Option<Origin>,
+    /// Ends the pause when it is dropped.
+    pub(crate) _guard: Box<dyn Any + Send>,
 }
 
 /// The current pauses.

@@ -3,9 +3,7 @@
 use super::pause::Paused;
 use super::server::Server;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_merge::Origin;
 
 /// Usual limit of a wait for the commands that are under way. Workers that have stopped never answer.
 pub(crate) const COMMANDS_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,21 +24,6 @@ impl<S: Deref<Target = Server>> Drop for PauseGuard<S> {
     fn drop(&mut self) {
         self.0.pause.release(self.1);
         self.0.wake_workers();
-    }
-}
-
-/// The pause of writes during which a cluster takes over.
-pub(crate) struct HandOverPause {
-    /// The name that was announced for it, which begins with the client's id.
-    pub(crate) name: String,
-    /// The origin of this instance at its start.
-    pub(crate) origin: Option<Origin>,
-    pub(crate) _guard: PauseGuard<Arc<Server>>,
-}
-
-impl std::fmt::Debug for HandOverPause {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.name)
     }
 }
 

@@ -113,7 +113,9 @@ impl Scripts {
 
     /// Removes one script.
     pub(crate) fn remove(&self, digest: &[u8]) {
-        self.known.write().retain(|known, _| known != digest);
+        if let Ok(digest) = Digest::try_from(digest) {
+            self.known.write().remove(&digest);
+        }
         self.flushes.fetch_add(1, Ordering::Relaxed);
     }
 

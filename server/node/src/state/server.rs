@@ -6,8 +6,7 @@ use super::clients::Clients;
 use super::failover::Failover;
 use super::functions::Functions;
 use super::loads::Loads;
-use super::pause::Pause;
-use super::pause_guard::HandOverPause;
+use super::pause::{HandOverPause, Pause};
 use super::rate_limits::RateLimits;
 use super::scripts::Scripts;
 use super::sharing::Sharing;
@@ -280,7 +279,7 @@ impl Server {
                 "READONLY this instance waits for the others in sync-voters; start them, or write to the primary"
             }
             _ if self.instance.is_managed() => "READONLY this instance waits for its role",
-_ => {
+            _ => {
                 "READONLY this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
             }

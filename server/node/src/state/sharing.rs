@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
+use tandem_merge::Stamp;
 use tokio::sync::Notify;
 
 /// Time within which a client that sends a change to every shard is expected to reach this one.
@@ -55,6 +56,9 @@ pub(crate) enum Edit {
 /// The names and values of one kind of definitions.
 pub(crate) type Fields = BTreeMap<Vec<u8>, Vec<u8>>;
 
+/// The key of a kind of definitions in the system database, and the name of one.
+type Subject = (&'static [u8], Vec<u8>);
+
 /// The stored definitions as this instance has last put them into effect.
 #[derive(Debug, Default)]
 pub(crate) struct Applied {
@@ -63,8 +67,9 @@ pub(crate) struct Applied {
     /// Equal in all shards that have the same definitions.
     pub(crate) digest: String,
     pub(crate) scripts: Vec<Vec<u8>>,
-    /// `None` before the first time.
-    pub(crate) settings: Option<Fields>,
+    /// The time of the start, and of each setting's last change.
+    pub(crate) begun: Option<Stamp>,
+    pub(crate) settings: BTreeMap<&'static str, Stamp>,
 }
 
 #[derive(Debug, Default)]
@@ -75,8 +80,8 @@ pub(crate) struct Sharing {
     pub(crate) edits: Mutex<Vec<Edit>>,
     /// Signalled after a command has changed a definition.
     pub(crate) changed: Notify,
-    /// When other shards have last changed each library.
-    received: Mutex<BTreeMap<Vec<u8>, Instant>>,
+    /// When other shards have last changed each library and user.
+    received: Mutex<BTreeMap<Subject, Instant>>,
 }
 
 impl Sharing {
@@ -86,28 +91,16 @@ impl Sharing {
         self.edits.lock().is_empty()
     }
 
-    /// Notes that another shard has changed a library.
-    pub(crate) fn receive(&self, library: Vec<u8>) {
+    /// Notes that another shard has changed a definition.
+    pub(crate) fn receive(&self, subject: Subject) {
         let mut received = self.received.lock();
         received.retain(|_, at| at.elapsed() < REPEAT_PERIOD);
-        received.insert(library, Instant::now());
+        received.insert(subject, Instant::now());
     }
 
-    /// Whether a command may be the one that has just changed a library by way of another shard. That holds once.
-    pub(crate) fn is_repeated(&self, library: &[u8]) -> bool {
-        let at = self.received.lock().remove(library);
+    /// Whether a command may be the one that has just changed a definition in another shard. That holds once.
+    pub(crate) fn is_repeated(&self, kind: &'static [u8], name: &[u8]) -> bool {
+        let at = self.received.lock().remove(&(kind, name.to_vec()));
         at.is_some_and(|at| at.elapsed() < REPEAT_PERIOD)
-    }
-}
-
-impl super::server::Server {
-    /// Runs a change of the definitions, and in a shard passes on the edits that it adds.
-    pub(crate) fn define<T>(&self, change: impl FnOnce(&mut Vec<Edit>) -> T) -> T {
-        if !self.instance.shards.is_enabled() {
-            return change(&mut Vec::new());
-        }
-        let result = change(&mut self.sharing.edits.lock());
-        self.sharing.changed.notify_one();
-        result
     }
 }

@@ -77,7 +77,8 @@ pub enum HandOverCommand {
     Undo,
 }
 
-/// A subcommand of `TANDEM SHARDS`. A move is written as the id of the cluster, the partition and its number.
+/// A subcommand of `TANDEM SHARDS`. A move is written as the id of the cluster, the partition and its number,
+/// which is followed by a dot and the number of cancelled orders if there are any.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ShardsCommand {
     /// `STATUS`: returns the [status](crate::shards::ShardStatus) as JSON.

@@ -172,7 +172,11 @@ impl Encoder {
     }
 
     fn move_id(&mut self, id: &Move) -> &mut Self {
-        self.arg(&id.cluster).arg(id.partition).arg(id.number)
+        self.arg(&id.cluster).arg(id.partition);
+        match id.cancelled {
+            0 => self.arg(id.number),
+            cancelled => self.arg(format_args!("{}.{cancelled}", id.number)),
+        }
     }
 
     fn bytes(&mut self, bytes: Vec<u8>) -> &mut Self {

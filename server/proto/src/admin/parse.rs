@@ -371,11 +371,13 @@ fn archive(args: &[&[u8]]) -> Result<ArchiveCommand, ParseError> {
 }
 
 fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
-    let id = |cluster, partition, number| {
+    let id = |cluster, partition, number: &[u8]| {
+        let mut numbers = number.splitn(2, |byte| *byte == b'.');
         Some(Move {
             cluster: text(cluster),
             partition: integer(partition)?,
-            number: integer(number)?,
+            number: integer(numbers.next()?)?,
+            cancelled: numbers.next().map_or(Some(0), integer)?,
         })
     };
     Some(match *args {

@@ -54,6 +54,10 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Quorum(QuorumCommand::Lead { epoch: 7, voters: voters(), timeout: Duration::from_millis(250), first, from })
     };
     let term = Term { epoch: 7, round: 1 };
+    let size = |cancelled| {
+        let id = crate::shards::Move { cluster: "c".into(), partition: 1, number: 2, cancelled };
+        AdminCommand::Shards(ShardsCommand::Size(id))
+    };
     vec![
         ("STATUS", Status),
         ("STATUS FULL", FullStatus),
@@ -93,6 +97,12 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("ARCHIVE READ x", Bulk(BulkCommand::Archive(ArchiveCommand::Read(Some(b"x".to_vec()))))),
         ("ARCHIVE STORED x", Bulk(BulkCommand::Archive(ArchiveCommand::Stored(b"x".to_vec())))),
         ("ARCHIVE END", Bulk(BulkCommand::Archive(ArchiveCommand::End))),
+        ("HANDOVER BEGIN c", AdminCommand::HandOver(HandOverCommand::Begin("c".into()))),
+        ("HANDOVER PAUSE", AdminCommand::HandOver(HandOverCommand::Pause)),
+        ("HANDOVER TO a 1", AdminCommand::HandOver(HandOverCommand::To(at("a", 1)))),
+        ("SHARDS SHARE c d x", AdminCommand::Shards(ShardsCommand::Share("c".into(), "d".into(), b"x".to_vec()))),
+        ("SHARDS SIZE c 1 2", size(0)),
+        ("SHARDS SIZE c 1 2.3", size(3)),
         ("DIGEST 1", Bulk(BulkCommand::Digest { database: 1 })),
         ("SLICEDIGESTS 1 0 4095", Bulk(BulkCommand::SliceDigests { database: 1, slices: vec![0, 4095] })),
         ("KEYDIGESTS 1 5", Bulk(BulkCommand::KeyDigests { database: 1, slice: 5 })),
@@ -245,4 +255,10 @@ proptest! {
             prop_assert_eq!(parse_args(&parsed.to_args()[1..]), Ok(parsed));
         }
     }
+}
+
+#[test]
+fn every_slot_has_a_tag() {
+    use crate::shards::{SLOTS, slot_of, tag_for};
+    assert!((0..SLOTS as u16).all(|slot| slot_of(tag_for(slot).as_bytes()) == slot));
 }

@@ -1,7 +1,7 @@
 //! `CLUSTERSCAN`. Its cursor is `0-{TAG}-POSITION`, so that clients send it to the shard of one partition. A position
 //! means the same in every copy of that partition, so no move or failover makes the scan miss a key.
 
-use super::{FoundKeys, ScanRequest, scan_step};
+use super::scanning::{FoundKeys, ScanRequest, scan_step};
 use crate::state::server::Server;
 use tandem_merge::Stamp;
 use tandem_proto::number::{parse_cursor, parse_i64};

@@ -33,7 +33,11 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     until("the copies are gone", || {
         cluster.status(1).leftovers.is_empty() && new.database(0).cells.keys() == 0
     });
-    cluster.relocate(0, 1);
+    cluster.order(0, 1);
+    let cancelled = ["TANDEM", "SHARDS", "SIZE", "test", "0", "1"];
+    old.client()
+        .fails_saying(&cancelled, "does not order the move");
+    cluster.complete(0);
     assert_eq!(new.client().text(&["GET", &key_of(0)]), "after");
 }
 

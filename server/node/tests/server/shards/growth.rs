@@ -120,7 +120,14 @@ fn a_partition_stays_while_it_would_exceed_maxdata_or_the_volume_of_a_replica() 
     replica.follow(&new);
     wait_for_replica(&new, &replica);
     let mut cluster = Cluster::new(&[&old, &new]);
-    old.client().ok(&["CONFIG", "SET", "maxdata", "3mb"]);
+    old.client().ok(&[
+        "CONFIG",
+        "SET",
+        "maxdata",
+        "3mb",
+        "maxmemory-policy",
+        "volatile-lru",
+    ]);
     for (site, partition) in [(&old, 0), (&new, 1)] {
         for key in keys_of(partition).take(32) {
             let mut value = vec![0; 64 << 10];
@@ -138,7 +145,7 @@ fn a_partition_stays_while_it_would_exceed_maxdata_or_the_volume_of_a_replica() 
     let waits_for = |text: &str| {
         until(text, || {
             cluster.status(1).arrivals[&0].reason.contains(text)
-        })
+        });
     };
     waits_for("raise `maxdata`");
     old.client().ok(&["CONFIG", "SET", "maxdata", "8mb"]);

@@ -102,3 +102,43 @@ fn a_client_can_still_send_a_library_to_every_shard() {
         .client()
         .fails_saying(&["FUNCTION", "DELETE", "l"], "not found");
 }
+
+#[test]
+fn a_password_can_be_removed_on_every_shard() {
+    let (first, second) = (Site::start(&words("1")), Site::start(&words("2")));
+    let _cluster = Cluster::new(&[&first, &second]);
+    first.client().expect(&[
+        ("ACL SETUSER app on >old >new", "OK"),
+        ("ACL SETUSER app <old", "OK"),
+    ]);
+    until("the change has arrived", || {
+        second.client().line("ACL LIST") == first.client().line("ACL LIST")
+    });
+    second
+        .client()
+        .expect(&[("ACL SETUSER app <old", "OK"), ("AUTH app new", "OK")]);
+    second
+        .client()
+        .fails_saying(&["ACL", "SETUSER", "app", "<old"], "does not exist");
+    second
+        .client()
+        .fails_with(&["AUTH", "app", "old"], "WRONGPASS");
+}
+
+#[test]
+fn the_configuration_wins_at_a_start_until_the_setting_is_repeated() {
+    let named = [&words("2")[..], &["--slowlog-max-len", "128"]].concat();
+    let (first, mut second) = (Site::start(&words("1")), Site::start(&named));
+    let _cluster = Cluster::new(&[&first, &second]);
+    let (get, set) = (
+        "CONFIG GET slowlog-max-len",
+        "CONFIG SET slowlog-max-len 9 timeout 900",
+    );
+    first.client().expect(&[(set, "OK")]);
+    await_everywhere(&[&second], get, "[slowlog-max-len 9]");
+    second.restart();
+    await_everywhere(&[&second], "CONFIG GET timeout", "[timeout 900]");
+    second.client().expect(&[(get, "[slowlog-max-len 128]")]);
+    first.client().expect(&[(set, "OK")]);
+    await_everywhere(&[&second], get, "[slowlog-max-len 9]");
+}
