@@ -3745,6 +3745,8 @@ spec:
           rule: self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - message: "the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"
           rule: "!self.metadata.name.matches('-(a|b|ro|rw)$')"
+        - message: growFrom cannot be removed while the copy may run; wait for the condition Grown, or delete the cluster
+          rule: "!has(oldSelf.spec.growFrom) || has(self.spec.growFrom) || has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason in ['HandedOver', 'CopyFailed'])"
     served: true
     storage: true
     subresources:

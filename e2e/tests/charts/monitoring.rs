@@ -31,6 +31,12 @@ fn known() -> BTreeSet<String> {
     }
     let source = read("operator/kubernetes/src/controller/metrics.rs");
     let (source, _) = source.split_once("#[cfg(test)]").unwrap();
+    let table = source
+        .split("const CLUSTER_GAUGES")
+        .nth(1)
+        .and_then(|it| it.split("\n];").next());
+    let names = table.unwrap().split('"').skip(1).step_by(4);
+    known.extend(names.map(|name| format!("tandem_operator_{name}")));
     for (call, suffix) in [("register(", ""), ("register_with_unit(", "_seconds")] {
         for part in source.split(call).skip(1) {
             let name = part

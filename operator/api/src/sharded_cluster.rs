@@ -42,6 +42,10 @@ pub const PARTITIONS_MAX: u16 = 256;
         .message("the name must consist of lower-case letters, digits and `-`, and start with a letter"),
     validation = Rule::new("!self.metadata.name.matches('-(a|b|ro|rw)$')")
         .message("the name must not end in -a, -b, -ro or -rw: Services of another resource have such names"),
+    validation = Rule::new(
+        "!has(oldSelf.spec.growFrom) || has(self.spec.growFrom) || has(oldSelf.status) && \
+         has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.reason in ['HandedOver', 'CopyFailed'])"
+    ).message("growFrom cannot be removed while the copy may run; wait for the condition Grown, or delete the cluster"),
     printcolumn(name = "Ready", type_ = "string", json_path = r#".status.conditions[?(@.type=="Ready")].status"#),
     printcolumn(name = "Shards", type_ = "integer", json_path = ".spec.shards"),
     printcolumn(name = "Moves", type_ = "integer", json_path = ".status.movesLeft"),

@@ -180,6 +180,7 @@ pub(crate) fn growth(cluster: &Desired, first: &str, source: &str) -> Option<Job
         "copy".into(),
         address(source),
         "--hand-over".into(),
+        "--allow-deletions".into(),
         format!("--server={}", address(first)),
     ];
     arguments.extend(

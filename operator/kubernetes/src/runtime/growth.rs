@@ -1,5 +1,5 @@
 //! Runs the Job of `spec.growFrom`, and describes it. The Job's `tandem copy --hand-over` keeps its state in the
-//! `SingleMaster`, so a Job that is lost or repeated does no harm.
+//! servers, so a Job that is lost or repeated does no harm.
 
 use k8s_openapi::api::batch::v1::Job;
 use kube::api::ListParams;
@@ -48,7 +48,8 @@ pub(super) async fn keep(
         handed_over(source)
     } else if holds("Failed") {
         let message = format!(
-            "the copy of {source} has failed; see `kubectl logs job/{name}`, and delete the Job to retry"
+            "the copy of {source} has failed; see `kubectl logs job/{name}`, and delete the Job to retry. If the \
+             cluster has taken over earlier, remove spec.growFrom"
         );
         ("CopyFailed", message)
     } else {

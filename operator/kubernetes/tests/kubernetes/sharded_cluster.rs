@@ -83,17 +83,17 @@ fn the_rules_refuse_what_a_cluster_cannot_do() {
         json!({"shards": 2}),
         of_single(&json!({"tls": {"secretName": "t"}})),
     );
-    let archive = of_single(&json!({"backup": {"url": "s3://b", "archive": true}}));
-    for (spec, part) in [
-        (json!({"shards": 65}), "lower shards"),
-        (archive, "no log archive"),
-    ] {
-        let refusal = validate_cel(&object(spec)).unwrap_err().to_string();
-        assert!(refusal.contains(part), "{refusal}");
-    }
+    let refusal = validate_cel(&object(json!({"shards": 65}))).unwrap_err();
+    assert!(refusal.to_string().contains("lower shards"), "{refusal}");
     let change = |from: &Value, to: &Value| {
         validate_cel_update(&object(to.clone()), &object(from.clone())).map_err(|it| it.to_string())
     };
+    let growing = json!({"shards": 2, "growFrom": "old"});
+    assert!(
+        change(&growing, &plain)
+            .unwrap_err()
+            .contains("cannot be removed")
+    );
     assert_eq!(change(&plain, &of_single(&json!({"replicas": 1}))), Ok(()));
     for (to, part) in [
         (

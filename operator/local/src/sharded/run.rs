@@ -82,7 +82,9 @@ async fn run_with<K: Kind>(
         let next = changed(manifest, &cluster, &shards)?;
         shards.declare(manifest.duplications()?);
         desired.send_replace(Arc::new(next));
-        Ok("shards, replicas, sync.mode, fencing, hibernation, pause, Duplications and Secrets")
+        Ok(
+            "shards, balance, replicas, sync.mode, fencing, hibernation, pause, Duplications and Secrets",
+        )
     };
     tokio::select! {
         biased;

@@ -75,12 +75,15 @@ impl<'s> Scales<'s> {
         self.weight(shard) as i64 - i64::from(self.wanted.quota(shard))
     }
 
-    /// Whether an ordered move is no longer wanted. Measurements alone never cancel one.
-    pub(super) fn regrets(&self, from: u32, to: u32) -> bool {
-        let overshoots = self.is_by_number() && self.surplus(to) > 0 && self.surplus(from) < 0;
-        self.wanted.balance == Balance::Off
-            || overshoots
-            || (!self.is_by_number() && to >= self.wanted.shards)
+    /// Whether an ordered move is no longer wanted. By measurements, it has to make the balance clearly worse.
+    pub(super) fn regrets(&self, from: u32, (partition, to): Order) -> bool {
+        if self.is_by_number() {
+            return self.wanted.balance == Balance::Off
+                || (self.surplus(to) > 0 && self.surplus(from) < 0);
+        }
+        let own = self.partitions[partition as usize].1;
+        let worsens = self.is_measured && self.weight(to) > self.weight(from) + own * 3 / 2;
+        to >= self.wanted.shards || (from < self.wanted.shards && worsens)
     }
 
     /// Returns the most useful move among the shards that may give or take, and counts it. `is_possible` can rule it out.

@@ -200,7 +200,8 @@ fn advance(wanted: &Sharding, current: &Map, seen: &SeenShards) -> Map {
     if map == *current {
         for number in 0..map.partitions.len() {
             let entry = map.partitions[number];
-            let is_regretted = |to| Scales::new(wanted, &map, seen).regrets(entry.shard, to);
+            let is_regretted =
+                |to| Scales::new(wanted, &map, seen).regrets(entry.shard, (number as u32, to));
             if confirmed(entry.shard).is_some() && entry.to.is_some_and(is_regretted) {
                 map.partitions[number].is_cancelled = true;
             }

@@ -162,7 +162,11 @@ fn moves(wanted: &Sharding, map: &Map, seen: &SeenShards) -> Vec<MoveStatus> {
             } else {
                 format!("{:?}", arrival.phase)
             },
-            message: arrival.reason,
+            message: if is_cancelling {
+                "waiting until all instances of the old shard know of it".into()
+            } else {
+                arrival.reason
+            },
         })
     });
     moving.collect()
@@ -331,6 +335,17 @@ fn ready<'a>(
     writer_elsewhere(seen).unwrap_or((true, "Serving", message))
 }
 
+/// Returns the end of a message, if a shard cannot be removed or take a partition back because it still has a copy.
+fn leftovers(wanted: &Sharding, seen: &SeenShards) -> String {
+    let found = seen
+        .iter()
+        .find(|(_, shard)| shard.status.iter().any(|it| !it.leftovers.is_empty()));
+    found.map_or_else(String::new, |(number, _)| {
+        let name = wanted.shard_name(*number);
+        format!("; {name} keeps partitions that have left until all its instances and any log archive are done")
+    })
+}
+
 fn balanced(
     wanted: &Sharding,
     plan: &MapPlan,
@@ -376,20 +391,26 @@ fn balanced(
         ),
         (Some(one), None) => {
             let (partition, to) = (one.partition, &one.to);
+            let note = Some(&one.message).filter(|it| !it.is_empty());
+            let note = note.map(|it| format!(" ({it})")).unwrap_or_default();
             (
                 false,
                 "Moving",
-                format!("partition {partition} moves to {to}; {moves_left} left"),
+                format!("partition {partition} moves to {to}{note}; {moves_left} left"),
             )
         }
         (_, Some(trouble)) if moves_left > 0 || plan.map.is_none() || !is_exact => {
             (false, "Waiting", trouble)
         }
-        _ if moves_left > 0 => (false, "Moving", format!("{moves_left} left")),
+        _ if moves_left > 0 => (
+            false,
+            "Moving",
+            format!("{moves_left} left{}", leftovers(wanted, seen)),
+        ),
         _ if !is_exact => (
             false,
             "RemovingShards",
-            "empty shards are being removed".into(),
+            format!("empty shards are being removed{}", leftovers(wanted, seen)),
         ),
         _ if plan
             .map

@@ -10,7 +10,7 @@ use super::settled;
 use super::world::World;
 
 fn counts(world: &World) -> Vec<usize> {
-    let map = world.stored.as_ref().unwrap();
+    let map = world.stored.as_ref().expect("it has a map");
     map.shards
         .keys()
         .map(|it| map.owned_by(*it).count())
@@ -135,4 +135,32 @@ fn the_status_tells_an_outage_from_a_missing_replica_and_from_hibernation() {
         asleep.starts_with("Hibernated") && unserved == 0,
         "{asleep}"
     );
+}
+
+#[test]
+fn undoing_a_removal_cancels_its_move_when_shards_are_balanced_by_size() {
+    let mut world = settled(2, 4);
+    (world.wanted.balance, world.weights) = (Balance::Size, vec![100; 4]);
+    world.settle();
+    let moves = world.moves();
+    (world.wanted.shards, world.mishap) = (1, 0.34);
+    while world
+        .stored
+        .iter()
+        .flat_map(|it| &it.partitions)
+        .all(|it| it.to.is_none())
+    {
+        world.round();
+    }
+    (world.wanted.shards, world.mishap) = (2, 0.0);
+    world.round();
+    assert!(
+        world
+            .stored
+            .iter()
+            .flat_map(|it| &it.partitions)
+            .any(|it| it.is_cancelled)
+    );
+    world.settle();
+    assert_eq!((counts(&world), world.moves()), (vec![2, 2], moves));
 }
