@@ -10,6 +10,7 @@
 
 mod archive;
 pub(crate) mod archiver;
+mod by_keys;
 mod chunks;
 pub(crate) mod command;
 pub(crate) mod convert;

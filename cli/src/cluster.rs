@@ -226,7 +226,7 @@ impl Cluster {
             .collect()
     }
 
-    fn endpoint(&self, shard: u32) -> Option<Endpoint> {
+    pub(crate) fn endpoint(&self, shard: u32) -> Option<Endpoint> {
         let mut endpoint = self.given.clone();
         if !(self.keeps_address && shard == self.given_shard) {
             endpoint.server.address = self.map.shards.get(&shard)?.primary.to_string();

@@ -9,6 +9,7 @@
 //! changes       learns which keys have changed
 //! messages      its subscriptions
 //! checks        what the two servers must be like
+//! succession    what the servers record about a hand-over
 //! hand_over     moves the clients of a single master to a cluster
 //! run           scan ─▶ follow ─▶ verify
 //! ```
@@ -20,4 +21,5 @@ mod messages;
 mod progress;
 pub(crate) mod run;
 mod state;
+mod succession;
 mod transfer;

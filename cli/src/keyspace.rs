@@ -4,7 +4,8 @@
 //! remote       one database of a server, and its scan
 //! router       a cluster as one database
 //! shards       the scan of a ShardedCluster
-//! nodes        the masters of a Redis Cluster, and their scan
+//! nodes        the masters of a Redis Cluster
+//! node_scan    their scan
 //! part         pieces of a value, in a form that can be written or hashed
 //! stream       the steps that read a stream
 //! reading      reads many keys at once, each in parts
@@ -12,6 +13,7 @@
 //! ```
 
 pub(crate) mod difference;
+mod node_scan;
 pub(crate) mod nodes;
 pub(crate) mod part;
 pub(crate) mod reading;

@@ -35,7 +35,7 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     options.store.create()?;
     let archive = options.store.open()?;
     let archiver = Archiver {
-        endpoint: &options.endpoint,
+        endpoint: options.endpoint.clone().into(),
         archive: &archive,
         upkeep: Upkeep::new(&archive, &options),
         last: RefCell::default(),
@@ -48,7 +48,7 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
 }
 
 struct Archiver<'a> {
-    endpoint: &'a Endpoint,
+    endpoint: RefCell<Endpoint>,
     archive: &'a Archive,
     upkeep: Upkeep<'a>,
     /// The data set and the header of the last chunk that this process has written.
@@ -72,7 +72,10 @@ impl Archiver<'_> {
 
     /// Archives until a connection fails.
     async fn session(&self) -> Result<Infallible> {
-        let mut server = Source::connect(self.endpoint).await?;
+        let endpoint = self.endpoint.borrow().clone();
+        let mut server = Source::connect(&endpoint).await?;
+        self.endpoint
+            .replace(server.first_shard().unwrap_or_else(|| endpoint.clone()));
         let (data_set, now_ms) = (server.data_set.clone(), server.now_ms);
         let last = server.keep_alive(self.last_chunk(&data_set)).await?;
         let backups = server.keep_alive(self.upkeep.backups(&data_set)).await?;
@@ -115,7 +118,7 @@ impl Archiver<'_> {
             diverged_ms = first.0.read_ms.max(lost_ms + 1);
             self.upkeep.earliest_ms.set(0);
         }
-        tracing::info!(server = %self.endpoint.server, data_set, "archiving");
+        tracing::info!(server = %endpoint.server, data_set, "archiving");
         let header = Header {
             since,
             from: first.0.from.clone(),
@@ -124,6 +127,7 @@ impl Archiver<'_> {
             complete_ms,
             functions: None,
             writer: server.writer,
+            shard_writers: Vec::new(),
             diverged_ms,
             broken_ms: self.upkeep.broken_ms.get(),
         };
@@ -175,6 +179,7 @@ impl Archiver<'_> {
             let Read(batch, dump, more) = next;
             frames.extend(more);
             header.to = batch.to;
+            header.shard_writers = server.shard_writers.values().copied().collect();
             header.complete_ms = header.complete_ms.max(batch.complete_ms);
             // After a loss, the functions may be missing too.
             if dump != functions || self.upkeep.broken_ms.get() != header.broken_ms {

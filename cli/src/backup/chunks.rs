@@ -55,6 +55,9 @@ pub(super) struct Header {
     /// Server id, epoch and incarnation under which the server wrote.
     #[serde(default)]
     pub(super) writer: Option<(u32, u64, u64)>,
+    /// The same for each shard of a cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) shard_writers: Vec<(u32, u64, u64)>,
     /// Time at which the server was last found to lack stored writes, or to have them in another order; 0 if never.
     #[serde(default)]
     pub(super) diverged_ms: u64,

@@ -5,19 +5,15 @@ use std::num::NonZeroUsize;
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_link::backup::Head;
-use tandem_operator_core::instance_client::{
-    BULK_TIMEOUT, Connection, Endpoint, Failure, full_status,
-};
+use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
 use tandem_operator_core::view::Progress;
-use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::Log;
 use super::location::Location;
 use super::sharded;
-use super::transfer::{libraries, save, save_functions};
+use super::transfer::{head, libraries, save, save_functions};
 use crate::cluster::Cluster;
 
 /// A server, and the store to which it is saved.
@@ -82,15 +78,4 @@ pub(super) async fn take(
     backup.base = Base::between(begun, head(server).await?);
     archive.complete(&backup).await?;
     Ok(backup)
-}
-
-/// Returns the end of the server's logs, or `None` if it refuses the command, as earlier releases do.
-pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
-    let args = AdminCommand::Bulk(BulkCommand::Archive(ArchiveCommand::Head)).to_args();
-    match server.call(&args, BULK_TIMEOUT).await {
-        Err(Failure::Refused(_)) => Ok(None),
-        reply => Ok(Some(serde_json::from_slice(
-            reply?.as_bytes().unwrap_or_default(),
-        )?)),
-    }
 }

@@ -157,11 +157,15 @@ fn ahead(position: &Position, other: &Position) -> impl Iterator<Item = (u32, Or
     rows(position).filter(is_ahead).map(|(key, _)| key)
 }
 
-/// Whether a writer is neither the server that was archived at the moment, nor one of its successors.
+/// Whether a writer is neither a server that was archived at the moment, nor one of its successors.
 fn can_be_late(writer: Origin, moment: &Header) -> bool {
-    moment.writer.is_none_or(|(server_id, epoch, incarnation)| {
+    // Each stay of a partition changes the lower half of a shard's incarnation.
+    let shards = moment.shard_writers.iter().map(|it| (it, 32));
+    let mut archived = moment.writer.iter().map(|it| (it, 0)).chain(shards);
+    archived.all(|(&(server_id, epoch, incarnation), ignored)| {
         let is_successor = writer.epoch >= epoch && count(&moment.to, writer) == 0;
-        writer.server_id != server_id || !(writer.incarnation == incarnation || is_successor)
+        let is_same = (writer.incarnation ^ incarnation) >> ignored == 0;
+        writer.server_id != server_id || !(is_same || is_successor)
     })
 }
 

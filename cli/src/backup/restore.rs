@@ -12,7 +12,7 @@ use super::archive::{Archive, Listing, Manifest};
 use super::location::Location;
 use super::transfer::{Outcome, keep_alive, libraries, load_functions, send};
 use super::until::{self, Plan};
-use super::{convert, sharded};
+use super::{by_keys, sharded};
 use crate::cluster::{Cluster, await_map};
 use crate::eviction::Evictions;
 
@@ -24,7 +24,8 @@ pub(crate) struct RestoreOptions {
     endpoint: Endpoint,
     #[command(flatten)]
     selection: Selection,
-    /// Succeed if the server has seen all these writes before, as it has after an earlier attempt
+    /// Succeed if the server has seen all these writes before, as it has after an earlier attempt. If the backup is
+    /// converted, skip each shard that has keys and no unfinished restore
     #[arg(long, env = IF_MISSING_VARIABLE)]
     if_missing: bool,
     /// Restore only the partitions of the shard at --server, instead of the whole cluster
@@ -64,13 +65,13 @@ pub(crate) async fn run(
     let plan = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
     view::put(&format!("restoring backup {}\n", plan.backup.id));
     if plan.backup.partitions.len() != cluster.as_ref().map_or(0, |it| it.map.partitions.len()) {
-        let target = convert::Target {
+        let target = by_keys::Target {
             endpoint: &endpoint,
             cluster,
-            database: selection.into.unwrap_or(0),
+            selection: &selection,
             if_missing,
         };
-        return convert::restore(&target, &archive, plan).await;
+        return by_keys::restore(&target, &archive, plan).await;
     }
     let mut outcome = Outcome {
         if_missing,

@@ -13,8 +13,9 @@ use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
 use super::archive::{Archive, Base, Manifest};
-use super::create;
-use super::transfer::{Libraries, Outcome, libraries, load_functions, save, save_functions, send};
+use super::transfer::{
+    self, Libraries, Outcome, libraries, load_functions, save, save_functions, send,
+};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
 use crate::eviction::Evictions;
@@ -70,8 +71,9 @@ pub(super) async fn head(cluster: &mut Cluster) -> Result<Option<Head>> {
     for number in 0..cluster.partition_count() {
         let entry = cluster.map.partitions[number as usize];
         if entry.to.is_some() || !asked.contains(&entry.shard) {
-            let ask =
-                async |mut visit: Visit| Ok((visit.shard, create::head(&mut visit.server).await?));
+            let ask = async |mut visit: Visit| {
+                Ok((visit.shard, transfer::head(&mut visit.server).await?))
+            };
             let (shard, head) = cluster.attempt(Goal::Partition(number), ask).await?;
             asked.insert(shard);
             all = all.zip(head).map(|(all, head)| all.joined(&head));

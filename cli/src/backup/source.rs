@@ -17,8 +17,8 @@ use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::transfer::keep_all_alive;
-use super::{create, sharded};
+use super::sharded;
+use super::transfer::{self, keep_all_alive};
 use crate::cluster::{Cluster, Goal};
 
 /// Time after which a silent server is given up, because its address may lead to a new primary by then.
@@ -42,6 +42,8 @@ pub(super) struct Source {
     pub(super) now_ms: u64,
     /// Server id, epoch and incarnation under which a single server writes.
     pub(super) writer: Option<(u32, u64, u64)>,
+    /// The same by number of the shard.
+    pub(super) shard_writers: BTreeMap<u32, (u32, u64, u64)>,
     /// The records of a cluster that were read.
     position: Position,
     /// For each partition, the time up to which those are all.
@@ -53,16 +55,19 @@ impl Source {
         let mut server = endpoint.connect(PASSWORD_VARIABLE).await?;
         let cluster = in_time(Cluster::of(&mut server, endpoint, PASSWORD_VARIABLE)).await?;
         let status = status_of_master(&mut server).await?;
-        let incarnation = status.incarnation.filter(|_| cluster.is_none());
-        let incarnation = incarnation.and_then(|hex| u64::from_str_radix(&hex, 16).ok());
+        let (writer, shard) = (
+            writer_of(&status),
+            cluster.as_ref().map(|it| it.given_shard),
+        );
         let mut source = Self {
-            servers: [(cluster.as_ref().map_or(0, |it| it.given_shard), server)].into(),
+            servers: [(shard.unwrap_or(0), server)].into(),
             data_set: cluster
                 .as_ref()
                 .map_or(status.cluster_id, |it| sharded::data_set(&it.map)),
             cluster,
             now_ms: status.now_ms,
-            writer: incarnation.map(|incarnation| (status.server_id, status.epoch, incarnation)),
+            writer: writer.filter(|_| shard.is_none()),
+            shard_writers: shard.zip(writer).into_iter().collect(),
             position: Position::default(),
             complete_ms: Vec::new(),
         };
@@ -82,10 +87,15 @@ impl Source {
         for shard in missing.collect::<Vec<_>>() {
             let connecting = async {
                 let mut server = cluster.visit(Goal::Shard(shard)).await?.server;
-                status_of_master(&mut server).await.map(|_| server)
+                status_of_master(&mut server)
+                    .await
+                    .map(|status| (server, writer_of(&status)))
             };
             match connecting.await {
-                Ok(server) => drop(self.servers.insert(shard, server)),
+                Ok((server, writer)) => {
+                    self.servers.insert(shard, server);
+                    self.shard_writers.extend(writer.map(|it| (shard, it)));
+                }
                 Err(error) if cluster.map.owned_by(shard).next().is_some() => {
                     return Err(error.context(format!("shard {shard}")));
                 }
@@ -93,6 +103,11 @@ impl Source {
             }
         }
         Ok(has_all)
+    }
+
+    /// Returns the address of the shard that is never removed.
+    pub(super) fn first_shard(&self) -> Option<Endpoint> {
+        self.cluster.as_ref()?.endpoint(0)
     }
 
     /// Awaits a request to the store.
@@ -108,7 +123,7 @@ impl Source {
         let heads = try_join_all(
             self.servers
                 .values_mut()
-                .map(|it| in_time(create::head(it))),
+                .map(|it| in_time(transfer::head(it))),
         )
         .await?;
         let heads: Option<Vec<Head>> = heads.into_iter().collect();
@@ -203,6 +218,11 @@ impl Source {
         all.0.complete_ms = complete_ms.iter().copied().min()?;
         Some((all, complete_ms))
     }
+}
+
+fn writer_of(status: &InstanceStatus) -> Option<(u32, u64, u64)> {
+    let incarnation = u64::from_str_radix(status.incarnation.as_ref()?, 16).ok()?;
+    Some((status.server_id, status.epoch, incarnation))
 }
 
 async fn status_of_master(server: &mut Connection) -> Result<InstanceStatus> {

@@ -7,10 +7,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tandem_execute::dump_libraries;
-use tandem_link::backup::{Digest, Scanned};
+use tandem_link::backup::{Digest, Head, Scanned};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
-use tandem_proto::admin::{AdminCommand, BulkCommand};
+use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::DatabaseStatus;
 
 use super::archive::{Archive, Manifest};
@@ -231,4 +231,15 @@ pub(super) async fn send(
         }
     }
     bail!("the backup is incomplete; use another one")
+}
+
+/// Returns the end of the server's logs, or `None` if it refuses the command, as earlier releases do.
+pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
+    let args = AdminCommand::Bulk(BulkCommand::Archive(ArchiveCommand::Head)).to_args();
+    match server.call(&args, BULK_TIMEOUT).await {
+        Err(Failure::Refused(_)) => Ok(None),
+        reply => Ok(Some(serde_json::from_slice(
+            reply?.as_bytes().unwrap_or_default(),
+        )?)),
+    }
 }

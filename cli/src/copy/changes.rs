@@ -1,35 +1,18 @@
 //! Learns which keys of the source have changed, from Kvrocks' log or from [messages](super::messages).
 
-use std::collections::BTreeSet;
-
 use anyhow::{Context as _, Result, bail};
 use tandem_execute::write_batch::changed_keys;
 use tandem_operator_core::instance_client::Endpoint;
 use tandem_proto::value::Value;
 
-use super::messages::{Messages, Method};
-use crate::exchange::{Bytes, field, info_field, size};
+use super::messages::{Changes, Messages, Method};
+use crate::exchange::{field, info_field, size};
 use crate::keyspace::remote::Remote;
 
 /// Size that a reply to `POLLUPDATES` should have.
 const POLL_BYTES: usize = 8 << 20;
 /// Kvrocks' limit for the number of batches in a reply.
 const POLL_BATCHES_MAX: usize = 1000;
-
-/// Result of a poll.
-#[derive(Default)]
-pub(super) struct Changes {
-    /// Keys that clients have written.
-    pub(super) written: BTreeSet<Bytes>,
-    /// Keys that have expired, or whose fields have.
-    pub(super) expired: BTreeSet<Bytes>,
-    /// Keys that were written or have expired.
-    pub(super) touched: BTreeSet<Bytes>,
-    /// Reason why any other key may have changed too.
-    pub(super) gap: Option<&'static str>,
-    /// Whether the source has more changes to report.
-    pub(super) is_behind: bool,
-}
 
 pub(super) enum Feed {
     Log(Log),

@@ -1,13 +1,19 @@
 //! Checks the source and the target of a copy.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Result, ensure};
 use tandem_operator_core::view;
+use tandem_proto::value::Value;
 
-use crate::exchange::{Request, info_field};
+use crate::exchange::{Request, errors, info_field};
 use crate::keyspace::remote::{Remote, Scan};
 
 /// Number of keys of the target that are looked up in the source before a copy resumes.
 const SAMPLE_KEYS: usize = 500;
+
+/// The key that the target of a hand-over has until it has taken over. No repair deletes it.
+pub(super) const MARK: &[u8] = b"tandem:growing";
 
 /// Fails unless the source is known to be a master, or a replica that has its link.
 pub(super) async fn ensure_current(source: &mut Remote) -> Result<()> {
@@ -25,12 +31,12 @@ pub(super) async fn ensure_current(source: &mut Remote) -> Result<()> {
 }
 
 /// Refuses a target with keys, because the copy deletes those that the source does not have.
-pub(super) async fn ensure_empty(target: &mut Remote) -> Result<()> {
+pub(super) async fn ensure_empty(target: &mut Remote, remedy: &str) -> Result<()> {
     let mut scan = Scan::default();
     while let Some(keys) = scan.next(target).await? {
         ensure!(
-            keys.is_empty(),
-            "database {} of {} is not empty; choose another --database, or name the --state of the copy to resume",
+            keys.iter().all(|key| key == MARK),
+            "database {} of {} is not empty; {remedy}",
             target.database,
             target.address
         );
@@ -45,8 +51,8 @@ pub(super) async fn ensure_related(source: &mut Remote, target: &mut Remote) -> 
     while request.count < SAMPLE_KEYS
         && let Some(keys) = scan.next(target).await?
     {
-        for key in keys {
-            request.push(&[b"EXISTS", &key]);
+        for key in keys.iter().filter(|key| *key != MARK) {
+            request.push(&[b"EXISTS", key]);
         }
     }
     let replies = source.send(&request).await?;
@@ -61,14 +67,21 @@ pub(super) async fn ensure_related(source: &mut Remote, target: &mut Remote) -> 
 }
 
 /// Returns the numbers of the source's other databases that have keys; `None` if it does not tell.
-pub(super) async fn other_databases(source: &mut Remote) -> Result<Option<Vec<String>>> {
+pub(super) async fn other_databases(source: &mut Remote) -> Result<Option<BTreeSet<String>>> {
     let own = source.database.to_string();
     let other = |line: &str| {
         let (number, counts) = line.strip_prefix("db")?.split_once(":keys=")?;
         (number != own && !counts.starts_with("0,")).then(|| number.to_owned())
     };
-    let keyspace = source.info("keyspace").await?;
-    Ok(keyspace.map(|text| text.lines().filter_map(other).collect()))
+    let replies = source.call_each(&[b"INFO", b"keyspace"]).await?;
+    let lines = replies
+        .iter()
+        .filter_map(Value::as_str)
+        .flat_map(str::lines);
+    Ok(errors(&replies)
+        .next()
+        .is_none()
+        .then(|| lines.filter_map(other).collect()))
 }
 
 /// Names the data of the source that this copy does not include.

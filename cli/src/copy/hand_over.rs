@@ -1,22 +1,18 @@
 //! `tandem copy --hand-over`: fills a `ShardedCluster` from a single master, which then redirects its clients there.
-//!
-//! The source records that the target was empty, so this needs no file, and can be repeated from anywhere.
 
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, bail, ensure};
 use tandem_operator_core::view;
-use tandem_proto::Address;
-use tandem_proto::admin::{AdminCommand, HandOverCommand};
-use tandem_proto::shards::Successor;
+use tandem_proto::admin::HandOverCommand;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
 
-use super::checks::{ensure_empty, other_databases};
+use super::checks::MARK;
 use super::run::Copier;
+use super::succession::{call, cluster_of, ensure_one_database, successor};
 use crate::exchange::{Bytes, errors, word, words};
 use crate::keyspace::remote::Remote;
-use crate::keyspace::router::Topology;
 
 /// Number of pauses after which the writes count as too fast.
 const ATTEMPTS_MAX: u32 = 10;
@@ -28,70 +24,16 @@ const CALM_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after which the source has certainly ended its pause.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-async fn call(source: &mut Remote, command: HandOverCommand) -> Result<Value> {
-    source
-        .call(&AdminCommand::HandOver(command).to_args())
-        .await
-}
-
-/// Returns the id of the target, and an address that outlasts its failovers and moves.
-fn cluster_of(target: &Remote) -> Result<(String, Address)> {
-    let Some(Topology::Shards(cluster)) = target.router.as_ref().map(|it| &it.topology) else {
-        bail!("--hand-over needs a ShardedCluster at --server");
-    };
-    let first = cluster
-        .map
-        .shards
-        .values()
-        .next()
-        .context("the map has no shard")?;
-    Ok((cluster.map.id.clone(), first.primary.clone()))
-}
-
-/// Returns the cluster that a Tandem server has recorded, or the reason why it cannot tell.
-async fn successor(source: &mut Remote) -> Result<Option<Successor>> {
-    match call(source, HandOverCommand::Status).await? {
-        Value::Error(text) => bail!(
-            "{} cannot hand over its keys; it has to be a current Tandem: {text}",
-            source.address
-        ),
-        reply => Ok(serde_json::from_slice(&word(reply)?)?),
-    }
-}
-
-/// Makes sure that the target has no keys but those of an earlier attempt. Returns whether that was completed.
-pub(super) async fn begin(source: &mut Remote, target: &mut Remote) -> Result<bool> {
-    let (id, _) = cluster_of(target)?;
-    match successor(source).await?.filter(|it| it.cluster == id) {
-        Some(Successor {
-            address: Some(_), ..
-        }) => return Ok(true),
-        Some(_) => return ensure_one_database(source).await.map(|()| false),
-        None => {}
-    }
-    ensure_one_database(source).await?;
-    ensure_empty(target).await?;
-    source
-        .ask(&AdminCommand::HandOver(HandOverCommand::Begin(id)).to_args())
-        .await?;
-    Ok(false)
-}
-
-async fn ensure_one_database(source: &mut Remote) -> Result<()> {
-    let others = other_databases(source)
-        .await?
-        .context("the source refuses INFO; allow it")?;
-    ensure!(
-        source.database == 0 && others.is_empty(),
-        "a cluster has only database 0; move or delete the source's keys in the others"
-    );
-    Ok(())
-}
-
 /// Returns the dump of the functions, and the users as lines of an ACL file.
 async fn definitions(source: &mut Remote) -> Result<(Bytes, Vec<Bytes>)> {
     let functions = word(source.ask(&["FUNCTION", "DUMP"]).await?)?;
     Ok((functions, words(source.ask(&["ACL", "LIST"]).await?)?))
+}
+
+/// Splits a line of `ACL LIST` into the name and the rules.
+fn user(line: &[u8]) -> (&[u8], impl Iterator<Item = &[u8]>) {
+    let mut words = line.split(|byte| *byte == b' ').skip(1);
+    (words.next().unwrap_or_default(), words)
 }
 
 async fn define(target: &mut Remote, (functions, users): &(Bytes, Vec<Bytes>)) -> Result<()> {
@@ -99,18 +41,23 @@ async fn define(target: &mut Remote, (functions, users): &(Bytes, Vec<Bytes>)) -
         .call_each(&[b"FUNCTION", b"RESTORE", functions, b"FLUSH"])
         .await?;
     let present = words(target.ask(&["ACL", "LIST"]).await?)?;
-    for line in users
+    let own = word(target.ask(&["ACL", "WHOAMI"]).await?)?;
+    let is_wanted = |name: &[u8]| name == own || users.iter().any(|line| user(line).0 == name);
+    for (name, _) in present
         .iter()
-        .filter(|line| !present.contains(line) && !line.starts_with(b"user default "))
+        .map(|line| user(line))
+        .filter(|it| !is_wanted(it.0))
     {
-        let mut words = line.split(|byte| *byte == b' ').skip(1);
-        let mut command = vec![
-            &b"ACL"[..],
-            b"SETUSER",
-            words.next().unwrap_or_default(),
-            b"reset",
-        ];
-        command.extend(words);
+        // An earlier attempt may have copied it. A user of the configuration stays, with an error.
+        target.call_each(&[b"ACL", b"DELUSER", name]).await?;
+    }
+    let changed = users.iter().filter(|line| !present.contains(line));
+    for (name, rules) in changed
+        .map(|line| user(line))
+        .filter(|it| it.0 != b"default")
+    {
+        let mut command = vec![&b"ACL"[..], b"SETUSER", name, b"reset"];
+        command.extend(rules);
         replies.extend(target.call_each(&command).await?);
     }
     let refusal = errors(&replies).next();
@@ -145,7 +92,7 @@ impl Copier {
                     view::put(&format!(
                         "handed over: writes paused for {time} ms, and clients are redirected now\n"
                     ));
-                    return Ok(());
+                    return self.target.ask(&[b"DEL", MARK]).await.map(drop);
                 }
                 Err(reason) => view::put(&format!("not handed over yet: {reason}\n")),
             }
@@ -158,11 +105,17 @@ impl Copier {
 
     /// Makes one attempt. The inner error is the reason why it came to nothing.
     async fn switch(&mut self, defined: &(Bytes, Vec<Bytes>)) -> Result<Result<(), String>> {
-        let (begun, (_, address)) = (Instant::now(), cluster_of(&self.target)?);
+        let (begun, (id, address)) = (Instant::now(), cluster_of(&self.target)?);
         match call(&mut self.source, HandOverCommand::Pause).await? {
             Value::Error(text) => return Ok(Err(text)),
             name => self.awaited = Some(word(name)?),
         }
+        ensure!(
+            successor(&mut self.source)
+                .await?
+                .is_some_and(|it| it.cluster == id),
+            "the source has begun to hand over to another cluster; use only one"
+        );
         while self.awaited.is_some() && !self.state.is_stale && begun.elapsed() < PAUSE_MAX {
             self.poll().await?;
         }

@@ -3,17 +3,17 @@
 //! Messages wait in the master's output buffer between polls. If that overflows, the master closes the connection, so a
 //! loss is always noticed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail};
 use tandem_operator_core::instance_client::{Endpoint, Failure, Pipeline};
 use tandem_proto::value::{Value, encode_command};
 
-use super::changes::Changes;
-use crate::exchange::{REPLY_TIMEOUT, info_field};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, info_field};
+use crate::keyspace::nodes::MASTER_TIMEOUT;
 use crate::keyspace::remote::{OTHER_PASSWORD_VARIABLE, Remote};
-use crate::keyspace::router::{MASTER_TIMEOUT, Router};
+use crate::keyspace::router::Router;
 
 /// Number of keys at which a poll stops reading.
 const POLL_KEYS_MAX: usize = 100_000;
@@ -21,6 +21,21 @@ const POLL_KEYS_MAX: usize = 100_000;
 const REFRESH_INTERVAL: Duration = Duration::from_millis(900);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 const FLUSHED: &str = "the source has flushed or swapped a database";
+
+/// Result of a poll.
+#[derive(Default)]
+pub(super) struct Changes {
+    /// Keys that clients have written.
+    pub(super) written: BTreeSet<Bytes>,
+    /// Keys that have expired, or whose fields have.
+    pub(super) expired: BTreeSet<Bytes>,
+    /// Keys that were written or have expired.
+    pub(super) touched: BTreeSet<Bytes>,
+    /// Reason why any other key may have changed too.
+    pub(super) gap: Option<&'static str>,
+    /// Whether the source has more changes to report.
+    pub(super) is_behind: bool,
+}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Method {

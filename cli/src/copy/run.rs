@@ -22,11 +22,11 @@ use tandem_operator_core::view;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
-use super::checks::{ensure_current, ensure_empty, ensure_related, report_the_rest};
-use super::hand_over;
+use super::checks::{MARK, ensure_current, ensure_empty, ensure_related, report_the_rest};
 use super::messages::Method;
 use super::progress::Progress;
 use super::state::{State, StateFile};
+use super::succession;
 use super::transfer::copy_keys;
 use crate::eviction::Caches;
 use crate::exchange::Bytes;
@@ -332,7 +332,7 @@ impl Copier {
             self.progress.set_keys(walk.key_count);
             let keys: Vec<_> = found
                 .into_iter()
-                .filter(|(_, how)| !matches!(how, Difference::PendingIds))
+                .filter(|(key, how)| !matches!(how, Difference::PendingIds) && key != MARK)
                 .map(|(key, _)| key)
                 .collect();
             let failures = self.copy(&keys).await?;
@@ -442,7 +442,7 @@ async fn recall(
         source.address, source.database, target.address
     );
     if options.hand_over {
-        let is_complete = hand_over::begin(source, target).await?;
+        let is_complete = succession::begin(source, target, options.allow_deletions).await?;
         return Ok((!is_complete).then(|| (StateFile::none(), route, None)));
     }
     let default = || format!("tandem-copy-{database}.json").into();
@@ -451,7 +451,11 @@ async fn recall(
     )?)?;
     let saved = file.load(&route)?;
     if saved.is_none() {
-        ensure_empty(target).await?;
+        ensure_empty(
+            target,
+            "choose another --database, or name the --state of the copy to resume",
+        )
+        .await?;
     } else if !options.allow_deletions {
         ensure_related(source, target).await?;
     }

@@ -1,18 +1,15 @@
-//! The masters of a Redis or Valkey Cluster, and the scan of their keys. It needs only `CLUSTER SLOTS`, which hosted
-//! services allow.
+//! The masters of a Redis or Valkey Cluster. It needs only `CLUSTER SLOTS`, which hosted services allow.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use serde::{Deserialize, Serialize};
 use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline};
 use tandem_proto::value::Value;
 
-use super::router::{MASTER_TIMEOUT, Router};
-use crate::exchange::{BATCH_KEYS, Bytes, Request, page};
-
+/// Silence after which a master is given up, because another one may have replaced it by then.
+pub(crate) const MASTER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Time after which another node is asked for the topology.
 const SLOTS_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -194,46 +191,5 @@ impl Nodes {
 
     pub(super) fn sample_slots(&self) -> Vec<u16> {
         self.samples().into_values().collect()
-    }
-}
-
-/// Position in the keys of a cluster. It scans one master after the other, and begins again at the end if a slot has
-/// moved or a master was replaced meanwhile.
-#[derive(Default, Serialize, Deserialize)]
-pub(super) struct NodeScan {
-    /// Index of the master.
-    master: usize,
-    cursor: Option<Bytes>,
-    /// The router's version when this process began or resumed the pass.
-    #[serde(skip)]
-    version: Option<usize>,
-    has_ended: bool,
-}
-
-impl NodeScan {
-    /// Returns the next keys, which may be none; `None` at the end.
-    pub(super) async fn next(&mut self, router: &mut Router) -> Result<Option<Vec<Bytes>>> {
-        if self.has_ended {
-            return Ok(None);
-        }
-        let version = *self.version.get_or_insert(router.version());
-        let Some(slot) = router.sample_slots().get(self.master).copied() else {
-            router.refresh().await;
-            *self = Self {
-                has_ended: router.version() == version,
-                ..Self::default()
-            };
-            return Ok(Some(Vec::new()));
-        };
-        let (mut request, count) = (Request::default(), BATCH_KEYS.to_string());
-        let cursor = self.cursor.as_deref().unwrap_or(b"0");
-        request.push_for(Some(slot), &[b"SCAN", cursor, b"COUNT", count.as_bytes()]);
-        let (cursor, keys) = match router.send(&request).await?.pop().context("no reply")? {
-            Value::Error(text) => bail!("a master of the cluster refuses SCAN: {text}"),
-            reply => page(reply)?,
-        };
-        self.cursor = Some(cursor).filter(|cursor| cursor != b"0");
-        self.master += usize::from(self.cursor.is_none());
-        Ok(Some(keys))
     }
 }

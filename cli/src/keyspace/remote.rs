@@ -8,7 +8,8 @@ use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Serv
 use tandem_operator_core::view;
 use tandem_proto::value::Value;
 
-use super::nodes::{NodeScan, Nodes};
+use super::node_scan::NodeScan;
+use super::nodes::Nodes;
 use super::router::{Router, Topology};
 use super::shards::SliceScan;
 use crate::cluster::Cluster;
@@ -106,7 +107,13 @@ impl Remote {
         let mut connection = endpoint.connect(password_variable).await?;
         let cluster = Cluster::of(&mut connection, endpoint, password_variable).await?;
         let mut remote = Self::over(connection, endpoint, cluster)?;
-        if !remote.is_sharded() && remote.hello("mode").await?.as_deref() == Some("cluster") {
+        if !remote.is_sharded()
+            && remote.hello("mode").await?.as_deref() == Some("cluster")
+            && !remote
+                .info("server")
+                .await?
+                .is_some_and(|it| is_tandem(&it))
+        {
             let nodes = Nodes::discover(endpoint, password_variable, 0).await?;
             remote.router = Some(Router::new(Topology::Nodes(nodes)));
         }
@@ -128,8 +135,7 @@ impl Remote {
         remote.ask(&["PING"]).await?;
         let server = remote.info("server").await?.unwrap_or_default();
         remote.run_id = info_field(&server, "run_id").map(str::to_owned);
-        // An unsharded Tandem may appear as a node of a cluster.
-        let is_tandem = info_field(&server, "tandem_version").is_some();
+        let is_tandem = is_tandem(&server);
         if is_tandem
             && let mut connection = endpoint.connect(password_variable).await?
             && let Some(cluster) = Cluster::of(&mut connection, endpoint, password_variable).await?
@@ -339,6 +345,11 @@ impl Remote {
         ensure!(["ERR", "WRONGTYPE", "NOGROUP"].contains(&code), refusal);
         Ok(Some(refusal))
     }
+}
+
+/// Tells from `INFO server` whether a server is Tandem, which may appear as a node of a cluster without being one.
+fn is_tandem(info: &str) -> bool {
+    info_field(info, "tandem_version").is_some()
 }
 
 /// Position in the keys of a database.

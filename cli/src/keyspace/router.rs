@@ -11,12 +11,10 @@ use tandem_proto::shards::{partition_of, slots_of};
 use tandem_proto::value::{Value, encode_command_into};
 use tokio::time::{Instant, sleep};
 
-use super::nodes::Nodes;
+use super::nodes::{MASTER_TIMEOUT, Nodes};
 use crate::cluster::{Cluster, Goal, Visit, has_code};
 use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, errors};
 
-/// Silence after which a master is given up, because another one may have replaced it by then.
-pub(crate) const MASTER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Pause before commands that were refused are sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Codes of the errors that a move or a failover causes. The command has had no effect.
@@ -48,6 +46,8 @@ pub(crate) struct Router {
     pipelines: BTreeMap<String, Pipeline>,
     /// Number of times that commands may have run twice or out of order, or that a master may have lost writes.
     pub(super) doubts: usize,
+    /// The slot of the last `ASK`.
+    pub(super) open_slot: Option<u16>,
 }
 
 /// A command or a transaction, which has to stay together.
@@ -68,6 +68,7 @@ impl Router {
             owners: BTreeMap::new(),
             pipelines: BTreeMap::new(),
             doubts: 0,
+            open_slot: None,
         }
     }
 
@@ -171,6 +172,7 @@ impl Router {
                 text.split(' ').collect::<Vec<_>>().as_slice(),
             ) {
                 (Topology::Nodes(nodes), ["ASK", _, to]) => {
+                    self.open_slot = Some(unit.slot);
                     unit.importer = Some(nodes.complete(to));
                 }
                 (_, words) => {

@@ -397,6 +397,20 @@ fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
     };
 
     let plain = Server::start(&[("server-id", "9")])?;
+    fails(
+        plain.instance(),
+        &format!("restore {store} --database 0"),
+        "leave out --database",
+    )?;
+    // An interrupted restore of other data is neither skipped nor overwritten.
+    let mark = format!("tandem:restoring:{{{}}}", tandem_proto::shards::tag_for(0));
+    ask::<()>(plain.instance(), &format!("HSET {mark} source other"))?;
+    fails(
+        plain.instance(),
+        &format!("restore {store} --if-missing"),
+        "has a part of other",
+    )?;
+    ask::<()>(plain.instance(), "FLUSHALL")?;
     succeeds(plain.instance(), &format!("restore {store}"))?;
     is_equal(plain.instance())?;
     fails(
@@ -411,11 +425,8 @@ fn a_backup_is_restored_into_any_number_of_partitions() -> Result<()> {
     is_equal(other.at(1))?;
 
     let last = Cluster::start(&["21", "22"], 3)?;
-    for at in [last.at(0), last.at(1), last.at(0)] {
-        succeeds(
-            at,
-            &format!("restore {store} --own-partitions --if-missing"),
-        )?;
+    for scope in [" --own-partitions", "", " --own-partitions"] {
+        succeeds(last.at(1), &format!("restore {store} --if-missing{scope}"))?;
     }
     is_equal(last.at(1))
 }

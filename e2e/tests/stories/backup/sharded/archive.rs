@@ -40,7 +40,7 @@ fn a_flushall_is_undone_across_a_resharding() -> Result<()> {
     cluster.publish()?;
     let (store, numbers, first) = (Store::new()?, Numbers::default(), cluster.at(0));
     let _archiver = numbers.write_during(first, || {
-        let archiver = store.archive(first)?;
+        let archiver = store.archive(cluster.at(1))?;
         cluster.wait_for_archive()?;
         load_library(cluster.at(1), "library")?;
         cluster.map.shards.insert(2, third);

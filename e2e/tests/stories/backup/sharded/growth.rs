@@ -33,6 +33,10 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
     let nodes = |at| ask::<String>(at, "CLUSTER NODES");
     ensure!(nodes(from)?.trim_end().ends_with("connected 0-16383"));
 
+    ask::<()>(to, "ACL SETUSER deleted")?;
+    let (mut worker, mut subscriber) = (from.connect()?, from.connect()?);
+    worker.send_packed_command(b"BLPOP jobs 0\r\n")?;
+    redis::cmd("SUBSCRIBE").arg("news").exec(&mut subscriber)?;
     let command = format!("copy {} --hand-over", from.address());
     let text = numbers.write_during(from, || {
         let killed = Copying::start_in(old.directory(), from, to, &["--hand-over"])?;
@@ -43,6 +47,10 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
     let longest_ms = numbers.longest_wait_ms.load(Ordering::Relaxed);
     story.says(format_args!("{text}longest wait: {longest_ms} ms"));
     numbers.check(to)?;
+    ensure!(format!("{:?}", worker.recv_response()?).contains("MOVED"));
+    ensure!(subscriber.recv_response().is_err_and(|it| !it.is_timeout()));
+    from.refuses(&["PUBLISH", "news", "x"], "127.0.0.1")?;
+    ensure!(ask::<Vec<String>>(to, "ACL USERS")? == ["app", "default"]);
     for server in &cluster.servers {
         ask::<()>(server.instance(), "FCALL library 0")?;
         ask::<()>(server.instance(), "AUTH app secret")?;
@@ -67,7 +75,9 @@ fn a_single_master_grows_into_three_shards_under_load() -> Result<()> {
     )?;
     ask::<()>(from, "TANDEM HANDOVER UNDO")?;
     ensure!(ask::<Option<u64>>(from, "GET number:1")? == Some(1));
-    fails(to, &command, "is not empty")?;
+    // A source can also lose only the last step.
+    from.ask::<()>(&["TANDEM", "HANDOVER", "BEGIN", &cluster.map.id])?;
+    fails(to, &format!("{command} --allow-deletions"), "is not empty")?;
     ensure!(Routed::new(to).ask(&["GET", "later"])?.as_str() == Some("1"));
     Ok(())
 }

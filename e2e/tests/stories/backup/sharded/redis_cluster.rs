@@ -196,3 +196,29 @@ fn a_redis_cluster_moves_into_shards_and_back_under_load() -> Result<()> {
 fn a_valkey_cluster_moves_into_shards_and_back_under_load() -> Result<()> {
     migrate_and_return(Redis::start_valkey)
 }
+
+#[test]
+#[ignore = "needs Redis 8 and Valkey 9"]
+fn a_copy_does_not_end_while_a_slot_is_migrating() -> Result<()> {
+    let _story = Story::begin();
+    let (old, tandem) = (
+        Nodes::start(Redis::start_current)?,
+        Cluster::start(&["1"], PARTITIONS)?,
+    );
+    ask::<()>(old.at(0), "SET b 1")?;
+    let mut copying = None;
+    old.migrate("b", || {
+        let started = Copying::start_in(
+            old.directory.path(),
+            old.at(0),
+            tandem.at(0),
+            &["--no-follow"],
+        )?;
+        copying
+            .insert(started)
+            .wait_for("waiting for the migration of slot 3300")
+    })?;
+    copying
+        .context("no copy")?
+        .ends_with(0, &["all 1 keys are equal"])
+}
