@@ -1,7 +1,10 @@
 //! A `ShardedCluster` grows, shrinks, is created again on its volumes or from a backup, and is duplicated.
 
+mod growth;
+
 use anyhow::{Context as _, Result, ensure};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod, Secret, Service};
+use kube::api::{Patch, PatchParams};
 use serde_json::{Value, json};
 use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_api::{ConditionStatus, Duplication, ShardedCluster, SingleMaster};
@@ -23,18 +26,22 @@ pub(crate) fn apply(stage: &Stage, spec: &Value) -> Result<()> {
     stage.apply(&object.to_string())
 }
 
+fn balanced_status(stage: &Stage) -> Result<ShardedClusterStatus> {
+    let found: ShardedCluster = stage.get("sc")?;
+    let status = found.status.context("no status")?;
+    let holds = status
+        .conditions
+        .iter()
+        .filter(|it| !["Redundant", "BackedUp"].contains(&&*it.kind))
+        .all(|it| it.status == ConditionStatus::True);
+    let is_current = Some(status.observed_generation) == found.metadata.generation;
+    ensure!(holds && is_current, "{status:?}");
+    Ok(status)
+}
+
 pub(crate) fn wait_until_balanced(stage: &Stage) -> Result<ShardedClusterStatus> {
     wait_until("the cluster is ready and balanced", HEAL_LIMIT, || {
-        let found: ShardedCluster = stage.get("sc")?;
-        let status = found.status.context("no status")?;
-        let holds = status
-            .conditions
-            .iter()
-            .filter(|it| !["Redundant", "BackedUp"].contains(&&*it.kind))
-            .all(|it| it.status == ConditionStatus::True);
-        let is_current = Some(status.observed_generation) == found.metadata.generation;
-        ensure!(holds && is_current, "{status:?}");
-        Ok(status)
+        balanced_status(stage)
     })
 }
 
@@ -78,6 +85,8 @@ pub(crate) fn service(stage: &Stage, name: &str) -> Result<Instance> {
 struct Client<'a> {
     stage: &'a Stage,
     password: &'static str,
+    /// Name of the Service that it asks first.
+    seed: &'static str,
     tunnels: Option<Tunnels>,
 }
 
@@ -87,6 +96,7 @@ impl<'a> Client<'a> {
         Self {
             stage,
             password,
+            seed: "sc",
             tunnels,
         }
     }
@@ -94,13 +104,13 @@ impl<'a> Client<'a> {
     /// Sends a command to the Service of the cluster until the reply is `expected`, and follows redirections. The
     /// test has no cluster DNS.
     fn expect(&self, words: &[&str], expected: &str) {
-        let (mut name, mut port) = ("sc".to_string(), 0);
+        let (mut name, mut port) = (self.seed.to_owned(), 0);
         let answered = wait_until("a shard answers", HEAL_LIMIT, || {
             let mut instance = match self.stage.get::<Pod>(&name) {
                 Ok(pod) => Instance::on(pod_address(&pod)?, port),
                 Err(_) => service(self.stage, &name)?,
             };
-            name = "sc".into();
+            self.seed.clone_into(&mut name);
             if let Some(tunnels) = &self.tunnels {
                 instance = Instance::at(tunnels.port_to(instance.address())?);
             }
@@ -162,10 +172,24 @@ fn a_sharded_cluster_keeps_its_keys_through_growing_shrinking_and_recreation() {
         text.contains("sc-2-rw.") && text.contains("MoveCompleted"),
         "{text}"
     );
-    let refused = stage.kubectl_tandem(&["digest", "sc"]).unwrap().stderr;
-    assert!(String::from_utf8_lossy(&refused).contains("such as sc-0"));
+    let text = stage.kubectl_tandem_says(&["digest", "sc"]).unwrap();
+    assert!(text.contains("sc-2:"), "{text}");
+    for verb in ["hibernate", "resume"] {
+        stage.kubectl_tandem_says(&[verb, "sc"]).unwrap();
+    }
+    stage
+        .kubectl_tandem_says(&["switchover", "sc", "--to", "sc-1-a-1"])
+        .unwrap();
 
-    resize(&stage, &template, 2).unwrap();
+    let (api, scale) = (
+        stage.api::<ShardedCluster>(),
+        Patch::Merge(json!({"spec": {"replicas": 2}})),
+    );
+    stage
+        .cluster()
+        .run(api.patch_scale("sc", &PatchParams::default(), &scale))
+        .unwrap();
+    assert_eq!(wait_until_balanced(&stage).unwrap().shard_count, 2);
     assert_eq!(stage.list::<SingleMaster>("").unwrap().len(), 2);
     client.check_all("kept");
 
