@@ -44,6 +44,14 @@ impl Host {
     }
 
     pub(super) fn begin(&mut self) {
+        // A server stops without waiting long for a blocked task, which only the end of a process would cut short.
+        let link = (
+            "127.0.0.1",
+            self.site.port + tandem_support::ports::LINK_OFFSET,
+        );
+        until("the link port is free", || {
+            std::net::TcpListener::bind(link).is_ok()
+        });
         self.site.begin_on(machine(&self.gate, self.boots));
     }
 }
