@@ -177,9 +177,9 @@ fn a_sharded_cluster_keeps_its_keys_through_growing_shrinking_and_recreation() {
     for verb in ["hibernate", "resume"] {
         stage.kubectl_tandem_says(&[verb, "sc"]).unwrap();
     }
-    stage
-        .kubectl_tandem_says(&["switchover", "sc", "--to", "sc-1-a-1"])
-        .unwrap();
+    // Either instance can be the master after the hibernation.
+    let switch = |to| stage.kubectl_tandem_says(&["switchover", "sc", "--to", to]);
+    switch("sc-1-a-1").or_else(|_| switch("sc-1-a-0")).unwrap();
 
     let (api, scale) = (
         stage.api::<ShardedCluster>(),

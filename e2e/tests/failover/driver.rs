@@ -128,14 +128,32 @@ fn round(
         one.wait_for_more(30)?;
         writers.push(one);
     }
+    let user = (world.kind == Kind::Shards)
+        .then(|| replace_user(world, number))
+        .transpose()?;
     fault.play(world, random)?;
     check::heals(world, false)?;
     for (writers, ledger) in writers.into_iter().zip(&mut *ledgers) {
         ledger.merge(writers.finish()?);
     }
     check::heals(world, true)?;
+    user.map_or(Ok(()), |name| check::has_only_user(world, &name))?;
     for (tag, ledger) in world.tags().iter().zip(&*ledgers) {
         ledger.check_all(&world.unit_of(tag)?.report.instances()?)?;
     }
     Ok(())
+}
+
+/// Replaces the user of the previous round in one shard, and returns the new name.
+fn replace_user(world: &World, round: usize) -> Result<String> {
+    let (at, name) = (
+        world.entrances(&world.tags()[round])?[0],
+        format!("round-{round}"),
+    );
+    at.ask::<()>(&[
+        "ACL",
+        "DELUSER",
+        &format!("round-{}", round.saturating_sub(1)),
+    ])?;
+    at.ask::<()>(&["ACL", "SETUSER", &name]).map(|()| name)
 }

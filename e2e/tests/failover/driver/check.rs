@@ -54,6 +54,19 @@ pub(super) fn is_reported(world: &World) -> Result<()> {
     })
 }
 
+/// Waits until every instance has this user, and no other one but the default.
+pub(super) fn has_only_user(world: &World, name: &str) -> Result<()> {
+    wait_for("the same users everywhere", REPORT_LIMIT, || {
+        for unit in world.units()? {
+            for instance in unit.report.instances()? {
+                let users: Vec<String> = instance.ask(&["ACL", "USERS"])?;
+                ensure!(users == ["default", name], "{instance} has {users:?}");
+            }
+        }
+        Ok(Some(()))
+    })
+}
+
 /// Fails unless `-rw` accepts a write. Returns its key and value.
 pub(super) fn write(world: &World, unit: &Unit) -> Result<(String, String)> {
     let tag = world.tags()[*unit.databases.first().context("no partition")? as usize].clone();

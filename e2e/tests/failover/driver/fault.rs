@@ -38,7 +38,7 @@ pub(super) enum Fault {
     EndlessScript,
     /// The number of replicas changes.
     Scale,
-    /// The number of shards changes, and an instance is killed meanwhile.
+    /// The number of shards changes, an instance is killed meanwhile, and the moves are cancelled for a moment.
     Reshard,
 }
 
@@ -142,6 +142,10 @@ impl Fault {
                 )?;
                 std::thread::sleep(Duration::from_millis(random.u64(..3_000)));
                 victim.kill().ok();
+                for balance in ["Off", "Partitions"] {
+                    std::thread::sleep(Duration::from_millis(random.u64(1_000..3_000)));
+                    world.set_balance(balance)?;
+                }
             }
         }
         Ok(())

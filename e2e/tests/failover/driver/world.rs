@@ -141,6 +141,13 @@ impl World {
         }
     }
 
+    pub(super) fn set_balance(&mut self, balance: &str) -> Result<()> {
+        match &mut self.runtime {
+            Runtime::Plain(..) => anyhow::bail!("it has no shards"),
+            Runtime::Sharded(cluster) => cluster.set("balance", balance),
+        }
+    }
+
     pub(super) fn units(&self) -> Result<Vec<Unit>> {
         let unit = |report, databases| Unit { report, databases };
         Ok(match &self.runtime {
