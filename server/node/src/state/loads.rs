@@ -8,7 +8,7 @@ use tandem_proto::shards::Load;
 
 use crate::instance::Instance;
 
-/// One of so many commands is counted, because all threads share the counters.
+/// Commands are sampled at one in this many, because all threads share the counters.
 const SAMPLING: u8 = 16;
 /// Shortest time over which a rate is taken.
 const SAMPLE_PERIOD: Duration = Duration::from_secs(10);
