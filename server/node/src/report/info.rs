@@ -90,13 +90,15 @@ fn one(server: &Server, section: &str, out: &mut String) {
 }
 
 fn about_server(server: &Server, out: &mut String) {
+    // This reads the configuration too, which would deadlock behind a waiting writer if the lock were held.
+    let mode = server.mode();
     let config = server.instance.config.read();
     let meta = server.instance.meta();
     let uptime = server.instance.started.elapsed().as_secs();
     let executable = std::env::current_exe().map(|path| path.display().to_string());
     line(out, "# Server");
     field(out, "redis_version", REDIS_VERSION);
-    field(out, "redis_mode", server.mode());
+    field(out, "redis_mode", mode);
     field(out, "tandem_version", env!("CARGO_PKG_VERSION"));
     field(out, "os", std::env::consts::OS);
     field(out, "arch_bits", usize::BITS);
