@@ -247,3 +247,20 @@ fn memory_modules_and_cluster_commands_answer_as_a_standalone_server() {
     assert!(client.line("MEMORY STATS").contains(" keys.count 2 "));
     assert!(client.line("MEMORY DOCTOR").contains("not throttled"));
 }
+
+#[test]
+fn info_does_not_deadlock_beside_config_set() {
+    let site = crate::support::Site::start(&["--io-threads", "2"]);
+    std::thread::scope(|scope| {
+        // Clients are spread over both threads.
+        for line in ["INFO server", "CONFIG SET timeout 0"] {
+            for mut client in [site.client(), site.client()] {
+                scope.spawn(move || {
+                    for _ in 0..300 {
+                        assert!(client.call_line(line).as_error().is_none());
+                    }
+                });
+            }
+        }
+    });
+}
