@@ -182,8 +182,8 @@ pub struct Config {
     pub min_replicas_max_lag: Duration,
     /// Addresses of all instances of a group in quorum mode that has no operator; empty otherwise.
     pub sync_voters: Vec<Address>,
-    /// Longest wait of a command for a majority.
-    pub quorum_timeout: Duration,
+    /// Time after which a command that waits for a majority gets an error; `None` if it never gets one.
+    pub quorum_timeout: Option<Duration>,
     /// Bytes of recent writes that are kept for followers.
     pub repl_backlog_size: u64,
     /// Bandwidth limit of full resyncs in bytes per second; 0 for none.
@@ -350,7 +350,7 @@ impl Default for Config {
             min_replicas_to_write: 0,
             min_replicas_max_lag: Duration::from_secs(10),
             sync_voters: Vec::new(),
-            quorum_timeout: Duration::from_secs(3),
+            quorum_timeout: None,
             repl_backlog_size: 64 << 20,
             throttle_bytes_per_second: 0,
             max_rsync_parallel_num: 4,

@@ -136,6 +136,11 @@ impl Tenure {
         now_ms < self.current_until_ms()
     }
 
+    /// Whether the latest check has found a successor.
+    pub fn is_replaced(&self) -> bool {
+        matches!(self.check, Some((_, Finding::Replaced)))
+    }
+
     /// Whether the operator's probes are overdue, so that checks have to keep the instance current.
     pub fn is_check_due(&self, now_ms: u64) -> bool {
         !self.is_current(now_ms + self.timeout_ms / 3)

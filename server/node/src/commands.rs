@@ -57,6 +57,7 @@ pub use data::flush_stats;
 pub use flow::{Flow, Job, Successor, Wait};
 pub(crate) use pubsub::end_departed_subscriptions;
 
+use crate::instance::patience::Stake;
 use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
@@ -115,19 +116,15 @@ pub fn run(
         }
         Admission::Refused => {
             migrate::abandon(session, &mut reply, before);
-            if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
-                session.transaction = None;
-                session.watched.clear();
-            } else if let Some(transaction) = &mut session.transaction {
-                transaction.broken = true;
-            }
-            if let Some(named) = session.activity.last_command.filter(|_| spec.is_some()) {
-                turn.timing.counts.rejected(named.number());
-            }
+            note_refusal(session, spec, turn);
             Flow::Next
         }
         Admission::Disconnected(reason) => {
             reply.error(reason);
+            migrate::abandon(session, &mut reply, before);
+            Flow::Close
+        }
+        Admission::Dismissed => {
             migrate::abandon(session, &mut reply, before);
             Flow::Close
         }
@@ -157,6 +154,7 @@ pub fn run(
             flow
         }
     };
+    session.awaited.majority_since_ms = None;
     if is_tracking {
         caching::end(session, spec);
     }
@@ -181,6 +179,20 @@ pub fn run(
     flow
 }
 
+/// Counts a rejected command, and spoils its transaction.
+#[cold]
+fn note_refusal(session: &mut Session, spec: Option<&CommandSpec>, turn: &Turn) {
+    if spec.is_some_and(|spec| spec.id == CommandId::Exec) {
+        session.transaction = None;
+        session.watched.clear();
+    } else if let Some(transaction) = &mut session.transaction {
+        transaction.broken = true;
+    }
+    if let Some(named) = session.activity.last_command.filter(|_| spec.is_some()) {
+        turn.timing.counts.rejected(named.number());
+    }
+}
+
 /// Result of the permission check.
 enum Admission {
     Granted(Named),
@@ -192,6 +204,8 @@ enum Admission {
     Delayed(Duration),
     /// Rejected with this error. The connection is closed.
     Disconnected(&'static str),
+    /// Rejected without a reply. The connection is closed.
+    Dismissed,
 }
 
 #[inline]
@@ -305,25 +319,34 @@ fn admit_now(
         return Admission::Postponed;
     }
     let shows_data = quorum::shows_data(spec, args);
-    match turn.quorum.gate {
-        Gate::Waiting if shows_data => return Admission::Postponed,
-        Gate::Shut if shows_data => {
-            if let Some(refusal) = quorum::refusal(server, spec) {
-                reject(spec, refusal, reply);
-                return Admission::Refused;
-            }
+    if shows_data && turn.quorum.gate != Gate::Open {
+        if quorum::waits_for_majority(server, spec, turn.quorum.gate) {
+            let now_ms = turn.quorum.uptime_ms;
+            session.awaited.majority_since_ms.get_or_insert(now_ms);
+            return Admission::Postponed;
         }
-        _ => {}
+        if let Some(refusal) = quorum::refusal(server, spec) {
+            reject(spec, refusal, reply);
+            return Admission::Refused;
+        }
     }
     if session.writer.doubt.is_some() || turn.timing.clock > turn.stalls_at {
         match stale_writes::judge(server, session, spec, args, turn) {
             WriteVerdict::Run => {}
             WriteVerdict::Wait => return Admission::Postponed,
+            WriteVerdict::Discard if server.instance.closes_silently() => {
+                return Admission::Dismissed;
+            }
             WriteVerdict::Discard => return Admission::Disconnected(stale_writes::DISCARDED),
         }
     }
     if spec.is_write() {
         if let Err(refusal) = quorum::check_write(server, spec) {
+            // The role was lost during this turn. The next one would have closed the connection.
+            let instance = &server.instance;
+            if session.route.is_rw && !instance.routing.serves() && instance.closes_silently() {
+                return Admission::Dismissed;
+            }
             reply.error(&refusal);
             return Admission::Refused;
         }
@@ -346,6 +369,9 @@ fn admit_now(
     }
     if shows_data {
         session.awaited.shown.get_or_insert(turn.quorum.generation);
+    }
+    if !spec.is_write() && !spec.flags.contains(Flags::READONLY) {
+        session.awaited.stake = Stake::SideEffect;
     }
     Admission::Granted(named)
 }

@@ -150,7 +150,7 @@ pub const LIVE_KEYS: [LiveKey; 46] = [
     live("lfu-log-factor", "10"),
     live("lfu-decay-time", "1"),
     live_with_alias("min-replicas-max-lag", "min-slaves-max-lag", "10"),
-    live("quorum-timeout", "3000"),
+    live("quorum-timeout", "0"),
     live("notify-keyspace-events", ""),
     live("read-throttling", ""),
     live("repl-backlog-size", "67108864"),

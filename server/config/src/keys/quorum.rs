@@ -19,10 +19,18 @@ pub(super) static KEYS: &[Key] = &[
         "quorum-timeout",
         AtRunTime,
         One,
-        |c, v| c.quorum_timeout = Duration::from_millis(value::number(v, 500..=600_000)?),
-        |c| c.quorum_timeout.as_millis().to_string()
+        |c, v| c.quorum_timeout = timeout(v)?,
+        |c| c.quorum_timeout.unwrap_or_default().as_millis().to_string()
     ),
 ];
+
+fn timeout(word: &str) -> Result<Option<Duration>, Expected> {
+    if word == "0" {
+        return Ok(None);
+    }
+    let ms = value::number(word, 500..=600_000).map_err(|expected| format!("{expected}, or 0"))?;
+    Ok(Some(Duration::from_millis(ms)))
+}
 
 fn show(voters: &[Address]) -> String {
     let words: Vec<String> = voters.iter().map(|it| format!("{it:#}")).collect();

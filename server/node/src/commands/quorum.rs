@@ -47,6 +47,14 @@ pub(super) fn shows_data(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     }
 }
 
+/// Whether a command on data waits at a gate that is not open. The operator sends `DUP`, and must not be held up by a
+/// primary that it may have to replace.
+#[cold]
+pub(super) fn waits_for_majority(server: &Server, spec: &CommandSpec, gate: Gate) -> bool {
+    let is_urgent = spec.id == CommandId::Dup && server.instance.gate() == Gate::Shut;
+    gate == Gate::Waiting && !is_urgent
+}
+
 /// Returns the error for a command on data while there is no majority; `None` for a write on a replica, which has its
 /// own error.
 #[cold]

@@ -1,5 +1,6 @@
 //! The instance's view of quorum mode: its settings, its status, and whether commands may run.
 
+use super::patience::{Patience, Replacement};
 use super::state::Instance;
 use crate::base::machine::uptime_ms;
 use std::sync::atomic::Ordering;
@@ -24,21 +25,43 @@ impl Instance {
         self.is_managed() && self.quorum.promised() > Term::default() && !self.has_listed_voters()
     }
 
-    pub(crate) fn quorum_timeout_ms(&self) -> u64 {
-        self.quorum_timeout_ms.load(Ordering::Relaxed)
+    /// Returns how long clients wait for a majority.
+    pub(crate) fn patience(&self) -> Patience {
+        match self.quorum_timeout_ms.load(Ordering::Relaxed) {
+            0 => Patience::Long,
+            timeout_ms => Patience::Limited(timeout_ms),
+        }
     }
 
-    pub(crate) fn set_quorum_timeout(&self, timeout: Duration) {
-        self.quorum_timeout_ms
-            .store(timeout.as_millis() as u64, Ordering::Relaxed);
+    pub(crate) fn set_quorum_timeout(&self, timeout: Option<Duration>) {
+        let timeout_ms = timeout.unwrap_or_default().as_millis() as u64;
+        self.quorum_timeout_ms.store(timeout_ms, Ordering::Relaxed);
+    }
+
+    /// Whether clients learn of a lost majority or role by a closed connection instead of an error.
+    pub(crate) fn closes_silently(&self) -> bool {
+        self.quorum.is_member() && self.patience() == Patience::Long
+    }
+
+    /// Returns the evidence that this primary was replaced.
+    pub(crate) fn replacement(&self, now_ms: u64) -> Replacement {
+        if !self.is_primary.load(Ordering::SeqCst) {
+            Replacement::Unlikely
+        } else if self.tenure.is_replaced() {
+            Replacement::Known
+        } else if self.tenure.has_lapsed(now_ms) {
+            Replacement::Possible
+        } else {
+            Replacement::Unlikely
+        }
     }
 
     /// Whether a script that began at this uptime has held up the records of the primary for too long. A voter must
-    /// answer well within `quorum-timeout`.
+    /// answer well before its primary reports the loss of the majority.
     pub(crate) fn is_held_up_since(&self, begun_ms: u64) -> bool {
         const ASYNC_LIMIT_MS: u64 = 60_000;
         let limit_ms = if self.quorum.is_member() {
-            self.quorum_timeout_ms() / 4
+            self.patience().loss_ms() / 4
         } else {
             ASYNC_LIMIT_MS
         };
@@ -60,7 +83,7 @@ impl Instance {
     pub(crate) fn gate(&self) -> Gate {
         if self.quorum.is_member() && self.is_primary.load(Ordering::SeqCst) {
             self.quorum
-                .gate(self.is_writable(), uptime_ms(), self.quorum_timeout_ms())
+                .gate(self.is_writable(), uptime_ms(), self.patience().loss_ms())
         } else {
             Gate::Open
         }
@@ -68,7 +91,7 @@ impl Instance {
 
     /// Returns the state of quorum mode, or `None` in Async mode.
     pub(crate) fn quorum_status(&self) -> Option<QuorumStatus> {
-        let status = self.quorum.status(uptime_ms(), self.quorum_timeout_ms());
+        let status = self.quorum.status(uptime_ms(), self.patience().loss_ms());
         (status.promised > Term::default() || self.has_listed_voters()).then_some(status)
     }
 }

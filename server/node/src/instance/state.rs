@@ -64,7 +64,7 @@ pub struct Instance {
     pub quorum: Arc<Quorum>,
     /// Held during a promotion in quorum mode.
     pub(crate) promoting: tokio::sync::Mutex<()>,
-    /// The setting `quorum-timeout`.
+    /// The setting `quorum-timeout`; 0 if it is not set.
     pub(super) quorum_timeout_ms: AtomicU64,
     /// Uptime at which a replica began to apply its current records; 0 between them.
     pub(crate) applying_since_ms: AtomicU64,

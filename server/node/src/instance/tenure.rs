@@ -16,6 +16,7 @@ pub struct SharedTenure {
     /// Copies from `tenure`, which every turn reads.
     timeout_ms: AtomicU64,
     current_until_ms: AtomicU64,
+    is_replaced: AtomicBool,
     /// Notified when a write waits for a check.
     pub(crate) check_wanted: Notify,
 }
@@ -28,6 +29,7 @@ impl SharedTenure {
             is_replaceable: AtomicBool::new(false),
             timeout_ms: AtomicU64::new(HANG_TIMEOUT_MS),
             current_until_ms: AtomicU64::new(0),
+            is_replaced: AtomicBool::new(false),
             check_wanted: Notify::new(),
         }
     }
@@ -39,6 +41,7 @@ impl SharedTenure {
         self.timeout_ms.store(tenure.timeout_ms(), Relaxed);
         self.current_until_ms
             .store(tenure.current_until_ms(), Relaxed);
+        self.is_replaced.store(tenure.is_replaced(), Relaxed);
         result
     }
 
@@ -53,6 +56,11 @@ impl SharedTenure {
     /// Whether an operator can replace this instance at any time.
     pub(crate) fn is_managed(&self) -> bool {
         self.is_probed && self.is_replaceable()
+    }
+
+    /// Whether a check has found a successor.
+    pub(crate) fn is_replaced(&self) -> bool {
+        self.is_replaced.load(Relaxed)
     }
 
     /// Returns the hang timeout.

@@ -1,8 +1,9 @@
 //! A client connection: socket, buffers and state.
 
 use super::socket::ClientSocket;
-use super::withheld::Withheld;
+use super::withheld::{NewReplies, Withheld};
 use crate::commands::{Successor, Wait};
+use crate::instance::patience::Stake;
 use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
@@ -20,6 +21,8 @@ const MOVED_BYTES_MAX: usize = 8 << 10;
 /// Size of unsent replies above which no further commands are run.
 const UNSENT_BYTES_MAX: usize = 1 << 20;
 
+/// How long a client that has closed its end can wait for a reply. It may only have finished sending.
+pub(super) const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Idle time after which a client in a reserved place is disconnected.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle time after which a connection that should leave is closed.
@@ -293,7 +296,9 @@ impl Connection {
                 .is_some_and(|it| it.spec.is_write())
         };
         self.wait.as_ref().is_some_and(|wait| {
-            if instance.succession.is_complete() {
+            // No reply to a command of an earlier generation is sent, so it must not take an element.
+            let is_void = session.awaited.shown != Some(instance.quorum.generation());
+            if instance.succession.is_complete() || (is_void && instance.quorum.is_member()) {
                 true
             } else if instance.is_writable() {
                 is_closed() && writes()
@@ -391,7 +396,27 @@ impl Connection {
         self.withheld.reset(0);
     }
 
-    /// Replaces the replies from this offset on with an error, and closes the connection.
+    /// Describes the replies that are not judged yet. `generation` is that of the turn.
+    #[inline]
+    pub(super) fn take_new_replies(&mut self, generation: u64) -> NewReplies {
+        let awaited = &mut self.session.awaited;
+        let mut new = NewReplies {
+            end: self.output.len(),
+            shown: awaited.shown,
+            stake: awaited.stake,
+        };
+        if awaited.writes.has_unsent() {
+            new.shown.get_or_insert(generation);
+            new.stake = Stake::Write;
+        }
+        if self.hold != Hold::AwaitingReply {
+            awaited.shown = None;
+            awaited.stake = Stake::Nothing;
+        }
+        new
+    }
+
+    /// Replaces the replies from this offset on with an error, which may be empty, and closes the connection.
     pub(crate) fn give_up_replies(&mut self, offset: usize, error: &[u8]) {
         self.output.truncate(offset);
         self.output.extend_from_slice(error);
@@ -554,5 +579,12 @@ impl Connection {
             self.output = Vec::new();
         }
         Ok(true)
+    }
+}
+
+/// Adds a connection to those that are checked at the end of each turn.
+pub(super) fn park(parked: &mut Vec<usize>, connection: &mut Connection, index: usize) {
+    if !std::mem::replace(&mut connection.is_parked, true) {
+        parked.push(index);
     }
 }

@@ -6,24 +6,71 @@
 //! ```
 
 use crate::base::machine::uptime_ms;
+use crate::instance::identity::StoredRole;
+use crate::instance::patience::{Patience, Stake};
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::quorum::{Barrier, Gate, Passage};
 
-/// Replaces the replies that no majority has confirmed. The connection is closed after it.
-pub(super) const UNCERTAIN: &[u8] =
+/// Number of parts of one output, above which the last one grows. Each part holds a barrier in memory.
+const PARTS_MAX: usize = 64;
+
+/// Replaces the replies to commands that have changed nothing. The connection is closed after it.
+const UNCONFIRMED: &[u8] =
+    b"-MASTERDOWN no majority of the group has confirmed the reply; the command changed nothing, so try again\r\n";
+
+/// Replaces the replies that include a write which no majority has confirmed. The connection is closed after it.
+const UNCERTAIN: &[u8] =
     b"-UNCERTAIN no majority of the group has confirmed the command; a write may or may not take effect\r\n";
 
 /// Replaces the replies to writes that do not fit into the log, even with the reserve.
 pub(super) const UNSAVED: &[u8] = b"-UNCERTAIN no space left on the log's device; the write takes effect if there is space before a restart\r\n";
 
+/// Replies that wait for the same barrier.
+#[derive(Debug)]
+struct Part {
+    /// Offset in the output.
+    start: usize,
+    barrier: Arc<Barrier>,
+    stake: Stake,
+}
+
+/// The replies that were added to an output since it was last judged.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct NewReplies {
+    /// Length of the output.
+    pub(super) end: usize,
+    /// The generation in which the first command that showed data began.
+    pub(super) shown: Option<u64>,
+    pub(super) stake: Stake,
+}
+
+/// The decision never to send the rest of an output, and to close its connection.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Dropped {
+    pub(super) offset: usize,
+    /// The error that is sent instead, which may be empty.
+    pub(super) error: &'static [u8],
+}
+
+impl Dropped {
+    fn new(offset: usize, patience: Patience, stake: Stake) -> Self {
+        let error = match (patience, stake) {
+            (Patience::Long, _) | (_, Stake::SideEffect) => b"",
+            (Patience::Limited(_), Stake::Nothing) => UNCONFIRMED,
+            (Patience::Limited(_), Stake::Write) => UNCERTAIN,
+        };
+        Self { offset, error }
+    }
+}
+
 /// The parts of a connection's output that must not be sent yet.
 #[derive(Debug, Default)]
 pub(crate) struct Withheld {
-    /// Offset at which each part begins, oldest first.
-    parts: VecDeque<(usize, Arc<Barrier>)>,
+    /// Oldest first.
+    parts: VecDeque<Part>,
     /// Length of the output when it was last judged.
     judged: usize,
 }
@@ -32,7 +79,7 @@ impl Withheld {
     /// Returns the offset of the first byte that waits.
     #[inline]
     pub(super) fn start(&self) -> Option<usize> {
-        self.parts.front().map(|(start, _)| *start)
+        self.parts.front().map(|part| part.start)
     }
 
     /// Returns the offset of the output that was added since it was last judged.
@@ -44,8 +91,26 @@ impl Withheld {
     /// Notes that this many bytes were removed from the front of the output.
     pub(super) fn shift(&mut self, count: usize) {
         self.judged = self.judged.saturating_sub(count);
-        for (start, _) in &mut self.parts {
-            *start -= count;
+        for part in &mut self.parts {
+            part.start -= count;
+        }
+    }
+
+    /// Returns the greatest stake of the parts.
+    fn stake(&self) -> Stake {
+        let stakes = self.parts.iter().map(|part| part.stake);
+        stakes.max().unwrap_or_default()
+    }
+
+    /// Adds a part. A later barrier includes the earlier ones, so it can take the place of the last.
+    fn push(&mut self, part: Part) {
+        let is_full = self.parts.len() >= PARTS_MAX;
+        match self.parts.back_mut() {
+            Some(last) if is_full => {
+                last.barrier = part.barrier;
+                last.stake = last.stake.max(part.stake);
+            }
+            _ => self.parts.push_back(part),
         }
     }
 
@@ -62,7 +127,7 @@ impl Withheld {
 pub(super) struct Barriers {
     /// The barrier after the commands of this turn, once a reply has needed it.
     current: Option<Arc<Barrier>>,
-    /// A barrier that has timed out. New commands are refused until it opens, because their replies would wait too.
+    /// A barrier that is late. No new commands run until it opens, because their replies would wait too.
     stuck: Option<Arc<Barrier>>,
 }
 
@@ -76,50 +141,65 @@ impl Barriers {
         if self.stuck.is_some() {
             turn.quorum.gate = Gate::Shut;
         }
+        if turn.quorum.gate == Gate::Shut && turn.quorum.patience == Patience::Long {
+            // A replica keeps running commands, so that it refuses a write at once.
+            let is_primary = server.instance.meta().role == StoredRole::Writer;
+            turn.quorum.gate = if is_primary {
+                Gate::Waiting
+            } else {
+                Gate::Open
+            };
+        }
     }
 
-    /// Withholds the new output of a connection if necessary, and releases what is committed. Must follow all commands
-    /// of the turn. `shown` is the generation in which the first command that showed data began. An error is the offset
-    /// from which the output must never be sent.
+    /// Withholds the new replies of a connection if necessary, and releases what is committed. Must follow all commands
+    /// of the turn.
     #[inline]
     pub(super) fn judge(
         &mut self,
         server: &Server,
         turn: &Turn,
         withheld: &mut Withheld,
-        length: usize,
-        shown: Option<u64>,
-    ) -> Result<(), usize> {
-        let start = std::mem::replace(&mut withheld.judged, length);
+        new: NewReplies,
+    ) -> Result<(), Dropped> {
+        let start = std::mem::replace(&mut withheld.judged, new.end);
         let (quorum, store) = (&server.instance.quorum, &server.instance.store);
-        if let Some(generation) = shown.filter(|_| start < length) {
+        let view = &turn.quorum;
+        if let Some(generation) = new.shown.filter(|_| start < new.end) {
             if generation != quorum.generation() {
-                return Err(withheld.start().unwrap_or(start));
+                let offset = withheld.start().unwrap_or(start);
+                let stake = withheld.stake().max(new.stake);
+                return Err(Dropped::new(offset, server.instance.patience(), stake));
             }
             if quorum.is_member() {
-                let begin = || Arc::new(Barrier::new(store, turn.quorum.generation, uptime_ms()));
-                let barrier = self.current.get_or_insert_with(begin);
-                withheld.parts.push_back((start, Arc::clone(barrier)));
+                let begin = || Arc::new(Barrier::new(store, view.generation, uptime_ms()));
+                withheld.push(Part {
+                    start,
+                    barrier: Arc::clone(self.current.get_or_insert_with(begin)),
+                    stake: new.stake,
+                });
             }
         }
         if !withheld.parts.is_empty() {
             server.instance.logs.await_commit();
         }
-        while let Some((start, barrier)) = withheld.parts.front() {
-            match barrier.passage(quorum, store) {
-                Passage::Open => drop(withheld.parts.pop_front()),
-                Passage::Void => return Err(*start),
-                Passage::Pending
-                    if turn.quorum.uptime_ms
-                        < barrier.at_ms().max(quorum.progress_ms()) + turn.quorum.timeout_ms =>
-                {
+        while let Some(Part { start, barrier, .. }) = withheld.parts.front() {
+            let passage = barrier.passage(quorum, store);
+            if passage == Passage::Open {
+                withheld.parts.pop_front();
+                continue;
+            }
+            if passage == Passage::Pending {
+                let since_ms = barrier.at_ms().max(quorum.progress_ms());
+                if view.uptime_ms < since_ms + view.patience.loss_ms() {
                     break;
                 }
-                Passage::Pending => {
-                    self.stuck.get_or_insert_with(|| Arc::clone(barrier));
-                    return Err(*start);
+                self.stuck.get_or_insert_with(|| Arc::clone(barrier));
+                if !view.is_overdue(since_ms, withheld.stake()) {
+                    break;
                 }
             }
+            return Err(Dropped::new(*start, view.patience, withheld.stake()));
         }
         Ok(())
     }

@@ -2,12 +2,12 @@
 
 mod buffers;
 mod messages;
+mod waiting;
 
 use super::batch::Batch;
-use super::connection::{Connection, Hold, Input};
+use super::connection::{CLOSED_TIMEOUT, Connection, Hold, Input, park};
 use super::stall::StallWatch;
-use super::withheld::Barriers;
-use super::withheld::{UNCERTAIN, UNSAVED};
+use super::withheld::{Barriers, UNSAVED};
 use crate::base::inbox::{INBOX, Inbox, Ticket};
 use crate::base::writes::{Write, WriteStatus};
 use crate::commands;
@@ -21,16 +21,10 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tandem_link::quorum::Gate;
-use tandem_link::tenure::WriteVerdict;
 use tandem_proto::resp::Limits;
-use tandem_proto::shards::slot_of;
 
 /// Interval at which idle times and limits are checked.
 const HOUSEKEEPING: Duration = Duration::from_secs(1);
-/// How long a client that has closed its end can wait for a reply. It may only have finished
-/// sending.
-const CLOSED_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a reply waits for space in the log.
 const STUCK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Size above which the buffer for effects is released after a command.
@@ -119,10 +113,14 @@ impl Worker {
                 }
                 Ok(()) => {}
             }
+            let generation = self.turn.quorum.generation;
             begin_turn(&self.server, &mut self.turn);
             self.barriers.begin_turn(&self.server, &mut self.turn);
             let tenure = &self.server.instance.tenure;
             self.stalls.begin_turn(tenure, &self.inbox, &mut self.turn);
+            if self.turn.quorum.generation != generation {
+                self.refuse_waits();
+            }
             let mut stop = false;
             for event in &events {
                 if event.token() == INBOX {
@@ -258,27 +256,6 @@ impl Worker {
         self.deadlines.insert((time, ticket));
     }
 
-    /// Replies to all blocked clients because this instance has lost the writer's role.
-    fn refuse_waits(&mut self) {
-        let blocked = self
-            .connections
-            .iter()
-            .filter(|(_, one)| one.waits_in_vain(&self.server));
-        let blocked: Vec<Ticket> = blocked.map(|(_, one)| one.session.ticket()).collect();
-        for ticket in blocked {
-            if self.server.frontend.blocked.take(ticket.client).is_some() {
-                let connection = &mut self.connections[ticket.index];
-                connection.session.awaited.shown = None;
-                let key = connection.wait.as_ref().and_then(|wait| wait.keys.first());
-                let moved =
-                    key.and_then(|key| commands::hand_over::moved(&self.server, slot_of(key)));
-                let reply =
-                    moved.map_or_else(|| ROLE_LOST.to_vec(), |text| format!("-{text}\r\n").into());
-                self.unblock(ticket, &reply, Vec::new());
-            }
-        }
-    }
-
     /// Reads and runs the commands of a connection, up to its share of the turn.
     fn serve(&mut self, index: usize) {
         let Some(connection) = self.connections.get_mut(index) else {
@@ -360,34 +337,6 @@ impl Worker {
         }
     }
 
-    /// Checks all waiting connections again.
-    fn unpark(&mut self) {
-        for index in std::mem::take(&mut self.parked) {
-            let Some(connection) = self.connections.get_mut(index) else {
-                continue;
-            };
-            connection.is_parked = false;
-            if connection.hold == Hold::Paused {
-                self.stalls.review(connection);
-                let (session, tenure) = (&connection.session, &self.server.instance.tenure);
-                let judge =
-                    |doubt| tenure.judge(doubt, session.writer.has_left, self.stalls.now_ms());
-                if self.server.paused().is_some()
-                    || self.turn.quorum.gate == Gate::Waiting
-                    || session.writer.doubt.map(judge) == Some(WriteVerdict::Wait)
-                {
-                    park(&mut self.parked, connection, index);
-                } else {
-                    connection.hold = Hold::Open;
-                    self.again.push(index);
-                }
-            }
-            if connection.is_withheld || connection.withheld.start().is_some() {
-                self.sending.push(index);
-            }
-        }
-    }
-
     fn send(&mut self, index: usize) {
         let connection = self.connections.get_mut(index);
         let Some(connection) = connection.filter(|one| !one.awaits_verdict(&self.server)) else {
@@ -396,17 +345,7 @@ impl Worker {
         connection.take_feed();
         // The only place where replies are sent, so none is sent before the log contains its writes, and a majority the
         // data that it shows.
-        let session = &mut connection.session;
-        let wrote = session
-            .awaited
-            .writes
-            .has_unsent()
-            .then_some(self.turn.quorum.generation);
-        let shown = session.awaited.shown.or(wrote);
-        session
-            .awaited
-            .shown
-            .take_if(|_| connection.hold != Hold::AwaitingReply);
+        let new = connection.take_new_replies(self.turn.quorum.generation);
         if !connection.is_withheld {
             connection.unsaved_from = connection
                 .withheld
@@ -414,10 +353,12 @@ impl Worker {
                 .unwrap_or(connection.withheld.new_from());
         }
         let (server, turn) = (&self.server, &self.turn);
-        let (withheld, length) = (&mut connection.withheld, connection.output.len());
-        if let Err(offset) = self.barriers.judge(server, turn, withheld, length, shown) {
-            connection.give_up_replies(offset, UNCERTAIN);
-            connection.unsaved_from = connection.unsaved_from.min(offset);
+        if let Err(dropped) = self
+            .barriers
+            .judge(server, turn, &mut connection.withheld, new)
+        {
+            connection.give_up_replies(dropped.offset, dropped.error);
+            connection.unsaved_from = connection.unsaved_from.min(dropped.offset);
         } else if connection.withheld.start().is_some() {
             park(&mut self.parked, connection, index);
         }
@@ -524,21 +465,9 @@ impl Worker {
     }
 }
 
-/// Redis's reply to blocked clients when the instance stops being a primary.
-const ROLE_LOST: &[u8] =
-    b"-UNBLOCKED force unblock from blocking operation, instance state changed \
-    (master -> replica?)\r\n";
-
 /// Removes a client from the wait queues of its keys.
 fn end_wait(server: &Server, wait: &Wait) {
     if let Some(database) = server.instance.store.get(wait.database) {
         database.end_wait(&wait.keys, wait.position);
-    }
-}
-
-/// Adds a connection to those that are checked at the end of each turn.
-fn park(parked: &mut Vec<usize>, connection: &mut Connection, index: usize) {
-    if !std::mem::replace(&mut connection.is_parked, true) {
-        parked.push(index);
     }
 }

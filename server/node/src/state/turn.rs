@@ -2,6 +2,7 @@
 
 use super::interpreter::Interpreter;
 use super::lookup::Lookup;
+use crate::instance::patience::{Patience, Replacement, Stake};
 use crate::notify::unblock::Answer;
 use crate::stats::commands::CommandCounts;
 use smallvec::SmallVec;
@@ -51,8 +52,15 @@ pub struct QuorumView {
     pub gate: Gate,
     /// Uptime, in quorum mode.
     pub uptime_ms: u64,
-    /// The setting `quorum-timeout`.
-    pub timeout_ms: u64,
+    pub patience: Patience,
+    pub replacement: Replacement,
+}
+
+impl QuorumView {
+    /// Whether a client has waited too long for a majority.
+    pub(crate) fn is_overdue(&self, since_ms: u64, stake: Stake) -> bool {
+        self.uptime_ms >= since_ms + self.patience.wait_ms(self.replacement, stake)
+    }
 }
 
 /// The limits that apply during a turn.
@@ -139,7 +147,8 @@ impl Turn {
                 generation: 0,
                 gate: Gate::Open,
                 uptime_ms: 0,
-                timeout_ms: 0,
+                patience: Patience::Long,
+                replacement: Replacement::Unlikely,
             },
             limits: Limits {
                 slow: Duration::MAX,

@@ -22,7 +22,8 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     turn.quorum.gate = server.instance.gate();
     if server.instance.quorum.is_member() {
         turn.quorum.uptime_ms = uptime_ms();
-        turn.quorum.timeout_ms = server.instance.quorum_timeout_ms();
+        turn.quorum.patience = server.instance.patience();
+        turn.quorum.replacement = server.instance.replacement(turn.quorum.uptime_ms);
     }
     turn.limits.slow = server.command_logs.slow_limit();
     server.stats.commands.renew(&mut turn.timing.counts);

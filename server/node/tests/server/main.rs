@@ -45,3 +45,4 @@ mod support;
 mod swap;
 mod tracking;
 mod upkeep;
+mod waiting;

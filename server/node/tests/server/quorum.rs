@@ -14,8 +14,12 @@ pub(crate) fn group(words: &[&str]) -> [Site; 3] {
 
 /// Like [`group`], with a separate machine for each voter.
 pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
-    let words = [&["--quorum-timeout", "1500"], words].concat();
-    let mut sites = [(); 3].map(|()| Site::prepare(&words));
+    start_voters(&[&["--quorum-timeout", "1500"], words].concat(), machines)
+}
+
+/// Like [`group_on`], without a `quorum-timeout`.
+pub(crate) fn start_voters(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
+    let mut sites = [(); 3].map(|()| Site::prepare(words));
     let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
     for (at, site) in sites.iter_mut().enumerate() {
         site.configure(&["--sync-voters", &voters.join(" ")]);
@@ -39,7 +43,7 @@ fn set(site: &Site, key: &str) {
     site.client().ok(&["SET", key, "1"]);
 }
 
-fn cut_links(site: &Site, ms: &str) {
+pub(crate) fn cut_links(site: &Site, ms: &str) {
     site.client().ok(&["DEBUG", "CUT-LINKS", ms]);
 }
 
@@ -70,7 +74,7 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
     primary.wait_for_blocked(1);
 
     write_alone(&primary, "RPUSH jobs job");
-    assert_error(&subscriber.reply(), "UNCERTAIN");
+    assert_eq!(subscriber.next_reply(), None);
     assert_error(&blocked.reply(), "UNCERTAIN");
     let mut client = primary.client();
     client.fails_with(&["SET", "refused", "1"], "NOREPLICAS");

@@ -4,6 +4,7 @@ use super::Worker;
 use crate::base::inbox::{ListenerKind, Message, Ticket};
 use crate::base::publication::Publication;
 use crate::commands::end_departed_subscriptions;
+use crate::instance::patience::Stake;
 use crate::net::admit::admit;
 use crate::net::connection::Hold;
 use std::sync::atomic::Ordering;
@@ -174,11 +175,9 @@ impl Worker {
                 }
                 let reply = publication.reply_for(subscriptions, session.protocol);
                 connection.output.extend_from_slice(reply);
-                connection
-                    .session
-                    .awaited
-                    .shown
-                    .get_or_insert(self.turn.quorum.generation);
+                let awaited = &mut connection.session.awaited;
+                awaited.shown.get_or_insert(self.turn.quorum.generation);
+                awaited.stake = Stake::SideEffect;
             }
             self.count_buffers(ticket.index);
         }

@@ -5,6 +5,7 @@ use crate::auth::account::Account;
 use crate::base::writes::Writes;
 use crate::feed::follower;
 use crate::feed::outlet::Outlet;
+use crate::instance::patience::Stake;
 use crate::notify::tracking::{Mailbox, Tracking};
 use crate::state::rate_limits::Penalty;
 use std::collections::BTreeMap;
@@ -76,6 +77,10 @@ pub struct Awaited {
     pub writes: Writes,
     /// Set if a reply that is not judged yet shows data: the generation of the quorum in which its command began.
     pub shown: Option<u64>,
+    /// The effect of the commands whose replies are not judged yet, apart from `writes`.
+    pub stake: Stake,
+    /// Uptime since which the current command has waited for a majority, without having run.
+    pub majority_since_ms: Option<u64>,
 }
 
 /// The progress of the current command and of the connection.
