@@ -4,5 +4,6 @@ pub mod account;
 pub mod denials;
 pub mod failed_logins;
 pub(crate) mod login;
+mod stored;
 pub(crate) mod unauthenticated;
 pub mod users;

@@ -57,7 +57,8 @@ pub use data::flush_stats;
 pub use flow::{Flow, Job, Successor, Wait};
 pub(crate) use pubsub::end_departed_subscriptions;
 
-use crate::instance::patience::Stake;
+use crate::auth::login::CHANGE_PERIOD;
+use crate::instance::patience::{Patience, Stake};
 use crate::state::clients::Access;
 use crate::state::server::Server;
 use crate::state::session::{FULL, Login, Session};
@@ -236,6 +237,11 @@ fn admit(
     if refuse_subcommand(spec, args, reply) {
         return Admission::Refused;
     }
+    if (session.awaited.user_change.is_some() || spec.flags.contains(Flags::NO_AUTH))
+        && acl::awaits_users(server, session, args)
+    {
+        return wait_for_users(session, turn);
+    }
     let is_limited = server.rate_limits.is_active() || session.activity.penalty.is_some();
     // The second run of `MIGRATE` was counted with the first.
     if is_limited && session.user.login.is_valid() && session.migration.is_none() {
@@ -292,6 +298,23 @@ fn admit(
         return Admission::Refused;
     }
     admit_now(server, session, named, args, reply, turn)
+}
+
+/// Delays a command until a majority has a change of users, or the client has waited for too long.
+#[cold]
+fn wait_for_users(session: &mut Session, turn: &Turn) -> Admission {
+    let quorum = &turn.quorum;
+    let awaited = &mut session.awaited;
+    let since_ms = *awaited.majority_since_ms.get_or_insert(quorum.uptime_ms);
+    if !quorum.is_overdue(since_ms, Stake::Nothing) {
+        Admission::Delayed(CHANGE_PERIOD)
+    } else if quorum.patience == Patience::Long {
+        Admission::Dismissed
+    } else {
+        Admission::Disconnected(
+            "MASTERDOWN no majority of the group has confirmed a change of users; try again",
+        )
+    }
 }
 
 /// Checks whether a valid and permitted command can run in the current state of the server.

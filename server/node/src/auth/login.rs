@@ -4,6 +4,7 @@ use super::account::Account;
 use super::users::Users;
 use crate::instance::Instance;
 use std::sync::Arc;
+use std::time::Duration;
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Protocol;
@@ -26,6 +27,32 @@ pub(crate) fn authenticate(
         _ => account.user.accepts(password),
     };
     is_valid.then_some(account)
+}
+
+/// Interval at which a command that waits for a change of users is tried again.
+pub(crate) const CHANGE_PERIOD: Duration = Duration::from_millis(5);
+
+/// Whether the result of `AUTH` or `HELLO` depends on a change that no majority has yet. A password that is in effect
+/// works meanwhile. All others wait, so that the delay does not give away the new one.
+pub(crate) fn awaits_change(users: &Users, instance: &Instance, args: &[&[u8]]) -> bool {
+    users.apply_committed(instance);
+    if users.last_change().is_none() {
+        return false;
+    }
+    credentials(args).is_some_and(|(user, password)| {
+        users.has_change_of(user) && authenticate(users, instance, user, password).is_none()
+    })
+}
+
+/// Returns the user and the password of a command that logs in.
+fn credentials<'a>(args: &[&'a [u8]]) -> Option<(&'a [u8], &'a [u8])> {
+    let is = |name: &[u8]| args.first().is_some_and(|it| it.eq_ignore_ascii_case(name));
+    match *args {
+        [_, password] if is(b"auth") => Some((DEFAULT_USER.as_bytes(), password)),
+        [_, user, password] if is(b"auth") => Some((user, password)),
+        _ if is(b"hello") => Hello::parse(args).ok()?.credentials,
+        _ => None,
+    }
 }
 
 /// Arguments of `HELLO`.

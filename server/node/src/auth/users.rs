@@ -10,14 +10,16 @@
 
 use super::account::{Account, UserSource};
 use super::denials::Denials;
+use super::stored::{Accounts, StoredUsers};
+use crate::instance::Instance;
 use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
-use tandem_merge::{Kind, Stamp};
-use tandem_store::{Locked, SYSTEM, Store, StoreError};
+use tandem_merge::Kind;
+use tandem_store::{Locked, SYSTEM, StoreError};
 
 /// Key of the hash in the system database.
 pub const KEY: &[u8] = b"users";
@@ -29,8 +31,6 @@ fn accounts(users: &BTreeMap<String, User>) -> Accounts {
         .collect()
 }
 
-type Accounts = BTreeMap<String, Arc<Account>>;
-
 struct UserTable {
     /// The default user with all permissions.
     configured: Arc<Account>,
@@ -39,7 +39,7 @@ struct UserTable {
     /// Users of `user` lines.
     lines: Accounts,
     file: Accounts,
-    stored: Accounts,
+    stored: StoredUsers,
     /// Set when the hash changes; `None` before it is first read.
     is_outdated: Option<Arc<AtomicBool>>,
 }
@@ -51,15 +51,25 @@ impl Default for UserTable {
             is_reserved: true,
             lines: Accounts::new(),
             file: Accounts::new(),
-            stored: Accounts::new(),
+            stored: StoredUsers::default(),
             is_outdated: None,
         }
     }
 }
 
 impl UserTable {
+    /// Returns the user that is in effect.
     fn find(&self, name: &str) -> Option<&Arc<Account>> {
-        let sources = [&self.lines, &self.file, &self.stored];
+        self.find_with(&self.stored.committed, name)
+    }
+
+    /// Returns a user with all changes, even those that no majority has.
+    fn find_latest(&self, name: &str) -> Option<&Arc<Account>> {
+        self.find_with(&self.stored.latest, name)
+    }
+
+    fn find_with<'t>(&'t self, stored: &'t Accounts, name: &str) -> Option<&'t Arc<Account>> {
+        let sources = [&self.lines, &self.file, stored];
         let defined = sources.into_iter().find_map(|source| source.get(name));
         if name == DEFAULT_USER && (self.is_reserved || defined.is_none()) {
             return Some(&self.configured);
@@ -82,6 +92,8 @@ pub struct Users {
     table: RwLock<UserTable>,
     /// Incremented after every change of the table.
     generation: AtomicU64,
+    /// Whether a change of the stored users waits for a majority.
+    is_changing: AtomicBool,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Content of `aclfile` that is in effect. Locked while the file is loaded.
     loaded: Mutex<Vec<u8>>,
@@ -103,13 +115,25 @@ impl Users {
     }
 
     fn update(&self, change: impl FnOnce(&mut UserTable)) {
-        change(&mut self.table.write());
+        let mut table = self.table.write();
+        change(&mut table);
+        // In this order, so that a session that finds no waiting change sees the new generation.
         self.generation.fetch_add(1, Ordering::Release);
+        let is_changing = table.stored.last_change().is_some();
+        self.is_changing.store(is_changing, Ordering::Release);
+        drop(table);
         if let Some(notify) = self.on_change.get() {
             notify();
         }
     }
 
+    /// Returns a user with all changes. The reply that shows it must wait for a majority.
+    pub(crate) fn find_latest(&self, name: &[u8]) -> Option<Arc<Account>> {
+        let name = str::from_utf8(name).ok()?;
+        self.table.read().find_latest(name).cloned()
+    }
+
+    /// Returns the user that is in effect.
     pub fn find(&self, name: &[u8]) -> Option<Arc<Account>> {
         self.table.read().find(str::from_utf8(name).ok()?).cloned()
     }
@@ -129,17 +153,17 @@ impl Users {
         continues.then_some(current)
     }
 
-    /// Returns all users, ordered by name.
+    /// Returns all users with the changes that wait for a majority, ordered by name.
     pub fn all(&self) -> Vec<Arc<Account>> {
         let table = self.table.read();
-        let sources = [&table.lines, &table.file, &table.stored];
+        let sources = [&table.lines, &table.file, &table.stored.latest];
         let names = sources.into_iter().flat_map(BTreeMap::keys);
         let mut names: Vec<&str> = names.map(String::as_str).chain([DEFAULT_USER]).collect();
         names.sort_unstable();
         names.dedup();
         names
             .iter()
-            .filter_map(|name| table.find(name))
+            .filter_map(|name| table.find_latest(name))
             .cloned()
             .collect()
     }
@@ -197,40 +221,101 @@ impl Users {
     }
 
     /// Loads the stored users if they have changed.
-    pub fn load_stored(&self, store: &Store, now: Stamp) -> Result<(), StoreError> {
-        match store.get(SYSTEM) {
-            Some(database) => self.load_locked(&mut database.lock_one(KEY, now)?),
-            None => Ok(()),
-        }
+    pub fn load_stored(&self, instance: &Instance) -> Result<(), StoreError> {
+        let Some(system) = instance.store.get(SYSTEM) else {
+            return Ok(());
+        };
+        self.load_locked(instance, &mut system.lock_one(KEY, instance.clock.now())?)
     }
 
-    /// Like [`Self::load_stored`], for a caller that has locked [`KEY`].
-    pub fn load_locked(&self, locked: &mut Locked<'_>) -> Result<(), StoreError> {
-        let table = self.table.read();
-        let is_outdated = table.is_outdated.as_ref();
-        if is_outdated.is_some_and(|flag| !flag.load(Ordering::Relaxed)) {
-            return Ok(());
-        }
-        let is_outdated = Some(locked.watch(KEY));
-        let mut stored = Accounts::new();
-        locked.read(|view| {
-            for (name, value) in view.draft().elements(KEY, Kind::Hash) {
-                let name = String::from_utf8_lossy(name).into_owned();
-                let known = table.stored.get(&name).filter(|one| one.encoded == *value);
-                let account = known.map_or_else(|| Account::decode(&name, &value), Arc::clone);
-                stored.insert(name, account);
-            }
-        })?;
-        drop(table);
-        self.update(|table| (table.stored, table.is_outdated) = (stored, is_outdated));
+    /// Like [`Self::load_stored`], at the start. The commit point is unknown then, and the voters may need a stored user
+    /// to reach each other, so all users take effect.
+    pub(crate) fn load_recovered(&self, instance: &Instance) -> Result<(), StoreError> {
+        self.load_stored(instance)?;
+        self.update(|table| table.stored.commit(u64::MAX));
         Ok(())
     }
 
+    /// Like [`Self::load_stored`], for a caller that has locked [`KEY`].
+    pub fn load_locked(
+        &self,
+        instance: &Instance,
+        locked: &mut Locked<'_>,
+    ) -> Result<(), StoreError> {
+        let generation = instance.quorum.generation();
+        let table = self.table.read();
+        let is_outdated = table.is_outdated.as_ref();
+        let is_current = is_outdated.is_some_and(|flag| !flag.load(Ordering::Relaxed));
+        if is_current && table.stored.generation == generation {
+            return Ok(());
+        }
+        let is_outdated = Some(locked.watch(KEY));
+        let mut users = Accounts::new();
+        locked.read(|view| {
+            for (name, value) in view.draft().elements(KEY, Kind::Hash) {
+                let name = String::from_utf8_lossy(name).into_owned();
+                let known = table.stored.latest.get(&name);
+                let known = known.filter(|one| one.encoded == *value);
+                let account = known.map_or_else(|| Account::decode(&name, &value), Arc::clone);
+                users.insert(name, account);
+            }
+        })?;
+        drop(table);
+        let lsn = instance.store.get(SYSTEM).map_or(0, |it| it.last_record());
+        self.update(|table| {
+            table.stored.replace(users, lsn, generation);
+            table.is_outdated = is_outdated;
+        });
+        self.apply_committed(instance);
+        Ok(())
+    }
+
+    /// Puts the changes that a majority has into effect. Must precede every use of a user for a new request.
+    #[inline]
+    pub(crate) fn apply_committed(&self, instance: &Instance) {
+        if self.is_changing.load(Ordering::Acquire) {
+            self.apply_changes(instance);
+        }
+    }
+
+    #[cold]
+    fn apply_changes(&self, instance: &Instance) {
+        let committed = instance.store.get(SYSTEM).map_or(0, |it| it.committed());
+        // Read last: the commit point concerns the changes only if the generation is still theirs.
+        let generation = instance.quorum.generation();
+        let is_due = |stored: &StoredUsers| {
+            stored.generation == generation && stored.has_change_up_to(committed)
+        };
+        if !is_due(&self.table.read().stored) {
+            return;
+        }
+        self.update(|table| {
+            if is_due(&table.stored) {
+                table.stored.commit(committed);
+            }
+        });
+    }
+
+    /// Returns the LSN of the last change that waits for a majority.
+    pub(crate) fn last_change(&self) -> Option<u64> {
+        self.table.read().stored.last_change()
+    }
+
+    /// Whether a change up to this LSN waits for a majority.
+    pub(crate) fn has_change_up_to(&self, lsn: u64) -> bool {
+        self.table.read().stored.has_change_up_to(lsn)
+    }
+
+    /// Whether a change of this user waits for a majority.
+    pub(super) fn has_change_of(&self, name: &[u8]) -> bool {
+        self.table.read().stored.has_change_of(name)
+    }
+
     /// Reloads the sources that have changed. Called once per second.
-    pub fn refresh(&self, config: &Config, store: &Store, now: Stamp) {
+    pub fn refresh(&self, config: &Config, instance: &Instance) {
         let file = self.load_file(config).map_err(|error| error.to_string());
         let stored = self
-            .load_stored(store, now)
+            .load_stored(instance)
             .map_err(|error| error.to_string());
         let error = file.and(stored).err();
         let mut problem = self.problem.lock();

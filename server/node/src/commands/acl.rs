@@ -2,6 +2,7 @@
 
 use super::data::{commit, database};
 use crate::auth::account::{Account, UserSource};
+use crate::auth::login::awaits_change;
 use crate::auth::users::{KEY, Users};
 use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
@@ -50,7 +51,7 @@ pub(super) fn run(
         (b"deluser", names) => change(server, session, reply, turn, |draft, reply| {
             delete_users(users, names, draft).map(|count| reply.integer(count as i64))
         })?,
-        (b"getuser", [name]) => match users.find(name) {
+        (b"getuser", [name]) => match users.find_latest(name) {
             Some(account) => describe(&account.user, reply),
             None => reply.null(),
         },
@@ -106,7 +107,7 @@ fn change(
     session.mark_writer(server);
     let users = &server.frontend.users;
     let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
-    users.load_locked(&mut locked)?;
+    users.load_locked(&server.instance, &mut locked)?;
     let (edited, effects) = locked.draft(|draft| edit(draft, reply))?;
     if let Err(refusal) = edited {
         reply.error(&refusal);
@@ -115,7 +116,24 @@ fn change(
     turn.effects = effects;
     commit(&mut locked, session, turn)?;
     server.sharing.changed.notify_one();
-    users.load_locked(&mut locked)
+    users.load_locked(&server.instance, &mut locked)?;
+    session.awaited.user_change = users.last_change();
+    Ok(())
+}
+
+/// Whether a command has to wait until a majority has a change of users: a login that depends on it, or any command of
+/// the client that has made it.
+#[cold]
+pub(super) fn awaits_users(server: &Server, session: &mut Session, args: &[&[u8]]) -> bool {
+    let users = &server.frontend.users;
+    if let Some(lsn) = session.awaited.user_change {
+        if users.has_change_up_to(lsn) {
+            return true;
+        }
+        session.awaited.user_change = None;
+        session.review(server);
+    }
+    session.transaction.is_none() && awaits_change(users, &server.instance, args)
 }
 
 /// Returns the rule that adds the password which this one removes.
@@ -138,7 +156,7 @@ fn set_user(
     users.check_changeable(text.ok_or(
         "ERR Usernames can't contain spaces or null characters, and must be non-empty UTF-8",
     )?)?;
-    let before = users.find(name);
+    let before = users.find_latest(name);
     let id = match before.as_ref().map(|account| account.source) {
         Some(UserSource::Stored(id)) => id,
         _ => random_u64(),

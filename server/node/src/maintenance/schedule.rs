@@ -139,10 +139,7 @@ impl Scheduler<'_> {
         }
         let config = instance.config.read().clone();
         instance.tls.refresh(&config);
-        server
-            .frontend
-            .users
-            .refresh(&config, &instance.store, instance.clock.now());
+        server.frontend.users.refresh(&config, instance);
         server.upkeep.watch_clocks(instance);
         record_siblings(server);
         for database in instance.store.opened() {

@@ -28,6 +28,8 @@ use tokio::time::timeout;
 /// Interval at which an instance looks for changes that other instances have made.
 const PERIOD: Duration = Duration::from_millis(250);
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for a majority, within the caller's [`CALL_TIMEOUT`].
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Largest reply of another shard, which sends all its definitions at once.
 pub(super) const REPLY_BYTES_MAX: usize = 1 << 30;
 
@@ -88,9 +90,11 @@ async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Resu
     if reply != Value::Null {
         let theirs =
             Definitions::decode(&reply).context("the reply is not a list of definitions")?;
+        let generation = instance.quorum.generation();
         let own = block_in_place(|| merge(server, &theirs))?;
         let digest = own.digest();
         if digest != theirs.digest() {
+            block_in_place(|| await_commit(server, generation))?;
             share(
                 digest,
                 encoded(Protocol::Resp2, |reply| own.without(&theirs).encode(reply)),
@@ -119,7 +123,7 @@ pub(crate) fn answer(
     if server.sharing.applied.lock().digest == digest {
         reply.null();
     } else {
-        update(server, |_| {})?.encode(reply);
+        committed(server)?.encode(reply);
     }
     Ok(())
 }
@@ -143,7 +147,31 @@ pub(crate) fn list(
     let mut locked = system.lock_keys(KEYS.into_iter(), server.instance.clock.now())?;
     tunnel.watches = KEYS.map(|key| locked.watch(key)).into();
     drop(locked);
-    update(server, |_| {})?.encode(reply);
+    committed(server)?.encode(reply);
+    Ok(())
+}
+
+/// Returns the definitions once a majority has them. Blocks.
+fn committed(server: &Server) -> Result<Definitions> {
+    let generation = server.instance.quorum.generation();
+    let definitions = update(server, |_| {})?;
+    await_commit(server, generation)?;
+    Ok(definitions)
+}
+
+/// Waits until a majority has the definitions that were read in this generation of the quorum. Only then may another
+/// shard see them. Blocks.
+fn await_commit(server: &Server, generation: u64) -> Result<()> {
+    let instance = &server.instance;
+    let Some(system) = instance.store.get(SYSTEM) else {
+        return Ok(());
+    };
+    let is_current = || instance.quorum.generation() == generation;
+    let is_committed = system.await_committed(system.last_record(), COMMIT_TIMEOUT, is_current);
+    ensure!(
+        is_committed && is_current(),
+        "no majority of the shard has its definitions yet; try again"
+    );
     Ok(())
 }
 
@@ -237,7 +265,7 @@ fn update(
     if new != old {
         system.flush_all()?;
         instance.announce_log();
-        server.frontend.users.load_stored(&instance.store, now)?;
+        server.frontend.users.load_stored(instance)?;
     }
     let effect = apply(server, &new, &mut applied);
     drop(applied);

@@ -289,9 +289,7 @@ fn serve(
         let config = instance.config.read();
         instance.tls.load(&config)?;
         frontend.users.load_file(&config)?;
-        frontend
-            .users
-            .load_stored(&instance.store, instance.clock.now())?;
+        frontend.users.load_recovered(instance)?;
         let link = |bind: &BindAddress| {
             let address = SocketAddr::new(bind.ip, config.link_port());
             (address, bind.is_optional)

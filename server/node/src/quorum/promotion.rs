@@ -176,6 +176,11 @@ async fn open_when_established(server: Arc<Server>, term: Term) {
     let (instance, quorum) = (&server.instance, &server.instance.quorum);
     let is_decided = || quorum.is_established() || quorum.leading() != Some(term);
     instance.logs.readable.until(is_decided).await;
+    // The changes of users that waited in the previous term are committed now.
+    if let Err(error) = block_in_place(|| server.frontend.users.load_stored(instance)) {
+        let error = &error as &dyn std::error::Error;
+        tracing::warn!(error, "failed to load users");
+    }
     if block_in_place(|| instance.begin_origin_as_leader(term)) {
         tracing::info!(%term, "a majority follows, accepting writes");
         server.wake_workers();

@@ -206,9 +206,7 @@ impl Shared {
     pub(super) fn load_system_state(&self) -> Result<(), StoreError> {
         let instance = &self.instance;
         instance.refresh_catalog()?;
-        self.frontend
-            .users
-            .load_stored(&instance.store, instance.clock.now())
+        self.frontend.users.load_stored(instance)
     }
 
     /// Stops accepting writes permanently, because this volume or another one is a clone.

@@ -2,6 +2,7 @@
 
 use super::session::{Next, Session};
 use super::view::View;
+use crate::auth::login::{CHANGE_PERIOD, awaits_change};
 use crate::auth::unauthenticated::ConnectionLimiter;
 use crate::base::listener::keep_alive;
 use crate::base::log_limiter::LogLimiter;
@@ -23,6 +24,8 @@ use tokio_rustls::TlsAcceptor;
 const MASTER_WAIT: Duration = Duration::from_secs(1);
 /// Time without a master after which a subscriber is disconnected, so that it looks for another instance.
 const SUBSCRIBER_WAIT: Duration = Duration::from_secs(3);
+/// Longest wait of a login for a change of its user. The client then tries another instance.
+const LOGIN_WAIT: Duration = Duration::from_secs(3);
 /// Timeout for the TLS handshake, and for a client to take a reply.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(5);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -155,6 +158,13 @@ impl Connection {
     }
 
     async fn execute(&mut self, words: &[&[u8]]) -> Next {
+        let deadline = Instant::now() + LOGIN_WAIT;
+        while awaits_change(&self.server.frontend.users, &self.server.instance, words) {
+            if Instant::now() >= deadline {
+                return Next::Close;
+            }
+            sleep(CHANGE_PERIOD).await;
+        }
         if self.session.needs_master(words) {
             let is_usable = |view: &View| view.master.is_some() && !view.is_outdated(uptime_ms());
             drop(timeout(MASTER_WAIT, self.views.wait_for(is_usable)).await);

@@ -86,6 +86,7 @@ impl Session {
             return None;
         };
         server.stats.connections.fetch_add(1, Relaxed);
+        server.frontend.users.apply_committed(&server.instance);
         let reviewed = server.frontend.users.generation();
         let account = server.frontend.users.default_account();
         let numberings = server.instance.store.numberings();
@@ -199,6 +200,7 @@ impl Session {
     /// Applies changes of the user.
     #[inline]
     pub fn review(&mut self, server: &Server) {
+        server.frontend.users.apply_committed(&server.instance);
         let generation = server.frontend.users.generation();
         if self.user.reviewed != generation && self.user.login != Login::Revoked {
             self.user.reviewed = generation;

@@ -24,6 +24,7 @@ mod info;
 mod keyspace_events;
 mod large;
 mod limits;
+mod logins;
 mod measuring;
 mod migrate;
 mod modules;

@@ -75,7 +75,9 @@ impl Worker {
 
     /// Applies changes of users to idle connections, too.
     fn review_users(&mut self) {
-        let generation = self.server.frontend.users.generation();
+        let users = &self.server.frontend.users;
+        users.apply_committed(&self.server.instance);
+        let generation = users.generation();
         if std::mem::replace(&mut self.reviewed, generation) != generation {
             for (index, connection) in &mut self.connections {
                 connection.catch_up(&self.server);

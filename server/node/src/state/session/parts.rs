@@ -81,6 +81,8 @@ pub struct Awaited {
     pub stake: Stake,
     /// Uptime since which the current command has waited for a majority, without having run.
     pub majority_since_ms: Option<u64>,
+    /// LSN of the client's own change of users, which has to take effect before its next command.
+    pub user_change: Option<u64>,
 }
 
 /// The progress of the current command and of the connection.

@@ -142,3 +142,15 @@ fn the_configuration_wins_at_a_start_until_the_setting_is_repeated() {
     first.client().expect(&[(set, "OK")]);
     await_everywhere(&[&second], get, "[slowlog-max-len 9]");
 }
+
+#[test]
+fn another_shard_gets_a_user_only_when_a_majority_has_it() {
+    let first = Site::start(&words("1"));
+    let [primary, _second, _third] = crate::quorum::group(&words("2"));
+    let _cluster = Cluster::new(&[&first, &primary]);
+    let mut admin = crate::waiting::send_alone(&primary, "ACL SETUSER app on >word");
+    assert!(admin.next_line().starts_with("UNCERTAIN"));
+    first.client().expect(&[("ACL USERS", "[default]")]);
+    crate::quorum::cut_links(&primary, "1");
+    await_everywhere(&[&first], "AUTH app word", "OK");
+}

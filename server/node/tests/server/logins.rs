@@ -1,0 +1,113 @@
+//! In quorum mode, a change of users takes effect when a majority has it.
+
+use crate::gate::Gate;
+use crate::quorum::{await_voters, cut_links, group, start_voters};
+use crate::support::{Client, Site, assert_error, free_port, simple, until};
+use crate::waiting::{await_loss, default_group, send_alone};
+use tandem_merge::Kind;
+use tandem_node::base::machine::Machine;
+use tandem_store::SYSTEM;
+
+fn asking(port: u16, line: &str) -> Client {
+    let mut client = Client::connect(port);
+    client.ask_line(line);
+    client
+}
+
+fn has_reply(client: &Client) -> bool {
+    client.socket().set_nonblocking(true).expect("nonblocking");
+    let looked = client.socket().peek(&mut [0]);
+    client.socket().set_nonblocking(false).expect("blocking");
+    looked.is_ok()
+}
+
+fn await_login(site: &Site, line: &str) {
+    until(line, || site.client().line(line) == "OK");
+}
+
+#[test]
+fn new_users_passwords_and_rules_wait_for_the_majority_and_the_old_ones_work() {
+    let [primary, _second, _third] = default_group();
+    // A pipeline sees its own changes.
+    let mut app = primary.client();
+    app.send(b"ACL SETUSER gone on >word\r\nACL SETUSER app on >old +echo\r\nAUTH app old\r\n");
+    assert_eq!([(); 3].map(|()| app.next_line()), ["OK"; 3]);
+
+    let changes = [
+        "MULTI",
+        "ACL SETUSER new on >word +@all",
+        "ACL SETUSER app resetpass >fresh -echo +time",
+        "ACL DELUSER gone",
+        "EXEC",
+    ];
+    let _admin = send_alone(&primary, &changes.join("\r\n"));
+    await_loss(&primary);
+    let lines = ["AUTH new word", "AUTH app fresh", "HELLO 2 AUTH new word"];
+    let waiting = lines.map(|line| asking(primary.port, line));
+    let mut wrong = asking(primary.port, "AUTH new guess");
+    let logins = [("AUTH gone word", "OK"), ("AUTH app old", "OK")];
+    primary.client().expect(&logins);
+    app.expect(&[("ECHO still", "still")]);
+    app.fails_with(&["TIME"], "NOPERM");
+    assert!(!waiting.iter().chain([&wrong]).any(has_reply));
+
+    cut_links(&primary, "1");
+    let [new, fresh, hello] = waiting.map(|mut client| client.next_line());
+    assert_eq!([new, fresh], ["OK", "OK"]);
+    assert!(hello.starts_with("[server redis"), "{hello}");
+    assert_error(&wrong.reply(), "WRONGPASS");
+    app.fails_with(&["ECHO", "over"], "NOPERM");
+    let mut client = primary.client();
+    client.fails_with(&["AUTH", "gone", "word"], "WRONGPASS");
+}
+
+#[test]
+fn a_user_that_a_failover_discards_never_logs_in() {
+    let [old, new, _third] = group(&[]);
+    let mut admin = send_alone(&old, "ACL SETUSER lost on >word");
+    assert_error(&admin.reply(), "UNCERTAIN");
+    let mut client = old.client();
+    client.fails_with(&["AUTH", "lost", "word"], "MASTERDOWN");
+
+    new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    new.client().ok(&["ACL", "SETUSER", "kept", "on", ">word"]);
+    cut_links(&old, "1");
+    await_voters(&new, 3);
+    await_login(&old, "AUTH kept word");
+    let mut client = old.client();
+    client.fails_with(&["AUTH", "lost", "word"], "WRONGPASS");
+}
+
+#[test]
+fn a_replica_and_its_sentinel_port_wait_for_the_commit_of_a_user() {
+    let disk = Gate::default();
+    let machines = [disk.machine(), Machine::default(), Machine::default()];
+    let [primary, mut replica, mut third] = start_voters(&["--appendfsync", "always"], &machines);
+    let sentinel = free_port();
+    replica.configure(&["--sentinel-port", &sentinel.to_string()]);
+    replica.restart();
+    primary
+        .client()
+        .ok(&["ACL", "SETUSER", "old", "on", ">word"]);
+    third.end();
+    await_login(&replica, "AUTH old word");
+
+    // The replica gets the record, but the primary's own copy does not count until it is synced.
+    disk.hold_syncs("/db256/log/");
+    let _admin = asking(primary.port, "ACL SETUSER app on >word");
+    let system = replica.database(SYSTEM);
+    until("the replica has the user", || {
+        let locked = system.lock_one(b"users", 0).expect("locks");
+        let count = locked.read(|view| view.draft().elements(b"users", Kind::Hash).count());
+        count.expect("reads") == 2
+    });
+    let mut waiting = asking(replica.port, "AUTH app word");
+    let replies =
+        ["AUTH old word", "AUTH app word"].map(|line| asking(sentinel, line).next_reply());
+    let was_answered = has_reply(&waiting);
+    disk.open(None);
+    assert_eq!(replies, [Some(simple("OK")), None]);
+    assert!(!was_answered);
+    assert_eq!(waiting.next_line(), "OK");
+    assert_eq!(asking(sentinel, "AUTH app word").next_line(), "OK");
+}
