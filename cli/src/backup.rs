@@ -4,12 +4,14 @@
 //! server ─ TANDEM BACKUP ─▶ create ─▶ archive, in a store ─▶ restore ─ TANDEM RESTORE ─▶ server
 //! server ─ TANDEM ARCHIVE ─▶ archiver ─▶ chunks, beside the backups ─▶ until ─┘
 //!                               └─▶ upkeep   └─▶ log                     └─▶ verify
+//!                                     └─▶ audit
 //! ```
 //!
 //! Servers never see the credentials of the store.
 
 mod archive;
 pub(crate) mod archiver;
+mod audit;
 mod by_keys;
 mod chunks;
 pub(crate) mod command;

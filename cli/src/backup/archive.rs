@@ -6,10 +6,10 @@
 //! 20261225T030000Z-1f2e3d4c/<SHA-256>.lz4      one for each part: frames, a digest, or functions
 //! ```
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::pin::pin;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use jiff::civil::DateTime;
@@ -21,7 +21,7 @@ use tandem_operator_core::view;
 use tandem_proto::status::VvRow;
 
 use super::retry::Outage;
-use super::store::{REQUESTS_MAX, Store, checksum_of, pack};
+use super::store::{Damaged, REQUESTS_MAX, Store, checksum_of, pack};
 
 const FORMAT: u32 = 1;
 /// The same for a sharded cluster. Releases without shards must not restore its partitions as databases.
@@ -138,9 +138,27 @@ pub(super) struct Listing {
     pub(super) complete: Vec<Manifest>,
     unfinished: Vec<String>,
     pub(super) unreadable: Vec<String>,
-    /// Whether the store refused to return a manifest.
+    /// Whether the store has failed to return a manifest that may be intact.
     pub(super) is_partial: bool,
+    /// Whether a later release has written one of the unreadable manifests.
+    pub(super) has_later_format: bool,
 }
+
+impl Listing {
+    /// Fails if the store may have more backups than these.
+    pub(super) fn ensure_complete(&self) -> Result<()> {
+        ensure!(
+            !self.is_partial,
+            "the list is incomplete; see the warnings above"
+        );
+        Ok(())
+    }
+}
+
+/// A manifest is intact, but has a format that this release does not know.
+#[derive(Debug, thiserror::Error)]
+#[error("backup {0} needs a later release of Tandem")]
+struct LaterFormat(String);
 
 /// The backups in one store.
 pub(super) struct Archive {
@@ -176,14 +194,13 @@ impl Archive {
     /// Returns `None` for a backup that is unfinished or does not exist.
     async fn manifest(&self, id: &str) -> Result<Option<Manifest>> {
         let path = manifest_path(id);
-        let Some(bytes) = self.store.read(&path).await? else {
+        let decode = |bytes: &[u8]| Manifest::decode(bytes).ok();
+        let Some(read) = self.store.read_verified(&path, "delete it", decode).await? else {
             return Ok(None);
         };
-        let read =
-            Manifest::decode(&bytes).with_context(|| format!("`{path}` is damaged; delete it"))?;
         ensure!(
             [FORMAT, SHARDED_FORMAT].contains(&read.format),
-            "backup {id} needs a later release of Tandem"
+            LaterFormat(id.to_owned())
         );
         Ok(Some(Manifest {
             id: id.to_owned(),
@@ -197,31 +214,34 @@ impl Archive {
         found.with_context(|| format!("there is no complete backup {id}; see `backup --list`"))
     }
 
-    /// Whether the store has all objects of a backup. It does not read the parts.
+    /// Whether the store has all objects of a backup. It reads a part only to confirm that it is missing.
     pub(super) async fn is_whole(&self, id: &str) -> Result<bool> {
-        let names: BTreeSet<String> = self
-            .store
-            .files(id)
-            .await?
-            .into_iter()
-            .map(|(name, _)| name)
-            .collect();
-        match self.manifest(id).await {
-            Err(error) if error.is::<Outage>() || error.is::<object_store::Error>() => Err(error),
-            found => Ok(found.ok().flatten().is_some_and(|it| {
-                it.parts()
-                    .all(|part| names.contains(&format!("{part}.lz4")))
-            })),
+        let backup = match self.manifest(id).await {
+            Ok(Some(backup)) => backup,
+            Err(error) if !error.is::<Damaged>() => return Err(error),
+            Ok(None) | Err(_) => return Ok(false),
+        };
+        let files = self.store.files(id).await?;
+        let is_absent = |part: &&String| !files.contains_key(&format!("{part}.lz4"));
+        let Some(absent) = backup.parts().find(is_absent) else {
+            return Ok(true);
+        };
+        let path = backup.part(absent);
+        if self.store.read(&path).await?.is_some() {
+            bail!("the store returns `{path}`, but does not list it; check the store");
         }
+        Ok(false)
     }
 
-    /// Lists the backups, and warns of those that cannot be read. The `known` ones are not read again.
+    /// Lists the backups, and warns of those that cannot be read. A `known` one is read again only if the store no
+    /// longer lists it.
     pub(super) async fn list(&self, known: &[Manifest]) -> Result<Listing> {
-        let known: BTreeMap<&String, &Manifest> = known.iter().map(|one| (&one.id, one)).collect();
-        let mut ids = self.store.folders("").await?;
-        ids.retain(|name| is_id(name));
+        let mut ids = self.store.folders("", is_id).await?;
+        let listed = known.iter().filter(|one| ids.contains(&one.id));
+        let listed: BTreeMap<&String, &Manifest> = listed.map(|one| (&one.id, one)).collect();
+        ids.extend(known.iter().map(|one| one.id.clone()));
         let read = async |id: String| {
-            let found = match known.get(&id) {
+            let found = match listed.get(&id) {
                 Some(manifest) => Ok(Some((*manifest).clone())),
                 None => self.manifest(&id).await,
             };
@@ -240,7 +260,11 @@ impl Archive {
                 Ok(None) => all.unfinished.push(id),
                 Err(error) if error.is::<Outage>() => return Err(error),
                 Err(error) => {
-                    all.is_partial |= error.is::<object_store::Error>();
+                    if error.is::<LaterFormat>() {
+                        all.has_later_format = true;
+                    } else if !error.is::<Damaged>() {
+                        all.is_partial = true;
+                    }
                     view::complain(&format!("warning: {error:#}\n"));
                     all.unreadable.push(id);
                 }
@@ -259,11 +283,13 @@ impl Archive {
         count: usize,
         needed: impl AsyncFnOnce(&[Manifest]) -> Result<Option<String>>,
     ) -> Result<()> {
+        let listing = self.list(&[]).await?;
+        listing.ensure_complete()?;
         let Listing {
             mut complete,
             unfinished,
             ..
-        } = self.list(&[]).await?;
+        } = listing;
         complete.retain(|one| one.data_set == newest.data_set);
         let older = complete.partition_point(|one| one.begun_ms < newest.begun_ms);
         let surplus = &complete[..older.saturating_sub(count - 1)];
@@ -300,10 +326,10 @@ impl Archive {
     /// Deletes the parts of a backup if all of them were written before `before`, in Unix seconds.
     async fn delete_parts(&self, id: &str, before: i64) -> Result<()> {
         let all = self.store.files(id).await?;
-        if all.iter().any(|(_, written)| *written >= before) {
+        if all.values().any(|written| *written >= before) {
             return Ok(());
         }
-        let paths = all.iter().map(|(name, _)| Path::from_iter([id, name]));
+        let paths = all.keys().map(|name| Path::from_iter([id, name]));
         let parts = stream::iter(paths.filter(|path| path.extension() == Some("lz4")));
         let deleted = parts.map(async |path| self.store.delete(&path).await.map(drop));
         deleted

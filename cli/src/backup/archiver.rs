@@ -78,7 +78,8 @@ impl Archiver<'_> {
             .replace(server.first_shard().unwrap_or_else(|| endpoint.clone()));
         let (data_set, now_ms) = (server.data_set.clone(), server.now_ms);
         let last = server.keep_alive(self.last_chunk(&data_set)).await?;
-        let backups = server.keep_alive(self.upkeep.backups(&data_set)).await?;
+        let listing = server.keep_alive(self.upkeep.list(&data_set)).await?;
+        let backups = listing.complete;
         // After the store was read, so that only a loss explains a record that the server lacks.
         let head = server.head().await?;
         let previous_ms = last.as_ref().map_or(0, |last| last.read_ms);
@@ -146,8 +147,7 @@ impl Archiver<'_> {
         if let Some((_, header)) = known.filter(|(known, _)| known == data_set) {
             return Ok(Some(header));
         }
-        self.upkeep.earliest_ms.set(0);
-        self.upkeep.broken_ms.set(0);
+        self.upkeep.reset();
         let log = Log::new(&self.archive.store, data_set);
         let Some(name) = log.last(u64::MAX).await? else {
             return Ok(None);
@@ -173,8 +173,10 @@ impl Archiver<'_> {
     ) -> Result<Infallible> {
         let log = Log::new(&self.archive.store, data_set);
         let (mut frames, mut functions) = (Vec::new(), Vec::new());
-        // The time of the last chunk, unless the next is due at once, and the start of the period in its report.
-        let (mut stored_at, mut reported_ms, mut idle) = (None::<Instant>, 0, CHUNK_INTERVAL);
+        // The time of the last chunk, unless the next is due at once.
+        let mut stored_at = None::<Instant>;
+        let mut reported = ArchiveStatus::default();
+        let mut idle = CHUNK_INTERVAL;
         loop {
             let Read(batch, dump, more) = next;
             frames.extend(more);
@@ -198,7 +200,8 @@ impl Archiver<'_> {
                     "a failover has changed the order of archived writes, so the archive needs a new backup"
                 );
             }
-            let has_news = self.upkeep.earliest_ms.get() != reported_ms
+            let has_news = self.upkeep.earliest_ms.get() != reported.earliest_ms
+                || self.upkeep.unreviewed_since_ms() != reported.unreviewed_since_ms
                 || self.upkeep.broken_ms.get() != header.broken_ms;
             let interval = if frames.is_empty() && !has_news {
                 idle
@@ -221,7 +224,7 @@ impl Archiver<'_> {
                     std::mem::take(&mut frames),
                 );
                 server.keep_alive(stored).await?;
-                reported_ms = self.report(server, id, &header).await?;
+                reported = self.report(server, id, &header).await?;
             }
             if !batch.has_more {
                 sleep(POLL_INTERVAL).await;
@@ -263,8 +266,13 @@ impl Archiver<'_> {
         Ok(())
     }
 
-    /// Tells the server what is stored, and returns the start of the period that can be restored.
-    async fn report(&self, server: &mut Source, id: &str, header: &Header) -> Result<u64> {
+    /// Tells the server what is stored, and returns the reported status.
+    async fn report(
+        &self,
+        server: &mut Source,
+        id: &str,
+        header: &Header,
+    ) -> Result<ArchiveStatus> {
         // A backup counts once the log has reached its end.
         let earliest_ms =
             Some(self.upkeep.earliest_ms.get()).filter(|ms| *ms <= header.complete_ms);
@@ -274,10 +282,11 @@ impl Archiver<'_> {
             period: ArchiveStatus {
                 earliest_ms: earliest_ms.unwrap_or(0),
                 latest_ms: header.complete_ms,
+                unreviewed_since_ms: self.upkeep.unreviewed_since_ms(),
             },
         };
         server.report(&progress).await?;
-        Ok(progress.period.earliest_ms)
+        Ok(progress.period)
     }
 }
 

@@ -19,7 +19,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
-use anyhow::Result;
+use anyhow::{Context as _, Result};
 use futures::{Stream, TryStreamExt as _, stream};
 use object_store::path::Path;
 use serde::{Deserialize, Serialize};
@@ -114,6 +114,19 @@ struct Page {
     names: Vec<Name>,
 }
 
+impl Page {
+    /// Whether a chunk follows one that should be on this page, and is not.
+    fn has_hole(&self) -> bool {
+        let is_absent = |ms: u64| {
+            let found = self.names.binary_search_by_key(&ms, |name| name.read_ms);
+            found.is_err()
+        };
+        // The first chunk of an archive follows the time 0.
+        let mut expected = self.names.iter().filter_map(|name| name.previous_ms);
+        expected.any(|ms| ms >= self.from_ms.max(1) && is_absent(ms))
+    }
+}
+
 /// The archived log of one data set. It remembers its last listing, so a new one is needed to see new chunks.
 pub(super) struct Log<'s> {
     store: &'s Store,
@@ -136,7 +149,7 @@ impl<'s> Log<'s> {
 
     /// Returns the logs of all data sets.
     pub(super) async fn all(store: &'s Store) -> Result<Vec<Self>> {
-        let folders = store.folders("log/").await?;
+        let folders = store.folders("log/", |_| true).await?;
         let sets: BTreeSet<&str> = folders
             .iter()
             .filter_map(|name| name.split('.').next())
@@ -181,6 +194,23 @@ impl<'s> Log<'s> {
         if (known.from_ms..known.end_ms).contains(&from_ms) {
             return Ok(known);
         }
+        let mut page = self.list(from_ms).await?;
+        // The listing may have left out a chunk that exists.
+        if page.has_hole() {
+            let again = self.list(from_ms).await?;
+            page.end_ms = page.end_ms.min(again.end_ms);
+            page.names.extend(again.names);
+            page.names.retain(|name| name.read_ms < page.end_ms);
+            page.names.sort();
+            page.names.dedup();
+        }
+        let page = Rc::new(page);
+        self.page.replace(Rc::clone(&page));
+        Ok(page)
+    }
+
+    /// Asks the store for the page that begins at this time.
+    async fn list(&self, from_ms: u64) -> Result<Page> {
         let mut page = Page {
             from_ms,
             end_ms: u64::MAX,
@@ -211,8 +241,6 @@ impl<'s> Log<'s> {
         }
         page.names.retain(|name| name.read_ms < page.end_ms);
         page.names.sort();
-        let page = Rc::new(page);
-        self.page.replace(Rc::clone(&page));
         Ok(page)
     }
 
@@ -299,15 +327,13 @@ impl<'s> Log<'s> {
     pub(super) async fn last_lost(&self, names: &[Name], needed_ms: u64) -> Result<Option<u64>> {
         let expected: BTreeSet<u64> = names.iter().filter_map(|name| name.previous_ms).collect();
         for &ms in expected.range(needed_ms..).rev() {
+            if names.binary_search_by_key(&ms, |name| name.read_ms).is_ok() {
+                continue;
+            }
             // A chunk of another archiver may have arrived after its page was listed.
-            if names
-                .binary_search_by_key(&ms, |name| name.read_ms)
-                .is_err()
-                && Self::new(self.store, &self.data_set)
-                    .first(ms)
-                    .await?
-                    .is_none_or(|name| name.read_ms != ms)
-            {
+            let next = Self::new(self.store, &self.data_set).first(ms).await?;
+            let next = next.context("the store's listings of the log contradict each other")?;
+            if next.read_ms != ms {
                 return Ok(Some(ms));
             }
         }

@@ -2,7 +2,7 @@
 
 use std::num::NonZeroUsize;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::view;
 
@@ -44,11 +44,7 @@ pub(crate) async fn run(
     if list {
         let listing = options.store.open()?.list(&[]).await?;
         show(&listing.complete);
-        ensure!(
-            !listing.is_partial,
-            "the list is incomplete; see the warnings above"
-        );
-        return Ok(());
+        return listing.ensure_complete();
     }
     let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
     options.store.create()?;

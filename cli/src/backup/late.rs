@@ -21,6 +21,18 @@ const WINDOW_MS: u64 = 1_200_000;
 /// Longest time by which the chunks of two archivers are expected to differ. The window begins that much earlier.
 pub(super) const OVERLAP_MS: u64 = 300_000;
 
+/// A gap in the log can hold writes from before the moment.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the archived log has a gap before {}, which can hold writes that server id {} made before the moment",
+    time_at(*.end_ms),
+    .writer.server_id
+)]
+pub(super) struct Gap {
+    end_ms: u64,
+    writer: Origin,
+}
+
 /// For each database and writer, the sequence up to which a restore has found all records.
 pub(super) struct Found(BTreeMap<(u32, Origin), u64>);
 
@@ -110,7 +122,7 @@ impl<'l> Later<'l> {
         }
     }
 
-    /// Fails if a gap from `start_ms` on can hold writes from before the moment.
+    /// Fails with [`Gap`] if a gap from `start_ms` on can hold writes from before the moment.
     pub(super) async fn check(
         &self,
         start_ms: u64,
@@ -133,7 +145,13 @@ impl<'l> Later<'l> {
                     is_later |= is_next && record.time() >= self.until;
                     Ok(())
                 })?;
-                ensure!(is_later, gap(next.name.read_ms, writer));
+                ensure!(
+                    is_later,
+                    Gap {
+                        end_ms: next.name.read_ms,
+                        writer
+                    }
+                );
             }
         }
         if let Some((swap_ms, after)) = &self.swap {
@@ -141,7 +159,10 @@ impl<'l> Later<'l> {
                 let has_more = count(after, writer) > count(end, writer);
                 ensure!(
                     !has_more || !can_be_late(writer, moment),
-                    gap(*swap_ms, writer)
+                    Gap {
+                        end_ms: *swap_ms,
+                        writer
+                    }
                 );
             }
         }
@@ -167,14 +188,6 @@ fn can_be_late(writer: Origin, moment: &Header) -> bool {
         let is_same = (writer.incarnation ^ incarnation) >> ignored == 0;
         writer.server_id != server_id || !(is_same || is_successor)
     })
-}
-
-fn gap(end_ms: u64, writer: Origin) -> String {
-    format!(
-        "the archived log has a gap before {}, which can hold writes that server id {} made before the moment",
-        time_at(end_ms),
-        writer.server_id
-    )
 }
 
 fn rows(position: &Position) -> impl Iterator<Item = ((u32, Origin), u64)> {

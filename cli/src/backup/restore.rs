@@ -63,7 +63,10 @@ pub(crate) async fn run(
         full_status(&mut server).await?.cluster_id
     };
     let plan = keep_alive(&mut server, plan(&archive, &selection, &own)).await?;
-    view::put(&format!("restoring backup {}\n", plan.backup.id));
+    view::put(&format!(
+        "restoring backup {} into {}\n",
+        plan.backup.id, endpoint.server
+    ));
     if plan.backup.partitions.len() != cluster.as_ref().map_or(0, |it| it.map.partitions.len()) {
         let target = by_keys::Target {
             endpoint: &endpoint,
@@ -113,12 +116,12 @@ async fn plan(archive: &Archive, selection: &Selection, own: &str) -> Result<Pla
             until::plan(archive, vec![archive.load(id).await?], time, selection).await?
         }
         (Some(time), None) => {
-            let all = of_others(archive.list(&[]).await?.complete, own)?;
+            let all = of_others(list(archive).await?.complete, own)?;
             until::plan(archive, all, time, selection).await?
         }
         (None, Some(id)) => Plan::of(archive, id, selection.database).await?,
         (None, None) => {
-            let backup = newest(archive.list(&[]).await?, own)?;
+            let backup = newest(list(archive).await?, own)?;
             Plan::of(archive, &backup.id, selection.database).await?
         }
     };
@@ -130,6 +133,15 @@ async fn plan(archive: &Archive, selection: &Selection, own: &str) -> Result<Pla
         );
     }
     Ok(plan)
+}
+
+/// Lists the backups to choose from. One that the store refuses could be the right one.
+async fn list(archive: &Archive) -> Result<Listing> {
+    let listing = archive.list(&[]).await?;
+    listing
+        .ensure_complete()
+        .context("no backup was chosen; repeat the command, or name one with --backup")?;
+    Ok(listing)
 }
 
 /// Returns the backups of data sets other than `own`. Fails if there is none.

@@ -1,16 +1,22 @@
 //! The objects in a directory or a bucket. A request to a bucket is retried by itself, also each page of a listing.
+//!
+//! One answer does not prove a loss: a gateway can send a 404, a wrong body or a short listing for an intact object.
+//! So each such answer is confirmed here. Only `None` and [`Damaged`] say something about an object. After any other
+//! error, its state is unknown.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::Duration;
 use std::{fs, io};
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, bail, ensure};
 use object_store::list::{PaginatedListOptions, PaginatedListStore};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::prefix::PrefixStore;
 use object_store::{ListResult, ObjectStore, ObjectStoreExt as _, PutPayload};
+use rustix::io::Errno;
 use sha2::{Digest as _, Sha256};
 
 use super::retry::{Retry, reply_in};
@@ -19,6 +25,8 @@ use super::retry::{Retry, reply_in};
 pub(super) const REQUESTS_MAX: usize = 16;
 /// Number of names in a page of a directory. Each page reads a whole folder.
 const DIRECTORY_PAGE: usize = 10_000;
+/// Pause before an object with wrong content is read again from a bucket.
+const REREAD_PAUSE: Duration = Duration::from_millis(500);
 /// Parts of the errors with which S3 and its likes, Azure and Google refuse to change a locked object, in lower case.
 const LOCKS: [&str; 7] = [
     "objectlock",
@@ -30,7 +38,7 @@ const LOCKS: [&str; 7] = [
     "objectunderactivehold",
 ];
 
-/// An object is missing, or does not match its checksum.
+/// An object is missing, or does not match its checksum, and the store has confirmed that.
 #[derive(Debug, thiserror::Error)]
 #[error("`{path}` is {state}; {remedy}")]
 pub(super) struct Damaged {
@@ -135,13 +143,73 @@ impl Store {
         Ok(())
     }
 
-    /// Returns `None` if the object does not exist.
+    /// Returns `None` if the object does not exist, according to two reads and a listing between them.
     pub(super) async fn read(&self, path: &Path) -> Result<Option<Vec<u8>>> {
-        self.request(async || match self.objects.get(path).await {
+        if let Some(bytes) = self.get(path).await? {
+            return Ok(Some(bytes));
+        }
+        let is_listed = self.is_listed(path).await?;
+        let found = self.get(path).await?;
+        ensure!(
+            found.is_some() || !is_listed,
+            "the store lists `{path}`, but does not return it; check the store"
+        );
+        Ok(found)
+    }
+
+    async fn get(&self, path: &Path) -> Result<Option<Vec<u8>>> {
+        let found = self.request(async || match self.objects.get(path).await {
             Err(object_store::Error::NotFound { .. }) => Ok(None),
             found => Ok(Some(found?.bytes().await?.into())),
+        });
+        match found.await {
+            Err(error) if is_link_loop(&error) => bail!(Damaged {
+                path: path.clone(),
+                state: "a loop of links",
+                remedy: "put the file back",
+            }),
+            found => found,
+        }
+    }
+
+    /// Whether a listing has the object. Fails if the whole bucket or directory is missing.
+    async fn is_listed(&self, path: &Path) -> Result<bool> {
+        let key = path.as_ref();
+        let (keys, _) = self.page(key, "").await?;
+        Ok(keys.iter().any(|listed| listed == key))
+    }
+
+    /// Reads an object that `decode` can verify. Fails with [`Damaged`] if two reads give the same wrong content.
+    pub(super) async fn read_verified<T>(
+        &self,
+        path: &Path,
+        remedy: &'static str,
+        decode: impl Fn(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>> {
+        let Some(first) = self.read(path).await? else {
+            return Ok(None);
+        };
+        if let Some(value) = decode(&first) {
+            return Ok(Some(value));
+        }
+        if let Place::Bucket(_) = self.place {
+            tokio::time::sleep(REREAD_PAUSE).await;
+        }
+        let Some(second) = self.read(path).await? else {
+            return Ok(None);
+        };
+        if let Some(value) = decode(&second) {
+            return Ok(Some(value));
+        }
+        ensure!(
+            first == second,
+            "the store returns different content for each read of `{path}`; check the store"
+        );
+        bail!(Damaged {
+            path: path.clone(),
+            state: "damaged",
+            remedy,
         })
-        .await
     }
 
     /// Returns the content of an object that [`pack`] has made. Fails with [`Damaged`], which shows the remedy.
@@ -151,17 +219,16 @@ impl Store {
         checksum: &str,
         remedy: &'static str,
     ) -> Result<Vec<u8>> {
-        let packed = self.read(&path).await?;
-        let state = if packed.is_some() {
-            "damaged"
-        } else {
-            "missing"
+        let decode = |packed: &[u8]| {
+            if checksum_of(packed) != checksum {
+                return None;
+            }
+            lz4_flex::decompress_size_prepended(packed).ok()
         };
-        let intact = packed.filter(|packed| checksum_of(packed) == checksum);
-        let bytes = intact.and_then(|packed| lz4_flex::decompress_size_prepended(&packed).ok());
+        let bytes = self.read_verified(&path, remedy, decode).await?;
         Ok(bytes.ok_or(Damaged {
             path,
-            state,
+            state: "missing",
             remedy,
         })?)
     }
@@ -179,20 +246,23 @@ impl Store {
         }
     }
 
-    /// Returns the names of the folders in a folder, which is empty or ends with a slash.
-    pub(super) async fn folders(&self, parent: &str) -> Result<BTreeSet<String>> {
+    /// Returns the wanted names of the folders in a folder, which is empty or ends with a slash.
+    pub(super) async fn folders(
+        &self,
+        parent: &str,
+        is_wanted: impl Fn(&str) -> bool,
+    ) -> Result<BTreeSet<String>> {
         let mut all = BTreeSet::new();
         match &self.place {
             Place::Directory(root) => {
-                for entry in entries(&root.join(parent))? {
+                for entry in entries(root, parent)? {
                     let entry = entry?;
-                    all.extend(
-                        entry
-                            .file_name()
-                            .into_string()
-                            .ok()
-                            .filter(|_| entry.path().is_dir()),
-                    );
+                    if let Ok(name) = entry.file_name().into_string()
+                        && is_wanted(&name)
+                        && is_folder(&entry)?
+                    {
+                        all.insert(name);
+                    }
                 }
             }
             Place::Bucket(bucket) => {
@@ -205,19 +275,19 @@ impl Store {
                         page.common_prefixes
                             .iter()
                             .filter_map(Path::filename)
+                            .filter(|name| is_wanted(name))
                             .map(str::to_owned),
                     );
-                    true
                 };
-                bucket.list(parent, options, each).await?;
+                bucket.list_twice(parent, options, each).await?;
             }
         }
         Ok(all)
     }
 
     /// Returns the name of each object in a folder, and when it was written, in Unix seconds.
-    pub(super) async fn files(&self, folder: &str) -> Result<Vec<(String, i64)>> {
-        let mut all = Vec::new();
+    pub(super) async fn files(&self, folder: &str) -> Result<BTreeMap<String, i64>> {
+        let mut all = BTreeMap::new();
         let mut each = |page: ListResult| {
             let row = |one: &object_store::ObjectMeta| {
                 Some((
@@ -226,7 +296,6 @@ impl Store {
                 ))
             };
             all.extend(page.objects.iter().filter_map(row));
-            true
         };
         match &self.place {
             Place::Directory(_) => each(
@@ -236,10 +305,10 @@ impl Store {
             ),
             Place::Bucket(bucket) => {
                 bucket
-                    .list(&format!("{folder}/"), PaginatedListOptions::default(), each)
-                    .await?
+                    .list_twice(&format!("{folder}/"), PaginatedListOptions::default(), each)
+                    .await?;
             }
-        };
+        }
         Ok(all)
     }
 
@@ -258,13 +327,28 @@ impl Store {
                 return Ok((keys, has_more));
             }
         };
-        let offset = Some(format!("{}{after}", bucket.root));
+        let (mut keys, has_more) = bucket.page(prefix, after).await?;
+        if has_more {
+            return Ok((keys, true));
+        }
+        // A listing that was cut short looks like the last page.
+        let last = keys.last().map_or(after, String::as_str);
+        let (rest, has_more) = bucket.page(prefix, last).await?;
+        keys.extend(rest);
+        Ok((keys, has_more))
+    }
+}
+
+impl Bucket {
+    /// As [`Store::page`], but believes the first answer.
+    async fn page(&self, prefix: &str, after: &str) -> Result<(Vec<String>, bool)> {
+        let offset = (!after.is_empty()).then(|| format!("{}{after}", self.root));
         let mut keys = Vec::new();
         let each = |page: ListResult| {
             let all = page
                 .objects
                 .iter()
-                .filter_map(|one| one.location.as_ref().strip_prefix(&bucket.root));
+                .filter_map(|one| one.location.as_ref().strip_prefix(&self.root));
             // Some stores ignore the offset.
             keys.extend(
                 all.filter(|key| key.starts_with(prefix) && *key > after)
@@ -272,7 +356,7 @@ impl Store {
             );
             keys.is_empty()
         };
-        let has_more = bucket
+        let has_more = self
             .list(
                 prefix,
                 PaginatedListOptions {
@@ -284,9 +368,24 @@ impl Store {
             .await?;
         Ok((keys, has_more))
     }
-}
 
-impl Bucket {
+    /// Passes all pages of two listings to `each`, so that one incomplete listing hides nothing.
+    async fn list_twice(
+        &self,
+        prefix: &str,
+        options: PaginatedListOptions,
+        mut each: impl FnMut(ListResult),
+    ) -> Result<()> {
+        for options in [options.clone(), options] {
+            let take = |page| {
+                each(page);
+                true
+            };
+            self.list(prefix, options, take).await?;
+        }
+        Ok(())
+    }
+
     /// Passes pages to `each` while it returns true. Returns whether there are more.
     async fn list(
         &self,
@@ -312,15 +411,30 @@ impl Bucket {
     }
 }
 
-/// Iterates over a folder. One that does not exist is empty.
+/// Iterates over a folder of a store. One that does not exist is empty, provided that the store exists.
 fn entries(
-    folder: &std::path::Path,
+    root: &std::path::Path,
+    folder: &str,
 ) -> Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
-    let found = match fs::read_dir(folder) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+    let folder = root.join(folder);
+    let found = match fs::read_dir(&folder) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && root.is_dir() => None,
         found => Some(found.with_context(|| format!("failed to list `{}`", folder.display()))?),
     };
     Ok(found.into_iter().flatten())
+}
+
+/// Whether an entry is a folder, or a link to one. Fails for a link that cannot be followed, such as one to a volume
+/// that is not mounted.
+fn is_folder(entry: &fs::DirEntry) -> Result<bool> {
+    let kind = entry.file_type()?;
+    if !kind.is_symlink() {
+        return Ok(kind.is_dir());
+    }
+    let path = entry.path();
+    let target = fs::metadata(&path);
+    let target = target.with_context(|| format!("failed to follow `{}`", path.display()))?;
+    Ok(target.is_dir())
 }
 
 /// Adds the files of a page of a directory to `keys`.
@@ -334,13 +448,15 @@ fn collect(
         &prefix[..prefix.rfind('/').map_or(0, |at| at + 1)],
         BTreeSet::new(),
     );
-    for entry in entries(&root.join(parent))? {
+    for entry in entries(root, parent)? {
         let entry = entry?;
         let key = format!("{parent}{}", entry.file_name().display());
         if !key.starts_with(prefix) {
             continue;
         }
-        if !entry.file_type()?.is_file() && entry.path().is_dir() {
+        // One bad chunk must not fail the listing of all.
+        let is_packed = entry.path().extension().is_some_and(|end| end == "lz4");
+        if !is_packed && is_folder(&entry)? {
             folders.insert(key + "/");
         } else if *key > *after && (keys.len() < DIRECTORY_PAGE || keys.last() > Some(&key)) {
             keys.insert(key);
@@ -356,6 +472,14 @@ fn collect(
         }
     }
     Ok(())
+}
+
+/// Whether a path can never lead to a file. Other errors of a file system, even `EIO`, can pass.
+fn is_link_loop(error: &anyhow::Error) -> bool {
+    let mut causes = error
+        .chain()
+        .filter_map(|it| it.downcast_ref::<io::Error>());
+    causes.any(|cause| Errno::from_io_error(cause) == Some(Errno::LOOP))
 }
 
 fn is_locked(error: &anyhow::Error) -> bool {

@@ -233,11 +233,14 @@ pub(super) async fn send(
     bail!("the backup is incomplete; use another one")
 }
 
-/// Returns the end of the server's logs, or `None` if it refuses the command, as earlier releases do.
+/// Returns the end of the server's logs, or `None` if the command is unknown, as in earlier releases, or forbidden.
 pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
     let args = AdminCommand::Bulk(BulkCommand::Archive(ArchiveCommand::Head)).to_args();
     match server.call(&args, BULK_TIMEOUT).await {
-        Err(Failure::Refused(_)) => Ok(None),
+        // Other codes pass, and a backup without its place in the log would be of no use to an archive.
+        Err(Failure::Refused(text)) if text.starts_with("ERR") || text.starts_with("NOPERM") => {
+            Ok(None)
+        }
         reply => Ok(Some(serde_json::from_slice(
             reply?.as_bytes().unwrap_or_default(),
         )?)),

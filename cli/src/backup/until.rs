@@ -15,7 +15,7 @@ use tandem_operator_core::view::{self, Progress};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::{Chunk, Header, Log, Name};
-use super::late::{Found, Later, OVERLAP_MS};
+use super::late::{Found, Gap, Later, OVERLAP_MS};
 use super::store::Damaged;
 use super::time::{stamp_at, time_at, time_of};
 
@@ -121,8 +121,11 @@ pub(super) async fn plan(
     let checked = later.check(start.name.read_ms, &walk.found, |number| {
         is_selected(only, number)
     });
-    if let Err(doubt) = checked.await {
-        tolerate(selection, &format!("{doubt:#}"), "put missing objects back")?;
+    match checked.await {
+        Err(doubt) if doubt.is::<Gap>() || doubt.is::<Damaged>() => {
+            tolerate(selection, &format!("{doubt:#}"), "put missing objects back")?;
+        }
+        checked => checked?,
     }
     walk.finish().await
 }

@@ -1,37 +1,53 @@
 //! Looks after the store of an archiver, once a minute: finds lost and damaged objects, takes a backup if the log
 //! continues none, and deletes what is too old.
 //!
-//! A review costs the same for any length of the log. It lists the newest chunks, and takes up two rounds through all
-//! that can be restored: a quick one that lists them, and a slow one that reads them.
+//! A review has three results: the archive is intact, something is certainly lost, or its state is unknown. The last
+//! shows in the status, changes nothing in the store, and is repeated soon.
 
 use std::cell::{Cell, RefCell};
 use std::convert::Infallible;
 use std::pin::pin;
 use std::time::Duration;
 
-use anyhow::Result;
-use futures::{StreamExt as _, TryStreamExt as _, future};
+use anyhow::{Context as _, Result};
+use futures::{TryStreamExt as _, future};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::Position;
+use tandem_operator_core::system::clock::unix_ms;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::archive::{Archive, Base, Manifest};
-use super::chunks::{Chunk, Header, Log, Name};
+use super::archive::{Archive, Base, Listing, Manifest};
+use super::audit::{Auditor, Verdict};
+use super::chunks::{Header, Log};
 use super::create::{SaveOptions, retain, take};
-use super::retry::Outage;
 use super::store::REQUESTS_MAX;
 use super::time::time_at;
 
 const REVIEW_INTERVAL: Duration = Duration::from_mins(1);
 /// Pause after a failed review, such as a failed backup.
 const REVIEW_BACKOFF: Duration = Duration::from_secs(10);
-/// The period before the last chunk that every review lists.
-const RECENT_MS: u64 = 600_000;
-/// Number of further chunks that a review lists.
-const LISTED_MAX: usize = 2_500;
-/// Number of chunks that a review reads, and their size at which it stops earlier.
-const READ_MAX: usize = 32;
-const READ_BYTES: usize = 4 << 20;
+/// Time after which a review that still waits for the store shows in the status.
+const REVIEW_OVERDUE: Duration = Duration::from_secs(20);
+/// Time after which a refusal counts as lasting. Reviews then slow down, and go on with the manifests that they can
+/// read, so that one locked-away manifest cannot leave the archive without a backup. They still delete nothing.
+const REFUSAL_LASTING: Duration = Duration::from_mins(5);
+
+/// The start of the first review that has no result yet.
+#[derive(Clone, Copy)]
+struct Unreviewed {
+    since: Instant,
+    since_ms: u64,
+    has_failed: bool,
+}
+
+/// The findings of a review.
+struct Inspection {
+    listing: Listing,
+    /// Whether the log continues a backup that has all its objects.
+    has_base: bool,
+    /// The reason why the state of some objects is unknown.
+    doubt: Option<anyhow::Error>,
+}
 
 pub(super) struct Upkeep<'a> {
     archive: &'a Archive,
@@ -42,11 +58,8 @@ pub(super) struct Upkeep<'a> {
     pub(super) broken_ms: Cell<u64>,
     /// The manifests that were read before.
     known: RefCell<Vec<Manifest>>,
-    /// Whether the store has refused one of them, whose log must not be deleted.
-    is_partial: Cell<bool>,
-    /// The times at which the two rounds go on.
-    listed_ms: Cell<u64>,
-    read_ms: Cell<u64>,
+    auditor: Auditor,
+    unreviewed: Cell<Option<Unreviewed>>,
 }
 
 impl<'a> Upkeep<'a> {
@@ -57,20 +70,58 @@ impl<'a> Upkeep<'a> {
             earliest_ms: Cell::default(),
             broken_ms: Cell::default(),
             known: RefCell::default(),
-            is_partial: Cell::default(),
-            listed_ms: Cell::default(),
-            read_ms: Cell::default(),
+            auditor: Auditor::default(),
+            unreviewed: Cell::default(),
         }
     }
 
-    /// Returns the backups of a data set, oldest first.
-    pub(super) async fn backups(&self, data_set: &str) -> Result<Vec<Manifest>> {
-        let listing = self.archive.list(&self.known.take()).await?;
-        self.is_partial.set(listing.is_partial);
-        let mut all = listing.complete;
-        self.known.replace(all.clone());
-        all.retain(|one| one.data_set == data_set);
-        Ok(all)
+    /// Forgets the findings about another data set.
+    pub(super) fn reset(&self) {
+        self.earliest_ms.set(0);
+        self.broken_ms.set(0);
+        self.auditor.reset();
+    }
+
+    /// Returns the time since which the state of the store is unknown.
+    pub(super) fn unreviewed_since_ms(&self) -> Option<u64> {
+        let unreviewed = self.unreviewed.get()?;
+        let is_overdue = unreviewed.since.elapsed() >= REVIEW_OVERDUE;
+        (unreviewed.has_failed || is_overdue).then_some(unreviewed.since_ms)
+    }
+
+    fn is_refusal_lasting(&self) -> bool {
+        let unreviewed = self.unreviewed.get();
+        unreviewed.is_some_and(|it| it.has_failed && it.since.elapsed() >= REFUSAL_LASTING)
+    }
+
+    /// Lists the backups of a data set. A manifest that the store refuses gets a second attempt.
+    pub(super) async fn list(&self, data_set: &str) -> Result<Listing> {
+        let mut listing = self.refresh().await?;
+        if listing.is_partial {
+            listing = self.refresh().await?;
+        }
+        listing.complete.retain(|one| one.data_set == data_set);
+        Ok(listing)
+    }
+
+    /// Lists the backups of all data sets, and updates `known`.
+    async fn refresh(&self) -> Result<Listing> {
+        let mut known = self.known.borrow().clone();
+        let listing = self.archive.list(&known).await?;
+        // A refused manifest stays known, because the next listing could leave it out too.
+        known.retain(|one| listing.is_partial && listing.unreadable.contains(&one.id));
+        known.extend(listing.complete.iter().cloned());
+        self.known.replace(known);
+        Ok(listing)
+    }
+
+    /// As [`Self::list`], but waits for a refused manifest until the refusal counts as lasting.
+    async fn list_all(&self, data_set: &str) -> Result<Listing> {
+        let listing = self.list(data_set).await?;
+        if !self.is_refusal_lasting() {
+            listing.ensure_complete()?;
+        }
+        Ok(listing)
     }
 
     /// Looks after the archive with an id, whose chunks continue `first`.
@@ -78,15 +129,17 @@ impl<'a> Upkeep<'a> {
         // The start of the oldest backup at the last complete deletion of log.
         let mut pruned_ms = None;
         loop {
-            let (begun, log) = (Instant::now(), Log::new(&self.archive.store, data_set));
+            let begun = Instant::now();
+            let log = Log::new(&self.archive.store, data_set);
             let reviewed = async {
-                let all = self.review(&log, data_set, first).await?;
+                let listing = self.review(&log, data_set, first).await?;
                 // A lifecycle rule may have deleted it.
                 log.id(Some(id)).await?;
-                let oldest_ms = bases(&all).map(|base| base.begun_ms).min();
+                let oldest_ms = bases(&listing.complete).map(|base| base.begun_ms).min();
+                // It is unknown which log the backup of a later release needs.
                 if oldest_ms != pruned_ms
-                    && !self.is_partial.get()
-                    && timeout(REVIEW_INTERVAL, self.prune(&log, &all))
+                    && !listing.has_later_format
+                    && timeout(REVIEW_INTERVAL, self.prune(&log, &listing))
                         .await
                         .unwrap_or(Ok(false))?
                 {
@@ -94,48 +147,82 @@ impl<'a> Upkeep<'a> {
                 }
                 anyhow::Ok(())
             };
-            let next = if let Err(error) = reviewed.await {
+            let mut next = begun + REVIEW_INTERVAL;
+            if let Err(error) = reviewed.await {
                 let error = format!("{error:#}");
-                tracing::warn!(
-                    error,
-                    "failed to take a backup or to delete old ones, retrying"
-                );
-                Instant::now() + REVIEW_BACKOFF
-            } else {
-                begun + REVIEW_INTERVAL
-            };
+                tracing::warn!(error, "upkeep of the archive failed, retrying");
+                next = Instant::now() + REVIEW_BACKOFF;
+                if self.is_refusal_lasting() {
+                    next = next.max(begun + REVIEW_INTERVAL);
+                }
+            }
             sleep_until(next).await;
         }
     }
 
     /// Takes a backup if the log continues none, and applies the retention. Returns the backups that remain.
-    async fn review(&self, log: &Log<'_>, data_set: &str, first: &Header) -> Result<Vec<Manifest>> {
-        let mut all = self.backups(data_set).await?;
-        if let Some(needed_ms) = self
-            .continued(&all, first)
-            .map(|(_, base)| base.begun_ms)
-            .min()
-            && let Some(broken_ms) = self.audit(log, &all, needed_ms).await?
-        {
-            let time = time_at(broken_ms);
-            tracing::warn!(%time, "a chunk of the archive is lost or damaged, so later times need a later backup");
-            self.broken_ms.set(broken_ms);
-        }
-        if !self.find_earliest(&all, first).await? {
+    async fn review(&self, log: &Log<'_>, data_set: &str, first: &Header) -> Result<Listing> {
+        const UNKNOWN: &str = "the state of the store is unknown";
+        let unreviewed = self.unreviewed.get().unwrap_or_else(|| Unreviewed {
+            since: Instant::now(),
+            since_ms: unix_ms(),
+            has_failed: false,
+        });
+        self.unreviewed.set(Some(unreviewed));
+        let inspection = self.inspect(log, data_set, first).await;
+        let has_failed = !inspection.as_ref().is_ok_and(|it| it.doubt.is_none());
+        self.unreviewed.set(has_failed.then_some(Unreviewed {
+            has_failed,
+            ..unreviewed
+        }));
+        let Inspection {
+            mut listing,
+            has_base,
+            doubt,
+        } = inspection.context(UNKNOWN)?;
+
+        if !has_base {
             let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
             let backup = take(&mut server, &self.options.endpoint, self.archive).await?;
             tracing::info!(backup = backup.id, keys = backup.keys, "backup taken");
-            all = self.backups(data_set).await?;
-            self.find_earliest(&all, first).await?;
+            self.known.borrow_mut().push(backup);
+            listing = self.list_all(data_set).await?;
+            self.find_earliest(&listing.complete, first).await?;
         }
-        if let Some((count, newest)) = self.options.keep.zip(all.last())
-            && all.len() > count.get()
+        if let Some(doubt) = doubt {
+            return Err(doubt.context(UNKNOWN));
+        }
+        if let Some((count, newest)) = self.options.keep.zip(listing.complete.last())
+            && listing.complete.len() > count.get()
         {
             retain(self.archive, newest, count).await?;
-            all = self.backups(data_set).await?;
-            self.find_earliest(&all, first).await?;
+            listing = self.list_all(data_set).await?;
+            self.find_earliest(&listing.complete, first).await?;
         }
-        Ok(all)
+        Ok(listing)
+    }
+
+    /// Checks the backups and a part of the log, and updates `broken_ms` and `earliest_ms`. Only reads the store.
+    async fn inspect(&self, log: &Log<'_>, data_set: &str, first: &Header) -> Result<Inspection> {
+        let listing = self.list_all(data_set).await?;
+        let all = &listing.complete;
+        let continued = self.continued(all, first);
+        let verdict = match continued.map(|(_, base)| base.begun_ms).min() {
+            Some(needed_ms) => self.auditor.run(log, all, needed_ms).await,
+            None => Verdict::default(),
+        };
+        if let Some(broken_ms) = verdict.broken_ms {
+            let time = time_at(broken_ms);
+            tracing::warn!(%time, "a chunk of the archive is lost or damaged, so later times need a later backup");
+            self.broken_ms.set(broken_ms);
+            // The period must not outlive the loss if the next request fails.
+            self.earliest_ms.set(0);
+        }
+        Ok(Inspection {
+            has_base: self.find_earliest(all, first).await?,
+            doubt: verdict.doubt.or(listing.ensure_complete().err()),
+            listing,
+        })
     }
 
     fn continued<'m>(
@@ -168,81 +255,12 @@ impl<'a> Upkeep<'a> {
         Ok(false)
     }
 
-    /// Checks some chunks from `needed_ms` on. Returns the time of the last one that is lost or damaged.
-    async fn audit(
-        &self,
-        log: &Log<'_>,
-        backups: &[Manifest],
-        needed_ms: u64,
-    ) -> Result<Option<u64>> {
-        let list = async |from_ms: u64, count| -> Result<Vec<Name>> {
-            log.names(from_ms.max(needed_ms))
-                .take(count)
-                .try_collect()
-                .await
-        };
-        let end_ms = log.last(u64::MAX).await?.map_or(0, |name| name.read_ms);
-        let recent = list(end_ms.saturating_sub(RECENT_MS), LISTED_MAX).await?;
-        let mut broken_ms = log.last_lost(&recent, needed_ms).await?;
-        // A round begins again at its end.
-        let after = |last: Option<&Name>| {
-            last.map(|name| name.read_ms)
-                .filter(|ms| *ms < end_ms)
-                .unwrap_or(0)
-        };
-        let listed = list(self.listed_ms.get(), LISTED_MAX).await?;
-        broken_ms = broken_ms.max(log.last_lost(&listed, needed_ms).await?);
-        self.listed_ms.set(after(listed.last()));
-        let (mut bytes, mut last, mut functions) = (0, None, None);
-        let mut read = async |name: &Name| -> Result<usize> {
-            let read = async {
-                let (Chunk { header, .. }, frames) = log.get(name.clone()).await?;
-                // A restore takes functions that have not changed from its backup.
-                let is_earlier = |one: &&Manifest| {
-                    one.base
-                        .as_ref()
-                        .is_some_and(|it| it.ended_ms <= name.read_ms)
-                };
-                let is_saved = backups
-                    .iter()
-                    .rfind(is_earlier)
-                    .is_none_or(|one| one.functions == header.functions);
-                if let Some(checksum) = header
-                    .functions
-                    .filter(|it| !is_saved && Some(it) != functions.as_ref())
-                {
-                    log.get_functions(&checksum).await?;
-                    functions = Some(checksum);
-                }
-                anyhow::Ok(frames.len())
-            };
-            match read.await {
-                Err(error) if !error.is::<Outage>() => {
-                    tracing::warn!(%error, "an object of the archive cannot be read");
-                    broken_ms = broken_ms.max(Some(name.read_ms));
-                    Ok(0)
-                }
-                bytes => bytes,
-            }
-        };
-        if let Some(newest) = recent.last() {
-            read(newest).await?;
-        }
-        for name in list(self.read_ms.get() + 1, READ_MAX).await? {
-            bytes += read(&name).await?;
-            last = Some(name);
-            if bytes >= READ_BYTES {
-                break;
-            }
-        }
-        self.read_ms.set(after(last.as_ref()));
-        Ok(broken_ms)
-    }
-
     /// Deletes the chunks that none of these backups needs. Returns false if the store has locked one.
-    async fn prune(&self, log: &Log<'_>, backups: &[Manifest]) -> Result<bool> {
-        let (mut needed_ms, mut from) = (None, None);
-        for base in bases(backups) {
+    async fn prune(&self, log: &Log<'_>, listing: &Listing) -> Result<bool> {
+        listing.ensure_complete()?;
+        let mut needed_ms = None;
+        let mut from = None;
+        for base in bases(&listing.complete) {
             // A later backup needs earlier chunks only if its server was lagging.
             let is_covered = |from: &Position| {
                 from.numbering != base.position.numbering || base.position.reaches(from)

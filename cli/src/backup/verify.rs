@@ -55,7 +55,11 @@ pub(super) async fn run(
     let mut attempts = 0;
     loop {
         let listing = archive.list(&[]).await?;
-        let mut backups = listing.complete;
+        // With `--last`, a manifest that the store refuses matters only if it is among the last.
+        if last.is_none() || listing.complete.is_empty() {
+            listing.ensure_complete().context("not verified")?;
+        }
+        let mut backups = listing.complete.clone();
         let ids: Vec<String> = backups.iter().map(|one| one.id.clone()).collect();
         let newest = backups
             .last()
@@ -81,6 +85,9 @@ pub(super) async fn run(
             .clone();
         backups.retain(|one| one.data_set == data_set);
         backups.drain(..last.map_or(0, |count| backups.len().saturating_sub(count.get())));
+        if last.is_some_and(|count| backups.len() < count.get()) {
+            listing.ensure_complete().context("not verified")?;
+        }
         let oldest = backups.first();
         let oldest = oldest.with_context(|| {
             format!("the store has no backup of this server; take one, {OFFLINE}")

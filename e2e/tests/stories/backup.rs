@@ -9,6 +9,7 @@ mod seaweed;
 mod sharded;
 mod upkeep;
 mod verify;
+mod wrong_answers;
 mod year;
 
 use std::os::unix::fs::MetadataExt as _;

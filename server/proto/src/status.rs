@@ -138,6 +138,9 @@ pub struct ArchiveStatus {
     pub earliest_ms: u64,
     /// The time up to which all writes are archived.
     pub latest_ms: u64,
+    /// The time since which the archiver has been unable to check its store. The period is then the last that it knew.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unreviewed_since_ms: Option<u64>,
 }
 
 impl InstanceStatus {

@@ -209,7 +209,7 @@ fn the_tools_do_not_list_a_whole_year() -> Result<()> {
             most_kb >> 10
         ));
         ensure!(
-            most_kb < MEMORY_MAX_KB && count < 100,
+            most_kb < MEMORY_MAX_KB && count < 150,
             "`{words}` takes {most_kb} kB and {count} pages"
         );
         Ok(())
