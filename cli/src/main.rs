@@ -67,9 +67,7 @@ enum Command {
         words: Vec<String>,
     },
     /// Import an RDB or append-only file of Redis or Valkey into a running server
-    #[command(
-        after_help = "Keys with the same names are replaced. The password is read from TANDEM_PASSWORD."
-    )]
+    #[command(after_help = "Keys with the same names are replaced.")]
     Import(import::ImportOptions),
     /// Save the data of a running server as an RDB file for Redis or Valkey
     Export(export::ExportOptions),
@@ -244,4 +242,63 @@ fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
         .worker_threads(2)
         .enable_all()
         .build()
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, CommandFactory as _};
+    use tandem_operator_core::instance_client::Endpoint;
+
+    use super::Cli;
+
+    /// The subcommands that are not given a server to connect to.
+    const NOT_CLIENTS: [&str; 8] = [
+        "server", "hub", "log", "local", "status", "operator", "crds", "kubectl",
+    ];
+    /// Words in the name of an option that describes a connection.
+    const CONNECTION_WORDS: [&str; 12] = [
+        "address", "auth", "ca", "cert", "endpoint", "host", "password", "port", "server", "tls",
+        "url", "user",
+    ];
+
+    #[test]
+    fn no_tool_declares_its_own_connection_options() {
+        let shared = Endpoint::augment_args(clap::Command::new("shared"));
+        let describe = |option: &clap::Arg| {
+            let name = option.get_long();
+            let defaults = option.get_default_values();
+            format!(
+                "{name:?} {:?} {defaults:?} {:?}",
+                option.get_env(),
+                option.get_help()
+            )
+        };
+        let mut own = Vec::new();
+        for tool in Cli::command().get_subcommands() {
+            if NOT_CLIENTS.contains(&tool.get_name()) {
+                continue;
+            }
+            let mut options: Vec<&clap::Arg> = tool.get_arguments().collect();
+            for wanted in shared.get_arguments() {
+                let at = options.iter().position(|it| it.get_id() == wanted.get_id());
+                let at = at.unwrap_or_else(|| panic!("flatten `Endpoint` into `{tool}`"));
+                assert_eq!(describe(options.remove(at)), describe(wanted), "{tool}");
+            }
+            for name in options.iter().map(|option| option.get_id().as_str()) {
+                if name.split('_').any(|word| CONNECTION_WORDS.contains(&word)) {
+                    own.push(format!("{tool} {name}"));
+                }
+            }
+        }
+        // Two released forms of `--server`, and the options of a second server.
+        let expected = [
+            "import host",
+            "import port",
+            "copy other_user",
+            "copy other_tls_dir",
+            "compare other_user",
+            "compare other_tls_dir",
+        ];
+        assert_eq!(own, expected);
+    }
 }

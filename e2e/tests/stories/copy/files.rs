@@ -36,10 +36,13 @@ fn an_export_and_an_import_work_over_tls() -> Result<()> {
     let value = noise(2 << 20);
     server.instance().ask::<()>(&["SET", "long", &value])?;
     for (command, result) in [
-        (format!("export {path}/dump.rdb"), "exported 1 keys\n"),
+        (
+            format!("export {path}/dump.rdb"),
+            "exported 1 keys\n".to_owned(),
+        ),
         (
             format!("import {path}/dump.rdb --port {port}"),
-            "imported 1 keys\n",
+            format!("imported 1 keys into 127.0.0.1:{port}\n"),
         ),
     ] {
         let (code, text) = tool(Instance::at(port), &command)?;
@@ -115,6 +118,40 @@ fn files_go_through_pipes_and_may_be_compressed() -> Result<()> {
             );
         }
     }
+    Ok(())
+}
+
+#[test]
+fn an_import_takes_its_server_from_the_variable_unless_an_option_names_one() -> Result<()> {
+    let _story = Story::begin();
+    let directory = tempfile::tempdir()?;
+    let file = directory.path().join("commands.aof");
+    fs::write(&file, encode_command(["SET", "k", "v"]))?;
+    let servers = [Server::start(&[])?, Server::start(&[])?];
+    let [usual, other] = servers.each_ref().map(Server::instance);
+    let import = |options: &str| tool(usual, &format!("import {}{options}", file.display()));
+    for (options, target) in [
+        (String::new(), usual),
+        (format!(" --server {}", other.address()), other),
+        (format!(" --port {}", other.port), other),
+        (format!(" --host 127.0.0.1 --port {}", other.port), other),
+    ] {
+        let result = format!("imported 1 keys into {}\n", target.address());
+        assert_eq!(import(&options)?, (0, result));
+        assert_eq!(ask::<String>(target, "GETDEL k")?, "v");
+    }
+    for (options, code) in [
+        (" --print".to_owned(), 0),
+        (format!(" --print --server {}", other.address()), 2),
+        (" --print --user u".to_owned(), 2),
+        (
+            format!(" --port {} --server {}", other.port, other.address()),
+            2,
+        ),
+    ] {
+        assert_eq!(import(&options)?.0, code, "{options}");
+    }
+    assert_eq!([usual.keys()?, other.keys()?], [0, 0]);
     Ok(())
 }
 

@@ -1,0 +1,89 @@
+//! The server of an import: the connection options of all tools, and the older `--host` and `--port`.
+//!
+//! The conflicts between options are checked here, because clap would count a variable as an option.
+
+use std::net::SocketAddr;
+
+use clap::error::ErrorKind;
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
+use tandem_operator_core::instance_client::{Endpoint, Server};
+
+/// The destination of the imported keys.
+#[derive(Debug)]
+pub(super) enum Target {
+    Server(Box<Endpoint>),
+    Output,
+}
+
+#[derive(Debug, Args)]
+struct TargetOptions {
+    #[command(flatten)]
+    endpoint: Endpoint,
+    /// Deprecated form of --server HOST:6379
+    #[arg(long)]
+    host: Option<String>,
+    /// Deprecated form of --server 127.0.0.1:PORT
+    #[arg(long)]
+    port: Option<u16>,
+    /// Print the commands for `redis-cli --pipe` instead of sending them
+    #[arg(long, conflicts_with_all = ["host", "port"])]
+    print: bool,
+}
+
+impl FromArgMatches for Target {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, Error> {
+        let options = TargetOptions::from_arg_matches(matches)?;
+        let is_given = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
+        let conflict = |text: &str| Error::raw(ErrorKind::ArgumentConflict, text);
+        if options.print {
+            let shared = Endpoint::augment_args(Command::new("shared"));
+            let mut ids = shared.get_arguments().map(Arg::get_id);
+            if ids.any(|id| is_given(id.as_str())) {
+                return Err(conflict("--print takes no options of a connection"));
+            }
+            return Ok(Self::Output);
+        }
+        let mut endpoint = options.endpoint;
+        if options.host.is_some() || options.port.is_some() {
+            if is_given("server") {
+                return Err(conflict("--server cannot be used with --host or --port"));
+            }
+            let host = options.host.as_deref().unwrap_or("127.0.0.1");
+            endpoint.server = server_at(host, options.port.unwrap_or(6379))?;
+        }
+        // With the name of the user, a server that needs no password accepts any.
+        endpoint.user.get_or_insert_with(|| "default".to_owned());
+        Ok(Self::Server(Box::new(endpoint)))
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), Error> {
+        *self = Self::from_arg_matches(matches)?;
+        Ok(())
+    }
+}
+
+impl Args for Target {
+    fn augment_args(command: Command) -> Command {
+        TargetOptions::augment_args(command).mut_arg("tls_dir", ignore_empty_variable)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        Self::augment_args(command)
+    }
+}
+
+fn ignore_empty_variable(option: Arg) -> Arg {
+    match option.get_env().and_then(std::env::var_os) {
+        Some(value) if value.is_empty() => option.env(None),
+        _ => option,
+    }
+}
+
+fn server_at(host: &str, port: u16) -> Result<Server, Error> {
+    let address = match host.parse() {
+        Ok(ip) => SocketAddr::new(ip, port).to_string(),
+        Err(_) => format!("{host}:{port}"),
+    };
+    Server::parse(&address).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))
+}
