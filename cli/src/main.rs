@@ -16,6 +16,7 @@ mod exchange;
 mod export;
 mod import;
 mod keyspace;
+mod name_service;
 mod telemetry;
 
 use std::path::PathBuf;
@@ -123,6 +124,7 @@ enum Command {
 
 fn main() -> ExitCode {
     allocator::configure();
+    name_service::configure();
     enter_own_session();
     // Fails only if a provider is installed already.
     drop(rustls::crypto::ring::default_provider().install_default());
