@@ -2,7 +2,6 @@
 
 mod cache;
 pub mod log_space;
-pub(crate) mod refill;
 pub(crate) mod role_check;
 pub(crate) mod schedule;
 pub(crate) mod scrub;

@@ -27,6 +27,7 @@ mod peers;
 mod publish;
 mod queue;
 pub(crate) mod receive;
+mod refill;
 pub(crate) mod removal;
 mod reservations;
 mod scan;

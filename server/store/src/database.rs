@@ -54,6 +54,7 @@ use crate::module_types::{self, EarlierReceivers};
 use crate::numbering::{Numberings, is_entry};
 use crate::place::Place;
 use crate::record_info::RecordInfo;
+use crate::scan_step::ScanStep;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
@@ -223,6 +224,8 @@ pub struct Database {
     pub(crate) resyncing: AtomicBool,
     /// Number of scans in progress for full resyncs and backups.
     pub(crate) scans: AtomicUsize,
+    /// The read at which a scan has last failed.
+    pub(crate) failed_scan: Mutex<Option<ScanStep>>,
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
     next_tree: Arc<AtomicU64>,

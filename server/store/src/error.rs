@@ -94,6 +94,12 @@ pub enum ResyncError {
         "refused: hole; the source must have no holes, fill the local ones, and hold all other local records"
     )]
     HolesNotFilled,
+    /// A damaged receiver has records that are neither at the source nor in the local log.
+    #[error(
+        "the source lacks writes that are only in the damaged data here; put back a copy of the damaged file, \
+         or discard them with `SLAVEOF host port force`"
+    )]
+    SourceLacksRecords,
     /// A database receives one full resync at a time.
     #[error("another full resync of this database is being received")]
     InProgress,

@@ -25,6 +25,7 @@ mod readers;
 mod record_info;
 pub mod reserve;
 pub mod resync;
+mod scan_step;
 mod span;
 pub mod store;
 mod stripe;

@@ -13,6 +13,9 @@
 //! again in causal order, and effects are absolute (rule 2). The same holds for each element of a large object, so its
 //! parts need not be one snapshot. A crash at any point leaves the manifest's tree, old or new, with the log that
 //! belongs to it.
+//!
+//! A damaged master cannot read its objects, so it is *refilled*: the floor is H0 alone, and the local log is replayed
+//! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
 mod digests;
 mod discard;
@@ -28,6 +31,7 @@ mod source;
 mod switch;
 #[cfg(test)]
 pub(crate) mod tests;
+mod unreadable;
 
 pub use digests::digest_keys;
 pub use full_resync::FullResync;
@@ -40,6 +44,8 @@ pub use source::{Chunk, Source};
 pub enum Mode {
     /// Merges it with the source's state (rule 6).
     Merge,
+    /// Rebuilds it from the source's state and the local log, without reading the local tree.
+    Refill,
     /// Discards it for the source's state.
     Replace,
 }

@@ -35,7 +35,7 @@ pub(crate) use sink::Sink;
 pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
 
-use crate::disk::{Disk, RealDisk};
+use crate::disk::Disk;
 use crate::readers::Readers;
 use files::{check_version, open_files};
 use health::Health;
@@ -268,16 +268,6 @@ impl Tree {
     /// Describes the damage that was found in the tree's files.
     pub fn damage(&self) -> Option<String> {
         self.health.damage()
-    }
-
-    /// Makes the next start treat the tree as lost. Its files stay until the data is complete again.
-    pub(crate) fn abandon(&self) -> io::Result<()> {
-        RealDisk.replace(&self.directory.join(files::ABANDONED), &[])
-    }
-
-    /// Undoes [`abandon`](Self::abandon) for the tree in a directory.
-    pub(crate) fn reclaim(directory: &Path) {
-        drop(std::fs::remove_file(directory.join(files::ABANDONED)));
     }
 
     /// Returns the name of the tree's directory within the database directory.

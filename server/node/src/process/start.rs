@@ -9,7 +9,7 @@ use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, damage};
-use crate::maintenance::{refill, scrub};
+use crate::maintenance::scrub;
 use crate::maintenance::{role_check, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
@@ -325,7 +325,6 @@ fn serve(
     }
     server.spawn(watch_primary(Arc::clone(&server)));
     server.spawn(role_check::run(Arc::clone(&server)));
-    server.spawn(refill::run(Arc::clone(&server)));
     sentinel::start(&server)?;
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();

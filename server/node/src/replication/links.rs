@@ -2,6 +2,7 @@
 
 use super::handover::{self, Collected};
 use super::shared::Shared;
+use super::upstream::Upstream;
 use super::{accept, dialer, publish, wire};
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
@@ -131,6 +132,17 @@ impl Links {
             .map(|downstream| downstream.receiver.status(now()))
             .collect();
         (links, receivers)
+    }
+
+    /// Describes what the refill of a damaged database waits for.
+    pub(crate) fn refill_progress(&self) -> String {
+        let dials = self.shared.dials.lock().clone();
+        let of_link = |dial: &Arc<Upstream>| dial.refill.lock().as_ref()?.progress();
+        let all: Vec<String> = dials.iter().filter_map(of_link).collect();
+        if all.is_empty() {
+            return "waiting for an intact instance to refill this one".to_owned();
+        }
+        all.join("; ")
     }
 
     /// Returns the number of replicas and peers that have applied all of these writes.

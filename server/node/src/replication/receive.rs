@@ -9,6 +9,7 @@ use super::authenticate::{HandshakeError, SourceInfo, introduce};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
 use super::queue::Received;
+use super::refill::Refill;
 use super::shared::{Settings, Shared};
 use super::upstream::Upstream;
 use super::wire::{WireError, read_frame, write_bytes, write_message};
@@ -88,6 +89,11 @@ impl From<HandshakeError> for Failure {
 pub(crate) async fn run(shared: &Arc<Shared>, upstream: &Arc<Upstream>) -> LinkEnd {
     let mut contact = HandshakeState::default();
     let ended = session(shared, upstream, &mut contact).await;
+    if let Err(failure) = &ended
+        && let Some(refill) = upstream.refill.lock().as_mut()
+    {
+        refill.link_lost(&shared.instance, &failure.to_string());
+    }
     let HandshakeState { worked, is_trusted } = contact;
     match ended {
         Ok(()) => LinkEnd {
@@ -166,6 +172,9 @@ async fn session(
     contact.worked = true;
     upstream.record_message();
     upstream.met(&agreed.welcome);
+    if let Some(refill) = upstream.refill.lock().as_mut() {
+        refill.answered(&agreed.welcome);
+    }
     if upstream.wanted.kind == LinkKind::Peer {
         conflicts::end_others(shared, &agreed.welcome, &upstream.wanted.target.to_string());
     }
@@ -181,11 +190,6 @@ pub(crate) async fn pull(
     socket: impl AsyncRead + AsyncWrite,
 ) -> Result<(), Failure> {
     let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome);
-    let has_asked = agreed
-        .hello
-        .databases
-        .iter()
-        .any(|it| it.requested_resync.is_some());
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -208,7 +212,7 @@ pub(crate) async fn pull(
         ended = write(settings, &mut writing, to_send) => ended,
         ended = run_timers(shared, &acks, &outgoing) => ended,
         ended = retry_refused(refused) => ended,
-        ended = await_damage(shared, upstream, has_asked) => ended,
+        ended = await_refill(shared, upstream) => ended,
         applied = &mut applying => {
             let message = Message::Bye { reason: "done".to_owned() };
             drop(write_message(&mut writing, &message, settings.timeout).await);
@@ -274,21 +278,15 @@ async fn retry_refused(refused: Option<Refusal>) -> Result<(), Failure> {
     Err(refusal.into())
 }
 
-/// Ends the link of a replica that is damaged, because only a hello can ask for a full resync. `has_asked` says that the
-/// last one did.
-async fn await_damage(
-    shared: &Shared,
-    upstream: &Upstream,
-    has_asked: bool,
-) -> Result<(), Failure> {
-    if has_asked {
-        sleep(REFUSED_RETRY_DELAY).await;
-    }
+/// Ends the link when a refill is due, because only a hello can ask for a full resync.
+async fn await_refill(shared: &Shared, upstream: &Upstream) -> Result<(), Failure> {
     loop {
         sleep(Duration::from_millis(ACK_PERIOD_MS)).await;
-        if upstream.wanted.kind == LinkKind::Replica
-            && let Some(damage) = shared.instance.damage()
-            && upstream.status().state == LinkState::Streaming
+        if upstream.status().state != LinkState::Streaming {
+            continue;
+        }
+        if let Some(refill) = upstream.refill.lock().as_mut()
+            && let Some(damage) = refill.due(&shared.instance)
         {
             return Err(Failure::Damaged(damage));
         }
@@ -328,7 +326,13 @@ async fn exchange_hello(
     shared.check_not_cut()?;
     let by_hand = upstream.by_hand.load(Ordering::Relaxed);
     let kind = upstream.wanted.kind;
-    let hello = hello(shared, settings, source.format, kind, by_hand, requested);
+    let mut hello = hello(shared, settings, source.format, kind, by_hand, requested);
+    let new = || Refill::new(kind, upstream.wanted.target.clone());
+    upstream
+        .refill
+        .lock()
+        .get_or_insert_with(new)
+        .ask(&shared.instance, &mut hello);
     write_message(
         socket,
         &Message::Hello(Box::new(hello.clone())),

@@ -1,5 +1,6 @@
 //! A link that this instance dials, with its status.
 
+use super::refill::Refill;
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::Target;
 use parking_lot::Mutex;
@@ -56,6 +57,8 @@ pub(crate) struct Upstream {
     pub(crate) wanted: LinkSpec,
     /// Full resync that was requested.
     pub(crate) requested_resync: Mutex<Option<FullMode>>,
+    /// Attempts to refill damaged databases from this source. Links to other clusters and shards make none.
+    pub(super) refill: Mutex<Option<Refill>>,
     /// Whether an administrator requested the link.
     pub(crate) by_hand: AtomicBool,
     shown: Mutex<ReportedState>,
@@ -108,6 +111,7 @@ impl Upstream {
         Arc::new(Self {
             wanted,
             requested_resync: Mutex::new(None),
+            refill: Mutex::new(None),
             by_hand: AtomicBool::new(false),
             shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,

@@ -39,8 +39,13 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         .or(instance.is_short_of_space().then_some(LogError::Full));
     let role = meta.role();
     let reason = instance.not_eligible();
-    let damage = instance.damage().filter(|_| reason.is_none());
-    let reason = reason.or_else(|| damage.clone());
+    let found = instance.damage();
+    let damage = found.clone().filter(|_| reason.is_none());
+    let refill = found.map(|found| format!("{found}; {}", links.refill_progress()));
+    let reason = match (reason, refill) {
+        (Some(reason), Some(refill)) => Some(format!("{reason}; {refill}")),
+        (reason, refill) => reason.or(refill),
+    };
     let space = instance
         .store
         .space()

@@ -29,7 +29,7 @@ fn flip(path: &Path) -> Vec<u8> {
 }
 
 /// Writes a checkpoint, and returns its table.
-fn saved_table(site: &Site) -> PathBuf {
+pub(crate) fn saved_table(site: &Site) -> PathBuf {
     site.client().ok(&["SAVE"]);
     let trees = files_in(&site.directory().join("db0"));
     trees

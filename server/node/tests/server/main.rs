@@ -34,6 +34,7 @@ mod passwords;
 mod pause;
 mod pubsub;
 mod quorum;
+mod refill;
 mod replicas;
 mod resources;
 mod restart;

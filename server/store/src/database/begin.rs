@@ -56,7 +56,7 @@ pub(super) fn begin(
     let manifest = Manifest::load(disk, directory).map_err(StoreError::io("read the manifest"))?;
     let (mut from, mut former) = (point.serve_from, None);
     if let (Ok(Some((stored, _))), None) = (&manifest, &found)
-        && let Some(start) = return_to_former(disk, directory, engine, stored, from, repair)?
+        && let Some(start) = return_to_former(disk, directory, engine, stored, from)?
     {
         return Ok(start);
     }
@@ -113,7 +113,6 @@ fn return_to_former(
     engine: &Engine,
     stored: &Manifest,
     serve_from: u64,
-    repair: Repair,
 ) -> Result<Option<ReplayStart>, StoreError> {
     let path = directory.join(FORMER_MANIFEST);
     let bytes = disk
@@ -125,9 +124,6 @@ fn return_to_former(
     let former = bytes.and_then(|it| Manifest::decode(&it).ok());
     let former =
         former.filter(|it| stored.hollow && it.replay_from >= stored.serve_from.max(serve_from));
-    if repair == Repair::GiveUp {
-        Tree::reclaim(&directory.join(&former.as_ref().unwrap_or(stored).tree));
-    }
     let Some(start) = former.and_then(|it| resume(it, engine, directory, false).ok()) else {
         return Ok(None);
     };

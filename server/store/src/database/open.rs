@@ -368,6 +368,7 @@ impl Database {
             pin: AtomicU64::new(u64::MAX),
             resyncing: AtomicBool::new(false),
             scans: AtomicUsize::new(0),
+            failed_scan: Mutex::new(None),
             side_bytes: AtomicUsize::new(0),
             next_tree,
             sharing: Mutex::new(()),

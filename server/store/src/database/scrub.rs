@@ -25,21 +25,6 @@ impl Database {
         self.cells.tree().damage()
     }
 
-    /// Gives up a damaged tree, and refuses writes. After a restart, the database has holes for another instance to fill.
-    pub fn abandon_tree(&self) -> Result<(), StoreError> {
-        let _no_switch = self.upkeep.lock();
-        let tree = self.cells.tree();
-        if let Some(damage) = tree.damage() {
-            self.persist_log()?;
-            tree.abandon().map_err(StoreError::io("give up the tree"))?;
-            self.log.give_up(&StoreError::Io {
-                verb: "read the tree",
-                source: std::io::Error::other(damage),
-            });
-        }
-        Ok(())
-    }
-
     /// Verifies the manifest, the tree and the log. Blocks for as long as `pace` says.
     pub fn scrub(&self, pace: &mut Pace<'_>) -> Result<(), StoreError> {
         let manifest = Manifest::load(&*self.disk, &self.directory);

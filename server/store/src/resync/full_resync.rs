@@ -61,9 +61,20 @@ impl Drop for FullResync {
     }
 }
 
+/// Whether a database is damaged. If its log lacks records that the source needs, only a merge can keep them, and one
+/// is tried unless it is known to fail.
+fn needs_refill(database: &Database, theirs: &History) -> bool {
+    if database.damage().is_none() {
+        return false;
+    }
+    let mut history = database.commit().history.clone();
+    let source = history.adopt(theirs).vv;
+    history.can_serve(&source) || database.check_scannable().is_err()
+}
+
 impl FullResync {
     /// Starts receiving. `theirs` is the source's history at the start of its scan, `map` translates its origin
-    /// indexes, and `bytes` is the estimated size of its state.
+    /// indexes, and `bytes` is the estimated size of its state. A merge into a damaged tree becomes a refill.
     pub fn begin(
         database: &Arc<Database>,
         mode: Mode,
@@ -71,9 +82,13 @@ impl FullResync {
         map: &OriginMap,
         bytes: u64,
     ) -> Result<Self, StoreError> {
+        let mode = match mode {
+            Mode::Merge if needs_refill(database, theirs) => Mode::Refill,
+            mode => mode,
+        };
         let own_bytes = match mode {
             Mode::Merge => database.cells.tree().disk_bytes(),
-            Mode::Replace => 0,
+            Mode::Refill | Mode::Replace => 0,
         };
         let needed = bytes.saturating_add(own_bytes);
         room::check(&*database.disk, &database.directory, needed)?;
@@ -95,7 +110,7 @@ impl FullResync {
         theirs: &History,
         map: &OriginMap,
     ) -> Result<Self, StoreError> {
-        let (floor, lsn) = {
+        let (floor, head, is_ahead) = {
             let commit = database.commit();
             let mut floor = commit.history.clone();
             if floor.origins.len() < map.len() {
@@ -107,17 +122,28 @@ impl FullResync {
             if floor.origins.len() > known {
                 return Err(ResyncError::Protocol("a history with unannounced origins").into());
             }
+            let is_ahead = !floor.vv.within(&adopted.vv);
             match mode {
-                Mode::Merge if !floor.may_take(&adopted.vv) => {
+                Mode::Merge | Mode::Refill if !floor.may_take(&adopted.vv) => {
                     return Err(ResyncError::HolesNotFilled.into());
                 }
                 Mode::Merge => floor.join_state(theirs),
+                Mode::Refill => {
+                    floor = adopted;
+                    floor.lost.extend(&commit.history.lost);
+                }
                 Mode::Replace => floor = adopted,
             }
-            (floor, commit.head())
+            (floor, commit.head(), is_ahead)
+        };
+        let lsn = if mode == Mode::Refill && is_ahead {
+            let needed = database.needed_from(&floor.vv);
+            needed.ok_or(ResyncError::SourceLacksRecords)?
+        } else {
+            head
         };
         database.pin.store(lsn, Ordering::Release);
-        database.flush(lsn)?;
+        database.flush(head)?;
         let own = LogReader::open(Arc::clone(&database.log), lsn).map_err(ResyncError::ReadLog)?;
         let tree = database.fresh_tree();
         let ingest = Ingest::begin(database, &tree, mode)?;
@@ -216,13 +242,13 @@ impl FullResync {
         Ok(applied)
     }
 
-    /// Whether the new state covers `vv`, which has local origin indexes. When merging, this first replays the local
-    /// log to its end.
+    /// Whether the new state covers `vv`, which has local origin indexes. Unless the state is replaced, this first
+    /// replays the local log to its end.
     pub fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
         if !self.is_scanned() {
             return Ok(false);
         }
-        if self.mode == Mode::Merge {
+        if self.mode != Mode::Replace {
             let mut side = self.take_side()?;
             let replayed = self.replay_local_log(&mut side);
             self.put_back(side);

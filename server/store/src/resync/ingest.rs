@@ -12,6 +12,7 @@ use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{hash_key, stripe_of};
+use crate::scan_step::ScanStep;
 use crate::tree::{Sink, Tree};
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -206,7 +207,10 @@ impl Merging<'_> {
                 objects: own,
                 vv: own_vv,
                 end,
-            } = self.own(part, last)?;
+            } = self.own(part, last).inspect_err(|error| {
+                let step = ScanStep::Range { first: part, last };
+                self.database.note_failed_scan(step, error);
+            })?;
             let is_nothing = own_vv.is_empty();
             let mut own = own.into_iter().peekable();
             loop {
@@ -259,7 +263,7 @@ impl Merging<'_> {
 
     /// Takes a snapshot of the local objects from `first` on. It ends at `last`, or earlier if it gets too large.
     fn own(&self, first: u64, last: u64) -> Result<LocalRange, StoreError> {
-        if self.mode == Mode::Replace {
+        if self.mode != Mode::Merge {
             return Ok(LocalRange {
                 end: last,
                 ..LocalRange::default()

@@ -9,6 +9,7 @@ use super::source::Chunk;
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
+use crate::scan_step::ScanStep;
 use tandem_merge::{Object, PartEnd, VersionVector, merge_objects};
 
 /// Bytes of local elements that are merged at a time.
@@ -70,6 +71,19 @@ impl<'d> LargeObjects<'d> {
         Ok(())
     }
 
+    /// Copies the first local elements in a range of an object.
+    fn own_part(
+        &self,
+        key: &[u8],
+        from: Option<&PartEnd>,
+        to: Option<&PartEnd>,
+    ) -> Result<Part, StoreError> {
+        copy_part(self.database, key, (from, to), OWN_BYTES).inspect_err(|error| {
+            let step = ScanStep::part(key, from, OWN_BYTES);
+            self.database.note_failed_scan(step, error);
+        })
+    }
+
     /// Merges the source's elements in a range of an object with the local ones.
     pub(super) fn merge(
         &mut self,
@@ -82,10 +96,9 @@ impl<'d> LargeObjects<'d> {
         let origins = self.database.commit().history.origins.clone();
         self.side.learn(&origins);
         loop {
-            let range = (from.as_ref(), to);
             let own = match self.mode {
-                Mode::Merge => copy_part(self.database, key, range, OWN_BYTES)?,
-                Mode::Replace => Part {
+                Mode::Merge => self.own_part(key, from.as_ref(), to)?,
+                Mode::Refill | Mode::Replace => Part {
                     object: None,
                     vv: VersionVector::new(),
                     end: to.cloned(),

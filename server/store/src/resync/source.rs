@@ -7,6 +7,7 @@ use super::part::copy_part;
 use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{SLICES, STRIPES, hash_key};
+use crate::scan_step::ScanStep;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -119,7 +120,26 @@ impl Source {
         let Some(first) = self.next else {
             return self.next_part(bytes_max, out);
         };
-        let end = scan_end(&self.database, first, bytes_max);
+        if first == 0 {
+            // NOTE: not in `begin`. An empty receiver counts as incomplete only once it knows that the scan has begun.
+            self.database.check_scannable()?;
+        }
+        let last = scan_end(&self.database, first, bytes_max);
+        let chunk = self.pack_range(first, last, bytes_max, out);
+        chunk.map(Some).inspect_err(|error| {
+            let step = ScanStep::Range { first, last };
+            self.database.note_failed_scan(step, error);
+        })
+    }
+
+    /// Packs the first objects with a hash in `first..=end`.
+    fn pack_range(
+        &mut self,
+        first: u64,
+        end: u64,
+        bytes_max: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<Chunk, StoreError> {
         let buffers = std::mem::take(&mut self.buffers);
         let image = Image::take(&self.database, first, end, bytes_max, buffers)?;
         let (vv, mut last) = (self.vector(&image.vv)?, image.last);
@@ -140,7 +160,7 @@ impl Source {
             Ok(true)
         })?;
         self.next = last.checked_add(1);
-        Ok(Some(Chunk { first, last, vv }))
+        Ok(Chunk { first, last, vv })
     }
 
     /// Returns the vector of a chunk. Fails if the database has discarded records since the scan
@@ -163,7 +183,10 @@ impl Source {
             return Ok(None);
         };
         let range = (self.from.as_ref(), None);
-        let part = copy_part(&self.database, key, range, bytes_max)?;
+        let part = copy_part(&self.database, key, range, bytes_max).inspect_err(|error| {
+            let step = ScanStep::part(key, self.from.as_ref(), bytes_max);
+            self.database.note_failed_scan(step, error);
+        })?;
         pack_part(out, key, part.object.as_ref(), part.end.as_ref());
         let (hash, vv) = (hash_key(key), self.vector(&part.vv)?);
         self.from = part.end;

@@ -3,6 +3,7 @@
 //! ```text
 //! merge     local log replayed to P ─▶ side tree holds all up to P ─▶ manifest (side tree, P) ─▶ pause,
 //!           replay P..head, swap.  A crash in between restarts on the side tree and replays from P.
+//! refill    side tree has every local record, and reads back correctly ─▶ as a merge
 //! replace   side tree holds all ─▶ pause: manifest (side tree, P = head, nothing before P is served), swap
 //! ```
 
@@ -15,6 +16,7 @@ use crate::database::{Commit, Database, Upkeep};
 use crate::error::{ResyncError, StoreError};
 use crate::manifest::Manifest;
 use parking_lot::MutexGuard;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -35,6 +37,9 @@ impl FullResync {
         let mut side = self.take_side()?;
         let switched = match self.mode {
             Mode::Merge => self.switch_merged(&mut side),
+            Mode::Refill => self
+                .verify(&mut side)
+                .and_then(|()| self.switch_merged(&mut side)),
             Mode::Replace => self.switch_replaced(&mut side),
         };
         if switched.is_err() {
@@ -47,11 +52,26 @@ impl FullResync {
         switched.map(|()| begun.elapsed())
     }
 
+    /// Checks that a refill has every local record, and reads its tree back, because the disk has failed before.
+    fn verify(&mut self, side: &mut Side) -> Result<(), StoreError> {
+        let held = self.database.commit().history.vv.clone();
+        self.replay_local_log(side)?;
+        if !held.within(&side.history.vv) {
+            return Err(ResyncError::SourceLacksRecords.into());
+        }
+        side.write_dirty(&self.database)?;
+        let unpaced = &mut |_| ControlFlow::Continue(());
+        Ok(side.cells.tree().scrub(unpaced)?)
+    }
+
     fn switch_merged(&mut self, side: &mut Side) -> Result<(), StoreError> {
         self.catch_up_local_log(side)?;
         let database = Arc::clone(&self.database);
         let mut upkeep = database.upkeep.lock();
-        database.check_complete()?;
+        // A refill takes such a record from the log.
+        if self.mode == Mode::Merge {
+            database.check_complete()?;
+        }
         side.write_dirty(&database)?;
         for tree in side.retired.drain(..) {
             tree.delete_when_unused();
@@ -85,6 +105,9 @@ impl FullResync {
         side.learn(&commit.history.origins);
         let history = std::mem::take(&mut side.history);
         commit.history.switch(history, own)?;
+        if self.mode == Mode::Refill {
+            database.lacks_record.store(false, Ordering::Release);
+        }
         let flushed_after = std::mem::take(&mut side.retired);
         exchange(&database, side, guards, commit, &mut upkeep);
         database.renew_unsent();

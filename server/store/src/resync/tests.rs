@@ -1,6 +1,7 @@
 //! Full resyncs between databases that keep writing, compared with a database that applied every record.
 
 mod large;
+mod refill;
 pub(crate) mod world;
 
 use super::{Mode, Source};
@@ -46,12 +47,21 @@ fn diverged(seed: u64) -> (Site, Site) {
 
 #[test]
 fn merging_a_state_while_both_write_equals_merging_the_logs() {
+    assert_equals_merging_the_logs(Mode::Merge);
+}
+
+#[test]
+fn a_refill_while_both_write_equals_merging_the_logs() {
+    assert_equals_merging_the_logs(Mode::Refill);
+}
+
+fn assert_equals_merging_the_logs(mode: Mode) {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         // The link in the other direction keeps streaming.
         let mut to_a = Link::new(&b.database, 0);
-        let mut resync = Resync::begin(&a, &b, Mode::Merge);
+        let mut resync = Resync::begin(&a, &b, mode);
         while resync.scan(&b, 1 + random.u64(..2_000) as usize) {
             if random.u64(..100) == 0 {
                 a.act_often(6);

@@ -19,9 +19,6 @@ use std::sync::Arc;
 /// wrong answer costs a read.
 const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
 
-/// Name of the file that marks a tree as given up.
-pub(super) const ABANDONED: &str = "ABANDONED";
-
 /// Checks the two files that list the tables of a tree, and returns the number of the version. Without them the engine
 /// would start empty, and with a damaged list it would delete the tables that are not listed.
 ///
@@ -34,9 +31,6 @@ pub(super) fn check_version(directory: &Path) -> io::Result<u64> {
         io::Error::new(io::ErrorKind::InvalidData, text)
     };
     let read = |path: &Path| RealDisk.read(path)?.ok_or_else(|| bad(path, "is missing"));
-    if directory.join(ABANDONED).exists() {
-        return Err(bad(directory, "was given up because of damage"));
-    }
     let current = directory.join("current");
     let bytes = read(&current)?;
     let parts = bytes.split_first_chunk::<8>().and_then(|(number, rest)| {

@@ -6,8 +6,7 @@ use crate::message::{
 use tandem_proto::status::LinkKind;
 use tandem_store::Store;
 
-/// Returns the version vector of each database, and the full resync to request for it. A replica always requests one
-/// for a damaged database.
+/// Returns the version vector of each database, and the full resync to request for it.
 pub fn held_databases(
     store: &Store,
     kind: LinkKind,
@@ -23,16 +22,32 @@ pub fn held_databases(
         store.opened().for_each(|it| drop(it.sync()));
     }
     let held = store.opened().chain(store.leftovers()).map(|database| {
-        let is_damaged = kind == LinkKind::Replica && database.damage().is_some();
         let commit = database.commit();
         HelloDatabase {
             number: database.number,
             origins: commit.history.origins.clone(),
             vv: commit.history.vv.clone(),
-            requested_resync: requested.or(is_damaged.then_some(FullMode::Replace)),
+            requested_resync: requested,
         }
     });
     held.collect()
+}
+
+/// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.
+pub fn request_refills(store: &Store, hello: &mut Hello) -> Vec<u32> {
+    let mode = match hello.kind {
+        LinkKind::Replica => FullMode::Replace,
+        LinkKind::Peer | LinkKind::Handover => FullMode::Merge,
+    };
+    let mut numbers = Vec::new();
+    for held in &mut hello.databases {
+        let database = store.get(held.number);
+        if database.is_some_and(|it| it.damage().is_some()) {
+            held.requested_resync.get_or_insert(mode);
+            numbers.push(held.number);
+        }
+    }
+    numbers
 }
 
 /// Returns why an accepted link has to be redialled after a while: the source has refused a database, or has deferred

@@ -62,6 +62,15 @@ pub fn answer_databases(
                 verdict: Verdict::Partial,
             });
         }
+        // The receiver gets the log instead of a merge that is known to fail, and asks again.
+        let is_unreadable = || {
+            store
+                .get(number)
+                .is_some_and(|it| it.check_scannable().is_err())
+        };
+        if theirs.requested_resync == Some(FullMode::Merge) && is_unreadable() {
+            theirs.requested_resync = None;
+        }
         theirs.requested_resync = theirs.requested_resync.or(filling);
         if removed
             .get(&number)

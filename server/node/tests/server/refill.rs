@@ -1,0 +1,121 @@
+//! Damaged masters, which serve what they can read until the data of another master has replaced theirs.
+
+use std::collections::BTreeSet;
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+
+use tandem_store::database::Retention;
+
+use crate::healing::saved_table;
+use crate::support::{Site, bulk, converged, pair, until};
+
+const KEYS: usize = 1_000;
+
+fn value() -> String {
+    "value".repeat(40)
+}
+
+/// Returns two masters that have stopped, with their tables. Only those have the keys.
+fn stopped_pair() -> [(Site, PathBuf); 2] {
+    let (one, two) = pair(&["--scrub-rate", "0"]);
+    let mut client = one.client();
+    for key in 0..KEYS {
+        client.ok(&["SET", &format!("key:{key}"), &value()]);
+    }
+    converged(&one, &two);
+    [one, two].map(|mut site| {
+        site.database(0).begin_segment();
+        site.database(0).sync().expect("syncs");
+        let table = saved_table(&site);
+        let purged = site.database(0).purge(u64::MAX, Retention::default());
+        assert!(purged.expect("purges").0 > 0);
+        site.end();
+        (site, table)
+    })
+}
+
+/// Flips a bit at this percentage of a file.
+fn flip(path: &Path, percent: usize) {
+    let mut bytes = std::fs::read(path).expect("a file");
+    let at = bytes.len() * percent / 100;
+    bytes[at] ^= 1;
+    let file = std::fs::File::options().write(true).open(path);
+    file.and_then(|it| it.write_all_at(&bytes[at..=at], at as u64))
+        .expect("a writable file");
+}
+
+/// Returns the keys that do not have their first value.
+fn unreadable(site: &Site) -> BTreeSet<String> {
+    let mut client = site.client();
+    let keys = (0..KEYS).map(|key| format!("key:{key}"));
+    keys.filter(|key| client.call(&["GET", key]) != bulk(&value()))
+        .collect()
+}
+
+fn wait_for_reason(site: &Site, part: &str) {
+    until(part, || {
+        let reason = site.status().not_eligible_reason;
+        reason.is_some_and(|it| it.contains(part))
+    });
+}
+
+#[test]
+fn two_damaged_masters_keep_their_data_and_heal_once_one_is_intact() {
+    let [(mut one, first), (mut two, second)] = stopped_pair();
+    flip(&first, 20);
+    flip(&second, 60);
+    one.begin();
+    two.begin();
+    let lacking = unreadable(&one);
+    assert!(!lacking.is_empty());
+
+    // Only the transfer shows that the second master is damaged.
+    wait_for_reason(&one, "its data is damaged too");
+    assert_eq!(unreadable(&one), lacking);
+    assert!(unreadable(&two).is_disjoint(&lacking));
+    for (writer, reader, key) in [(&one, &two, "from one"), (&two, &one, "from two")] {
+        writer.client().ok(&["SET", key, "1"]);
+        reader.client().wait_for_value(key, "1");
+    }
+
+    flip(&second, 60);
+    until("the first asks again", || {
+        let reason = one.status().not_eligible_reason;
+        reason.is_none_or(|it| !it.contains("damaged too"))
+    });
+    until("the first is refilled", || one.status().eligible);
+    // The pause between its attempts has grown close to the timeout of this test.
+    two.restart();
+    until("the second is refilled", || two.status().eligible);
+    assert_eq!(unreadable(&one), BTreeSet::new());
+    converged(&one, &two);
+}
+
+#[test]
+fn a_master_takes_writes_during_its_refill_and_outlasts_its_source() {
+    let [(mut one, table), (mut two, _)] = stopped_pair();
+    flip(&table, 50);
+    two.begin();
+    let held = two.hold_full_resyncs();
+    one.begin();
+    let lacking = unreadable(&one);
+    wait_for_reason(&one, "being refilled from");
+    two.end();
+    drop(held);
+    wait_for_reason(&one, "waiting for a refill from");
+    assert_eq!(unreadable(&one), lacking);
+
+    let mut keys = (0..KEYS).map(|key| format!("key:{key}"));
+    let deleted = keys.find(|key| !lacking.contains(key)).unwrap();
+    assert_eq!(one.client().integer(&["DEL", &deleted]), 1);
+    assert_eq!(one.client().integer(&["INCR", "counter"]), 1);
+    let incarnation = one.status().incarnation;
+    two.begin();
+    until("it is refilled", || {
+        one.status().eligible && !table.exists()
+    });
+    assert_eq!(one.status().incarnation, incarnation);
+    assert_eq!(one.client().integer(&["INCR", "counter"]), 2);
+    assert_eq!(unreadable(&one), BTreeSet::from([deleted]));
+    converged(&one, &two);
+}
