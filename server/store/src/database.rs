@@ -26,6 +26,7 @@ mod set_aside;
 mod survey;
 #[cfg(test)]
 mod tests;
+mod unknown;
 mod upgrade;
 mod upkeep;
 mod view;

@@ -45,6 +45,7 @@ use parking_lot::Mutex;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
 use sink::Ingestion;
+use std::collections::BTreeSet;
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -270,6 +271,17 @@ impl Tree {
         self.health.damage()
     }
 
+    /// Makes reads of these keys fail, because their rows are outdated and damage prevents their update.
+    pub(crate) fn refuse_keys(&self, keys: BTreeSet<Vec<u8>>) {
+        let is_first = self.health.unknown.set(keys).is_ok();
+        assert!(is_first, "only recovery refuses keys, and only once");
+    }
+
+    /// Returns the error for a read of a refused key.
+    pub(crate) fn unknown_key_error(&self) -> TreeError {
+        self.health.unknown_key_error()
+    }
+
     /// Returns the name of the tree's directory within the database directory.
     pub fn name(&self) -> String {
         self.directory
@@ -303,6 +315,7 @@ impl Tree {
         if self.is_empty() {
             return Ok(None);
         }
+        self.health.check_known(key)?;
         self.row(&RowKey::of_key(hash, key))
     }
 

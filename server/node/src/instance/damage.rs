@@ -170,6 +170,13 @@ pub(crate) fn log_recovery(database: u32, report: &OpenReport) {
             "a file was damaged: rebuilt the database from its log"
         );
     }
+    if report.unknown_keys > 0 {
+        tracing::error!(
+            database,
+            keys = report.unknown_keys,
+            "recent writes need a damaged data file: read-only, and without their keys, until a refill from another instance"
+        );
+    }
     if report.given_up > 0 {
         tracing::error!(
             database,

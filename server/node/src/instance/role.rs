@@ -46,6 +46,12 @@ impl Instance {
             if database.has_holes() {
                 return Some(format!("database {} has holes", database.number));
             }
+            if database.check_complete().is_err() && database.damage().is_some() {
+                return Some(format!(
+                    "database {} cannot apply a write to its damaged data",
+                    database.number
+                ));
+            }
             let failure = database.check_complete().and(database.log.check()).err();
             if let Some(error) = failure.filter(LogError::is_final) {
                 return Some(format!("database {}: {error}", database.number));
@@ -62,9 +68,10 @@ impl Instance {
 
     /// Whether data is missing that other masters may supply. A voter takes records only from its leader.
     pub(crate) fn fills_from_peers(&self) -> bool {
+        let mut opened = self.store.opened();
         self.is_managed()
             && !self.quorum.is_member()
-            && self.store.opened().any(|it| it.has_holes())
+            && opened.any(|it| it.has_holes() || it.check_complete().is_err())
     }
 
     /// Describes a damaged data file. Such an instance is promoted only if no other can be.

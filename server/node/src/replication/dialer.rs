@@ -33,7 +33,7 @@ fn wanted(shared: &Shared) -> Vec<LinkSpec> {
     };
     match meta.role {
         StoredRole::Replica => meta.follow.into_iter().map(primary).collect(),
-        // A former master with holes cannot be promoted before it has merged the data of a peer.
+        // A former master that lacks data cannot be promoted before it has merged the data of a peer.
         StoredRole::Waiting if !shared.instance.fills_from_peers() => Vec::new(),
         StoredRole::Writer | StoredRole::Waiting => meta.peers.into_iter().map(peer).collect(),
     }

@@ -119,3 +119,32 @@ fn a_master_takes_writes_during_its_refill_and_outlasts_its_source() {
     assert_eq!(unreadable(&one), BTreeSet::from([deleted]));
     converged(&one, &two);
 }
+
+#[test]
+fn a_master_whose_log_needs_a_damaged_block_starts_with_its_other_keys() {
+    let [(mut one, table), (mut two, _)] = stopped_pair();
+    one.begin();
+    let mut client = one.client();
+    client.ok(&["SET", "count", "old"]);
+    let mut all = vec!["MSET".to_owned(), "count".to_owned(), "new".to_owned()];
+    for key in (0..KEYS).step_by(2) {
+        all.extend([format!("key:{key}"), value()]);
+    }
+    client.ok(&all);
+    client.ok(&["SET", "only here", "1"]);
+    one.end();
+    flip(&table, 50);
+
+    one.begin();
+    let lacking = unreadable(&one);
+    assert!((KEYS / 2..KEYS * 6 / 10).contains(&lacking.len()));
+    assert_eq!(one.client().text(&["GET", "only here"]), "1");
+    one.client().error(&["GET", "count"]);
+    wait_for_reason(&one, "waiting for an intact instance");
+
+    two.begin();
+    until("it is refilled", || one.status().writable);
+    assert_eq!(unreadable(&one), BTreeSet::new());
+    assert_eq!(one.client().text(&["GET", "count"]), "new");
+    converged(&one, &two);
+}

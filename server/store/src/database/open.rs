@@ -2,6 +2,7 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
+use super::unknown::UnknownKeys;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
 use crate::cells::Cells;
@@ -36,6 +37,8 @@ pub struct OpenReport {
     pub damage: Option<String>,
     /// Number of records that [`Repair::GiveUp`] has abandoned.
     pub given_up: u64,
+    /// Number of keys that cannot be read, because one of their records needs a damaged part of the tree.
+    pub unknown_keys: usize,
 }
 
 /// Applies the log to the state of a checkpoint.
@@ -47,6 +50,8 @@ pub(super) struct Replay {
     replayed: u64,
     /// Records that were given up because they need a damaged part of the tree.
     skipped: u64,
+    /// Keys of the records that were left out for the same reason, until another instance refills the database.
+    unknown: UnknownKeys,
     repair: Repair,
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
@@ -71,6 +76,7 @@ impl Replay {
             retired: Vec::new(),
             replayed: 0,
             skipped: 0,
+            unknown: UnknownKeys::default(),
             repair,
             delayed: Vec::new(),
         }
@@ -133,7 +139,18 @@ impl Replay {
             add_hole(&mut self.history.vv, header.origin, sequence, sequence);
             return Ok(());
         }
-        let is_complete_flush = is_flush(effects) && has_seen_all;
+        let is_flush = is_flush(effects);
+        if !is_flush && self.unknown.are_used_by(effects)? {
+            return self.unknown.add(effects);
+        }
+        let is_complete_flush = is_flush && has_seen_all;
+        if is_flush && self.unknown.count() > 0 {
+            if !is_complete_flush || self.unknown.are_used_by(effects)? {
+                // The flush may keep parts of those keys, in a new tree that could not refuse them.
+                return Err(self.cells.tree().unknown_key_error().into());
+            }
+            self.unknown = UnknownKeys::default();
+        }
         let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
         let applied = lock_effects(&self.cells, effects).and_then(|(mut guards, _)| {
             (self.cells).apply(&mut guards, effects, record, seen, &mut self.fresh)
@@ -142,6 +159,11 @@ impl Replay {
             Err(StoreError::Tree(error)) if error.is_damage() && self.repair == Repair::GiveUp => {
                 self.skipped += 1;
                 return Ok(());
+            }
+            Err(StoreError::Tree(error))
+                if error.is_damage() && self.repair == Repair::Fill && !is_flush =>
+            {
+                return self.unknown.add(effects);
             }
             applied => applied?,
         };
@@ -190,6 +212,10 @@ impl Replay {
         if damage.is_some() || !recovered.corruptions.is_empty() {
             self.lost_since(point);
         }
+        let unknown_keys = self.unknown.count();
+        if unknown_keys > 0 {
+            std::mem::take(&mut self.unknown).hide_in(&self.cells);
+        }
         let given_up = match self.repair {
             Repair::GiveUp => self.history.give_up_holes() + self.skipped,
             Repair::Refuse | Repair::Fill => 0,
@@ -204,6 +230,7 @@ impl Replay {
                 corruptions: recovered.corruptions.clone(),
                 damage,
                 given_up,
+                unknown_keys,
             }),
         }
     }
@@ -278,8 +305,19 @@ impl Database {
             Err(StoreError::Tree(error)) if error.is_damage() => {
                 open(options, Some(error.describe()))
             }
+            Ok((database, report)) if report.unknown_keys > 0 && database.has_whole_log() => {
+                let damage = database.damage();
+                drop(database);
+                open(options, damage)
+            }
             opened => opened,
         }
+    }
+
+    /// Whether the log alone can rebuild the data.
+    fn has_whole_log(&self) -> bool {
+        let has_all = self.commit().history.can_serve(&VersionVector::new());
+        has_all && !self.has_holes() && self.log.oldest_lsn() == 0 && self.serve_from() == 0
     }
 
     fn recover(
@@ -317,8 +355,7 @@ impl Database {
         remove_others(engine, &trees, &manifest.tree, &replay.history);
         let (mut history, serve_from) = (replay.history, manifest.serve_from);
         exclude_unservable(&mut history, &recovered, serve_from);
-        let mut unannounced = recovered.unannounced.iter();
-        let misses_damage = unannounced.any(|range| range.contains(&serve_from));
+        let misses_damage = (recovered.unannounced.iter()).any(|it| it.contains(&serve_from));
         let segment_bytes = options.segment_bytes;
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
         let last = manifest.stamp;
@@ -352,7 +389,7 @@ impl Database {
             engine: engine.clone(),
             options,
             holes,
-            lacks_record: AtomicBool::new(false),
+            lacks_record: AtomicBool::new(report.unknown_keys > 0),
             lacks_room: AtomicBool::new(false),
             hollow: AtomicBool::new(manifest.hollow || report.damage.is_some()),
             synced: Mutex::new(SyncFile::of(disk, directory, &point)),

@@ -1,7 +1,10 @@
 //! Whether a tree is known to be damaged. Every failed operation passes through here, so a client, a link, a
 //! compaction and the scrub all mark the tree if they find damage. A file keeps the mark across restarts.
 
+use std::collections::BTreeSet;
+use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use parking_lot::Mutex;
 
@@ -13,6 +16,8 @@ const FILE: &str = "DAMAGED";
 pub(super) struct Health {
     pub(super) directory: PathBuf,
     damage: Mutex<Option<String>>,
+    /// Keys whose rows lack a record that could not be replayed.
+    pub(super) unknown: OnceLock<BTreeSet<Vec<u8>>>,
 }
 
 impl Health {
@@ -20,6 +25,7 @@ impl Health {
         Self {
             directory: directory.to_path_buf(),
             damage: Mutex::default(),
+            unknown: OnceLock::new(),
         }
     }
 
@@ -30,6 +36,25 @@ impl Health {
 
     pub(super) fn damage(&self) -> Option<String> {
         self.damage.lock().clone()
+    }
+
+    /// Fails for a key whose value is unknown.
+    #[inline]
+    pub(super) fn check_known(&self, key: &[u8]) -> Result<(), TreeError> {
+        if self.unknown.get().is_none_or(|keys| !keys.contains(key)) {
+            return Ok(());
+        }
+        Err(self.unknown_key_error())
+    }
+
+    #[cold]
+    pub(super) fn unknown_key_error(&self) -> TreeError {
+        let text = "a write to the key needs a damaged part of a data file";
+        TreeError {
+            verb: "read",
+            directory: self.directory.clone(),
+            source: io::Error::new(io::ErrorKind::InvalidData, text).into(),
+        }
     }
 
     /// Builds the error of an operation, and marks the tree if a file cannot be read correctly.

@@ -158,8 +158,8 @@ fn a_lost_tree_is_used_again_when_its_file_is_back() {
     }
 }
 
-#[test]
-fn accepting_a_damaged_block_that_the_replay_needs_keeps_the_other_keys() {
+/// Creates a database with 5,000 keys and a damaged block. Its log overwrites every third key.
+fn with_damage_that_the_replay_needs() -> TempDir {
     let (directory, _) = filled(true);
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
     begin_origin(&database, 2);
@@ -184,10 +184,31 @@ fn accepting_a_damaged_block_that_the_replay_needs_keeps_the_other_keys() {
     let at = bytes.len() / 2;
     bytes[at] ^= 1;
     fs::write(table, bytes).unwrap();
+    directory
+}
 
-    let (database, _) = open(directory.path(), Repair::Fill).unwrap();
-    assert!(database.lacks_most_data() && database.checkpoint().unwrap());
-    drop(database);
+#[test]
+fn a_damaged_block_that_the_replay_needs_costs_only_its_own_keys() {
+    let directory = with_damage_that_the_replay_needs();
+    for _ in 0..2 {
+        let (database, report) = open(directory.path(), Repair::Fill).unwrap();
+        assert!(report.unknown_keys > 0 && !database.lacks_most_data());
+        let is_readable = |number: &u64| {
+            let key = format!("key-{number}");
+            database.lock_one(key.as_bytes(), 0).is_ok()
+        };
+        let readable: Vec<u64> = (0..5_000).filter(is_readable).collect();
+        assert!((4_800..5_000).contains(&readable.len()));
+        assert!(readable.iter().all(|number| holds(&database, *number)));
+        // A checkpoint would release the records that were left out.
+        assert!(database.checkpoint().is_err());
+    }
+}
+
+#[test]
+fn accepting_a_damaged_block_that_the_replay_needs_keeps_the_other_keys() {
+    let directory = with_damage_that_the_replay_needs();
+    drop(open(directory.path(), Repair::Fill).unwrap());
     let (database, report) = open(directory.path(), Repair::GiveUp).unwrap();
     assert!((1..200).contains(&report.given_up), "{report:?}");
     assert!(database.cells.keys() > 4_800);
