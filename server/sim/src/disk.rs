@@ -437,6 +437,13 @@ impl Disk for SimDisk {
         Ok(())
     }
 
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let bytes = self.bytes(from).ok_or_else(|| missing(from))?;
+        self.remove(from)?;
+        self.put(to, bytes);
+        from.parent().map_or(Ok(()), |it| self.sync_directory(it))
+    }
+
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         let mut state = self.state();
         state

@@ -58,6 +58,13 @@ pub trait Disk: Send + Sync {
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>>;
     /// Removes a file.
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Moves a file durably. Unless the file system does better, this takes room for a copy.
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        let bytes = self.read(from)?.ok_or(io::ErrorKind::NotFound)?;
+        self.replace(to, &bytes)?;
+        self.remove(from)?;
+        from.parent().map_or(Ok(()), |it| self.sync_directory(it))
+    }
     /// Makes removals from a directory survive power loss.
     fn sync_directory(&self, directory: &Path) -> io::Result<()>;
     /// Creates a directory and its parents.
@@ -191,6 +198,12 @@ impl Disk for RealDisk {
 
     fn remove(&self, path: &Path) -> io::Result<()> {
         fs::remove_file(path)
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        fs::rename(from, to)?;
+        sync_parent(to)?;
+        sync_parent(from)
     }
 
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {

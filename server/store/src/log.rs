@@ -22,6 +22,7 @@ mod writer;
 
 pub use format::{BLOCK_BYTES, Class, Damage, Entry};
 pub use frame::{Frame, LogOptions, Tail};
+pub(crate) use heads::SET_ASIDE_EXTENSION;
 pub use heads::{Known, has_segments};
 pub use reader::{LogReader, ReadError};
 pub use recover::{Corruption, Recovered, scan};

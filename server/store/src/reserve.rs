@@ -164,6 +164,10 @@ impl Disk for Guarded<dyn Disk> {
         self.0.remove(path)
     }
 
+    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+        self.1.draw(0, || self.0.rename(from, to))
+    }
+
     fn sync_directory(&self, directory: &Path) -> io::Result<()> {
         self.0.sync_directory(directory)
     }

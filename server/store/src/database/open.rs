@@ -10,8 +10,10 @@ use crate::commit_point::CommitPoint;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::{
-    Class, Corruption, Entry, Frame, Known, Log, LogOptions, Recovered, SegmentHead, scan,
+    Class, Corruption, Entry, Frame, Known, Log, LogOptions, Recovered, SET_ASIDE_EXTENSION,
+    SegmentHead, scan,
 };
+use crate::manifest::Manifest;
 use crate::record_info::RecordInfo;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
@@ -278,11 +280,19 @@ fn next_number(trees: &[(u64, PathBuf)], current: &str) -> u64 {
     numbers.max().unwrap_or(1) + 1
 }
 
-/// Removes all trees except the current one. Errors are ignored, because the next start tries again. While there are
-/// holes nothing is removed, since an old tree may have the only copy of the missing data.
-fn remove_others(engine: &Engine, trees: &[(u64, PathBuf)], current: &str, history: &History) {
-    if history.vv.has_holes() {
-        return;
+/// Removes the segments that were set aside, and all trees except the current one. Errors are ignored, because the next
+/// start tries again.
+fn remove_others(
+    disk: &dyn Disk,
+    directory: &Path,
+    engine: &Engine,
+    trees: &[(u64, PathBuf)],
+    current: &str,
+) {
+    for path in disk.list(directory).unwrap_or_default() {
+        if path.extension().is_some_and(|it| it == SET_ASIDE_EXTENSION) {
+            drop(disk.remove(&path));
+        }
     }
     for (_, path) in trees.iter().filter(|(_, path)| !path.ends_with(current)) {
         drop(engine.remove(path));
@@ -337,9 +347,7 @@ impl Database {
         let start = begin(&**disk, directory, engine, &trees, known)?;
         let (manifest, tree, damage) = (start.manifest, start.tree, start.damage);
         let next_tree = Arc::new(AtomicU64::new(next_number(&trees, &manifest.tree)));
-        let origins = Arc::new(manifest.history.origins.clone());
-        let (contents, large_bytes) = (manifest.contents(), options.large_bytes);
-        let cells = Cells::new(Arc::clone(&tree), &origins, contents, large_bytes);
+        let cells = cells_over(&tree, &manifest, &options);
         let fresh = fresh_trees(engine, directory, &next_tree);
         let mut replay = Replay::new(cells, manifest.history, fresh, options.repair);
         replay.cells.restore_copies(start.copies);
@@ -352,7 +360,10 @@ impl Database {
         let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
-        remove_others(engine, &trees, &manifest.tree, &replay.history);
+        // With holes, those files may have the only copy of the missing data.
+        if !replay.history.vv.has_holes() {
+            remove_others(&**disk, directory, engine, &trees, &manifest.tree);
+        }
         let (mut history, serve_from) = (replay.history, manifest.serve_from);
         exclude_unservable(&mut history, &recovered, serve_from);
         let misses_damage = (recovered.unannounced.iter()).any(|it| it.contains(&serve_from));
@@ -418,6 +429,17 @@ impl Database {
         }
         Ok((Arc::new(database), report))
     }
+}
+
+/// Returns empty stripes over the tree of a manifest.
+fn cells_over(tree: &Arc<Tree>, manifest: &Manifest, options: &Options) -> Cells {
+    let origins = Arc::new(manifest.history.origins.clone());
+    Cells::new(
+        Arc::clone(tree),
+        &origins,
+        manifest.contents(),
+        options.large_bytes,
+    )
 }
 
 /// Notes in the history which records the log cannot provide.

@@ -9,6 +9,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// Extension of the unreadable segments that are kept beside the log's directory.
+pub(crate) const SET_ASIDE_EXTENSION: &str = "damaged";
+
 /// Facts about a log that are known before it is read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Known {
@@ -18,7 +21,7 @@ pub struct Known {
     pub durable: u64,
     /// Whether the checkpoint is lost, so that only the segment heads can show which records it had.
     pub lacks_checkpoint: bool,
-    /// Whether to remove segments with an unreadable head, leaving a hole for another instance to fill.
+    /// Whether to set aside segments with an unreadable head, leaving a hole for another instance to fill.
     pub drops_unreadable: bool,
 }
 
@@ -122,12 +125,14 @@ pub(super) fn read_heads(
             }
         };
         if known.drops_unreadable {
+            let kept = directory.with_extension(format!("{number}.{SET_ASIDE_EXTENSION}"));
             tracing::error!(
                 path = %path.display(),
+                kept = %kept.display(),
                 error = error.as_str(),
-                "a log segment without a readable head is removed: another instance has its records"
+                "a log segment without a readable head is set aside until the data is complete again"
             );
-            remove_durably(disk, directory, path)?;
+            disk.rename(path, &kept)?;
             continue;
         }
         let text = format!(

@@ -274,6 +274,25 @@ fn synced_records_missing_from_the_last_segment_are_a_hole() {
 }
 
 #[test]
+fn a_segment_with_a_damaged_head_is_kept_until_the_data_is_complete() {
+    let (directory, _) = filled(true);
+    let path = segments(directory.path()).pop().unwrap();
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[10] ^= 1;
+    fs::write(&path, &bytes).unwrap();
+    let is_kept = || {
+        let mut entries = fs::read_dir(directory.path()).unwrap();
+        entries.any(|it| fs::read(it.unwrap().path()).is_ok_and(|found| found == bytes))
+    };
+    for _ in 0..2 {
+        let (database, _) = open(directory.path(), Repair::Fill).unwrap();
+        assert!(database.has_holes() && is_kept());
+    }
+    drop(open(directory.path(), Repair::GiveUp).unwrap());
+    assert!(!is_kept());
+}
+
+#[test]
 fn missing_unsynced_records_are_a_torn_tail_and_not_a_hole() {
     let (directory, _) = filled(true);
     let (database, _) = open(directory.path(), Repair::Refuse).unwrap();
