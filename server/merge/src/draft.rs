@@ -129,6 +129,23 @@ impl<'o> Draft<'o> {
         }
     }
 
+    /// Returns a separate draft in which these keys are as they are here, for writes that may have to be discarded.
+    /// It lacks the pending writes to other keys, and must not be finished.
+    #[must_use]
+    pub fn trial<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) -> Self {
+        let mut trial = Self::new(self.objects, self.origins, self.own, self.now);
+        trial.flushed = self.flushed;
+        trial.changes = self.changes;
+        trial.inserted = self.inserted;
+        trial.bytes = self.bytes;
+        for key in keys {
+            if let Some(pending) = self.keys.get(key) {
+                trial.keys.get_or_insert(key, || pending.clone());
+            }
+        }
+        trial
+    }
+
     /// Checks that the record has room if `bytes` of names and values replace the pending writes to a key.
     pub fn admit(&self, key: &[u8], bytes: usize) -> Result<(), TooLarge> {
         let before = self.keys.get(key).map_or(0, |pending| pending.bytes);

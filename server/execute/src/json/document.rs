@@ -114,7 +114,8 @@ impl<'a> Document<'a> {
     /// Counts steps, and fails if there were too many.
     pub(super) fn spend(&self, steps: usize) -> Result {
         let left = self.steps_left.get().checked_sub(steps);
-        let text = "the path visits too many values; name them more exactly, or use fewer recursive descents";
+        let text = "the path visits too many values; name them more exactly, or use fewer recursive descents \
+                    or simpler patterns";
         self.steps_left.set(left.ok_or_else(|| Failure::new(text))?);
         Ok(())
     }

@@ -87,6 +87,7 @@ impl<'d> Difference<'d, '_> {
         }
         members.sort_by_key(|(_, _, new)| (new.is_none(), new.map(Item::place)));
         for (name, old, new) in members {
+            // Redis knows no escapes but these two, and takes control characters as they are.
             let escaped = layout::label(name).iter().flat_map(|byte| {
                 matches!(byte, b'"' | b'\\')
                     .then_some(b'\\')

@@ -43,7 +43,7 @@ impl Call<'_, '_, '_> {
         mut change: impl FnMut(&mut Edit<'_, '_>, &Rc<Node<'_>>) -> Result<T>,
     ) -> Result<Vec<Option<T>>> {
         self.edit(|edit| {
-            let nodes = distinct(select(edit.document, &path.segments)?);
+            let nodes = distinct(select(edit.document, path)?);
             // Inner values come first, because a change to an outer one may remove them.
             let results = nodes.iter().rev().map(|node| {
                 (node.item.shape() == shape)

@@ -10,12 +10,15 @@
 //! The crates for JSONPath follow RFC 9535, which lacks `=~` and names such as `a-b`, and they need the whole document
 //! in memory.
 
-use super::failure::{Failure, Result};
-use super::value::Value;
+use super::failure::{Failure, Result, shortened};
+use super::literal::{self, Problem, Usage};
+use super::value::{Shape, Value};
 
 const PATH_BYTES_MAX: usize = 64 << 10;
 /// Most filters, parentheses and negations inside each other.
 const NESTING_MAX: usize = 32;
+/// The characters that may separate tokens (RFC 9535, section 2.1.1). Other spaces belong to names.
+const BLANKS: [char; 4] = [' ', '\t', '\n', '\r'];
 
 #[derive(Debug)]
 pub(super) struct Path<'t> {
@@ -24,6 +27,8 @@ pub(super) struct Path<'t> {
     /// Whether it has the older form, for which commands reply with one value and not with an array of matches.
     pub(super) is_legacy: bool,
     pub(super) segments: Vec<Segment>,
+    /// The strings that follow `=~` anywhere in it.
+    pub(super) patterns: Vec<Value>,
 }
 
 #[derive(Debug)]
@@ -51,6 +56,7 @@ pub(super) enum Filter {
     Any(Vec<Filter>),
     All(Vec<Filter>),
     Not(Box<Filter>),
+    Constant(bool),
     Exists(Term),
     Compare(Term, Operator, Term),
 }
@@ -87,21 +93,28 @@ impl<'t> Path<'t> {
         } else {
             &text[1..]
         };
-        let mut parser = Parser { rest, nesting: 0 };
-        let segments = parser
-            .segments(is_legacy)
-            .filter(|_| parser.rest.trim().is_empty() && !text.is_empty());
-        let segments = segments.ok_or_else(|| {
+        let mut parser = Parser {
+            rest,
+            nesting: 0,
+            patterns: Vec::new(),
+            problem: None,
+        };
+        let segments = parser.segments(is_legacy);
+        let is_complete = parser.ahead().is_empty() && !text.is_empty();
+        let Some(segments) = segments.filter(|_| is_complete) else {
             let offset = text.len() - parser.rest.len();
-            Failure::new(format_args!(
-                "invalid path '{}' at offset {offset}",
-                shortened(text)
-            ))
-        })?;
+            let problem = parser.problem.map(|problem| format!(": {problem}"));
+            return Err(Failure::new(format_args!(
+                "invalid path '{}' at offset {offset}{}",
+                shortened(text),
+                problem.unwrap_or_default()
+            )));
+        };
         Ok(Self {
             text,
             is_legacy,
             segments,
+            patterns: parser.patterns,
         })
     }
 
@@ -124,26 +137,35 @@ impl<'t> Path<'t> {
     }
 }
 
-fn shortened(text: &str) -> &str {
-    &text[..text.floor_char_boundary(256)]
-}
-
 /// The unread part of a path. Its methods return `None` at the place of an error.
 struct Parser<'t> {
     rest: &'t str,
     nesting: usize,
+    patterns: Vec<Value>,
+    /// The reason for the error, if its place does not explain it.
+    problem: Option<Problem>,
 }
 
 impl<'t> Parser<'t> {
+    /// Returns the text from the next token on.
+    fn ahead(&self) -> &'t str {
+        self.rest.trim_start_matches(BLANKS)
+    }
+
+    fn refuse<T>(&mut self, problem: Problem) -> Option<T> {
+        self.problem = Some(problem);
+        None
+    }
+
     /// Takes a token if it comes next, after any spaces.
     fn take(&mut self, token: &str) -> bool {
-        let rest = self.rest.trim_start().strip_prefix(token);
+        let rest = self.ahead().strip_prefix(token);
         self.rest = rest.unwrap_or(self.rest);
         rest.is_some()
     }
 
     fn take_while(&mut self, accepts: impl Fn(char) -> bool) -> &'t str {
-        let text = self.rest.trim_start();
+        let text = self.ahead();
         let taken;
         (taken, self.rest) = text.split_at(text.find(|next| !accepts(next)).unwrap_or(text.len()));
         taken
@@ -167,21 +189,32 @@ impl<'t> Parser<'t> {
         loop {
             let descends = self.take("..");
             let is_first = may_omit_dot && segments.is_empty() && !self.rest.is_empty();
-            let has_dot = descends || self.take(".") || is_first;
+            let has_dot = descends || self.take(".");
             let selector = if self.take("[") {
                 self.selector().filter(|_| self.take("]"))?
-            } else if !has_dot {
+            } else if !has_dot && !is_first {
                 return Some(segments);
             } else if self.take("*") {
                 Selector::All
             } else {
-                let name = self.take_while(|next| {
-                    !next.is_whitespace() && !".[]()*?,'\"=!<>&|".contains(next)
-                });
-                Selector::Names(vec![(!name.is_empty()).then(|| name.to_owned())?])
+                let name = self.name()?;
+                if name == "$" && !has_dot {
+                    return self.refuse("remove the spaces around $");
+                }
+                Selector::Names(vec![name.to_owned()])
             };
             segments.push(Segment { selector, descends });
         }
+    }
+
+    /// Reads a name without quotes.
+    fn name(&mut self) -> Option<&'t str> {
+        let name = self
+            .take_while(|next| !BLANKS.contains(&next) && !".[]()*?,'\"=!<>&|\\".contains(next));
+        if self.rest.starts_with('\\') {
+            return self.refuse("a name with an escape needs brackets and quotes");
+        }
+        (!name.is_empty()).then_some(name)
     }
 
     fn selector(&mut self) -> Option<Selector> {
@@ -190,7 +223,8 @@ impl<'t> Parser<'t> {
         } else if self.take("?") {
             return self.filter().map(Selector::Filter);
         } else if self.has_string() {
-            return self.list(",", Self::string).map(Selector::Names);
+            let names = self.list(",", |parser| parser.string(Usage::Text));
+            return names.map(Selector::Names);
         }
         let before = self.rest;
         let start = self.integer();
@@ -208,33 +242,43 @@ impl<'t> Parser<'t> {
         Some(Selector::Slice { start, end, step })
     }
 
-    /// Takes an integer if one comes next.
+    /// Takes an integer if one comes next, fits 64 bits and has no leading zero.
     fn integer(&mut self) -> Option<i64> {
         let before = self.rest;
-        let number = self
-            .take_while(|next| next == '-' || next.is_ascii_digit())
-            .parse()
-            .ok();
-        self.rest = if number.is_some() { self.rest } else { before };
-        number
+        let word = self.take_while(|next| next == '-' || next.is_ascii_digit());
+        let digits = word.trim_start_matches('-');
+        let is_padded = digits.len() > 1 && digits.starts_with('0');
+        match word.parse() {
+            Ok(number) if !is_padded => Some(number),
+            _ => {
+                self.rest = before;
+                None
+            }
+        }
     }
 
     fn has_string(&self) -> bool {
-        self.rest.trim_start().starts_with(['"', '\''])
+        self.ahead().starts_with(['"', '\''])
     }
 
-    /// Reads a string. A backslash escapes the quote and itself, and is an ordinary character otherwise.
-    fn string(&mut self) -> Option<String> {
-        let mut characters = self.rest.trim_start().chars();
-        let (quote, mut text) = (
-            characters.next().filter(|_| self.has_string())?,
-            String::new(),
-        );
+    /// Reads a string, whose opening quote must come next.
+    fn string(&mut self, usage: Usage) -> Option<String> {
+        if !self.has_string() {
+            return None;
+        }
+        let mut characters = self.ahead().chars();
+        let quote = characters.next()?;
+        let mut text = String::new();
         loop {
+            let place = characters.as_str();
             match characters.next()? {
                 next if next == quote => break,
-                '\\' if characters.as_str().starts_with([quote, '\\']) => {
-                    text.extend(characters.next());
+                '\\' => {
+                    let decoded = literal::unescape(&mut characters, quote, usage, &mut text);
+                    if let Err(problem) = decoded {
+                        self.rest = place;
+                        return self.refuse(problem);
+                    }
                 }
                 next => text.push(next),
             }
@@ -255,14 +299,39 @@ impl<'t> Parser<'t> {
         } else if self.take("(") {
             self.filter().filter(|_| self.take(")"))?
         } else {
-            let left = self.term()?;
-            match self.operator() {
-                Some(operator) => Filter::Compare(left, operator, self.term()?),
-                None => Filter::Exists(left),
-            }
+            self.test()?
         };
         self.nesting -= 1;
         Some(filter)
+    }
+
+    /// Reads a comparison or a single term.
+    fn test(&mut self) -> Option<Filter> {
+        let left = self.term()?;
+        match (left, self.operator()) {
+            (left, Some(Operator::Matches)) => {
+                Some(Filter::Compare(left, Operator::Matches, self.pattern()?))
+            }
+            (left, Some(operator)) => Some(Filter::Compare(left, operator, self.term()?)),
+            (Term::Literal(value), None) if Shape::of(value.head()) == Shape::Boolean => {
+                Some(Filter::Constant(value.head() == b"true"))
+            }
+            (Term::Literal(_), None) => self.refuse("a value must be compared with another one"),
+            (query, None) => Some(Filter::Exists(query)),
+        }
+    }
+
+    /// Reads the right side of `=~`.
+    fn pattern(&mut self) -> Option<Term> {
+        if self.has_string() {
+            let pattern = Value::string(&self.string(Usage::Pattern)?);
+            self.patterns.push(pattern.clone());
+            return Some(Term::Literal(pattern));
+        }
+        match self.term()? {
+            Term::Literal(_) => self.refuse("a pattern must be a string"),
+            query => Some(query),
+        }
     }
 
     fn operator(&mut self) -> Option<Operator> {
@@ -285,10 +354,14 @@ impl<'t> Parser<'t> {
         } else if self.take("$") {
             self.segments(false).map(Term::Root)
         } else if self.has_string() {
-            Some(Term::Literal(Value::string(&self.string()?)))
+            Some(Term::Literal(Value::string(&self.string(Usage::Text)?)))
         } else {
             let word = self.take_while(|next| next.is_ascii_alphanumeric() || "+-.".contains(next));
-            Value::parse(word.as_bytes()).ok().map(Term::Literal)
+            let value = Value::parse(word.as_bytes()).ok()?;
+            match literal::check_exact(word, &value) {
+                Ok(()) => Some(Term::Literal(value)),
+                Err(problem) => self.refuse(problem),
+            }
         }
     }
 }

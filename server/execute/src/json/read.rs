@@ -13,7 +13,7 @@ use tandem_merge::{Draft, Number};
 use tandem_proto::{Protocol, Reply};
 
 fn items<'d>(document: &'d Document<'_>, path: &Path<'_>) -> Result<Vec<Item<'d>>> {
-    Ok(select(document, &path.segments)?
+    Ok(select(document, path)?
         .iter()
         .map(|node| node.item)
         .collect())

@@ -2,38 +2,42 @@
 
 use super::document::{Document, Item, Node};
 use super::failure::Result;
-use super::path::{Filter, Operator, Segment, Selector, Term};
+use super::path::{Filter, Operator, Path, Segment, Selector, Term};
+use super::pattern::Patterns;
 use super::value::{Shape, Value, number, unquote};
-use regex::bytes::{Regex, RegexBuilder};
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
 use std::rc::Rc;
-use tandem_merge::Number;
-
-/// Classes of the memory that a compiled regular expression needs, in bytes. A larger one matches nothing.
-const REGEX_SIZES: [usize; 3] = [4 << 10, 64 << 10, 1 << 20];
-const REGEX_PRODUCT_PER_STEP: usize = 16 << 10;
-/// Steps that compiling one counts as.
-const REGEX_STEPS: usize = 50_000;
 
 pub(super) type Nodes<'d> = Vec<Rc<Node<'d>>>;
 
 /// Returns the matches of a path. A value can match several times.
-pub(super) fn select<'d>(document: &'d Document<'_>, segments: &[Segment]) -> Result<Nodes<'d>> {
-    let mut search = Search {
-        document,
-        patterns: BTreeMap::new(),
+pub(super) fn select<'d>(document: &'d Document<'_>, path: &Path<'_>) -> Result<Nodes<'d>> {
+    Search::new(document, path)?.follow(document.root(), &path.segments)
+}
+
+/// Returns the matches of a path without its last segment.
+pub(super) fn select_parents<'d>(document: &'d Document<'_>, path: &Path<'_>) -> Result<Nodes<'d>> {
+    let Some((_, before)) = path.segments.split_last() else {
+        return Ok(Vec::new());
     };
-    search.follow(document.root(), segments)
+    Search::new(document, path)?.follow(document.root(), before)
 }
 
 struct Search<'d, 'a> {
     document: &'d Document<'a>,
-    /// The regular expressions so far, with their sizes; `None` for an invalid one, which matches nothing.
-    patterns: BTreeMap<Vec<u8>, Option<(Regex, usize)>>,
+    patterns: Patterns,
 }
 
-impl<'d> Search<'d, '_> {
+impl<'d, 'a> Search<'d, 'a> {
+    /// Fails if the path has a bad pattern, whether or not the document has a string to try it on.
+    fn new(document: &'d Document<'a>, path: &Path<'_>) -> Result<Self> {
+        let mut patterns = Patterns::default();
+        for pattern in &path.patterns {
+            patterns.prepare(document, pattern.head())?;
+        }
+        Ok(Self { document, patterns })
+    }
+
     fn follow(&mut self, start: Rc<Node<'d>>, segments: &[Segment]) -> Result<Nodes<'d>> {
         let mut nodes = vec![start];
         for segment in segments {
@@ -111,9 +115,7 @@ impl<'d> Search<'d, '_> {
                 Ok(!decisive)
             }
             Filter::Not(filter) => Ok(!self.accepts(filter, node)?),
-            Filter::Exists(Term::Literal(value)) => {
-                self.document.spend(1).map(|()| value.head() != b"false")
-            }
+            Filter::Constant(value) => self.document.spend(1).map(|()| *value),
             Filter::Exists(term) => Ok(!self.matches(term, node)?.is_empty()),
             Filter::Compare(left, operator, right) => {
                 let (left, right) = (self.values(left, node)?, self.values(right, node)?);
@@ -170,21 +172,7 @@ impl<'d> Search<'d, '_> {
         if [text, pattern].map(Shape::of) != [Shape::String; 2] {
             return Ok(false);
         }
-        if !self.patterns.contains_key(pattern) {
-            self.document.spend(REGEX_STEPS + pattern.len())?;
-            let mut builder = RegexBuilder::new(&String::from_utf8_lossy(&unquote(pattern)));
-            let mut sizes = REGEX_SIZES.into_iter();
-            let compiled =
-                sizes.find_map(|size| Some((builder.size_limit(size).build().ok()?, size)));
-            self.patterns.insert(pattern.to_vec(), compiled);
-        }
-        let Some((regex, size)) = &self.patterns[pattern] else {
-            return Ok(false);
-        };
-        // In the worst case, a search takes as long as the product of the two sizes.
-        self.document
-            .spend(text.len() * size / REGEX_PRODUCT_PER_STEP)?;
-        Ok(regex.is_match(&unquote(text)))
+        self.patterns.is_match(self.document, text, pattern)
     }
 }
 
@@ -201,12 +189,44 @@ pub(super) fn from_end(index: i64, length: usize) -> i64 {
 fn order(left: &Value, right: &Value) -> Option<Ordering> {
     let (one, other) = (left.head(), right.head());
     match (Shape::of(one), Shape::of(other)) {
-        (Shape::Number, Shape::Number) => match (number(one)?, number(other)?) {
-            (Number::Int(one), Number::Int(other)) => Some(one.cmp(&other)),
-            (one, other) => one.as_float().partial_cmp(&other.as_float()),
-        },
+        (Shape::Number, Shape::Number) => order_numbers(one, other),
         (Shape::String, Shape::String) => Some(unquote(one).cmp(&unquote(other))),
         (Shape::Boolean, Shape::Boolean) => Some(one.cmp(other)),
-        _ => (left == right).then_some(Ordering::Equal),
+        _ => are_equal(left, right).then_some(Ordering::Equal),
     }
+}
+
+/// Whether two values are equal in a filter, where 1 equals 1.0 at any depth (RFC 9535, section 2.3.5.2.2).
+fn are_equal(left: &Value, right: &Value) -> bool {
+    let is_same = |left, right| order(left, right) == Some(Ordering::Equal);
+    match (left, right) {
+        (Value::Array(left), Value::Array(right)) => {
+            let mut pairs = left.iter().zip(right);
+            left.len() == right.len() && pairs.all(|(left, right)| is_same(left, right))
+        }
+        (Value::Object(left), Value::Object(right)) => {
+            let has = |(name, value)| {
+                right
+                    .get::<String>(name)
+                    .is_some_and(|it| is_same(value, it))
+            };
+            left.len() == right.len() && left.iter().all(has)
+        }
+        _ => left == right,
+    }
+}
+
+/// Orders two numbers by their exact values. As floats, neighbouring integers beyond 2^53 would be equal.
+fn order_numbers(one: &[u8], other: &[u8]) -> Option<Ordering> {
+    let rounded = number(one)?.as_float();
+    let order = rounded.partial_cmp(&number(other)?.as_float())?;
+    if order.is_ne() {
+        return Some(order);
+    }
+    // If either is an integer, `rounded` is a whole number of at most 65 bits. Two floats get the same result.
+    let exact = |text| {
+        let integer = str::from_utf8(text).ok().and_then(|text| text.parse().ok());
+        integer.unwrap_or(rounded as i128)
+    };
+    Some(exact(one).cmp(&exact(other)))
 }

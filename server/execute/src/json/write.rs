@@ -7,12 +7,13 @@ use super::matches::{Call, count, distinct, outermost};
 use super::path::{Path, Segment, Selector};
 use super::precision::PRECISIONS;
 use super::read::check_format;
-use super::select::select;
+use super::select::{select, select_parents};
 use super::value::{Shape, Value, number};
 use crate::argument::{is, keyword};
 use crate::collection::holds;
 use crate::env::Env;
 use crate::refusal::Refusal;
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use tandem_merge::record::{RECORD_BYTES_MAX, TooLarge};
 use tandem_merge::{Draft, Kind};
@@ -44,13 +45,10 @@ fn plan(
             _ => Err(Failure::new("new objects must be created at the root")),
         };
     };
-    let (mut edit, nodes) = (
-        Edit::new(&document, draft, key),
-        select(&document, &path.segments)?,
-    );
+    let (mut edit, nodes) = (Edit::new(&document, draft, key), select(&document, path)?);
     match mode {
         Mode::Set | Mode::IfMissing | Mode::Merge if nodes.is_empty() => {
-            add(&mut edit, &path.segments, value)?;
+            add(&mut edit, path, value)?;
         }
         Mode::IfMissing => {}
         Mode::Set | Mode::IfPresent => outermost(nodes)
@@ -71,22 +69,20 @@ fn plan(
 }
 
 /// Adds the member that a path names, if its object exists.
-fn add(edit: &mut Edit<'_, '_>, segments: &[Segment], value: &Value) -> Result {
+fn add(edit: &mut Edit<'_, '_>, path: &Path<'_>, value: &Value) -> Result {
     let names_one = |segment: &Segment| match &segment.selector {
         Selector::Names(names) => !segment.descends && names.len() == 1,
         Selector::Indexes(indexes) => !segment.descends && indexes.len() == 1,
         _ => false,
     };
-    let Some((last, before)) = segments
-        .split_last()
-        .filter(|_| segments.iter().all(names_one))
-    else {
-        return Err(Failure::new("wrong static path"));
+    let is_static = path.segments.iter().all(names_one);
+    let Some(last) = path.segments.last().filter(|_| is_static) else {
+        return Err(Failure::not_static());
     };
     let Selector::Names(names) = &last.selector else {
-        return Err(Failure::new("array index out of range"));
+        return Err(Failure::no_element());
     };
-    let parent = select(edit.document, before)?
+    let parent = select_parents(edit.document, path)?
         .pop()
         .filter(|node| node.item.shape() == Shape::Object);
     parent.map_or(Ok(()), |object| edit.add_member(&object, &names[0], value))
@@ -160,7 +156,7 @@ pub(super) fn merge(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Rep
     let (path, value) = (Path::parse(args[2])?, Value::parse(args[3])?);
     let changes = plan(call.draft, call.key, &path, &value, Mode::Merge)?;
     // A patch may change nothing.
-    let has_match = |document| Ok::<_, Failure>(!select(&document, &path.segments)?.is_empty());
+    let has_match = |document| Ok::<_, Failure>(!select(&document, &path)?.is_empty());
     let is_done = !changes.is_empty()
         || Document::open(call.draft, call.key)?.map_or(Ok(false), has_match)?;
     changes.apply(call.key, call.draft, call.env);
@@ -186,18 +182,54 @@ pub(super) fn mset(
         if bytes > RECORD_BYTES_MAX {
             return Err(Refusal::TooLarge(TooLarge { bytes }).into());
         }
-        writes.push((*key, path, value, changes));
+        writes.push(Write {
+            key,
+            path,
+            value,
+            changes,
+        });
     }
-    let (mut written, mut are_done) = (std::collections::BTreeSet::new(), true);
-    for (key, path, value, mut changes) in writes {
-        if !written.insert(key) {
-            // An earlier write may have changed what the path matches. It is too late to fail.
-            changes = plan(draft, key, &path, &value, Mode::Set).unwrap_or_default();
+    plan_repeated_keys(&mut writes, draft, env)?;
+    for write in &writes {
+        write.changes.apply(write.key, draft, env);
+    }
+    ok_or_null(writes.iter().all(|write| !write.changes.is_empty()), reply);
+    Ok(())
+}
+
+/// One of the writes of `JSON.MSET`.
+struct Write<'a> {
+    key: &'a [u8],
+    path: Path<'a>,
+    value: Value,
+    changes: Changes,
+}
+
+/// Plans the later writes to a key again, because an earlier one may change what their paths match. That can fail, so
+/// the earlier ones are applied to a copy of the draft.
+fn plan_repeated_keys(writes: &mut [Write<'_>], draft: &Draft<'_>, env: &Env<'_>) -> Result {
+    let mut seen = BTreeSet::new();
+    let mut repeated = BTreeSet::new();
+    for write in &*writes {
+        if !seen.insert(write.key) {
+            repeated.insert(write.key);
         }
-        changes.apply(key, draft, env);
-        are_done &= !changes.is_empty();
     }
-    ok_or_null(are_done, reply);
+    let mut trial = draft.trial(repeated.iter().copied());
+    let mut written = BTreeSet::new();
+    for write in writes.iter_mut().filter(|it| repeated.contains(it.key)) {
+        if !written.insert(write.key) {
+            write.changes = match plan(&trial, write.key, &write.path, &write.value, Mode::Set) {
+                // As in Redis, a write whose target was removed by an earlier one is skipped.
+                Err(miss) if miss == Failure::not_static() || miss == Failure::no_element() => {
+                    Changes::default()
+                }
+                planned => planned?,
+            };
+        }
+        write.changes.apply(write.key, &mut trial, env);
+        trial.admit(&[], 0).map_err(Refusal::TooLarge)?;
+    }
     Ok(())
 }
 
@@ -210,7 +242,7 @@ pub(super) fn del(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
     );
     if removed > 0 && !is_emptied {
         (removed, is_emptied) = call.edit(|edit| {
-            let nodes = outermost(select(edit.document, &path.segments)?);
+            let nodes = outermost(select(edit.document, &path)?);
             let top = nodes
                 .iter()
                 .filter(|node| node.ancestors().count() == 1)
@@ -235,7 +267,7 @@ pub(super) fn del(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply
 pub(super) fn clear(call: &mut Call<'_, '_, '_>, args: &[&[u8]], reply: &mut Reply<'_>) -> Result {
     let path = Path::or_root(args.get(2))?;
     let cleared = call.edit(|edit| {
-        let mut nodes = select(edit.document, &path.segments)?;
+        let mut nodes = select(edit.document, &path)?;
         let is_nonzero = |text| number(text).is_some_and(|number| number.as_float() != 0.0);
         nodes.retain(|node| {
             is_nonzero(node.item.text()) || edit.document.children(node.item).len() > 0

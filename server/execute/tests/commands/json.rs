@@ -131,3 +131,172 @@ fn depth_and_the_cost_of_a_path_are_limited() {
         "at most 2000000 values",
     );
 }
+
+/// Runs `JSON.DEL` on a document, and returns what is left or the error. A refused path must change nothing.
+fn after_deleting(document: &str, path: &str) -> String {
+    let mut site = Site::new();
+    call(&mut site, &[b"JSON.SET", b"j", b"$", document.as_bytes()]);
+    let sequence = site.sequence;
+    let reply = call(&mut site, &[b"JSON.DEL", b"j", path.as_bytes()]);
+    if reply.as_error().is_none() {
+        return run(&mut site, "JSON.GET j");
+    }
+    assert_eq!(site.sequence, sequence, "{path}");
+    shown(&reply)
+}
+
+#[track_caller]
+fn assert_refused(document: &str, path: &str, reason: &str) {
+    let reply = after_deleting(document, path);
+    assert!(
+        reply.starts_with("-ERR") && reply.contains(reason),
+        "{path}: {reply}"
+    );
+}
+
+#[test]
+fn escapes_are_decoded_in_names_and_in_strings() {
+    let escapes = [
+        r"\b",
+        r"\f",
+        r"\n",
+        r"\r",
+        r"\t",
+        r"\/",
+        r"\\",
+        r"\u0000",
+        r"\u00e9",
+        r"\u00C9",
+        r"\u0022",
+        r"\ud83d\uDE00",
+    ];
+    for escape in escapes {
+        // The second member has the characters of the escape as its name and value.
+        let other = escape.replace('\\', r"\\");
+        let kept = format!(r#""{other}":"{other}""#);
+        let document = format!(r#"{{"{escape}":"{escape}",{kept}}}"#);
+        for quote in ['"', '\''] {
+            let text = format!("{quote}{escape}{quote}");
+            for path in [
+                format!("$[{text}]"),
+                format!("[{text}]"),
+                format!("$..['x',{text}]"),
+                format!("$[?(@ == {text})]"),
+                format!("$[?(@ == $[{text}])]"),
+            ] {
+                let left = after_deleting(&document, &path);
+                assert_eq!(left, format!("{{{kept}}}"), "{path}");
+            }
+        }
+    }
+    let quotes = r#"{"'":1,"\"":2,"a":3,"a\u00a0":4}"#;
+    let left = after_deleting(quotes, r#"$['\'',"\"","a\u00a0"]"#);
+    assert_eq!(left, r#"{"a":3}"#);
+    let left = after_deleting(quotes, "$.a\u{a0}");
+    assert_eq!(left, r#"{"'":1,"\"":2,"a":3}"#);
+}
+
+#[test]
+fn unknown_syntax_is_refused() {
+    for (path, reason) in [
+        (r#"$["\q"]"#, "offset 3: unknown escape"),
+        (r#"$["\'"]"#, "unknown escape"),
+        (r"$[?(@ != '\x41')]", "unknown escape"),
+        (r"$['\u00e']", "four hex digits"),
+        (r"$['\u+0e9']", "four hex digits"),
+        (r"$['\ud83d']", "its pair"),
+        (r"$['\ude00\ud83d']", "its pair"),
+        (r"$['\ud83d\u0041']", "its pair"),
+        (r"$.caf\u00e9", "brackets and quotes"),
+        (r"a\.b", "brackets and quotes"),
+        ("$ [0]", "spaces around $"),
+        (" $[0]", "spaces around $"),
+        ("$[?(0)]", "must be compared"),
+        ("$[?(null)]", "must be compared"),
+        ("$[?(@ > 0 || 'a')]", "must be compared"),
+        ("$[01]", "invalid path"),
+        ("$[18446744073709551616]", "invalid path"),
+        ("$[0:18446744073709551617]", "invalid path"),
+        ("$[::18446744073709551617]", "invalid path"),
+        ("$[?(@ < 1e400)]", "invalid path"),
+        ("$[?(@ == 1e-400)]", "too close to zero"),
+        ("$[?(@ == -9223372036854775809)]", "more digits"),
+        ("$[?(@ == 9007199254740993.0)]", "more digits"),
+    ] {
+        assert_refused("[0,1]", path, reason);
+    }
+}
+
+#[test]
+fn numbers_are_compared_by_their_exact_values() {
+    for (document, filter, left) in [
+        (
+            "[18446744073709551615,18446744073709551614]",
+            "@ == 18446744073709551615",
+            "[18446744073709551614]",
+        ),
+        (
+            "[9223372036854775807,9223372036854775808]",
+            "@ >= 9223372036854775808",
+            "[9223372036854775807]",
+        ),
+        (
+            "[9007199254740992,9007199254740993]",
+            "@ == 9007199254740992.0",
+            "[9007199254740993]",
+        ),
+        (
+            "[9007199254740992.0,9007199254740993]",
+            "@ < 9007199254740993",
+            "[9007199254740993]",
+        ),
+        ("[1e20,1e300]", "@ == 100000000000000000000", "[1e300]"),
+        ("[0,-0.0,0.1]", "@ == 0.0", "[0.1]"),
+        (r#"[[{"a":1}],[{"a":1.0}],[1]]"#, "@ == $[0]", "[[1]]"),
+    ] {
+        let path = format!("$[?({filter})]");
+        assert_eq!(after_deleting(document, &path), left, "{path}");
+    }
+}
+
+#[test]
+fn a_pattern_matches_or_is_refused() {
+    let texts = r#"["ab 1","<","é"]"#;
+    for (pattern, left) in [
+        ("^[^<>]{1,2000}$", r#"["<"]"#),
+        (r"\d", r#"["<","é"]"#),
+        (r"\\bab\\b", r#"["<","é"]"#),
+        (r"(?i)[\u00c9A]", r#"["<"]"#),
+    ] {
+        let path = format!("$[?(@ =~ '{pattern}')]");
+        assert_eq!(after_deleting(texts, &path), left, "{path}");
+    }
+    let folded = format!("(?i){}", r"[\\s\\S]".repeat(5_000));
+    for (pattern, reason) in [
+        ("(", "is invalid: unclosed group"),
+        ("(?!a)", "is invalid"),
+        ("((a{1000}){1000}){1000}", "is too large"),
+        (&folded, "too expensive"),
+    ] {
+        assert_refused("[1]", &format!("$[?(!(@ =~ '{pattern}'))]"), reason);
+        let stored = format!(r#"["{pattern}"]"#);
+        assert_refused(&stored, "$[?(!(@ =~ $[0]))]", reason);
+    }
+    assert_refused(texts, r"$[?(!(@ =~ '\bab'))]", "word boundary");
+    assert_refused(texts, "$[?(!(@ =~ 1))]", "must be a string");
+}
+
+#[test]
+fn mset_writes_nothing_if_an_earlier_write_makes_a_path_fail() {
+    let mut site = Site::new();
+    run(&mut site, r#"JSON.SET j $ ["a"]"#);
+    let reply = run(&mut site, r#"JSON.MSET k $ 1 j $[0] "(" j $[?(@=~@)] 2"#);
+    assert!(reply.contains("is invalid"), "{reply}");
+    assert_eq!(run(&mut site, "JSON.MGET j k ."), r#"["a"] (nil)"#);
+
+    let lines = ["JSON.SET j $ [[1],2]", "JSON.MSET j $[0] [3] j $[0][0] 4"];
+    assert_eq!(site.run_as_one(&lines), b"+OK\r\n+OK\r\n");
+    assert_eq!(run(&mut site, "JSON.GET j"), "[[4],2]");
+    assert_eq!(run(&mut site, "JSON.MSET j $ [5] j $[1] 6"), "(nil)");
+    assert_eq!(run(&mut site, "JSON.GET j"), "[5]");
+}

@@ -11,7 +11,7 @@ pub(crate) const JSON_COMMANDS: &[&str] = &[
     r#"JSON.MERGE k $ {"@":[%,{"@":%}]}"#,
     r#"JSON.MERGE k $..@ {"@":null,"b":%}"#,
     r#"JSON.SET k $ {"@":[%,[%]],"@":{"@":%}}"#,
-    r#"JSON.SET k $.@ {"@":[%],"\"q\\":%}"#,
+    r#"JSON.SET k $.@ {"@":[%],"\"q\\":%,"\\n\n":%}"#,
     "JSON.SET k $.@.@ %",
     "JSON.SET k $..[%] [%,%]",
     "JSON.NUMINCRBY k $..* %",

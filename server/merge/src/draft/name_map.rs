@@ -10,7 +10,7 @@ const FEW_MAX: usize = 16;
 type Name = SmallVec<[u8; 32]>;
 
 /// At most one of the two parts has entries.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct NameMap<V> {
     few: Vec<(Name, V)>,
     #[expect(

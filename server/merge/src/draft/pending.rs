@@ -35,6 +35,7 @@ impl Touched {
 }
 
 /// Pending writes to one key.
+#[derive(Clone)]
 pub(crate) struct Pending<'o> {
     pub(crate) base: Option<&'o Object>,
     /// Set if the key becomes a copy by reference. `base` is then the source, and only the deadline may be written.
