@@ -38,6 +38,8 @@ pub(crate) fn convert(server: &Server, parts: &[Part], out: &mut impl Write) -> 
         instance_id: meta.instance_id,
         server_id: meta.server_id,
         is_incomplete: true,
+        awaits_snapshot: false,
+        loaded: Vec::new(),
     }))?;
     for (index, part) in parts.iter().enumerate() {
         let replayed = replay_part(&mut writer, part, index == 0);

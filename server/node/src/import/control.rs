@@ -67,12 +67,14 @@ impl<'s> Control<'s> {
             _ => {}
         }
         let position = self.halt();
+        let old = instance.import.marker();
         let marker = Marker {
             source: source.target.clone(),
-            is_incomplete: instance
-                .import
-                .marker()
+            is_incomplete: old
+                .as_ref()
                 .is_some_and(|old| old.is_incomplete || old.instance_id != meta.instance_id),
+            awaits_snapshot: old.as_ref().is_none_or(|old| old.awaits_snapshot),
+            loaded: old.map(|old| old.loaded).unwrap_or_default(),
             instance_id: meta.instance_id,
             server_id: meta.server_id,
         };

@@ -20,7 +20,9 @@ use std::io::{self, Read};
 use std::time::Duration;
 use tandem_config::Secret;
 use tandem_execute::{RdbError, RdbFile};
+use tandem_link::Frontier;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
+use tandem_store::Database;
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Largest command or transaction (`client-query-buffer-limit` in Redis).
@@ -162,6 +164,11 @@ impl Follower<'_> {
         if delimiter.map_or(input.limit() > 0, |delimiter| end != delimiter.as_bytes()) {
             return Err(RdbError::Invalid("end").into());
         }
+        let databases = self.server.instance.store.selectable();
+        self.marker.loaded = databases
+            .map(|database| (database.number, own_records(database)))
+            .collect();
+        self.marker.awaits_snapshot = false;
         self.set_incomplete(false)?;
         self.progress().full_syncs += 1;
         Ok(database)
@@ -233,4 +240,15 @@ impl Follower<'_> {
             }
         }
     }
+}
+
+/// Returns the records that this instance has written to a database since it became its primary.
+fn own_records(database: &Database) -> Frontier {
+    let commit = database.commit();
+    let history = &commit.history;
+    let frontier = database.own().and_then(|own| {
+        let origin = history.origins.origin(own)?;
+        Some(Frontier::up_to(origin, history.vv.high(own)))
+    });
+    frontier.unwrap_or_default()
 }

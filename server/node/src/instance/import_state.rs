@@ -9,6 +9,7 @@ use std::time::Instant;
 use tandem_client::tls::Naming;
 use tandem_client::url::Url;
 use tandem_config::Secret;
+use tandem_link::Frontier;
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -68,6 +69,31 @@ pub(crate) struct Marker {
     pub(crate) server_id: u32,
     /// Whether a snapshot is only partly loaded, or a write of the source has failed.
     pub(crate) is_incomplete: bool,
+    /// Whether the first snapshot has yet to be loaded. Until it begins, the data is that from before the import.
+    #[serde(default)]
+    pub(crate) awaits_snapshot: bool,
+    /// The importer's records in each stored database at the end of the last snapshot. Databases are replicated
+    /// separately, so another instance can receive the marker before them.
+    #[serde(default)]
+    pub(crate) loaded: Vec<(u32, Frontier)>,
+}
+
+impl Marker {
+    /// Returns the reason why a store lacks data of the source, if it does.
+    fn missing_data(&self, store: &Store) -> Option<String> {
+        let source = &self.source;
+        if self.is_incomplete || self.awaits_snapshot {
+            return Some(format!(
+                "the import from {source} is incomplete; see import_state in INFO on the primary"
+            ));
+        }
+        let has = |(number, loaded): &(u32, Frontier)| {
+            let held = store.get(*number).map(|database| Frontier::of(database));
+            held.unwrap_or_default().lacks(loaded) == 0
+        };
+        (!self.loaded.iter().all(has))
+            .then(|| format!("it has not received all data that was imported from {source}"))
+    }
 }
 
 /// A position in the replication stream. It is never inside a transaction.
@@ -160,6 +186,18 @@ impl Import {
 
     pub(crate) fn marker(&self) -> Option<Marker> {
         self.marker.lock().clone()
+    }
+
+    /// Returns the reason why imported data is missing here, or may be.
+    pub(crate) fn missing_data(&self, store: &Store) -> Option<String> {
+        // The marker is stored before this flag is cleared, so the flag is read first.
+        if self.flags.load(Ordering::Relaxed) & STARTING != 0 {
+            return Some("an import is starting".to_owned());
+        }
+        if let Err(error) = self.refresh(store) {
+            return Some(format!("failed to read the state of imports: {error}"));
+        }
+        self.marker()?.missing_data(store)
     }
 
     /// Reads the marker, which another instance may have changed.

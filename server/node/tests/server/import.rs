@@ -1,6 +1,7 @@
 //! Imports from a real Redis, and from a scripted one where the moment of a failure matters.
 
 mod append_only;
+mod readiness;
 mod scripted;
 
 use super::support::{Client, Site, bulk, converged, pair, primary_with_replica, until};

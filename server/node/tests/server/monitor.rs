@@ -23,12 +23,12 @@ fn ask(port: u16, request: &str) -> Option<(u16, String)> {
     Some((status.parse().expect("a number"), body.to_owned()))
 }
 
-fn get(port: u16, path: &str) -> (u16, String) {
+pub(crate) fn get(port: u16, path: &str) -> (u16, String) {
     ask(port, &format!("GET {path} HTTP/1.1\r\nHost: t\r\n\r\n")).expect("it listens")
 }
 
 /// A server that does not run yet, and the port of its metrics.
-fn watched(words: &[&str]) -> (Site, u16) {
+pub(crate) fn watched(words: &[&str]) -> (Site, u16) {
     let port = free_port();
     let mut site = Site::prepare(words);
     site.configure(&["--metrics-port", &port.to_string()]);

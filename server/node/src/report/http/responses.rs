@@ -143,6 +143,9 @@ fn readiness(subject: &Subject) -> Result<&'static str, String> {
     if instance.shards.is_enabled() && instance.shards.layout().is_none() {
         return Err("it has no map of the cluster".to_owned());
     }
+    if let Some(reason) = instance.import.missing_data(&instance.store) {
+        return Err(reason);
+    }
     match instance.meta().role {
         StoredRole::Waiting => Err("it waits for its role".to_owned()),
         StoredRole::Writer if instance.is_writable() => Ok("primary"),

@@ -17,7 +17,7 @@ struct Scripted {
 }
 
 /// Accepts a replica, and returns its connection and its `PSYNC`.
-fn accept(listener: &TcpListener) -> (Client, Value) {
+pub(super) fn accept(listener: &TcpListener) -> (Client, Value) {
     let mut link = Client::accept(listener);
     // The answers are sent first, so that no heartbeat comes between the requests.
     link.send(b"+OK\r\n+OK\r\n-ERR Unrecognized REPLCONF option: version\r\n");
