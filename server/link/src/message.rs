@@ -44,8 +44,8 @@ pub const FORMAT: u32 = 2;
 /// in clear text instead of a [`proof`](crate::proof).
 pub const FORMAT_FORMER: u32 = 1;
 
-/// Largest number of databases of a server.
-pub const DATABASES_MAX: usize = 256;
+/// Largest number of databases of a server, including the system database, which has the highest number.
+pub const DATABASES_MAX: usize = tandem_store::SYSTEM as usize + 1;
 
 /// Highest sequences of some origins, by the sender's indexes.
 pub type Rows = Vec<(OriginIndex, u64)>;

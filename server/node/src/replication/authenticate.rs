@@ -7,7 +7,9 @@ use crate::auth::unauthenticated::Permit;
 use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
-use tandem_link::message::{FORMAT, FORMAT_FORMER, OPENING_BYTES_MAX, Opening, agreed_format};
+use tandem_link::message::{
+    FORMAT, FORMAT_FORMER, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, agreed_format,
+};
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
 use tandem_link::{Hello, Message, Refusal, RefuseCode};
 use tokio::time::sleep;
@@ -16,8 +18,8 @@ use tokio::time::sleep;
 const PROOF_TIMEOUT: Duration = Duration::from_secs(5);
 /// Largest frame after the greeting, in bytes.
 const PROOF_BYTES_MAX: usize = 4 << 10;
-/// Largest hello in bytes, and its timeout.
-const HELLO_BYTES_MAX: usize = 16 << 20;
+/// Largest hello in bytes, and its timeout. Like the welcome, it lists every origin of every database.
+const HELLO_BYTES_MAX: usize = FRAME_BYTES_MAX;
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Reason why the handshake has failed.

@@ -6,11 +6,11 @@ use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
 use tandem_link::message::{FORMAT, FORMAT_FORMER, WelcomeDatabase};
 use tandem_link::proof::Greeting;
 use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Welcome};
-use tandem_merge::{Kind, OriginIndex, Origins, VersionVector};
+use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
 use tandem_node::instance::identity::StoredRole;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
-use tandem_store::StoreError;
+use tandem_store::{SYSTEM, StoreError};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
@@ -86,6 +86,36 @@ async fn an_oversized_hello_is_refused_by_its_header() {
     socket.write_all(&frame).await.expect("sends");
     assert_eq!(refusal(&mut socket).await.code, RefuseCode::Auth);
     assert!(node.frontend.failures.count() > 0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_hello_with_the_secret_may_list_all_databases_with_many_origins() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let node = node(directory.path(), with_password).await;
+    let mut origins = Origins::default();
+    for incarnation in 0..3_100 {
+        origins.intern(Origin {
+            server_id: 1 << 30,
+            epoch: 1 << 60,
+            incarnation,
+        });
+    }
+    let database = |number| HelloDatabase {
+        number,
+        origins: origins.clone(),
+        vv: VersionVector::new(),
+        requested_resync: None,
+    };
+    let mut long = hello("right");
+    long.databases = (0..=SYSTEM).map(database).collect();
+    let mut frame = Vec::new();
+    Message::Hello(Box::new(long)).encode(&mut frame);
+    assert!(frame.len() > 16 << 20);
+    let mut socket = dial(&node).await;
+    socket.write_all(&frame).await.expect("sends");
+    let answer = read_message(&mut socket).await;
+    let answer = Message::decode(&answer);
+    assert!(matches!(answer, Ok(Message::Welcome(_))), "{answer:?}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
