@@ -17,6 +17,8 @@ use tandem_merge::{Draft, Kind};
 
 /// Entries in a node (`stream-node-max-entries`).
 const NODE_ENTRIES: usize = 100;
+/// Most bytes of the entries in a node with several. A node is one string of the file, whose size readers limit.
+const NODE_BYTES_MAX: usize = 16 << 20;
 
 /// The format of a stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,14 +60,14 @@ pub(crate) fn write(
     out: &mut impl Output,
 ) {
     let stream = Stream::of(draft, key);
-    let mut left = stream.length();
-    put_length(left.div_ceil(NODE_ENTRIES), out.buffer());
+    let lengths = node_lengths(draft, key);
+    put_length(lengths.len(), out.buffer());
+    let mut lengths = lengths.into_iter().peekable();
     let mut node = Vec::new();
     draft.for_each_element(key, Kind::Stream, |name, value| {
         if is_entry(name) {
             node.push((name.to_vec(), value.to_vec()));
-            left = left.saturating_sub(1);
-            if node.len() == NODE_ENTRIES || left == 0 {
+            if lengths.next_if_eq(&node.len()).is_some() {
                 put_node(&std::mem::take(&mut node), out.buffer());
                 out.relieve();
             }
@@ -75,6 +77,26 @@ pub(crate) fn write(
     if format == Format::Extended {
         put_producers(&stream, now_ms, out.buffer());
     }
+}
+
+/// Returns the number of entries in each node.
+fn node_lengths(draft: &Draft<'_>, key: &[u8]) -> Vec<usize> {
+    let mut lengths = Vec::new();
+    let mut bytes = 0;
+    draft.for_each_element(key, Kind::Stream, |name, value| {
+        if !is_entry(name) {
+            return;
+        }
+        bytes += value.len();
+        match lengths.last_mut() {
+            Some(length) if *length < NODE_ENTRIES && bytes <= NODE_BYTES_MAX => *length += 1,
+            _ => {
+                lengths.push(1);
+                bytes = value.len();
+            }
+        }
+    });
+    lengths
 }
 
 /// Writes what follows the nodes, up to the last group.

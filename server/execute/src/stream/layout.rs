@@ -78,7 +78,8 @@ impl Name {
     }
 
     fn with_text(self, text: &[u8]) -> Self {
-        self.with(&(text.len() as u32).to_be_bytes()).with(text)
+        let length = u32::try_from(text.len()).expect("an argument has at most 512 MiB");
+        self.with(&length.to_be_bytes()).with(text)
     }
 
     pub(super) fn entries() -> Self {

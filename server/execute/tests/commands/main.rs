@@ -6,6 +6,7 @@ mod bloom;
 mod completeness;
 mod conflicts;
 mod convergence;
+mod exports;
 mod insertion;
 mod json;
 mod modules;

@@ -181,7 +181,8 @@ impl Listpack {
     }
 
     pub(crate) fn text(&mut self, text: &[u8]) {
-        let size = (text.len() as u32).to_le_bytes();
+        let size = u32::try_from(text.len()).expect("a text fits into a record");
+        let size = size.to_le_bytes();
         match text.len() {
             0..0x40 => self.element(&[0x80 | size[0]], text),
             0x40..0x1000 => self.element(&[0xe0 | size[1], size[0]], text),
@@ -206,7 +207,8 @@ impl Listpack {
     }
 
     pub(crate) fn finish(self) -> Vec<u8> {
-        let size = (self.elements.len() as u32 + 7).to_le_bytes();
+        let size = u32::try_from(self.elements.len() + 7).expect("a node is bounded in bytes");
+        let size = size.to_le_bytes();
         [&size[..], &self.count.to_le_bytes(), &self.elements, &[END]].concat()
     }
 }
