@@ -72,6 +72,8 @@ use tandem_merge::{
 
 /// Size up to which a record is accepted without a look at the free space. The [reserve](crate::reserve) has room for it.
 const UNCHECKED_BYTES_MAX: usize = 512 << 10;
+/// Number of origins from which a database begins no other. Files and links can hold two such tables together.
+const BEGUN_ORIGINS_MAX: usize = tandem_merge::ORIGINS_MAX / 2;
 
 /// Sizes and bounds of a database.
 #[derive(Debug, Clone)]
@@ -292,9 +294,20 @@ impl Database {
     }
 
     /// Starts accepting local writes under `origin`. The caller must have stored its incarnation durably.
+    ///
+    /// A database that has too many origins for another one accepts no writes instead.
     pub fn begin_origin(&self, origin: Origin) {
         let index = {
             let mut commit = self.commit.lock();
+            let known = &commit.history.origins;
+            if known.len() >= BEGUN_ORIGINS_MAX && known.get(&origin).is_none() {
+                drop(commit);
+                tracing::error!(
+                    database = self.number,
+                    "too many starts and promotions to accept writes; move the keys to new servers with tandem copy"
+                );
+                return self.end_origin();
+            }
             let index = commit.history.origins.intern(origin);
             commit.history.find_complete(Some(index), None);
             index

@@ -9,5 +9,6 @@ mod damaged;
 mod ends;
 mod hole;
 mod large;
+mod origins;
 mod overtaken;
 mod site;
