@@ -13,6 +13,10 @@ pub const STRIPES: usize = 64;
 pub const SLICES: usize = 64;
 /// Maximum key length in bytes. It leaves room for the hash within the tree's limit.
 pub const KEY_BYTES_MAX: usize = 65_000;
+const _: () = assert!(
+    size_of::<u64>() + KEY_BYTES_MAX <= u16::MAX as usize,
+    "the tree stores the length of hash and key in two bytes"
+);
 
 const SEED: (u64, u64) = (0x7461_6e64_656d_0001, 0x6b65_792d_6f72_6472);
 

@@ -19,6 +19,10 @@ use tandem_merge::{Origin, Stamp};
 /// Number of the system database, which holds replicated server state such as functions and users. Clients cannot
 /// select it.
 pub const SYSTEM: u32 = 256;
+const _: () = assert!(
+    SYSTEM <= 1 << u8::BITS,
+    "a numbering stores each selectable number in one byte"
+);
 
 /// The databases of an instance.
 pub struct Store {

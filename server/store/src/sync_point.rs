@@ -36,7 +36,8 @@ impl SyncPoint {
         self.origins.encode(&mut body);
         self.vv.encode(&mut body);
         let mut out = MAGIC.to_vec();
-        out.extend_from_slice(&(body.len() as u32).to_le_bytes());
+        let length = u32::try_from(body.len()).expect("the table of origins is bounded");
+        out.extend_from_slice(&length.to_le_bytes());
         out.extend_from_slice(&crc32c::crc32c(&body).to_le_bytes());
         out.extend_from_slice(&body);
         out

@@ -399,7 +399,7 @@ fn take_rows(r: &mut Reader<'_>) -> Result<Rows, DecodeError> {
 }
 
 fn put_proofs(proofs: &[Proof], out: &mut Vec<u8>) {
-    out.push(proofs.len() as u8);
+    out.push(u8::try_from(proofs.len()).expect("a message has at most PROOFS_MAX proofs"));
     for proof in proofs {
         out.extend_from_slice(proof);
     }

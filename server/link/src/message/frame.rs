@@ -63,7 +63,8 @@ pub(super) fn open_frame(out: &mut Vec<u8>) -> usize {
 /// Fills in the header of the frame that begins at `at`.
 pub(super) fn close_frame(out: &mut [u8], at: usize) {
     let payload = &out[at + FRAME_HEAD..];
-    let (length, crc) = (payload.len() as u32, crc32c::crc32c(payload));
+    let length = u32::try_from(payload.len()).expect("records and tables of origins are bounded");
+    let crc = crc32c::crc32c(payload);
     out[at..at + 4].copy_from_slice(&length.to_le_bytes());
     out[at + 4..at + FRAME_HEAD].copy_from_slice(&crc.to_le_bytes());
 }

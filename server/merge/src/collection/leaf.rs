@@ -451,10 +451,18 @@ fn allocate(size: usize, fill: impl FnOnce(&mut [u8])) -> Arc<[u8]> {
 #[inline]
 fn set_end(to: &mut [u8], end: usize) {
     if to.len() == 2 {
-        to.copy_from_slice(&(end as u16).to_le_bytes());
+        let end = u16::try_from(end).expect("a leaf beyond 64 KiB has wide offsets");
+        to.copy_from_slice(&end.to_le_bytes());
     } else {
-        to.copy_from_slice(&(end as u32).to_le_bytes());
+        let end = u32::try_from(end).expect("a large element is alone in its leaf");
+        to.copy_from_slice(&end.to_le_bytes());
     }
+}
+
+/// Encodes the number of elements.
+#[inline]
+fn count_byte(count: usize) -> u8 {
+    u8::try_from(count).expect("a leaf is split when it exceeds ROWS_MAX")
 }
 
 /// Builds a leaf from sorted elements.
@@ -509,7 +517,7 @@ impl LeafBuilder {
         let first = ends + width * count;
         let leaf = allocate(first + self.elements.len(), |bytes| {
             bytes[0] = if is_keyed { KEYED } else { 0 } | if is_wide { WIDE } else { 0 };
-            bytes[1] = count as u8;
+            bytes[1] = count_byte(count);
             set_written(bytes, 2, self.base.take().unwrap_or(UNWRITTEN));
             for (to, (key, _)) in bytes[HEAD..ends].chunks_exact_mut(8).zip(&self.rows) {
                 to.copy_from_slice(&key.to_le_bytes());

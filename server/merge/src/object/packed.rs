@@ -247,9 +247,10 @@ impl<'a> Scalar<'a> {
             }
         }
         if flags & LONG_KEY == 0 {
-            out.push(self.key.len() as u8);
+            out.push(u8::try_from(self.key.len()).expect("a longer key sets LONG_KEY"));
         } else {
-            out.extend_from_slice(&(self.key.len() as u32).to_le_bytes());
+            let length = u32::try_from(self.key.len()).expect("a key fits into a record");
+            out.extend_from_slice(&length.to_le_bytes());
         }
         out.extend_from_slice(self.key);
         if let Some((_, _, value)) = self.value {

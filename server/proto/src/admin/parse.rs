@@ -113,10 +113,7 @@ impl AdminCommand {
                 address: address(host, port)?,
             },
             (b"peers", _) => Self::Peers(peers(args, context)?),
-            (b"members", ids) => {
-                let ids = ids.iter().filter_map(|id| integer::<u64>(id));
-                Self::Members(ids.map(|id| id as u32).collect())
-            }
+            (b"members", ids) => Self::Members(ids.iter().filter_map(|id| integer(id)).collect()),
             (b"remove", [id, options @ ..]) => Self::Remove {
                 is_forced: match options {
                     [] => false,

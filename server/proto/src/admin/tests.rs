@@ -125,7 +125,7 @@ fn other_spellings_are_accepted() {
         ("PEERS a 1 2 AUTH ", "PEERS a 1 2"),
         ("FOLLOW 7 [::1] 1", "FOLLOW 7 [::1] 1"),
         ("DEMOTE x", "DEMOTE 0"),
-        ("MEMBERS 1 x -2 3", "MEMBERS 1 3"),
+        ("MEMBERS 1 x -2 3 4294967298", "MEMBERS 1 3"),
         (
             "PROMOTE 7 FROM a NEW x TIMEOUT -1 FROM",
             "PROMOTE 7 TIMEOUT 0",

@@ -10,6 +10,10 @@
 
 /// Size of a block in bytes.
 pub const BLOCK_BYTES: usize = 32 << 10;
+const _: () = assert!(
+    BLOCK_BYTES <= u16::MAX as usize,
+    "the length of a fragment has two bytes"
+);
 /// Bytes in front of each fragment's payload.
 pub(super) const FRAGMENT_HEADER: usize = 7;
 /// Offset of the kind in the header. The checksum covers the bytes from here on.

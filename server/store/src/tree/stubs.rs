@@ -75,9 +75,10 @@ impl<'t> Stubs<'t> {
         if let Some(state) = state
             && state.len() >= self.state_bytes_min
             && key.len() <= STUB_KEY_BYTES_MAX
+            && let Ok(size) = u32::try_from(state.len())
             && let Some(stub) = Object::stub_of(state)
         {
-            let row = [&(state.len() as u32).to_le_bytes(), &stub[..]].concat();
+            let row = [&size.to_le_bytes(), &stub[..]].concat();
             self.changed.push((key.clone(), Some(row.into())));
             return None;
         }

@@ -1,7 +1,7 @@
 //! Converts elements and leaves to and from [`Slots`].
 
 use super::slots::{HEAD, Slots, VARIES, expected_counter, read_write};
-use super::{Content, Encoded, Leaf, LeafBuilder, LeafRow, SLOTTED};
+use super::{Content, Encoded, Leaf, LeafBuilder, LeafRow, SLOTTED, count_byte};
 use crate::cell::written::Written;
 use crate::codec::zigzag;
 use std::sync::Arc;
@@ -99,7 +99,7 @@ impl Leaf<'_> {
             return None;
         };
         let mut out = Vec::with_capacity(HEAD + slot_size * self.len);
-        out.extend([SLOTTED, self.len as u8, u8::try_from(slot_size).ok()?]);
+        out.extend([SLOTTED, count_byte(self.len), u8::try_from(slot_size).ok()?]);
         out.extend(lengths);
         out.extend(origin.to_le_bytes());
         out.extend(sequence);

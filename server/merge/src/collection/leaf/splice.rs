@@ -2,7 +2,7 @@
 
 use super::{
     BYTES_MAX, Encoded, HEAD, KEYED, Leaf, LeafBuilder, LeafRow, ROWS_MAX, SHARED_BYTES, allocate,
-    set_end,
+    count_byte, set_end,
 };
 use crate::cell::written::u32_at;
 use crate::collection::order::{Order, Target};
@@ -65,7 +65,7 @@ impl<'r> Splice<'r> {
         } else {
             self.make_room(bytes)
         };
-        bytes[1] = self.len as u8;
+        bytes[1] = count_byte(self.len);
         let Some((_, row)) = &self.new else { return };
         for part in row.parts() {
             if !part.is_empty() {
