@@ -7,6 +7,7 @@ error, and prints `COUNTER NUMBER`. A Sentinel client that can ask for a replica
 
 import contextlib
 import itertools
+import json
 import os
 import re
 import signal
@@ -19,6 +20,7 @@ import unittest
 from collections import defaultdict
 from pathlib import Path
 
+import jobs
 import lock
 import redis
 
@@ -44,6 +46,7 @@ REPLICA_READERS = {"redis-py-resp2", "redis-py-resp3", "go-redis", "ioredis", "l
 GROUP = "{replicas: 2, sync: {mode: Quorum}, storage: {size: 1Gi}, failover: {restartHungMs: 600000}}"
 MANIFEST = "apiVersion: tandem.dev/v1alpha1\nkind: %s\nmetadata: {name: demo}\nspec: %s\n"
 SINGLE = MANIFEST % ("SingleMaster", GROUP)
+IMPATIENT = MANIFEST % ("SingleMaster", "{config: {quorum-timeout: '1000'}, " + GROUP[1:])
 SHARDED = MANIFEST % ("ShardedCluster", "{shards: %d, partitions: 6, template: {singleMaster: " + GROUP + "}}")
 
 
@@ -64,6 +67,11 @@ def connect(port, host=HOST):
 def info(port, section):
     with connect(port) as instance:
         return instance.info(section)
+
+
+def has_lost_majority(port):
+    with connect(port) as instance:
+        return json.loads(instance.execute_command("TANDEM STATUS"))["quorum"]["leader"]["has_lost_majority"]
 
 
 def relay(listener):
@@ -197,9 +205,8 @@ class Deployment(unittest.TestCase):
 
 
 class SingleMaster(Deployment):
-    def setUp(self):
-        super().setUp()
-        self.start_local(SINGLE)
+    def start_group(self, manifest):
+        self.start_local(manifest)
         self.wait_for_group()
 
     def instance_ports(self):
@@ -208,6 +215,7 @@ class SingleMaster(Deployment):
         return sorted(INSTANCE_PORTS, key=lambda port: port != primary)
 
     def test_clients_of_rw_and_sentinel_follow_failovers(self):
+        self.start_group(SINGLE)
         # The primary comes first, so that a library that uses only one Sentinel loses it.
         ports = [port + SENTINEL_OFFSET for port in self.instance_ports()]
         sentinels = [redis.Sentinel([(HOST, port)], socket_timeout=5) for port in ports]
@@ -222,7 +230,55 @@ class SingleMaster(Deployment):
         self.fail_over_twice(wait_for_repair)
         self.assertEqual(self.roles, {name: "slave" for name in REPLICA_READERS if f"sentinel/{name}" in self.clients})
 
+    def test_celery_keeps_working_through_faults(self):
+        self.start_group(SINGLE)
+        worker = self.start("celery", ["python3", "-m", "celery", "--app", "jobs", "worker", "--concurrency", "2"])
+
+        def enqueue(count):
+            files = [Path(tempfile.mkdtemp(dir=self.directory), "done") for _ in range(count)]
+            for file in files:
+                jobs.touch_later(str(file))
+            return files
+
+        def wait_for_jobs(files):
+            self.wait_until("the jobs", lambda: worker.poll() is not None or all(file.exists() for file in files))
+            self.assertIsNone(worker.poll(), self.logs())
+
+        def wait_for_successor(old):
+            others = [port for port in INSTANCE_PORTS if port != old]
+            self.wait_until("a failover", lambda: any(info(port, "replication")["role"] == "master" for port in others))
+
+        def check_recovery():
+            self.wait_for_group()
+            wait_for_jobs(enqueue(1))
+
+        check_recovery()
+        # Without a failover, no job is lost, not even one that is being fetched.
+        backlog = enqueue(200)
+        primary, *replicas = self.instance_ports()
+        with self.frozen(replicas):
+            self.wait_until("the loss of the majority", lambda: has_lost_majority(primary))
+        wait_for_jobs(backlog)
+
+        primary = self.instance_ports()[0]
+        with self.frozen([primary]):
+            wait_for_successor(primary)
+        check_recovery()
+
+        primary = self.instance_ports()[0]
+        with connect(primary) as instance:
+            instance.execute_command("DEBUG CUT-LINKS", 600_000)
+            wait_for_successor(primary)
+            instance.execute_command("DEBUG CUT-LINKS", 1)
+        check_recovery()
+
+        primary = self.instance_ports()[0]
+        os.kill(info(primary, "server")["process_id"], signal.SIGKILL)
+        wait_for_successor(primary)
+        check_recovery()
+
     def test_lock_is_acquired_after_an_uncertain_attempt(self):
+        self.start_group(IMPATIENT)
         client = self.enterContext(redis.Redis(HOST, BASE_PORT, socket_timeout=TIMEOUT, retry=None))
         send, errors = client.execute_command, []
 
