@@ -116,6 +116,13 @@ fn check_copy(status: &FleetStatus, instance: &InstanceName, force: bool) -> Res
             "no other instance of its slot is in service",
         ));
     }
+    let is_intact = |one: &&MemberStatus| one.slot == instance.group() && one.eligible;
+    if !force && !copies.iter().any(is_intact) {
+        return Err(may_lose(
+            instance,
+            "no other instance of its slot reports complete and undamaged data",
+        ));
+    }
     Ok(())
 }
 
@@ -185,6 +192,29 @@ mod tests {
     use tandem_api::instances::{GroupStatus, LinkSummary};
 
     use super::*;
+
+    #[test]
+    fn a_replica_of_a_damaged_master_is_rebuilt_only_by_force() {
+        let is_allowed = |eligible, force| {
+            let status = FleetStatus {
+                groups: vec![GroupStatus {
+                    primary: Some("dm-a-0".into()),
+                    ..GroupStatus::default()
+                }],
+                members: vec![MemberStatus {
+                    name: "dm-a-0".into(),
+                    slot: "a".into(),
+                    eligible,
+                    ..MemberStatus::default()
+                }],
+                ..FleetStatus::default()
+            };
+            check_copy(&status, &InstanceName::parse("dm-a-1").unwrap(), force).is_ok()
+        };
+        assert!(is_allowed(true, false));
+        assert!(!is_allowed(false, false));
+        assert!(is_allowed(false, true));
+    }
 
     #[test]
     fn a_master_is_not_rebuilt_while_the_other_still_copies_from_it() {
