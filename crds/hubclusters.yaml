@@ -3671,7 +3671,7 @@ spec:
                     role:
                       description: |-
                         Role of the instance: `primary`, `double_master`, `replica` or `waiting`. If it does not answer: `starting`,
-                        `hung`, `exited`, `absent`, `stopped` or `unknown`.
+                        `hung`, `unreachable`, `exited`, `absent`, `stopped` or `unknown`.
                       type: string
                     serverId:
                       description: Server id of the group.

@@ -96,7 +96,9 @@ impl Sharded {
         let bytes = std::fs::read(self.local.data().join("status.json"))?;
         let status: ShardedClusterStatus = serde_json::from_slice(&bytes)?;
         let mut conditions = status.conditions.iter();
-        let is_well = conditions.all(|it| it.status == ConditionStatus::True);
+        // Shards without replicas are never redundant.
+        let is_well = conditions
+            .all(|it| it.status == ConditionStatus::True || it.reason == "TooFewReplicas");
         ensure!(
             is_well && self.spec["shards"] == status.shards.len(),
             "the status is {status:?}"

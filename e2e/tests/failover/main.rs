@@ -2,6 +2,7 @@
 
 #![expect(clippy::unwrap_used, reason = "an error fails the story")]
 
+mod blind;
 mod copy;
 mod disk;
 mod driver;

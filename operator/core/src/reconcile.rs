@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use tandem_api::{Condition, FleetStatus};
-use tandem_plan::Observed;
 use tandem_plan::duplication::add_summary;
+use tandem_plan::events::{Event, Reason};
 use tandem_plan::fleet::{Fleet, FleetPlan};
+use tandem_plan::{Observed, Reach};
 use tokio::sync::{Notify, watch};
 use tokio::time::timeout;
 
@@ -25,6 +26,9 @@ use crate::view::Announcer;
 pub trait Publish: Send + Sync + 'static {
     /// Completes the status with what only the runtime knows, and publishes it.
     fn publish(&self, status: &mut FleetStatus);
+
+    /// Records whether the instances answered in a reconcile.
+    fn reach(&self, _reach: &Reach) {}
 
     /// Records the duration and the outcome of a reconcile.
     fn round(&self, took: Duration, failed: bool) {
@@ -50,6 +54,8 @@ pub struct Controller<R, P> {
     prober: Prober,
     duplicator: Duplicator,
     pause: Duration,
+    /// Result of the previous reconcile.
+    reach: Reach,
 }
 
 /// Minimum interval between reconciles, so that a burst of answers costs one plan.
@@ -102,6 +108,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             prober: Prober::default(),
             duplicator: Duplicator::default(),
             pause: ROUND_PAUSE,
+            reach: Reach::default(),
         }
     }
 
@@ -165,6 +172,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
         for event in &plan.events {
             self.announcer.event(event);
         }
+        self.note_reach(&plan.reach);
         let actor = Actor::new(
             Arc::clone(&self.runtime),
             Arc::clone(&self.tracker),
@@ -189,6 +197,20 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
         self.tracker
             .set_stable(acted.is_ok() && plan.waits_for.is_empty());
         acted.map(|()| plan)
+    }
+
+    /// Announces once that the operator has lost all instances.
+    fn note_reach(&mut self, reach: &Reach) {
+        if let Reach::Blind { message } = reach
+            && !matches!(self.reach, Reach::Blind { .. })
+        {
+            let resource = &self.panel.id;
+            tracing::warn!(%resource, problem = message, "no instance can be reached");
+            let event = Event::new(Reason::InstancesUnreachable, message);
+            self.announcer.event(&event);
+        }
+        self.publisher.reach(reach);
+        self.reach.clone_from(reach);
     }
 
     fn status(&mut self, plan: &FleetPlan, observed: &Observed) {

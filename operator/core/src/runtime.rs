@@ -69,6 +69,13 @@ pub trait Runtime: Send + Sync + 'static {
         self.instances().remove(name)
     }
 
+    /// Takes note that an instance has missed a probe. A runtime that does not watch its instances all the time
+    /// examines it, and reports the result in its [`Placement`].
+    fn examine(&self, _name: &InstanceName) {}
+
+    /// Takes note that an instance has answered a probe, which outdates the result of [`Self::examine`].
+    fn answered(&self, _name: &InstanceName) {}
+
     /// Returns all claims, possibly from a cache.
     fn claims(
         &self,

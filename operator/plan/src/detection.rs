@@ -21,10 +21,12 @@
 //! After recent [stalls](crate::stalls), all timeouts include a grace period. An instance that has just been stalled
 //! itself does not vote, because it may not have read its links yet.
 //!
+//! An idle link carries only a ping each second. If the link may be idle, a witness waits until a ping is overdue.
+//!
 //! Three failures need no vote: the process has exited; the instance reports that it cannot make writes durable (failed
 //! or hung disk); or a restarted process has never answered, and so cannot write, because it boots without a role. A
 //! process that predates the operator does not count as restarted while any witness reaches it, and the vote on it is
-//! conclusive after twice the hang timeout.
+//! conclusive after twice the hang timeout. Neither does one that the runtime reports as ready, because it has a role.
 
 mod cause;
 
@@ -129,9 +131,9 @@ pub fn judge(
     };
     let own = verdict_without_vote(seen, timing);
     match own {
-        Some(own) if seen.predates_operator && !seen.has_answered() => {
+        Some(own) if (seen.predates_operator || seen.is_ready()) && !seen.has_answered() => {
             let vote = verdict_by_vote(suspect, seen, observers, observed, timing);
-            verdict_after_operator_start(own, vote, seen.silent_ms, timing)
+            verdict_without_first_answer(own, vote, seen, timing)
         }
         Some(own) => own,
         None => {
@@ -214,22 +216,23 @@ impl Tally {
     }
 }
 
-/// Returns the verdict on an instance that predates the operator and has not answered it yet. The other witnesses have
-/// watched it all along, so their vote can end the startup grace period early, and their contact prevents a failover.
-fn verdict_after_operator_start(
+/// Returns the verdict on an instance that may have a role, and has not answered this operator yet. The other witnesses
+/// have watched it all along, so their vote can end the startup grace period early. Their contact prevents a failover,
+/// and so does the runtime's probe, unless one of them has lost the instance.
+fn verdict_without_first_answer(
     own: Judgement,
     vote: Judgement,
-    silent_ms: u64,
+    seen: &InstanceObservation,
     timing: &Timing,
 ) -> Judgement {
-    let has_contact = vote
-        .witnesses
-        .iter()
-        .skip(1)
-        .any(|witness| matches!(witness.testimony, Testimony::Alive { .. }));
+    let others = || vote.witnesses.iter().skip(1).map(|it| &it.testimony);
+    let has_contact = others().any(|it| matches!(it, Testimony::Alive { .. }));
+    let is_missed = others().any(|it| matches!(it, Testimony::Dead { .. }));
     match (&own.verdict, &vote.verdict) {
-        (_, Verdict::Dead(_)) if silent_ms >= 2 * timing.hang_ms => vote,
-        (Verdict::Dead(_), _) if has_contact => vote,
+        // The links of the witnesses may still date from its previous process.
+        (Verdict::Booting, _) if !seen.predates_operator => own,
+        (_, Verdict::Dead(_)) if seen.silent_ms >= 2 * timing.hang_ms => vote,
+        (Verdict::Dead(_), _) if has_contact || (seen.is_ready() && !is_missed) => vote,
         (Verdict::Booting, _) => Judgement {
             witnesses: vote.witnesses,
             ..own
@@ -363,14 +366,17 @@ fn verdict_by_vote(
     }
     let tally @ Tally { votes, watching } = Tally::of(&witnesses);
     let needed = tally.needed();
-    // One vote is the operator's own, which suffices only if no instance is running.
-    let established = operator_lost_it && votes >= needed && (votes > 1 || witnesses.len() == 1);
+    // One vote is the operator's own. It suffices only if no other instance runs, and the runtime does not object.
+    let is_alone = witnesses.len() == 1 && !seen.is_ready();
+    let established = operator_lost_it && votes >= needed && (votes > 1 || is_alone);
     let verdict = if established {
         Verdict::Dead(Cause::Hung {
             silent_ms: seen.silent_ms,
         })
     } else {
-        let missing = if operator_lost_it {
+        let missing = if operator_lost_it && votes >= needed && seen.is_ready() {
+            "only the operator has lost it".into()
+        } else if operator_lost_it {
             format!("{votes} of {watching} observers have lost it, {needed} needed")
         } else {
             format!(
@@ -411,14 +417,14 @@ fn data_plane_testimony(
         };
     };
     let answer_age_ms = observer.answer.as_ref().map_or(0, |answer| answer.age_ms);
-    let suspect_id = suspect
-        .last_status()
-        .map_or("", |status| status.instance_id.as_str());
-    match freshest_contact_ms(status, &suspect.address, suspect_id, timing) {
+    match freshest_contact_ms(status, suspect, timing) {
         None => Testimony::NoLink,
         Some(contact_ms) => {
             let silent_ms = contact_ms + answer_age_ms;
-            if silent_ms < suspect.with_grace(timing.link_ms) {
+            // If the operator is losing this witness too, the age of its answer says nothing about the suspect.
+            let is_prompt = observer.missed_probes == 0;
+            let known_ms = if is_prompt { silent_ms } else { contact_ms };
+            if known_ms < link_timeout_ms(status, suspect, silent_ms, timing) {
                 Testimony::Alive { silent_ms }
             } else if abstains(observer, suspect, timing) {
                 let why = "was stalled itself".into();
@@ -427,6 +433,24 @@ fn data_plane_testimony(
                 Testimony::Dead { silent_ms }
             }
         }
+    }
+}
+
+/// Returns the time without contact after which a witness has lost the suspect. Its last contact was `silent_ms` ago.
+fn link_timeout_ms(
+    witness: &InstanceStatus,
+    suspect: &InstanceObservation,
+    silent_ms: u64,
+    timing: &Timing,
+) -> u64 {
+    // The primary of a quorum keeps its links busy to renew its lease.
+    let has_lease = witness.quorum.is_some() && !witness.role.is_primary();
+    // The operator does not know what the suspect has written if the witness has heard it for much longer.
+    let is_load_unknown = !suspect.has_answered() || suspect.silent_ms > silent_ms + timing.hang_ms;
+    if (suspect.is_idle || is_load_unknown) && !has_lease {
+        suspect.with_grace(timing.idle_link_lost_ms())
+    } else {
+        suspect.with_grace(timing.link_ms)
     }
 }
 
@@ -445,17 +469,13 @@ fn abstains(
 
 fn freshest_contact_ms(
     status: &InstanceStatus,
-    suspect: &Address,
-    suspect_id: &str,
+    suspect: &InstanceObservation,
     timing: &Timing,
 ) -> Option<u64> {
-    let is_suspect = |host: &str, port: u16, id: &str| {
-        (port == suspect.port && host == suspect.host) || (!id.is_empty() && id == suspect_id)
-    };
     let dialled = status
         .links
         .iter()
-        .filter(|link| is_suspect(&link.host, link.port, &link.instance_id))
+        .filter(|link| suspect.is_at(&link.host, link.port, &link.instance_id))
         .filter_map(|link| {
             // A witness that has restarted has had no contact yet, but has been trying for this long.
             let has_tried =
@@ -465,7 +485,7 @@ fn freshest_contact_ms(
     let serving = status
         .receivers
         .iter()
-        .filter(|receiver| is_suspect(&receiver.host, receiver.port, &receiver.instance_id))
+        .filter(|receiver| suspect.is_at(&receiver.host, receiver.port, &receiver.instance_id))
         .map(|receiver| receiver.last_ack_ms);
     dialled.chain(serving).min()
 }

@@ -2,6 +2,7 @@
 //! reasons all use these phrases.
 
 use tandem_api::InstanceName;
+use tandem_proto::status::{InstanceStatus, LinkState};
 
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::placement::Trouble;
@@ -45,6 +46,19 @@ pub fn why_silent(observed: &Observed, name: &InstanceName, timing: &Timing) -> 
 /// Explains why an instance does not exist.
 pub fn why_absent(observed: &Observed, name: &InstanceName) -> String {
     not_created(observed, name).map_or("does not exist yet".into(), |why| why.to_string())
+}
+
+/// Explains why a replica cannot be promoted, if its data is incomplete and no full resync is running.
+pub(crate) fn why_incomplete(status: &InstanceStatus) -> Option<String> {
+    let is_refilled = (status.links.iter()).any(|link| link.state == LinkState::FullResync);
+    if status.is_complete() || is_refilled {
+        return None;
+    }
+    let why = status.not_eligible_reason.as_deref()?;
+    Some(format!(
+        "cannot be promoted: {why}. It is refilled as soon as the master has all its writes. If that does not \
+         happen, a damaged log holds them back, and `kubectl tandem resync` of this instance gives them up"
+    ))
 }
 
 fn why_silent_instance(seen: &InstanceObservation, timing: &Timing) -> Option<String> {

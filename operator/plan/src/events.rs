@@ -50,6 +50,8 @@ pub enum Reason {
     InstanceStarted,
     /// A hung process is killed and started again.
     InstanceRestarted,
+    /// The operator reaches no instance, although the runtime reports that some work.
+    InstancesUnreachable,
     /// An instance is stopped, for a scale-down or for maintenance.
     InstanceStopped,
     /// A healthy primary hands its role over to a replica.
@@ -104,6 +106,7 @@ impl Reason {
             | Self::SlotLost
             | Self::ResyncRequested
             | Self::InstanceRestarted
+            | Self::InstancesUnreachable
             | Self::InstanceRelocated
             | Self::RequestRefused
             | Self::DuplicationInterrupted

@@ -14,6 +14,7 @@ mod members;
 mod obstacles;
 mod phrases;
 mod plan;
+mod redundancy;
 mod relocation;
 mod reservations;
 mod resync;
@@ -28,6 +29,7 @@ mod status;
 mod status_input;
 mod steps;
 mod switchovers;
+mod unknown;
 
 pub use crate::outcome::FleetPlan;
 pub use bounds::check_config;

@@ -43,5 +43,6 @@ mod withdraw;
 pub use decide::decide;
 pub use decision::{Blocked, Clock, Decision, Group};
 pub(crate) use explain::explain;
+pub(crate) use failover::rehearse_failover;
 pub(crate) use merged::{decide_demoted, has_merged};
 pub use switchover::{Switchover, switch_over};

@@ -30,8 +30,10 @@ pub mod observed;
 pub mod obstacle;
 pub mod outcome;
 pub mod placement;
+pub mod reach;
 pub mod report;
 pub mod request;
+mod restart;
 pub mod sharding;
 mod single_master;
 pub mod stalls;
@@ -48,6 +50,7 @@ pub use observed::{
 };
 pub use obstacle::{Obstacle, ObstacleKind};
 pub use placement::{Placement, Trouble};
+pub use reach::Reach;
 pub use request::{Reply, Request, RequestKind};
 pub use step::{Peer, Resync, Step, StepKey};
 pub use timing::Timing;

@@ -5,7 +5,7 @@ use tandem_api::InstanceName;
 use crate::events::{Event, Reason};
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
-use crate::placement::ONLY_COPY;
+use crate::restart;
 use crate::step::Step;
 use crate::timing::{BOOT_TIMEOUT_FACTOR, MISSED_PROBES_MIN, Timing, backoff_ms};
 
@@ -20,10 +20,12 @@ pub struct Lifecycle {
     pub waits_for: Vec<Waiting>,
 }
 
-/// Plans the steps that run the `wanted` instances of a group and stop the `unwanted` ones.
+/// Plans the steps that run the `wanted` instances of a group and stop the `unwanted` ones. `primary` is that of the
+/// group, if it serves.
 pub fn plan(
     wanted: &[InstanceName],
     unwanted: &[InstanceName],
+    primary: Option<&InstanceName>,
     observed: &Observed,
     timing: &Timing,
 ) -> Lifecycle {
@@ -33,7 +35,10 @@ pub fn plan(
             None => plan.starts.push(Step::Start {
                 instance: name.clone(),
             }),
-            Some(seen) => plan_one(name, seen, timing, &mut plan),
+            Some(seen) => {
+                let objection = || restart::objection(name, primary, observed, timing);
+                plan_one(name, seen, objection, timing, &mut plan);
+            }
         }
     }
     for name in unwanted {
@@ -53,6 +58,7 @@ pub fn plan(
 fn plan_one(
     name: &InstanceName,
     seen: &InstanceObservation,
+    objection: impl FnOnce() -> Option<String>,
     timing: &Timing,
     plan: &mut Lifecycle,
 ) {
@@ -87,17 +93,20 @@ fn plan_one(
                     .push(Waiting::new(format!("the restart of {name}"), why));
             }
         }
-        Process::Running { age_ms } => match reason_to_restart(seen, *age_ms, timing) {
-            Some(_) if seen.placement.volume_deleted => {
-                plan.waits_for
-                    .push(Waiting::new(format!("the restart of {name}"), ONLY_COPY));
+        Process::Running { age_ms } => {
+            let Some(reason) = reason_to_restart(seen, *age_ms, timing) else {
+                return;
+            };
+            match objection() {
+                Some(why) => plan
+                    .waits_for
+                    .push(Waiting::new(format!("the restart of {name}"), why)),
+                None => plan.disruptive.push(Step::Restart {
+                    instance: instance(),
+                    reason,
+                }),
             }
-            Some(reason) => plan.disruptive.push(Step::Restart {
-                instance: instance(),
-                reason,
-            }),
-            None => {}
-        },
+        }
         Process::Unknown => {}
     }
 }

@@ -64,6 +64,10 @@ pub struct InstanceObservation {
     pub silent_ms: u64,
     /// Number of consecutive failed probes.
     pub missed_probes: u32,
+    /// Error of the latest failed probe since the last answer.
+    pub probe_error: Option<String>,
+    /// Whether its log stood still between its last two answers, so that its links may carry only pings.
+    pub is_idle: bool,
     /// Effect of recent stalls on its timeouts.
     pub allowance: Allowance,
     /// Age of the oldest write in its log that is not durable yet; 0 if there is none.
@@ -130,6 +134,18 @@ impl InstanceObservation {
         matches!(self.process, Process::Absent | Process::Exited { .. })
     }
 
+    /// Whether the runtime reports that the process works. The report can be seconds old.
+    pub fn is_ready(&self) -> bool {
+        self.running_ms().is_some() && self.placement.ready == Some(true)
+    }
+
+    /// Whether this instance is the other end of a link, by its address or by the id of its data directory.
+    pub(crate) fn is_at(&self, host: &str, port: u16, instance_id: &str) -> bool {
+        let has_id = |status: &InstanceStatus| status.instance_id == instance_id;
+        (port == self.address.port && host == self.address.host)
+            || (!instance_id.is_empty() && self.last_status().is_some_and(has_id))
+    }
+
     /// Returns the milliseconds since the process started, if it is known to run.
     pub fn running_ms(&self) -> Option<u64> {
         match self.process {
@@ -142,7 +158,8 @@ impl InstanceObservation {
     pub fn is_starting(&self, timing: &Timing) -> bool {
         let boot_ms = timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR;
         let is_old = matches!(self.process, Process::Running { age_ms } if age_ms >= boot_ms);
-        !(self.has_answered() || (self.predates_operator && is_old))
+        let was_ready = self.predates_operator && self.placement.is_failing;
+        !(self.has_answered() || was_ready || (self.predates_operator && is_old))
     }
 
     /// Whether the current process has answered since it started.

@@ -10,6 +10,7 @@ use crate::claim::Claim;
 use crate::events::Event;
 use crate::explanation::Explanation;
 use crate::failover_start::FailoverStart;
+use crate::reach::Reach;
 use crate::request::Reply;
 use crate::state::State;
 use crate::step::Step;
@@ -40,6 +41,8 @@ pub struct FleetPlan {
     pub requeue_after_ms: u64,
     /// Whether a pending restore may start or end, because all instances answer and hold the same data.
     pub is_restore_settled: bool,
+    /// Whether the operator reaches the instances.
+    pub reach: Reach,
 }
 
 /// An instance that should exist.

@@ -35,6 +35,8 @@ pub struct Placement {
     pub trouble: Option<Trouble>,
     /// Readiness according to the runtime, if it reports any.
     pub ready: Option<bool>,
+    /// Whether the runtime's own probe shows that the process has stopped working. One that was never ready has not.
+    pub is_failing: bool,
     /// Whether the runtime restarts the process by itself, as a kubelet does. No start is planned then.
     pub restarts_itself: bool,
     /// Where external clients reach it, once that is known.

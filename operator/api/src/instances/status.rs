@@ -168,7 +168,7 @@ pub struct MemberStatus {
     /// Group of the instance.
     pub slot: String,
     /// Role of the instance: `primary`, `double_master`, `replica` or `waiting`. If it does not answer: `starting`,
-    /// `hung`, `exited`, `absent`, `stopped` or `unknown`.
+    /// `hung`, `unreachable`, `exited`, `absent`, `stopped` or `unknown`.
     pub role: String,
     /// Server id of the group.
     pub server_id: u32,

@@ -121,6 +121,10 @@ async fn probe<R: Runtime>(
             (asked, start_id, (kept, answer)) = answer_to(&mut in_flight) => {
                 in_flight = None;
                 client = kept;
+                match answer {
+                    Ok(_) => runtime.answered(&name),
+                    Err(_) => runtime.examine(&name),
+                }
                 note(&tracker, &name, start_id, asked, answer);
                 continue;
             }
@@ -138,6 +142,7 @@ async fn probe<R: Runtime>(
         });
         if is_open {
             if is_tick {
+                runtime.examine(&name);
                 tracker.missed(&name, start_id);
             }
             continue;
@@ -192,12 +197,13 @@ fn note(
     match answer {
         Ok(status) => tracker.answered(name, start_id, asked, status),
         Err(error) => {
-            tracing::debug!(instance = %name, error = %crate::error::chain(&error), "probe failed");
+            let text = crate::error::chain(&error);
+            tracing::debug!(instance = %name, error = text, "probe failed");
             tracker.disconnected(name);
             if is_refusal(&error) {
                 tracker.refused(name);
             }
-            tracker.missed(name, start_id);
+            tracker.failed(name, start_id, text);
         }
     }
 }

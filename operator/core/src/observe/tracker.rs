@@ -51,6 +51,9 @@ struct Tracked {
     started_at: Instant,
     answer: Option<(InstanceStatus, Instant)>,
     missed: u32,
+    probe_error: Option<String>,
+    /// Whether the last two answers showed the same log heads.
+    is_idle: bool,
     busy: Option<Busy>,
     unsynced_since: Option<Instant>,
     probe_now: Arc<Notify>,
@@ -85,6 +88,8 @@ impl Tracked {
             started_at: Instant::now(),
             answer: None,
             missed: 0,
+            probe_error: None,
+            is_idle: false,
             busy: None,
             unsynced_since: None,
             probe_now: Arc::new(Notify::new()),
@@ -105,6 +110,7 @@ impl Tracked {
             self.start_id = start_id;
             self.started_at = Instant::now();
             self.missed = 0;
+            self.probe_error = None;
             self.unsynced_since = None;
         }
     }
@@ -229,6 +235,9 @@ impl Tracker {
                     .is_some_and(|(old, _)| without_positions(old) == without_positions(&status));
             tracked.observe_start(start_id);
             tracked.missed = 0;
+            tracked.probe_error = None;
+            tracked.is_idle =
+                (tracked.last_status()).is_none_or(|old| heads(old) == heads(&status));
             if tracked
                 .busy
                 .as_ref()
@@ -254,6 +263,12 @@ impl Tracker {
             tracked.missed = tracked.missed.saturating_add(1);
         });
         self.changed.notify_one();
+    }
+
+    /// Records a probe that has ended with an error.
+    pub fn failed(&self, name: &InstanceName, start_id: u64, error: String) {
+        self.missed(name, start_id);
+        self.with(name, |tracked| tracked.probe_error = Some(error));
     }
 
     /// Records the start of a step.
@@ -333,6 +348,8 @@ impl Tracker {
                 }),
                 silent_ms: millis(since),
                 missed_probes: tracked.missed,
+                probe_error: tracked.probe_error.clone(),
+                is_idle: tracked.is_idle,
                 allowance,
                 unsynced_ms: tracked.unsynced_since.map_or(0, millis),
                 predates_operator: seen.predates_operator,
@@ -411,15 +428,14 @@ fn unsynced_since(tracked: &Tracked, status: &InstanceStatus) -> Option<Instant>
         .unsynced_since
         .filter(|since| synced_at.is_none_or(|synced_at| *since > synced_at));
     let (old, _) = tracked.answer.as_ref()?;
-    let heads = |status: &InstanceStatus| -> Vec<(u32, u64, u64)> {
-        status
-            .databases
-            .iter()
-            .map(|d| (d.database, d.segment, d.offset))
-            .collect()
-    };
     let has_moved = old.instance_id == status.instance_id && heads(old) != heads(status);
     before.or_else(|| has_moved.then_some(now))
+}
+
+/// Returns the number, segment and offset of the head of each log.
+fn heads(status: &InstanceStatus) -> Vec<(u32, u64, u64)> {
+    let all = status.databases.iter();
+    all.map(|it| (it.database, it.segment, it.offset)).collect()
 }
 
 #[cfg(test)]

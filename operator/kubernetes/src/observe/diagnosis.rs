@@ -1,7 +1,7 @@
 //! Diagnoses a pod that does not run from its status. Pure.
 
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStatus, PersistentVolumeClaim, Pod};
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use tandem_plan::Trouble;
 
 /// Termination reason of a container that exceeded its memory limit.
@@ -10,6 +10,32 @@ const OUT_OF_MEMORY: &str = "OOMKilled";
 pub(crate) const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 /// Reasons of the scheduler for a volume that is on another node, by older and newer releases of Kubernetes.
 const ELSEWHERE: [&str; 2] = ["volume node affinity", "PersistentVolume's node affinity"];
+
+/// Minimum time between the start of a container and a loss of readiness in that run: one probe passes, and three fail.
+const READINESS_LOSS_MIN: SignedDuration = SignedDuration::from_secs(5);
+
+/// Whether the running container has been ready, and now fails the kubelet's probe. Both times are from the node's clock.
+pub(crate) fn has_lost_readiness(pod: &Pod, container: Option<&ContainerStatus>) -> bool {
+    let ready_for = || {
+        let started = container?
+            .state
+            .as_ref()?
+            .running
+            .as_ref()?
+            .started_at
+            .as_ref()?;
+        let mut conditions = pod.status.as_ref()?.conditions.iter().flatten();
+        let unready = conditions.find(|it| it.type_ == "Ready" && it.status == "False")?;
+        Some(
+            unready
+                .last_transition_time
+                .as_ref()?
+                .0
+                .duration_since(started.0),
+        )
+    };
+    ready_for().is_some_and(|time| time >= READINESS_LOSS_MIN)
+}
 
 /// Whether the pod is in a terminal phase, so that the kubelet does not restart its container.
 pub(crate) fn has_ended(pod: &Pod) -> bool {

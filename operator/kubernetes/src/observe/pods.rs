@@ -6,7 +6,7 @@ use k8s_openapi::api::core::v1::{ContainerStatus, PersistentVolumeClaim, Pod};
 use tandem_api::instances::bytes;
 use tandem_plan::{Address, Placement};
 
-use super::diagnosis::{condition, diagnose, ended, has_ended, memory_limit};
+use super::diagnosis::{condition, diagnose, ended, has_ended, has_lost_readiness, memory_limit};
 use super::volumes::is_retired;
 use crate::cache::nodes::NodeView;
 use crate::names::{CONTAINER, PORT_REDIS, RESIZE_REFUSED, REVISION, REVISION_PARTS};
@@ -66,6 +66,8 @@ pub fn observe_pod(
         },
         placement: Placement {
             trouble: diagnose(pod, container, volume),
+            // The control plane marks the pods of a silent node as not ready, without a probe.
+            is_failing: node_reports && has_lost_readiness(pod, container),
             // The kubelet does not restart a pod in a terminal phase.
             restarts_itself: container.is_some() && !has_ended(pod),
             ..placement(pod, node, volume, desired)
@@ -294,6 +296,25 @@ mod tests {
             RunState::Running,
             "nodes cannot be listed"
         );
+    }
+
+    #[test]
+    fn only_a_pod_that_was_ready_in_this_run_is_failing() {
+        let is_failing = |unready_since: &str, reports: bool| {
+            let mut value = json!(running());
+            let status = &mut value["status"];
+            status["containerStatuses"][0]["state"]["running"]["startedAt"] =
+                json!("2026-01-01T10:00:00Z");
+            status["conditions"] =
+                json!([{"type": "Ready", "status": "False", "lastTransitionTime": unready_since}]);
+            let node = Some(Some(NodeView { reports, ..HEALTHY }));
+            let seen = observe_pod(&pod(value), node, None, &Revision::default());
+            seen.placement.is_failing
+        };
+        assert!(is_failing("2026-01-01T10:00:20Z", true));
+        assert!(!is_failing("2026-01-01T10:00:20Z", false));
+        assert!(!is_failing("2026-01-01T10:00:01Z", true));
+        assert!(!is_failing("2026-01-01T09:59:58Z", true));
     }
 
     #[test]

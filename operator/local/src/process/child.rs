@@ -17,9 +17,10 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, poll};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 use tandem_api::InstanceName;
-use tandem_plan::Process;
+use tandem_plan::{Address, Placement, Process};
 use tokio::sync::{Notify, oneshot};
 
+use super::health::Health;
 use super::table::{ProcessId, SESSION_VARIABLE};
 use crate::error::Error;
 
@@ -37,6 +38,7 @@ const OWN_PROGRAM: &str = "/proc/self/exe";
 pub(crate) struct Child {
     name: InstanceName,
     inner: Mutex<Inner>,
+    health: Health,
     ended: Notify,
     changed: Arc<Notify>,
 }
@@ -75,6 +77,7 @@ impl Child {
         Self {
             name,
             inner: Mutex::new(inner),
+            health: Health::default(),
             ended: Notify::new(),
             changed,
         }
@@ -104,6 +107,24 @@ impl Child {
             Phase::Running { id, .. } => Some(*id),
             Phase::Absent | Phase::Exited { .. } => None,
         }
+    }
+
+    /// Examines the process at `address` in the background.
+    pub(crate) fn examine(&self, address: Address) {
+        if let Some(process) = self.running() {
+            self.health.examine(process, address);
+        }
+    }
+
+    /// Records that the process has answered the controller.
+    pub(crate) fn answered(&self) {
+        self.health.forget();
+    }
+
+    /// Returns the result of a recent examination.
+    pub(crate) fn placement(&self) -> Placement {
+        let process = self.running();
+        process.map_or_else(Placement::default, |it| self.health.placement(it))
     }
 
     pub(crate) fn signal(&self, which: Signal) -> Result<(), Error> {

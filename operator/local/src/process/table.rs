@@ -32,17 +32,28 @@ impl ProcessId {
         })
     }
 
+    /// Whether a signal or a debugger has stopped it.
+    pub(crate) fn is_stopped(self) -> bool {
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.pid)).unwrap_or_default();
+        matches!(fields_from_state(&stat).next(), Some("T" | "t"))
+    }
+
     /// Whether it still runs.
     pub fn is_alive(self) -> bool {
         Self::of(self.pid) == Some(self)
     }
 }
 
-/// Returns the start time of a process that is not a zombie: fields 3 and 22 in proc(5). The command in field 2 may
-/// contain any character, so fields are counted from its closing parenthesis.
+/// Returns the fields of `/proc/PID/stat` from the third on. The command in field 2 may contain any character, so they
+/// are counted from its closing parenthesis.
+fn fields_from_state(stat: &str) -> impl Iterator<Item = &str> {
+    let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+    rest.split_ascii_whitespace()
+}
+
+/// Returns the start time of a process that is not a zombie: fields 3 and 22 in proc(5).
 fn parse_stat(stat: &str) -> Option<u64> {
-    let (_, rest) = stat.rsplit_once(')')?;
-    let mut fields = rest.split_ascii_whitespace();
+    let mut fields = fields_from_state(stat);
     let state = fields.next()?;
     if matches!(state, "Z" | "X") {
         return None;

@@ -17,7 +17,7 @@ use tandem_plan::fleet::Fleet;
 use tandem_plan::observed::VolumeIdentity;
 use tandem_plan::outcome::{ClaimStep, DesiredInstance};
 use tandem_plan::suffix::SUFFIX_RW;
-use tandem_plan::{Address, Claim, Placement};
+use tandem_plan::{Address, Claim};
 use tokio::sync::Notify;
 
 use super::args::{arguments, write_config};
@@ -265,12 +265,25 @@ impl Runtime for ProcessRuntime {
                         process,
                         start_id,
                         address: inventory.ports.instance(name),
-                        placement: Placement::default(),
+                        placement: child.placement(),
                         settings: None,
                     },
                 )
             })
             .collect()
+    }
+
+    fn examine(&self, name: &InstanceName) {
+        let inventory = self.inventory.read();
+        if let Some(child) = inventory.children.get(name) {
+            child.examine(inventory.ports.instance(name));
+        }
+    }
+
+    fn answered(&self, name: &InstanceName) {
+        if let Some(child) = self.inventory.read().children.get(name) {
+            child.answered();
+        }
     }
 
     async fn claims(&self) -> Result<BTreeMap<GroupName, Claim>, Error> {

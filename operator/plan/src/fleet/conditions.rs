@@ -7,13 +7,14 @@ use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 use tandem_proto::status::InstanceStatus;
 
-use super::exposure;
 use super::phrases::{other, pair_or_more};
+use super::redundancy;
 use super::specification::GroupKind;
 use super::state::GroupState;
 use super::status_input::StatusInput;
 use super::steps::{BrokenLink, foreign_volume};
-use crate::diagnosis::{trouble, why_silent};
+use super::unknown::mark_unknown;
+use crate::diagnosis::{trouble, why_incomplete, why_silent};
 use crate::observed::{Process, accepts_writes};
 use crate::placement::Trouble;
 use crate::state::State;
@@ -68,19 +69,20 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
         .as_ref()
         .or(damaged.as_ref())
         .map(|it| (it.reason.as_str(), it.message.clone()));
-    let redundant =
-        match defect.or_else(|| exposure::describe(input.fleet, input.groups, input.observed)) {
-            Some((reason, message)) if in_sync.status == ConditionStatus::True => {
-                condition(input, "Redundant", ConditionStatus::False, reason, message)
-            }
-            _ => in_sync,
-        };
+    let weakness = match in_sync.status {
+        ConditionStatus::True => defect.or_else(|| redundancy::weakness(input)),
+        ConditionStatus::False | ConditionStatus::Unknown => None,
+    };
+    let redundant = weakness.map_or(in_sync, |(reason, message)| {
+        condition(input, "Redundant", ConditionStatus::False, reason, message)
+    });
     let progressing = progressing(input);
     let blocked = failover_blocked(input);
-    [ready, writable]
-        .into_iter()
-        .chain(paired)
-        .chain([redundant, progressing, blocked])
+    let mut all = vec![ready, writable];
+    all.extend(paired);
+    all.extend([redundant, progressing, blocked]);
+    mark_unknown(input, &mut all);
+    all.into_iter()
         .map(|condition| condition.keep_transition(previous))
         .collect()
 }
@@ -367,6 +369,8 @@ fn not_following(input: &StatusInput<'_>, state: &GroupState<'_>) -> String {
     });
     let others = others.map(|name| {
         let why = why_silent(input.observed, name, &input.fleet.timing);
+        let status = input.observed.fresh_status(name, &input.fleet.timing);
+        let why = why.or_else(|| why_incomplete(status?));
         let why = why.unwrap_or_else(|| match primary {
             Some(_) => "has not caught up yet".into(),
             None => "has no master to follow".into(),

@@ -18,6 +18,7 @@ use crate::group::has_merged;
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
 use crate::placement::ONLY_COPY;
+use crate::reach::is_out_of_reach;
 use crate::state::State;
 use crate::step::Step;
 
@@ -103,8 +104,13 @@ fn why_needed(
     if fleet.maintenance.hibernate && observed.instances.values().any(is_deleted) {
         return Some("a volume was deleted; resume until its instance is rebuilt");
     }
-    if is_deleted(seen) && !group.decision.merged.contains_key(name) {
+    let has_copy =
+        group.decision.merged.contains_key(name) && group.has_intact_primary(fleet, observed);
+    if is_deleted(seen) && !has_copy {
         return Some(ONLY_COPY);
+    }
+    if !fleet.maintenance.hibernate && is_out_of_reach(name, observed, &fleet.timing) {
+        return Some("it works, and the operator cannot see whether it is still needed");
     }
     let (status, holder) = (seen.fresh_status(&fleet.timing)?, &group.claim?.instance);
     let of_holder = observed.fresh_status(holder, &fleet.timing);

@@ -28,6 +28,7 @@ use crate::group::Clock;
 use crate::group::explain;
 use crate::observed::Observed;
 use crate::outcome::{DesiredInstance, FleetPlan, GroupPlan, Waiting};
+use crate::reach::Reach;
 use crate::report::FailoverReport;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
@@ -134,6 +135,7 @@ fn plan_fleet(
         requeue_after_ms: requeue_after_ms(fleet, &waits_for),
         waits_for,
         is_restore_settled,
+        reach: Reach::of(observed, &fleet.timing),
     }
 }
 

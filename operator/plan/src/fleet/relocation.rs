@@ -11,6 +11,7 @@ use crate::group::has_merged;
 use crate::observed::Observed;
 use crate::outcome::Waiting;
 use crate::placement::{FreeNode, Trouble};
+use crate::reach::is_out_of_reach;
 use crate::step::{Place, Step};
 
 /// Plans the replacement of the instances of a group whose nodes have been lost for long enough.
@@ -28,6 +29,10 @@ pub(super) fn of_lost(
         };
         let is_due = (1..=seen.placement.away_ms).contains(&after_ms);
         if !is_due || seen.placement.fenced || seen.fresh_status(&fleet.timing).is_some() {
+            return None;
+        }
+        // A node that has lost only the control plane still runs its instances.
+        if is_out_of_reach(name, observed, &fleet.timing) {
             return None;
         }
         if !is_dispensable(fleet, group, name, observed) {
@@ -97,8 +102,9 @@ pub(super) fn of_exposed(
         };
         let is_stable = now_ms.saturating_sub(group.claim?.at_ms) >= delay_ms
             && group.step_down_cause.is_none();
-        let can_spare_one =
-            found.instances.len() > 1 && group.instances.len() > exposure::needed(group);
+        let can_spare_one = found.instances.len() > 1
+            && group.instances.len() > exposure::needed(group)
+            && group.has_intact_primary(fleet, observed);
         let replica = found
             .instances
             .iter()

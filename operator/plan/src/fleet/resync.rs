@@ -80,7 +80,9 @@ pub(super) fn resync(
             ));
         }
         let alone = source_status.map_or(0, |source| records_missing_from(status, source));
-        if alone > 0 && !group.decision.followers.contains(name) {
+        // The records after a hole never reach the primary. Only this request gives them up.
+        let is_stranded = link.state == LinkState::Streaming && !status.is_complete();
+        if alone > 0 && !is_stranded && !group.decision.followers.contains(name) {
             return refuse(format!(
                 "{name} holds {alone} records that {source} is not known to hold, and does not \
                  stream from it ({}); they would be lost",

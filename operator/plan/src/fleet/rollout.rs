@@ -17,9 +17,10 @@ use super::services::client_drain;
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Cause;
-use crate::observed::Observed;
+use crate::observed::{Observed, Process};
 use crate::outcome::Waiting;
 use crate::placement::ONLY_COPY;
+use crate::reach::is_out_of_reach;
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
@@ -58,7 +59,7 @@ pub(super) fn plan_rollout(
     observed: &Observed,
 ) -> Rollout {
     let mut rollout = Rollout::default();
-    let outdated = to_replace(groups, observed, &mut rollout.waits_for);
+    let outdated = to_replace(fleet, groups, observed, &mut rollout.waits_for);
     // A terminating pod still runs the old specification.
     let is_outdated = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
@@ -70,12 +71,7 @@ pub(super) fn plan_rollout(
         instance: name.clone(),
         reason: what.into(),
     };
-    let is_stuck = |instance: &&Outdated<'_>| {
-        observed.instances.get(instance.name).is_some_and(|seen| {
-            seen.placement.trouble.is_some() && seen.fresh_status(&fleet.timing).is_none()
-        })
-    };
-    if let Some(stuck) = outdated.iter().find(is_stuck) {
+    if let Some(stuck) = (outdated.iter()).find(|it| is_stuck(fleet, groups, it, observed)) {
         rollout.replace = Some(replace(stuck.name, stuck.what));
         return rollout;
     }
@@ -90,6 +86,9 @@ pub(super) fn plan_rollout(
     };
     let mut found = health_problems(fleet, groups, observed, Some(name));
     found.extend(rollout_pause(fleet, observed));
+    if is_out_of_reach(name, observed, &fleet.timing) {
+        found.push(format!("the operator cannot reach {name}"));
+    }
     if !found.is_empty() {
         let what = format!("the replacement of {name} (changed: {what})");
         rollout.waits_for.push(Waiting::new(what, found.join("; ")));
@@ -135,6 +134,26 @@ pub(super) fn plan_rollout(
     rollout
 }
 
+/// Whether an instance cannot run, so that its replacement costs nothing.
+fn is_stuck(
+    fleet: &Fleet,
+    groups: &[GroupState<'_>],
+    instance: &Outdated<'_>,
+    observed: &Observed,
+) -> bool {
+    let Some(seen) = observed.instances.get(instance.name) else {
+        return false;
+    };
+    if seen.placement.trouble.is_none() || seen.fresh_status(&fleet.timing).is_some() {
+        return false;
+    }
+    // On a node that does not report, it may still work. Only a primary that misses it shows otherwise.
+    let group = groups.get(instance.index);
+    let has_primary = group.is_some_and(|group| group.decision.state.serving().is_some());
+    seen.process != Process::Unknown
+        || (has_primary && !is_out_of_reach(instance.name, observed, &fleet.timing))
+}
+
 /// Whether a former primary still forwards clients, or left its Services so recently that more may arrive.
 fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> bool {
     let status = observed.fresh_status(name, &fleet.timing);
@@ -146,6 +165,7 @@ fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> b
 
 /// Returns the outdated instances that can be replaced.
 fn to_replace<'a>(
+    fleet: &Fleet,
     groups: &'a [GroupState<'_>],
     observed: &'a Observed,
     waits_for: &mut Vec<Waiting>,
@@ -156,7 +176,7 @@ fn to_replace<'a>(
             let placement = observed.instances.get(name).map(|seen| &seen.placement);
             let staying = placement.filter(|it| !it.terminating && !it.fenced);
             match staying.and_then(|it| it.outdated.as_deref()) {
-                Some(_) if is_only_copy(group, name, observed) => {
+                Some(_) if is_only_copy(fleet, group, name, observed) => {
                     waits_for.push(Waiting::new(format!("the rebuild of {name}"), ONLY_COPY));
                 }
                 what => found.extend(what.map(|what| Outdated { index, name, what })),
@@ -167,13 +187,20 @@ fn to_replace<'a>(
 }
 
 /// Whether an instance has to keep running, because its deleted volume has writes that exist nowhere else.
-fn is_only_copy(group: &GroupState<'_>, name: &InstanceName, observed: &Observed) -> bool {
+fn is_only_copy(
+    fleet: &Fleet,
+    group: &GroupState<'_>,
+    name: &InstanceName,
+    observed: &Observed,
+) -> bool {
     let hands_over = group.decision.state.primary() == Some(name) && group.spec.replicas > 0;
     let is_deleted = observed
         .instances
         .get(name)
         .is_some_and(|seen| seen.placement.volume_deleted);
-    is_deleted && !hands_over && !group.decision.merged.contains_key(name)
+    let has_copy =
+        group.decision.merged.contains_key(name) && group.has_intact_primary(fleet, observed);
+    is_deleted && !hands_over && !has_copy
 }
 
 /// Returns why the rollout pauses: an updated instance has not run long enough. A crash restarts the pause.

@@ -2,7 +2,7 @@
 //! each group, and all instances that answer for `-sentinel`.
 //!
 //! A new target has just reported that it can serve, or guards its port until it can, so switching needs no claim.
-//! `-rw` moves only when it must, and does not fail back.
+//! `-rw` moves only when it must, and does not fail back. No target is removed on the operator's word alone.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,7 @@ use crate::detection::Testimony;
 use crate::events::{Event, Reason};
 use crate::group::Decision;
 use crate::observed::{Observed, accepts_writes};
+use crate::reach::{has_answers, is_out_of_reach};
 use crate::state::State;
 use crate::step::Step;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
@@ -50,10 +51,13 @@ pub(super) fn plan_services(
     );
     if fleet.sentinel.is_some() {
         let all = groups.iter().flat_map(|state| &state.participants);
-        let answering = all.filter(|name| observed.fresh_status(name, &fleet.timing).is_some());
+        let working = all.filter(|name| {
+            observed.fresh_status(name, &fleet.timing).is_some()
+                || is_out_of_reach(name, observed, &fleet.timing)
+        });
         services.insert(
             fleet.name.service(SUFFIX_SENTINEL),
-            answering.cloned().collect(),
+            working.cloned().collect(),
         );
     }
     for (index, state) in groups.iter().enumerate() {
@@ -80,7 +84,23 @@ pub(super) fn plan_services(
             .or_else(|| next_member(fleet, groups, index, current, observed));
         services.insert(name, single_target(target.cloned()));
     }
+    if !has_answers(observed, &fleet.timing) && !fleet.maintenance.hibernate {
+        keep_targets(&mut services, observed);
+    }
     (services, steps)
+}
+
+/// Restores the present targets, except those that the runtime reports as ended or failing. While no instance answers,
+/// there is no better target.
+fn keep_targets(services: &mut BTreeMap<ServiceName, Vec<InstanceName>>, observed: &Observed) {
+    let may_work = |name: &&InstanceName| {
+        let seen = observed.instances.get(*name);
+        seen.is_some_and(|seen| !seen.is_gone() && !seen.placement.is_failing)
+    };
+    for (service, targets) in services {
+        let current = observed.services.get(service).into_iter().flatten();
+        *targets = current.filter(may_work).cloned().collect();
+    }
 }
 
 /// Returns the replica that is being promoted in place of a holder that has ended, as the target of `-rw` while no
@@ -410,17 +430,41 @@ fn choose_ro_targets(
         .filter(|name| !fleet.maintenance.stops(name))
         .collect();
     let current = observed.services.get(&fleet.name.service(SUFFIX_RO));
-    let awaited = current
-        .into_iter()
-        .flatten()
-        .filter(|name| awaits_first_answer(name, fleet, observed) && !followers.contains(name));
-    let readers: Vec<InstanceName> = followers.iter().chain(awaited).cloned().collect();
+    let current = || current.into_iter().flatten();
+    let kept = current().filter(|name| {
+        let stays = awaits_first_answer(name, fleet, observed)
+            || serving().any(|state| may_still_follow(name, fleet, state, observed));
+        stays && !followers.contains(name)
+    });
+    let readers: Vec<InstanceName> = followers.iter().chain(kept).cloned().collect();
     if !readers.is_empty() {
         return readers;
     }
-    serving()
-        .filter_map(|state| state.decision.state.serving().cloned())
-        .collect()
+    let reads = |state: &GroupState<'_>| {
+        let primary = state.decision.state.primary()?;
+        let stays =
+            current().any(|it| it == primary) && is_out_of_reach(primary, observed, &fleet.timing);
+        (stays || state.decision.state.serving().is_some()).then(|| primary.clone())
+    };
+    serving().filter_map(reads).collect()
+}
+
+/// Whether a replica of this group is not known to follow only because it or its primary is out of reach.
+fn may_still_follow(
+    name: &InstanceName,
+    fleet: &Fleet,
+    state: &GroupState<'_>,
+    observed: &Observed,
+) -> bool {
+    let holder = state.claim.map(|claim| &claim.instance);
+    if holder == Some(name) || !state.instances.contains(name) || fleet.maintenance.stops(name) {
+        return false;
+    }
+    let is_unseen = |name: &InstanceName| is_out_of_reach(name, observed, &fleet.timing);
+    let status = observed.fresh_status(name, &fleet.timing);
+    let is_replaced = matches!(state.decision.state, State::Opening { .. });
+    let has_unseen_primary = !is_replaced && holder.is_some_and(is_unseen);
+    is_unseen(name) || (has_unseen_primary && status.is_some_and(|it| it.eligible))
 }
 
 /// Returns events for the services whose targets change.

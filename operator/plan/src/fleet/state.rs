@@ -80,6 +80,13 @@ impl GroupState<'_> {
         }
     }
 
+    /// Whether its primary serves, and reports complete data without damage. Only then can it refill an instance.
+    pub(super) fn has_intact_primary(&self, fleet: &Fleet, observed: &Observed) -> bool {
+        let primary = self.decision.state.serving();
+        let status = primary.and_then(|name| observed.fresh_status(name, &fleet.timing));
+        status.is_some_and(|status| status.eligible)
+    }
+
     /// Applies the decision of a later planning stage that the primary steps down.
     pub(super) fn step_down(&mut self, step_down: StepDown) {
         self.step_down_cause = Some(step_down.cause);

@@ -17,6 +17,7 @@ use crate::diagnosis::{trouble, why_silent};
 use crate::election::{ElectionInput, refusal};
 use crate::observed::{InstanceObservation, Observed, Process};
 use crate::outcome::Waiting;
+use crate::reach::{ROLE_UNREACHABLE, is_out_of_reach};
 use crate::timing::Timing;
 
 /// Returns the status to publish.
@@ -169,6 +170,10 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
         }
     } else {
         member.role = role_of_silent(seen, timing).into();
+        if is_out_of_reach(name, input.observed, timing) {
+            member.role = ROLE_UNREACHABLE.into();
+            member.reason = "does not answer the operator, but others see no failure".into();
+        }
         member.writable = false;
         member.eligible = false;
         member.silent_ms = Some(seen.silent_ms);

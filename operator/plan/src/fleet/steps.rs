@@ -15,6 +15,7 @@ use crate::events::{Event, Reason};
 use crate::lifecycle;
 use crate::observed::Observed;
 use crate::outcome::Waiting;
+use crate::reach::{is_blind, is_out_of_reach};
 use crate::step::{Resync, Step, names};
 use crate::timing::{Timing, backoff_ms};
 
@@ -68,8 +69,12 @@ pub(super) fn plan_group(
     let Some(group) = groups.get(index) else {
         return steps;
     };
+    // Hibernation stops all instances, so it does not depend on their state.
+    let may_disrupt = fleet.maintenance.hibernate || !is_blind(observed, timing);
     if group.spec.kind == GroupKind::Removed {
-        steps.steps.extend(next_stop(group, observed));
+        if may_disrupt {
+            steps.steps.extend(next_stop(group, observed));
+        }
         steps
             .events
             .extend(steps.steps.iter().filter_map(|step| event(step, observed)));
@@ -84,7 +89,8 @@ pub(super) fn plan_group(
     let (wanted, stuck) = without_foreign_volumes(group, observed);
     steps.waits_for.extend(stuck);
     let done = stoppable_surplus(group, observed, timing, &mut steps.waits_for);
-    let processes = lifecycle::plan(&wanted, &done, observed, timing);
+    let primary = group.decision.state.serving();
+    let processes = lifecycle::plan(&wanted, &done, primary, observed, timing);
     steps.waits_for.extend(processes.waits_for);
     non_disruptive.extend(processes.starts);
     disruptive.extend(processes.disruptive);
@@ -122,11 +128,10 @@ pub(super) fn plan_group(
         &mut steps.waits_for,
     ));
     disruptive.extend(actions.replace.cloned());
-    let left = group
-        .decision
-        .state
-        .serving()
-        .filter(|_| actions.disconnect);
+    if !may_disrupt {
+        disruptive.clear();
+    }
+    let left = primary.filter(|_| actions.disconnect);
     non_disruptive.extend(left.map(|primary| Step::Disconnect {
         instance: primary.clone(),
     }));
@@ -270,7 +275,7 @@ fn held_back(step: &Step, observed: &Observed) -> Option<String> {
     })
 }
 
-/// Returns the instances that a scale-down can stop: those that stream from the primary, do not answer, or have lost
+/// Returns the instances that a scale-down can stop: those that stream from the primary, have failed, or have lost
 /// their seat in a quorum. Returns none while the slot has no primary, because they may have its only data.
 fn stoppable_surplus(
     group: &GroupState<'_>,
@@ -293,6 +298,9 @@ fn stoppable_surplus(
             electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty());
         if votes {
             let why = "the other voters do not have a majority without it yet";
+            waits_for.push(Waiting::new(format!("the removal of {name}"), why));
+        } else if is_out_of_reach(name, observed, timing) {
+            let why = "it works, and the operator cannot see whether it has handed over its writes";
             waits_for.push(Waiting::new(format!("the removal of {name}"), why));
         } else if group.decision.state.serving().is_some()
             && is_taken

@@ -98,6 +98,27 @@ pub(super) fn elect_primary(
     open_epoch(group, claim, new, start, observed, clock)
 }
 
+/// Returns what would block a failover if the holder of the claim crashed now.
+pub(crate) fn rehearse_failover(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Option<Blocked> {
+    let mut survivors = group.instances.to_vec();
+    survivors.retain(|name| *name != claim.instance);
+    let after_crash = Group {
+        instances: &survivors,
+        ..group
+    };
+    let vacancy = Vacancy {
+        cause: Some(Cause::Exited { how: String::new() }),
+        witnesses: Vec::new(),
+        old: None,
+    };
+    elect_primary(after_crash, Some(claim), vacancy, observed, clock).blocked
+}
+
 /// Promotes a healthy primary again, in the mode of the specification.
 pub(super) fn change_mode(
     group: Group<'_>,

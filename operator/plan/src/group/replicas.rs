@@ -7,8 +7,10 @@ use super::decision::{Clock, Decision, Group};
 use super::merged::merged_followers;
 use super::voters::reconcile_voters;
 use crate::claim::Claim;
+use crate::election::total_records;
 use crate::observed::{Observed, link_to};
 use crate::outcome::Waiting;
+use crate::restart;
 use crate::state::State;
 use crate::step::Step;
 use crate::timing::BOOT_TIMEOUT_FACTOR;
@@ -57,20 +59,13 @@ pub(super) fn reconcile_replicas(
                 state = ReplicaState::CatchingUp(
                     "a data file is damaged, and it waits for a full resync".into(),
                 );
+            } else if !status.is_complete() {
+                state = ReplicaState::CatchingUp("its data is incomplete".into());
             } else if is_hung || stalled_ms >= clock.timing.link_silent_ms() {
                 state = ReplicaState::CatchingUp("it stores no records".into());
             }
-            if stalled_ms >= clock.timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR
-                && !status.volume_full
-                && group.desired.contains(name)
-            {
-                let (instance, reason) = (
-                    name.clone(),
-                    format!("no record applied for {stalled_ms} ms"),
-                );
-                decision
-                    .disruptive
-                    .get_or_insert(Step::Restart { instance, reason });
+            if decision.disruptive.is_none() && group.desired.contains(name) {
+                decision.disruptive = restart_stalled(name, primary, observed, clock);
             }
         }
         match state {
@@ -94,6 +89,29 @@ pub(super) fn reconcile_replicas(
     reconcile_voters(group, claim, &streaming, &mut decision, observed, clock);
     decision.merged = merged_followers(group, &decision, observed, clock);
     decision
+}
+
+/// Restarts a replica that its primary has long reported as stalled, if its own status confirms that.
+fn restart_stalled(
+    name: &InstanceName,
+    primary: &InstanceName,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Option<Step> {
+    let seen = observed.instances.get(name)?;
+    let status = seen.fresh_status(clock.timing)?;
+    let stalled_ms = stalled_ms(status, primary, observed, clock);
+    if stalled_ms < clock.timing.restart_hung_ms * BOOT_TIMEOUT_FACTOR || status.volume_full {
+        return None;
+    }
+    let source = observed.fresh_status(primary, clock.timing)?;
+    let is_confirmed =
+        total_records(status) < total_records(source) || seen.has_hung_disk(clock.timing);
+    let objection = restart::objection(name, Some(primary), observed, clock.timing);
+    (is_confirmed && objection.is_none()).then(|| Step::Restart {
+        instance: name.clone(),
+        reason: format!("no record applied for {stalled_ms} ms"),
+    })
 }
 
 /// Returns for how long a replica has taken in none of the records that the primary has for it.

@@ -11,6 +11,7 @@ use tandem_api::{GroupName, InstanceName};
 use super::links::edges;
 use crate::fleet::{Fleet, GroupKind, GroupSpec, hub_members};
 use crate::observed::{InstanceObservation, Observed};
+use crate::reach::is_out_of_reach;
 
 /// Returns the fleet with the members that are being removed.
 pub(super) fn with_leaving(fleet: &Fleet, observed: &Observed) -> Fleet {
@@ -55,7 +56,8 @@ fn leaving(
     let members = hub_members(fleet, observed);
     // The hub demotes the primary of a group before it removes the group from its list. A group that still writes is
     // only missing there because the hub was down when it joined.
-    let writes = master.is_some_and(|status| status.role.is_primary());
+    let may_write = claim.is_some_and(|it| is_out_of_reach(&it.instance, observed, &fleet.timing));
+    let writes = may_write || master.is_some_and(|status| status.role.is_primary());
     let is_removed = members.is_some_and(|members| !members.contains(&server_id)) && !writes;
     // While the hub does not answer, nothing indicates that stopped instances are still needed.
     if (is_removed || members.is_none()) && instances.iter().all(is_gone) {

@@ -6,6 +6,7 @@ use tandem_proto::status::{LinkState, Role};
 use tandem_proto::{Contact, Contacts};
 
 use crate::contact::to_contact;
+use crate::reach::ROLE_UNREACHABLE;
 use crate::suffix::{SUFFIX_RO, SUFFIX_RW};
 
 /// The parts of a shard's status that describe its instances.
@@ -65,7 +66,7 @@ impl ShardInstances {
         let mut nodes: Vec<Node> = self.members.iter().map(node).collect();
         nodes.sort_by_key(|it| it.name != master.name);
         let serves = holder.is_some()
-            && role(master).is_some_and(Role::is_primary)
+            && (role(master).is_some_and(Role::is_primary) || master.role == ROLE_UNREACHABLE)
             && !master.reason.contains("NOREPLICAS");
         Roster {
             is_down: !serves,
@@ -85,15 +86,11 @@ impl ShardInstances {
             .links
             .iter()
             .all(|it| it.state == LinkState::Streaming.as_str());
+        let has_clients = is_routed(SUFFIX_RW) || is_routed(SUFFIX_RO);
         match role(member) {
+            None if has_clients && member.role == ROLE_UNREACHABLE => Health::Online,
             None => Health::Failed,
-            Some(role)
-                if is_routed(SUFFIX_RW)
-                    || is_routed(SUFFIX_RO)
-                    || (role.is_primary() && is_in_sync) =>
-            {
-                Health::Online
-            }
+            Some(role) if has_clients || (role.is_primary() && is_in_sync) => Health::Online,
             Some(_) => Health::Loading,
         }
     }

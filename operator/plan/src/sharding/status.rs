@@ -14,6 +14,7 @@ use super::map::{MapPlan, is_used};
 use super::{SeenShards, Sharding};
 use crate::duplication::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};
 use crate::events::{Event, Reason};
+use crate::reach::UNREACHABLE;
 
 /// Whether a condition holds, its reason and its message.
 type Verdict<'a> = (bool, &'a str, String);
@@ -48,7 +49,10 @@ pub fn status(
     let condition = |kind: &str, (holds, reason, message): Verdict<'_>| {
         let condition = Condition {
             kind: kind.into(),
-            status: ConditionStatus::of(holds),
+            status: match reason {
+                UNREACHABLE => ConditionStatus::Unknown,
+                _ => ConditionStatus::of(holds),
+            },
             reason: reason.into(),
             message,
             observed_generation: wanted.generation,
@@ -239,7 +243,8 @@ fn of_all<'a>(wanted: &Sharding, plan: &MapPlan, seen: &'a SeenShards, kind: &st
         }
     });
     let (reasons, problems): (Vec<&str>, Vec<String>) = failing.unzip();
-    let verdict = || match reasons.first() {
+    // A shard that is known to fail outweighs one that the operator cannot judge.
+    let verdict = || match reasons.iter().min_by_key(|it| **it == UNREACHABLE) {
         Some(reason) => (false, *reason, listed(&problems)),
         None => (
             true,

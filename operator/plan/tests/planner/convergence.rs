@@ -1,6 +1,7 @@
-//! Runs plans against a simulated world in which instances are killed, hung, cordoned, deleted, updated and scaled, and
-//! plans are delayed or repeated. Two instances must never write under one epoch. In the end, no write may be missing,
-//! `-rw` must have a target, and the plan must be idle.
+//! Runs plans against a simulated world in which instances are killed, hung, cordoned, deleted, updated and scaled,
+//! plans are delayed or repeated, and the planner is cut off. It must leave alone the working instances that it cannot
+//! reach, and two instances must never write under one epoch. In the end, no write may be missing, `-rw`
+//! must have a target, and the plan must be idle.
 
 #![expect(
     clippy::unwrap_used,
@@ -8,6 +9,7 @@
     reason = "functions that several tests share"
 )]
 
+mod blindness;
 mod chaos;
 mod disturb;
 mod execute;

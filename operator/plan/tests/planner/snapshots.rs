@@ -6,6 +6,7 @@
 )]
 
 mod archive;
+mod blind;
 mod bootstrap;
 mod detection;
 mod disruptions;
@@ -20,7 +21,9 @@ mod messages;
 mod obstacles;
 mod pair;
 mod promotion_timeout;
+mod redundancy;
 mod repair;
 mod resync;
 mod rw;
 mod single;
+mod voters;

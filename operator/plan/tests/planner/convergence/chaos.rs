@@ -9,6 +9,7 @@ use tandem_plan::stalls::Stalls;
 use tandem_plan::state::State;
 use tandem_plan::{Kind as _, Observed};
 
+use super::blindness::check_harmless;
 use super::disturb::{Dice, Disturbances, disturb};
 use super::world::{Origin, Scope, World};
 
@@ -57,6 +58,7 @@ pub(crate) fn run(seed: u64, make: fn(serde_json::Value) -> Fleet) -> Result<(),
         let planned = make_plan(&world, &observed)?;
         check_plan(&planned, &observed)?;
         let at = |error: String| format!("at {}: {error}\n{planned}", world_time(tick));
+        check_harmless(&world, &observed, &planned).map_err(at)?;
         if is_chaos && dice.one_in(12) {
             // The planner dies after its claims.
             world.apply(&planned, Scope::ClaimsOnly).map_err(at)?;
@@ -131,7 +133,7 @@ fn is_rw_down(world: &World) -> bool {
         all.filter(|name| world.fleet.group_of(name).is_some())
     };
     let others = || known().filter(|name| Some(*name) != target);
-    let all_answer = others().all(|name| world.is_up(name));
+    let all_answer = others().all(|name| world.answers(name));
     !target.is_some_and(writes) && all_answer && others().any(writes)
 }
 

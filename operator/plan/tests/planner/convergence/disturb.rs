@@ -2,10 +2,13 @@
 
 use tandem_api::InstanceName;
 use tandem_plan::{Request, RequestKind};
-use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::status::{LinkKind, LinkState, Role};
 
 use super::topology::change_members;
 use super::world::World;
+
+/// Length of a hang that outlasts a run.
+const HANG_MS_MAX: u64 = 1_000_000;
 
 /// A seeded source of random choices.
 pub(crate) struct Dice(pub(crate) fastrand::Rng);
@@ -49,12 +52,7 @@ pub(crate) fn disturb(world: &mut World, dice: &mut Dice, disturbances: Disturba
 fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &InstanceName) {
     match dice.below(60) {
         0..=2 => world.kill(name),
-        3..=5 => {
-            let until = world.now + 100 + dice.below(6000);
-            if let Some(instance) = world.instances.get_mut(name) {
-                instance.hung_until = until;
-            }
-        }
+        3..=5 => hang(world, name, 100 + dice.below(6000)),
         6 => {
             // A whole group at once.
             let group = dice.pick(&world.fleet.groups).name.clone();
@@ -81,7 +79,37 @@ fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Inst
             }
         }
         10 if dice.one_in(2) => world.replace_planner(),
+        // Only a restart ends this hang. That of an instance without a role would take longer than a run.
+        11 if dice.one_in(4) && world.instances[name].role != Role::Waiting => {
+            hang(world, name, HANG_MS_MAX);
+        }
+        12 if dice.one_in(2) => blind(world, dice, names, name),
         _ => {}
+    }
+}
+
+fn hang(world: &mut World, name: &InstanceName, length_ms: u64) {
+    let now = world.now;
+    let running = world.instances.get_mut(name);
+    if let Some(instance) = running.filter(|it| it.running_since.is_some()) {
+        instance.hung_until = now + length_ms;
+    }
+}
+
+/// Cuts the planner off from an instance, its node, its group or all instances, often for longer than `restartHungMs`.
+fn blind(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &InstanceName) {
+    let until = world.now + 500 + dice.below(25_000);
+    let extent = dice.below(4);
+    for other in names {
+        let is_hit = match extent {
+            0 => other == name,
+            1 => world.node(other) == world.node(name),
+            2 => other.group() == name.group(),
+            _ => true,
+        };
+        if is_hit {
+            world.unseen_until.insert(other.clone(), until);
+        }
     }
 }
 

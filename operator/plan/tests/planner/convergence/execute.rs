@@ -82,7 +82,7 @@ impl World {
         if let Some(done) = self.execute_on_process(step, plan)? {
             return Ok(done);
         }
-        if !self.is_up(step.instance()) {
+        if !self.answers(step.instance()) {
             return Ok(Err("does not answer".into()));
         }
         match step {
@@ -179,6 +179,7 @@ impl World {
                 running_since: None,
                 exited_at: None,
                 quick_exits: 0,
+                worked_at: now,
                 hung_until: 0,
                 server_id,
                 role: Role::Waiting,

@@ -21,7 +21,7 @@ impl World {
         stalls.operator_ran(self.now, &self.fleet.timing);
         for (name, instance) in &self.instances {
             match instance.running_since {
-                Some(started_at) if self.is_up(name) => {
+                Some(started_at) if self.answers(name) => {
                     stalls.answered(name, started_at, self.now, &self.fleet.timing);
                 }
                 Some(_) => {}

@@ -22,6 +22,8 @@ pub(crate) struct Instance {
     pub(crate) running_since: Option<u64>,
     pub(crate) exited_at: Option<u64>,
     pub(crate) quick_exits: u32,
+    /// When it last ran without hanging.
+    pub(crate) worked_at: u64,
     pub(crate) hung_until: u64,
     pub(crate) server_id: u32,
     pub(crate) role: Role,
@@ -95,6 +97,8 @@ pub(crate) struct World {
     pub(crate) stalls: Option<Stalls>,
     /// The planner does not probe before this time.
     pub(crate) planner_stalled_until: u64,
+    /// The planner does not reach these instances before these times.
+    pub(crate) unseen_until: BTreeMap<InstanceName, u64>,
 }
 
 /// Number of nodes in the cluster.
@@ -136,6 +140,7 @@ impl World {
             members_added: 0,
             stalls: None,
             planner_stalled_until: 0,
+            unseen_until: BTreeMap::new(),
         }
     }
 
@@ -161,6 +166,13 @@ impl World {
     pub(crate) fn advance(&mut self, ms: u64) -> Result<(), String> {
         self.now += ms;
         let now = self.now;
+        for instance in self
+            .instances
+            .values_mut()
+            .filter(|it| it.hung_until <= now)
+        {
+            instance.worked_at = now;
+        }
         let is_over = |instance: &Instance| instance.ends_at.is_some_and(|at| at <= now);
         let ended: Vec<InstanceName> = self
             .instances
@@ -184,7 +196,7 @@ impl World {
         }
         self.note_stalls();
         for name in &names {
-            let up = self.is_up(name);
+            let up = self.answers(name);
             let status = self.status(name);
             let now = self.now;
             let Some(instance) = self.instances.get_mut(name) else {
@@ -372,6 +384,8 @@ impl World {
             }),
             silent_ms: self.now.saturating_sub(since),
             missed_probes: instance.missed,
+            probe_error: None,
+            is_idle: false,
             allowance: self
                 .stalls
                 .as_ref()
@@ -409,6 +423,8 @@ impl World {
             node: Some(self.node(name)),
             leaving: leaving.then(|| "its node is cordoned".into()),
             terminating: instance.ends_at.is_some(),
+            ready: Some(self.is_ready(instance)),
+            is_failing: self.is_failing(instance),
             outdated: outdated.then(|| "image".into()),
             trouble: stuck.then(|| Trouble::Image {
                 image: "bad".into(),
@@ -475,7 +491,7 @@ impl World {
                 keys: 0,
             }],
             links,
-            receivers: Vec::new(),
+            receivers: self.receivers(name),
             reservations: Vec::new(),
             members: instance.members.clone(),
             last_sync_age_ms: 0,

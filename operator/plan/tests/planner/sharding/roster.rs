@@ -72,6 +72,15 @@ fn a_primary_without_a_majority_answers_but_its_shard_is_down() {
 }
 
 #[test]
+fn a_shard_that_only_the_operator_cannot_reach_stays_up() {
+    let shard = shard(["unreachable"; 3], &["0"], &["1", "2"]);
+    assert_eq!(
+        shown(&shard.roster(None, |_| true)),
+        "up: host0 Online, host1 Online, host2 Online"
+    );
+}
+
+#[test]
 fn a_name_that_the_certificate_lacks_is_not_given_to_clients() {
     let shard = shard(["primary", "replica", "replica"], &["0"], &["1", "2"]);
     assert_eq!(

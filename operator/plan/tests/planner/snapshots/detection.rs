@@ -174,7 +174,7 @@ fn an_operator_that_was_suspended_starts_no_failover() {
         group b: suspect dm-b-0 epoch 1: 0 probes missed, 2 needed
         service dm-a -> dm-a-0
         service dm-b -> dm-b-0
-        service dm-ro -> none
+        service dm-ro -> dm-a-1 dm-b-1
         service dm-rw -> dm-a-0
         waits for others to confirm that dm-a-0 is lost (operator: contact 9000 ms ago; dm-a-1: does not answer; dm-b-0: does not answer)
         waits for others to confirm that dm-b-0 is lost (operator: contact 9000 ms ago; dm-b-1: does not answer; dm-a-0: does not answer)

@@ -114,6 +114,8 @@ struct InstanceFixture {
     /// Milliseconds since its last answer.
     age: u64,
     missed: u32,
+    /// Whether its log stood still before its last answer.
+    idle: bool,
     /// Whether it refuses the operator's connections.
     refusing: bool,
     /// Whether it was running before the operator started.
@@ -172,6 +174,7 @@ impl Default for InstanceFixture {
             never_answered: false,
             age: 20,
             missed: 0,
+            idle: false,
             refusing: false,
             predates_operator: false,
             busy: None,
@@ -318,6 +321,10 @@ fn key(text: &str) -> StepKey {
             epoch: number(epoch),
             primary: name(primary),
         }),
+        ["restart", instance] => Some(Step::Restart {
+            instance: name(instance),
+            reason: String::new(),
+        }),
         ["hand", "over", "-rw:", instance] => Some(Step::TakeRw {
             instance: name(instance),
             route: Route::default(),
@@ -376,6 +383,8 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
             age_ms
         },
         missed_probes: fixture.missed,
+        probe_error: None,
+        is_idle: fixture.idle,
         allowance: Allowance {
             is_refusing: fixture.refusing,
             ..Allowance::default()

@@ -1,33 +1,11 @@
 //! Lost and crowded nodes, damaged files, full volumes, and replicas that make no progress.
 
-use tandem_plan::fleet::FleetPlan;
-
 use super::fixture::{plan_of, single_plan_of};
 use super::inspect::{claimant, message, reason, steps};
 use super::pair::HEALTHY_PAIR;
+use super::voters::voters;
 
 const GONE: &str = ", unknown: true, age: 9000, missed: 9, placement: {trouble: {node_lost: {node: n3, is_gone: true}}, away_ms: 600000}";
-
-/// Plans for three voters. `head` adds entries to the fixture, and the others add fields to the instances.
-fn voters(head: &str, [first, second, third]: [&str; 3]) -> FleetPlan {
-    let spec = if head.contains("spec:") {
-        ""
-    } else {
-        "spec: {}"
-    };
-    single_plan_of(&format!(
-        "
-{spec}
-{head}
-claims: {{a: {{epoch: 1, instance: sm-a-0, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
-services: {{sm-rw: [sm-a-0], sm-ro: [sm-a-1, sm-a-2]}}
-instances:
-  sm-a-0: {{role: primary, epoch: 1, votes: true, members: [1], holds: {{1: 9}}{first}}}
-  sm-a-1: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 9}}{second}}}
-  sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}{third}}}
-"
-    ))
-}
 
 #[test]
 fn a_voter_on_a_lost_node_gets_a_new_volume_when_the_time_is_up() {

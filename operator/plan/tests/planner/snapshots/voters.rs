@@ -1,0 +1,26 @@
+//! The fixture of a `SingleMaster` in quorum mode.
+
+use tandem_plan::fleet::FleetPlan;
+
+use super::fixture::single_plan_of;
+
+/// Plans for three voters. `head` adds entries to the fixture, and the others add fields to the instances.
+pub(crate) fn voters(head: &str, [first, second, third]: [&str; 3]) -> FleetPlan {
+    let spec = if head.contains("spec:") {
+        ""
+    } else {
+        "spec: {}"
+    };
+    single_plan_of(&format!(
+        "
+{spec}
+{head}
+claims: {{a: {{epoch: 1, instance: sm-a-0, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+services: {{sm-rw: [sm-a-0], sm-ro: [sm-a-1, sm-a-2]}}
+instances:
+  sm-a-0: {{role: primary, epoch: 1, votes: true, members: [1], holds: {{1: 9}}{first}}}
+  sm-a-1: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 9}}{second}}}
+  sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}{third}}}
+"
+    ))
+}
