@@ -15,6 +15,7 @@ mod api_away;
 mod as_run;
 mod away;
 mod backup;
+mod blind;
 mod copy;
 mod cuts;
 mod duplication;

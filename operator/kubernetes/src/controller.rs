@@ -16,6 +16,7 @@ mod metrics;
 mod publish;
 mod secured;
 mod sharded;
+mod sight;
 
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -162,7 +163,8 @@ pub async fn run(mut options: Options, log_lines_dropped: &'static AtomicU64) ->
 }
 
 /// Runs the controllers while `candidate` is the leader, or always if there is no election. An operator that loses the
-/// Lease stops them and becomes a standby. An unhealthy operator does the same and releases the Lease.
+/// Lease stops them and becomes a standby. An unhealthy operator does the same and releases the Lease. One that reaches
+/// no instance offers the Lease, and leads until a standby takes it.
 pub async fn manage(
     candidate: Option<&Candidate>,
     shared: &Shared,
@@ -184,7 +186,7 @@ pub async fn manage(
             candidate.acquire().await;
             tokio::select! {
                 _ = lead() => None,
-                reason = candidate.renew_until_lost() => Some(reason),
+                reason = candidate.renew_until_lost(&shared.sight) => Some(reason),
             }
         };
         let ended = tokio::select! {

@@ -25,6 +25,7 @@ use super::announce::{self, Recorder};
 use super::metrics::Metrics;
 use super::publish::{Publisher, patch, patch_all, refuse};
 use super::secured;
+use super::sight::Sight;
 use crate::cache::store::Key;
 use crate::desired::Desired;
 use crate::error::{Error, sentence};
@@ -52,6 +53,7 @@ pub struct Shared {
     pub(super) board: Board,
     pub(super) image: String,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) sight: Sight,
     lease: Option<String>,
     pub(super) recorder: Recorder,
     start_permits: Arc<Semaphore>,
@@ -83,6 +85,7 @@ impl Shared {
             recorder,
             is_duplication_enabled: true,
             board: Board::default(),
+            sight: Sight::default(),
             start_permits: Arc::new(Semaphore::new(CONCURRENT_STARTS)),
         }
     }
@@ -449,6 +452,7 @@ impl Start {
             runtime: Arc::clone(&self.runtime),
             status,
             metrics: self.shared.metrics,
+            sight: self.shared.sight,
             lease: self.shared.lease,
         };
         let mut controller = Controller::new(Parts {

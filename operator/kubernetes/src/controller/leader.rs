@@ -1,5 +1,8 @@
 //! Leader election by a Lease. Safety does not depend on it: every command to an instance carries an epoch, and
 //! claims are updated by compare-and-swap.
+//!
+//! A leader that reaches no instance *offers* the Lease in an annotation, and a standby takes it. Without a standby,
+//! nothing changes. An operator whose offer was taken accepts none for a while, so two blind ones take turns slowly.
 
 mod standby;
 mod timing;
@@ -18,6 +21,7 @@ use tandem_operator_core::error::chain;
 use tandem_operator_core::system::random::random_password;
 use tokio::time::{sleep, timeout};
 
+use super::sight::Sight;
 use standby::ObservedLeader;
 use timing::{DURATION, RENEW};
 
@@ -28,6 +32,17 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const RENEW_TIMEOUT: Duration = Duration::from_secs(4);
 /// Annotation of the Lease with the address at which standbys probe the leader.
 const PROBE_ADDRESS: &str = "tandem.dev/leader-address";
+/// Annotation of the Lease with the identity of a holder that offers it.
+const OFFERED_BY: &str = "tandem.dev/offered-by";
+/// Time for which an operator accepts no offer after it has made one.
+const OFFER_PAUSE: Duration = Duration::from_mins(1);
+
+/// Whether a leader wants to keep the Lease.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Tenure {
+    Keep,
+    Offer,
+}
 
 /// A participant in the leader election.
 #[derive(Clone)]
@@ -39,6 +54,8 @@ pub struct Candidate {
     probe_address: Option<SocketAddr>,
     /// The Lease as this operator last wrote it, which saves a read before each renewal.
     written: Arc<Mutex<Option<Lease>>>,
+    /// When this operator last offered the Lease.
+    offered_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl std::fmt::Debug for Candidate {
@@ -75,6 +92,7 @@ impl Candidate {
             identity: identity.unwrap_or_else(own_name),
             probe_address,
             written: Arc::default(),
+            offered_at: Arc::default(),
         }
     }
 
@@ -82,7 +100,7 @@ impl Candidate {
     pub(super) async fn acquire(&self) {
         let mut leader: Option<ObservedLeader> = None;
         loop {
-            match timeout(CALL_TIMEOUT, self.attempt(leader.as_ref())).await {
+            match timeout(CALL_TIMEOUT, self.attempt(leader.as_ref(), Tenure::Keep)).await {
                 Ok(Ok(Attempt::Held)) => {
                     tracing::info!(identity = self.identity, "elected as leader");
                     return;
@@ -125,11 +143,13 @@ impl Candidate {
     }
 
     /// Renews the Lease until leadership is lost, and returns the reason.
-    pub(super) async fn renew_until_lost(&self) -> String {
+    pub(super) async fn renew_until_lost(&self, sight: &Sight) -> String {
         let mut renewed = Instant::now();
+        let mut tenure = Tenure::Keep;
         loop {
             sleep(RENEW).await;
-            match timeout(RENEW_TIMEOUT, self.attempt(None)).await {
+            tenure = self.next_tenure(tenure, sight);
+            match timeout(RENEW_TIMEOUT, self.attempt(None, tenure)).await {
                 Ok(Ok(Attempt::Held)) => renewed = Instant::now(),
                 Ok(Ok(Attempt::HeldBy { holder, .. })) => return format!("{holder} leads"),
                 Ok(Ok(Attempt::Conflict)) => {}
@@ -142,6 +162,18 @@ impl Candidate {
                 return format!("it could not be renewed for {RENEW_DEADLINE:?}");
             }
         }
+    }
+
+    /// Decides whether the next renewal offers the Lease.
+    fn next_tenure(&self, before: Tenure, sight: &Sight) -> Tenure {
+        if !sight.is_blind() {
+            return Tenure::Keep;
+        }
+        if before == Tenure::Keep {
+            tracing::error!("the operator reaches no instance, offering the Lease to a standby");
+        }
+        *self.offered_at.lock() = Some(Instant::now());
+        Tenure::Offer
     }
 
     /// Releases the Lease, so that a standby can take over immediately.
@@ -167,13 +199,17 @@ impl Candidate {
         }
     }
 
-    /// Acquires the Lease if it is free or its holder has timed out.
-    async fn attempt(&self, leader: Option<&ObservedLeader>) -> Result<Attempt, kube::Error> {
+    /// Acquires the Lease if it is free or offered, or its holder has timed out.
+    async fn attempt(
+        &self,
+        leader: Option<&ObservedLeader>,
+        tenure: Tenure,
+    ) -> Result<Attempt, kube::Error> {
         let params = PostParams::default();
         // After a conflict or a cancelled request, the Lease has to be read again.
         let own = self.written.lock().take();
         if let Some(mut lease) = own {
-            self.hold(&mut lease);
+            self.hold(&mut lease, tenure);
             match self.api.replace(&self.name, &params, &lease).await {
                 Ok(lease) => {
                     *self.written.lock() = Some(lease);
@@ -193,7 +229,7 @@ impl Candidate {
                     },
                     spec: None,
                 };
-                self.hold(&mut lease);
+                self.hold(&mut lease, tenure);
                 self.api.create(&params, &lease).await
             }
             Some(mut lease) => {
@@ -201,7 +237,10 @@ impl Candidate {
                     let version = lease.metadata.resource_version.clone().unwrap_or_default();
                     let is_silent =
                         leader.is_some_and(|leader| leader.is_silent(&version, Instant::now()));
-                    if !is_silent {
+                    // Only a standby accepts an offer. A former leader first has to stop its controllers.
+                    let since_own_offer = self.offered_at.lock().map(|at| at.elapsed());
+                    let is_offered = leader.is_some() && accepts_offer(&lease, since_own_offer);
+                    if !is_silent && !is_offered {
                         let (holder, probe_address) = (holder.to_owned(), probe_address(&lease));
                         return Ok(Attempt::HeldBy {
                             holder,
@@ -209,12 +248,14 @@ impl Candidate {
                             probe_address,
                         });
                     }
-                    tracing::warn!(
-                        leader = holder,
-                        "the leader does not answer, taking the Lease"
-                    );
+                    let reason = if is_offered {
+                        "it reaches no instance"
+                    } else {
+                        "it does not answer"
+                    };
+                    tracing::warn!(leader = holder, reason, "taking the Lease from the leader");
                 }
-                self.hold(&mut lease);
+                self.hold(&mut lease, tenure);
                 self.api.replace(&self.name, &params, &lease).await
             }
         };
@@ -231,7 +272,7 @@ impl Candidate {
     }
 
     /// Sets this operator as the holder, with the current time.
-    fn hold(&self, lease: &mut Lease) {
+    fn hold(&self, lease: &mut Lease, tenure: Tenure) {
         let now = MicroTime(Timestamp::now());
         let is_new = holder(lease) != Some(&self.identity);
         let annotations = lease.metadata.annotations.get_or_insert_default();
@@ -240,6 +281,10 @@ impl Candidate {
                 annotations.insert(PROBE_ADDRESS.into(), probe_address.to_string())
             }
             None => annotations.remove(PROBE_ADDRESS),
+        };
+        match tenure {
+            Tenure::Offer => annotations.insert(OFFERED_BY.into(), self.identity.clone()),
+            Tenure::Keep => annotations.remove(OFFERED_BY),
         };
         let spec = lease.spec.get_or_insert_default();
         if is_new {
@@ -257,6 +302,15 @@ fn holder(lease: &Lease) -> Option<&str> {
     holder.filter(|holder| !holder.is_empty())
 }
 
+/// Whether the holder offers the Lease, and this operator has not been blind itself lately.
+fn accepts_offer(lease: &Lease, since_own_offer: Option<Duration>) -> bool {
+    let annotations = lease.metadata.annotations.as_ref();
+    // An earlier release leaves the annotation in place when it takes the Lease.
+    let offered_by = annotations.and_then(|all| all.get(OFFERED_BY));
+    offered_by.is_some_and(|it| Some(it.as_str()) == holder(lease))
+        && since_own_offer.is_none_or(|time| time >= OFFER_PAUSE)
+}
+
 fn probe_address(lease: &Lease) -> Option<SocketAddr> {
     let annotations = lease.metadata.annotations.as_ref()?;
     annotations.get(PROBE_ADDRESS)?.parse().ok()
@@ -267,4 +321,24 @@ fn own_name() -> String {
     let random = random_password().unwrap_or_default();
     let part = random.get(..8).unwrap_or_default();
     format!("operator-{}-{part}", std::process::id())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_standby_accepts_the_offer_of_the_holder_unless_it_was_just_blind_itself() {
+        let offered_by = |identity: &str| -> Lease {
+            let metadata = json!({"annotations": {OFFERED_BY: identity}});
+            let lease = json!({"metadata": metadata, "spec": {"holderIdentity": "leader"}});
+            serde_json::from_value(lease).unwrap()
+        };
+        assert!(accepts_offer(&offered_by("leader"), None));
+        assert!(!accepts_offer(&offered_by("former"), None));
+        assert!(!accepts_offer(&offered_by("leader"), Some(RENEW)));
+        assert!(accepts_offer(&offered_by("leader"), Some(OFFER_PAUSE)));
+    }
 }

@@ -14,10 +14,13 @@ use tandem_api::{Condition, ConditionStatus, FleetStatus, Object};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::reconcile::Publish;
 use tandem_operator_core::system::clock::unix_ms;
+use tandem_plan::Reach;
+use tandem_plan::reach::ROLE_UNREACHABLE;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::metrics::Metrics;
+use super::sight::Sight;
 use crate::cache::store::Key;
 use crate::names;
 use crate::runtime::backend::KubernetesRuntime;
@@ -39,6 +42,7 @@ pub(super) struct Publisher {
     pub(super) runtime: Arc<KubernetesRuntime>,
     pub(super) status: watch::Sender<FleetStatus>,
     pub(super) metrics: Arc<Metrics>,
+    pub(super) sight: Sight,
     /// Lease of the leading operator, `namespace/name`.
     pub(super) lease: Option<String>,
 }
@@ -52,6 +56,7 @@ impl Publish for Publisher {
                     names::service_address(&desired.valid, &name, &self.key.namespace);
             }
         }
+        keep_addresses(&self.status.borrow(), status);
         self.runtime.report_volumes(status);
         status.operator_lease.clone_from(&self.lease);
         self.runtime.report_backups(&self.status.borrow(), status);
@@ -68,8 +73,34 @@ impl Publish for Publisher {
         });
     }
 
+    fn reach(&self, reach: &Reach) {
+        let kind = self.runtime.desired().kind;
+        self.sight.note(&self.key, kind, reach);
+    }
+
     fn round(&self, took: Duration, failed: bool) {
         self.metrics.round(&self.key, took, failed);
+    }
+}
+
+impl Drop for Publisher {
+    fn drop(&mut self) {
+        self.sight.forget(&self.key, self.runtime.desired().kind);
+    }
+}
+
+/// Keeps the addresses of the instances that only a previous operator has reached. Clients of a shard depend on them.
+fn keep_addresses(previous: &FleetStatus, status: &mut FleetStatus) {
+    for member in &mut status.members {
+        if member.role == ROLE_UNREACHABLE
+            && member.instance_id.is_none()
+            && let Some(known) = previous.member(&member.name)
+            && known.address == member.address
+        {
+            member.instance_id.clone_from(&known.instance_id);
+            member.internal_address.clone_from(&known.internal_address);
+            member.external_address.clone_from(&known.external_address);
+        }
     }
 }
 
