@@ -110,6 +110,16 @@ groups:
           summary: 'a data file of {{ $labels.namespace }}/{{ $labels.pod }} is damaged'
           description: 'Reads of some keys fail there, and no intact instance has replaced its data yet.'
           runbook_url: 'RUNBOOKS#tandemdatadamaged'
+      - alert: TandemCompactionStalled
+        expr: >-
+          max by (namespace, pod) (tandem_compaction_stalled) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} cannot compact its data files'
+          description: 'Reads get slower, and old values keep their space. Its volume is probably nearly full.'
+          runbook_url: 'RUNBOOKS#tandemcompactionstalled'
       - alert: TandemDataHoles
         expr: >-
           max by (namespace, pod) (tandem_holes) > 0

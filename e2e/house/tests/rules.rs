@@ -199,13 +199,14 @@ const MAY_USE_FILES: &[&str] = &[
     "operator/local/src/files/atomic.rs",
     // An export is streamed to its temporary file, and syncs before and after the rename.
     "cli/src/export.rs",
-    // The directory of a tree belongs to the LSM engine.
+    // The directory of a tree is not simulated.
     "server/store/src/tree.rs",
     "server/store/src/tree/writeback.rs",
     "server/store/src/tree/guide.rs",
     "server/store/src/tree/health.rs",
     "server/store/src/tree/scrub.rs",
-    "server/store/src/tree/writers.rs",
+    "server/store/src/tree/files.rs",
+    "server/store/src/tree/run_writer.rs",
     // The reserve holds no data.
     "server/store/src/reserve.rs",
     // Rolled text logs are not data, and need no sync after a rename.

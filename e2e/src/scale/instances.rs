@@ -273,6 +273,7 @@ impl Instances {
             last_sync_age_ms: 10,
             poisoned: false,
             damage: None,
+            compaction_stall: None,
             volume: None,
             volume_full: false,
             clock_skew_ms: 0,

@@ -1,10 +1,22 @@
-//! Small HTTP servers on loopback: a stand-in for a store or an API server, and a proxy.
+//! HTTP on loopback: a client, a stand-in for a store or an API server, and a proxy.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+
+/// Requests a path, and returns the whole response with its status line.
+pub fn get(port: u16, path: &str) -> Result<String> {
+    let mut socket = TcpStream::connect(("127.0.0.1", port))?;
+    socket.set_read_timeout(Some(Duration::from_secs(30)))?;
+    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+    socket.write_all(request.as_bytes())?;
+    let mut response = String::new();
+    socket.read_to_string(&mut response)?;
+    Ok(response)
+}
 
 /// A request, and the connection that it came on. Dropping it closes the connection.
 #[derive(Debug)]

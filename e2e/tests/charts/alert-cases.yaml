@@ -67,6 +67,13 @@
   silent: 4m
   fires: 5m
   labels: '{namespace="shop", pod="bad"}'
+- alert: TandemCompactionStalled
+  series:
+    'tandem_compaction_stalled{namespace="shop", pod="bad"}': 1x30
+    'tandem_compaction_stalled{namespace="shop", pod="good"}': 1x9 0x30
+  silent: 14m
+  fires: 15m
+  labels: '{namespace="shop", pod="bad"}'
 - alert: TandemDataHoles
   series:
     'tandem_holes{namespace="shop", pod="bad"}': 1x30

@@ -2,6 +2,7 @@
 
 mod bytes;
 mod cold_set;
+mod compaction;
 mod disk;
 mod kills;
 mod memory;

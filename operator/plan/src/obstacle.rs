@@ -1,10 +1,10 @@
-//! Obstacles: objects of a resource that cannot be created or updated as specified.
+//! Obstacles: problems of a resource that the operator cannot solve, such as an object that cannot be created.
 
 use serde::{Deserialize, Serialize};
 use tandem_api::ConditionStatus;
 use tandem_api::instances::RestoreFrom;
 
-/// A problem with an object of a resource, other than an instance.
+/// A problem of a resource that needs a person.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Obstacle {
@@ -38,6 +38,8 @@ pub enum ObstacleKind {
     VolumeNotResized,
     /// An instance has no address for external clients. The resource stays ready.
     NoExternalAddress,
+    /// An instance cannot merge its data files. The resource stays ready.
+    CompactionStalled,
 }
 
 impl ObstacleKind {
@@ -57,6 +59,7 @@ impl ObstacleKind {
             Self::NotRouted => ("Routed", ConditionStatus::False, "EndpointsBehind"),
             Self::VolumeNotResized => ("StorageResized", ConditionStatus::False, "Refused"),
             Self::NoExternalAddress => ("Exposed", ConditionStatus::False, "NoAddress"),
+            Self::CompactionStalled => ("Compacted", ConditionStatus::False, "Stalled"),
         }
     }
 
@@ -70,7 +73,7 @@ impl ObstacleKind {
             Self::Restoring => Some("Restoring"),
             Self::RestoreFailed => Some("RestoreFailed"),
             Self::NotRouted => Some("NotRouted"),
-            Self::VolumeNotResized | Self::NoExternalAddress => None,
+            Self::VolumeNotResized | Self::NoExternalAddress | Self::CompactionStalled => None,
         }
     }
 

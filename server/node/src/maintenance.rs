@@ -1,6 +1,8 @@
-//! Background tasks: unloading, eviction, checkpoints, purging, expiry, heartbeats, the scrub and checks of the role.
+//! Background tasks: unloading, eviction, checkpoints, compaction, purging, expiry, heartbeats, the scrub and checks
+//! of the role.
 
 mod cache;
+pub(crate) mod compaction;
 pub mod log_space;
 pub(crate) mod role_check;
 pub(crate) mod schedule;

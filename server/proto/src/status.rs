@@ -53,6 +53,9 @@ pub struct InstanceStatus {
     /// Describes a damaged data file, if only that makes it ineligible. The instance has all records, and still votes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
+    /// The reason if the compaction of a database is due but cannot run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compaction_stall: Option<String>,
     /// Election priority; lower is preferred, 0 is never (Redis `replica-priority`).
     pub priority: u32,
     /// Unix milliseconds of this instance's clock when it answered.

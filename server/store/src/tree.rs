@@ -9,23 +9,29 @@
 //! ```
 
 mod compact;
+mod compaction;
 mod error;
 mod fetched;
 mod files;
 mod guide;
 mod health;
+mod list;
 mod memory;
+mod merge;
+mod merge_plan;
+mod newest_rows;
 mod pages;
 mod row_key;
 mod rows;
+mod run_writer;
 mod scope;
 mod scrub;
 mod sink;
 mod stubs;
 mod summary;
 mod turnover;
+mod version;
 mod writeback;
-mod writers;
 
 pub use error::TreeError;
 pub(crate) use row_key::RowKey;
@@ -37,25 +43,22 @@ pub(crate) use summary::Summary;
 
 use crate::disk::Disk;
 use crate::readers::Readers;
-use files::{check_version, open_files};
+use compaction::Compaction;
+use files::{Caches, Files};
 use health::Health;
-use lsm_tree::{AbstractTree, Cache, DescriptorTable, Guard, SeqNo, Slice};
+use list::List;
+use lsm_tree::{Cache, DescriptorTable, Slice};
 use memory::MemoryTrees;
 use parking_lot::Mutex;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
-use sink::Ingestion;
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 use turnover::Turnover;
-use writeback::Writeback;
-use writers::Writers;
 
 /// Resources that all trees of a process share: block cache, open files and reading threads.
 #[derive(Clone)]
@@ -66,10 +69,7 @@ pub struct Engine {
 
 #[derive(Clone)]
 enum Backend {
-    Files {
-        cache: Arc<Cache>,
-        descriptors: Arc<DescriptorTable>,
-    },
+    Files(Caches),
     Memory(MemoryTrees),
 }
 
@@ -82,10 +82,10 @@ impl std::fmt::Debug for Engine {
 impl Engine {
     /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
     pub fn new(cache_bytes: u64, files: usize) -> Self {
-        Self::with(Backend::Files {
-            cache: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
+        Self::with(Backend::Files(Caches {
+            blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
             descriptors: Arc::new(DescriptorTable::new(files)),
-        })
+        }))
     }
 
     /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
@@ -101,7 +101,7 @@ impl Engine {
     /// Lists the directory of a database, including trees.
     pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
         match &self.backend {
-            Backend::Files { .. } => disk.list(directory),
+            Backend::Files(_) => disk.list(directory),
             Backend::Memory(trees) => Ok(trees.list(directory)),
         }
     }
@@ -109,7 +109,7 @@ impl Engine {
     /// Removes a tree that is not open.
     pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
         match &self.backend {
-            Backend::Files { .. } => std::fs::remove_dir_all(directory),
+            Backend::Files(_) => std::fs::remove_dir_all(directory),
             Backend::Memory(trees) => {
                 trees.remove(directory);
                 Ok(())
@@ -133,11 +133,12 @@ pub struct Tree {
     /// Number of ingested runs.
     version: AtomicU64,
     health: Arc<Health>,
-    writers: Writers,
-    /// When a compaction that was due has last failed or lacked room, unless one has succeeded since.
-    stalled_at: Mutex<Option<Instant>>,
-    /// Held during a compaction.
-    compacting: Mutex<()>,
+    /// Held while the directory is created.
+    creating: Mutex<()>,
+    /// Held during a step of compaction.
+    compaction: Mutex<Compaction>,
+    /// The reason why compaction is due but cannot run.
+    stall: Mutex<Option<String>>,
     turnover: Mutex<Turnover>,
     /// Whether dropping the tree removes its directory.
     is_to_be_deleted: AtomicBool,
@@ -153,14 +154,6 @@ impl std::fmt::Debug for Tree {
 
 impl Drop for Tree {
     fn drop(&mut self) {
-        // The engine would keep the tables open, and a removed file holds its space until it is closed.
-        if let (Some(Rows::Files { tree, .. }), Backend::Files { descriptors, .. }) =
-            (self.rows.get(), &self.engine.backend)
-        {
-            for table in tree.current_version().iter_tables() {
-                descriptors.remove_for_table(&(tree.id(), table.id()).into());
-            }
-        }
         if self.is_to_be_deleted()
             && let Err(error) = self.engine.remove(&self.directory)
             && error.kind() != io::ErrorKind::NotFound
@@ -205,15 +198,15 @@ impl Stored {
 impl Tree {
     /// Opens an existing tree. Fails if its version files are missing or damaged.
     pub fn open(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
-        if matches!(engine.backend, Backend::Files { .. }) {
-            check_version(directory).map_err(|source| TreeError {
+        if matches!(engine.backend, Backend::Files(_)) {
+            List::load(directory).map_err(|source| TreeError {
                 verb: "open",
                 directory: directory.to_path_buf(),
                 source: source.into(),
             })?;
         }
         let tree = Self::create(engine, directory)?;
-        if matches!(engine.backend, Backend::Files { .. }) {
+        if matches!(engine.backend, Backend::Files(_)) {
             tree.health.load();
         }
         Ok(tree)
@@ -222,8 +215,9 @@ impl Tree {
     /// Opens the tree in `directory`, creating an empty one if there is none.
     pub fn create(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
         let tree = Self::fresh(engine, directory);
-        let (rows, empty) = open_rows(engine, directory)?;
-        tree.empty.store(empty, Ordering::Release);
+        let rows = open_rows(engine, directory)?;
+        let is_empty = rows.last_key().is_none();
+        tree.empty.store(is_empty, Ordering::Release);
         drop(tree.rows.set(rows));
         Ok(tree)
     }
@@ -235,8 +229,6 @@ impl Tree {
         Self {
             pages: pages::loader(&rows, &health),
             health,
-            writers: Writers::default(),
-            stalled_at: Mutex::default(),
             rows,
             last_page: OnceLock::new(),
             engine: engine.clone(),
@@ -245,7 +237,9 @@ impl Tree {
             has_stubs: AtomicBool::new(false),
             keeps_stubs: AtomicBool::new(true),
             version: AtomicU64::new(0),
-            compacting: Mutex::new(()),
+            creating: Mutex::default(),
+            compaction: Mutex::default(),
+            stall: Mutex::default(),
             turnover: Mutex::default(),
             is_to_be_deleted: AtomicBool::new(false),
         }
@@ -254,9 +248,9 @@ impl Tree {
     /// Returns the rows, creating the directory if necessary.
     fn created(&self) -> Result<&Rows, TreeError> {
         if self.rows.get().is_none() {
-            let _one_at_a_time = self.compacting.lock();
+            let _one_at_a_time = self.creating.lock();
             if self.rows.get().is_none() {
-                drop(self.rows.set(open_rows(&self.engine, &self.directory)?.0));
+                drop(self.rows.set(open_rows(&self.engine, &self.directory)?));
             }
         }
         Ok(self.rows.get().expect("set above"))
@@ -355,26 +349,23 @@ impl Tree {
     /// Returns the numbers of all pages, in order.
     #[cfg(test)]
     pub(crate) fn page_numbers(&self) -> Vec<u64> {
-        let Some(Rows::Files { tree, .. }) = self.rows.get() else {
+        let Some(rows) = self.rows.get() else {
             return Vec::new();
         };
-        let rows = tree.range(row_key::PAGE_HASH.to_be_bytes().., SeqNo::MAX, None);
-        let keys = rows.map(|row| row.key().expect("reads"));
+        let rows = rows.range(&row_key::PAGE_HASH.to_be_bytes(), &[u8::MAX; 17]);
+        let keys = rows.map(|row| row.expect("reads").0);
         keys.map(|key| pages::number_of(&key))
             .filter(|number| *number > 0)
             .collect()
     }
 
     /// Returns an allocator of unused page numbers. Only one thread may call this at a time.
-    pub(crate) fn new_page(&self) -> Result<impl FnMut() -> PageId, TreeError> {
-        if self.last_page.get().is_none() {
-            let last = self.rows.get().map(Rows::last_key).transpose();
-            let last = last.map_err(|e| self.error("read", e))?.flatten();
-            let number = last.map_or(0, |key| pages::number_of(&key));
-            drop(self.last_page.set(AtomicU64::new(number)));
-        }
-        let last = self.last_page.get().expect("set above");
-        Ok(|| PageId::MIN.saturating_add(last.fetch_add(1, Ordering::Relaxed)))
+    pub(crate) fn new_page(&self) -> impl FnMut() -> PageId {
+        let last = self.last_page.get_or_init(|| {
+            let key = self.rows.get().and_then(Rows::last_key);
+            AtomicU64::new(key.map_or(0, |key| pages::number_of(&key)))
+        });
+        || PageId::MIN.saturating_add(last.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Iterates over a snapshot of the keys with a hash in `first..=last`, in order of (hash, key).
@@ -383,25 +374,17 @@ impl Tree {
         first: u64,
         last: u64,
     ) -> Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send> {
+        let Some(rows) = self.rows.get() else {
+            return Box::new(std::iter::empty());
+        };
         let health = Arc::clone(&self.health);
         // Pages sort after the highest hash of any key.
-        let upper = Bound::Excluded(last.saturating_add(1).to_be_bytes().to_vec());
-        let range = (Bound::Included(first.to_be_bytes().to_vec()), upper);
-        let tree = match self.rows.get() {
-            None => return Box::new(std::iter::empty()),
-            Some(Rows::Files { tree, .. }) => tree,
-            Some(Rows::Memory(tree)) => {
-                let pairs = tree.range(range).into_iter();
-                return Box::new(pairs.map(|pair| Ok(Stored::new(pair))));
-            }
-        };
-        let pairs = tree.range(range, SeqNo::MAX, None).map(move |guard| {
-            let pair = guard
-                .into_inner()
-                .map_err(|source| health.error("scan", source))?;
-            Ok(Stored::new((pair.0, pair.1)))
-        });
-        Box::new(pairs)
+        let end = last.saturating_add(1);
+        let pairs = rows.range(&first.to_be_bytes(), &end.to_be_bytes());
+        Box::new(pairs.map(move |pair| match pair {
+            Ok(pair) => Ok(Stored::new(pair)),
+            Err(source) => Err(health.error("scan", source)),
+        }))
     }
 
     /// Ingests a sorted run, which `fill` writes to the sink in ascending order of (hash, key). The run becomes visible
@@ -410,44 +393,13 @@ impl Tree {
         &self,
         fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,
     ) -> Result<(), E> {
-        let rows = self.created()?;
-        match rows {
-            Rows::Files { tree, .. } => {
-                let _writeback = Writeback::begin(&self.directory);
-                self.writers
-                    .run(tree, &self.directory, || self.write_run(rows, fill))
-            }
-            Rows::Memory(_) => self.write_run(rows, fill),
-        }
-    }
-
-    fn write_run<E: From<TreeError>>(
-        &self,
-        rows: &Rows,
-        fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,
-    ) -> Result<(), E> {
-        let into = match rows {
-            Rows::Files { tree, .. } => {
-                let run = tree.ingestion();
-                Ingestion::Files(Box::new(run.map_err(|e| self.error("begin writing", e))?))
-            }
-            Rows::Memory(_) => Ingestion::Memory(Vec::new()),
-        };
-        let mut sink = Sink::new(into, &self.health);
+        let mut sink = Sink::new(self.created()?, &self.health);
         ReadScope::try_run(|scope| fill(scope, &mut sink))?;
         if sink.count == 0 {
             return Ok(());
         }
-        match (sink.into, rows) {
-            (Ingestion::Files(run), _) => {
-                run.finish()
-                    .map_err(|e| self.error("register tables of", e))?;
-            }
-            (Ingestion::Memory(run), Rows::Memory(tree)) => tree.ingest(run),
-            (Ingestion::Memory(_), Rows::Files { .. }) => {}
-        }
-        rows.renew();
-        self.turnover.lock().add(sink.turnover);
+        let turnover = sink.commit()?;
+        self.turnover.lock().add(turnover);
         self.empty.store(false, Ordering::Release);
         self.version.fetch_add(1, Ordering::AcqRel);
         Ok(())
@@ -457,7 +409,7 @@ impl Tree {
     pub fn run_count(&self) -> usize {
         match self.rows.get() {
             None => 0,
-            Some(Rows::Files { tree, .. }) => tree.l0_run_count(),
+            Some(Rows::Files { files, .. }) => files.version().runs.len(),
             Some(Rows::Memory(_)) => 1,
         }
     }
@@ -466,21 +418,23 @@ impl Tree {
     pub fn disk_bytes(&self) -> u64 {
         match self.rows.get() {
             None => 0,
-            Some(Rows::Files { tree, .. }) => tree.disk_space(),
+            Some(Rows::Files { files, .. }) => files.version().bytes(),
             Some(Rows::Memory(tree)) => tree.bytes(),
         }
     }
 }
 
-fn open_rows(engine: &Engine, directory: &Path) -> Result<(Rows, bool), TreeError> {
+fn open_rows(engine: &Engine, directory: &Path) -> Result<Rows, TreeError> {
     match &engine.backend {
-        Backend::Memory(trees) => {
-            let tree = trees.open(directory);
-            let empty = tree.is_empty();
-            Ok((Rows::Memory(tree), empty))
-        }
-        Backend::Files { cache, descriptors } => {
-            open_files(cache, descriptors, &engine.readers, directory)
+        Backend::Memory(trees) => Ok(Rows::Memory(trees.open(directory))),
+        Backend::Files(caches) => {
+            let files = Files::open(caches, directory).map_err(|source| TreeError {
+                verb: "open",
+                directory: directory.to_path_buf(),
+                source,
+            })?;
+            let readers = Arc::clone(&engine.readers);
+            Ok(Rows::Files { files, readers })
         }
     }
 }

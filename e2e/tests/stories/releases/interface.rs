@@ -5,8 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -14,6 +13,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::{Value, json};
 use tandem_e2e::client::{Client, wait_for};
 use tandem_e2e::process::{ServerProcess, output_of};
+use tandem_e2e::story::http::get;
 use tandem_e2e::story::{Instance, Server, Story, binary, ports};
 use tandem_proto::Value as Reply;
 
@@ -119,16 +119,6 @@ fn command_line(path: &[&str], names: &mut Names) -> Result<()> {
         }
     }
     Ok(())
-}
-
-fn get(port: u16, path: &str) -> Result<String> {
-    let mut socket = TcpStream::connect(("127.0.0.1", port))?;
-    socket.set_read_timeout(Some(TIMEOUT))?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
-    socket.write_all(request.as_bytes())?;
-    let mut response = String::new();
-    socket.read_to_string(&mut response)?;
-    Ok(response)
 }
 
 fn routes(of: &str, port: u16, names: &mut Names) -> Result<()> {

@@ -15,7 +15,8 @@ pub(super) fn add_obstacles(
     mut conditions: Vec<Condition>,
     previous: &[Condition],
 ) -> Vec<Condition> {
-    let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().collect();
+    let stalls = compaction_stalls(input);
+    let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().chain(&stalls).collect();
     obstacles.sort_by_key(|obstacle| (obstacle.kind, &obstacle.message));
     let condition = |kind: &str, status, reason: &str, message: String| {
         Condition {
@@ -60,6 +61,22 @@ pub(super) fn add_obstacles(
         condition.message.truncate(end);
     }
     conditions
+}
+
+/// Describes each instance that has last reported that its compaction is stalled.
+fn compaction_stalls(input: &StatusInput<'_>) -> Vec<Obstacle> {
+    let instances = input.observed.instances.iter();
+    let stalls = instances.filter_map(|(name, seen)| {
+        let reason = seen.last_status()?.compaction_stall.as_ref()?;
+        Some(Obstacle {
+            kind: ObstacleKind::CompactionStalled,
+            message: format!(
+                "{name} cannot compact its data files: {reason}. Check its volume, and enlarge it if it is nearly full."
+            ),
+            cuts_off: false,
+        })
+    });
+    stalls.collect()
 }
 
 /// Joins the messages of one kind, up to half the limit, which leaves room to append another message.

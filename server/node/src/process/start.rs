@@ -9,7 +9,7 @@ use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, damage};
-use crate::maintenance::scrub;
+use crate::maintenance::{compaction, scrub};
 use crate::maintenance::{role_check, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
@@ -59,7 +59,7 @@ pub struct Running {
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
-    keeping: [JoinHandle<()>; 2],
+    keeping: [JoinHandle<()>; 3],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
@@ -342,9 +342,11 @@ fn serve(
             .run(&instance.store, |took| synced.synced(took));
     })?;
     let (scheduler, scrubber) = (Arc::clone(&server), Arc::clone(&server));
+    let compactor = Arc::clone(&server);
     let keeping = [
         spawn("tandem-upkeep", move || schedule::run(&scheduler))?,
         spawn("tandem-scrub", move || scrub::run(&scrubber))?,
+        spawn("tandem-compact", move || compaction::run(&compactor))?,
     ];
     let unloader = Arc::clone(&server);
     let unloading = spawn("tandem-memory", move || {

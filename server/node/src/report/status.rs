@@ -74,6 +74,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         eligible: reason.is_none(),
         not_eligible_reason: reason,
         damage,
+        compaction_stall: instance.store.opened().find_map(|it| it.compaction_stall()),
         priority,
         now_ms: wall_ms(),
         uptime_ms: instance.started.elapsed().as_millis() as u64,

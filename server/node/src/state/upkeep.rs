@@ -29,6 +29,10 @@ impl Upkeep {
         self.signal.notify_one();
     }
 
+    pub(crate) fn is_stopped(&self) -> bool {
+        *self.stop.lock()
+    }
+
     /// Starts the next round now.
     pub fn wake(&self) {
         self.signal.notify_one();

@@ -54,6 +54,7 @@ impl World {
             last_sync_age_ms: now.since(instance.synced_ms),
             poisoned: obstacle == Some(Obstacle::Poisoned),
             damage: None,
+            compaction_stall: None,
             volume: None,
             volume_full: is_full,
             clock_skew_ms: 0,

@@ -45,15 +45,9 @@ struct Leaves {
 
 impl Leaves {
     /// Encodes a large object, and keeps its new leaves for the end of the run.
-    fn encode(
-        &mut self,
-        tree: &Tree,
-        hash: u64,
-        key: &Slice,
-        object: &Object,
-    ) -> Result<Slice, StoreError> {
+    fn encode(&mut self, tree: &Tree, hash: u64, key: &Slice, object: &Object) -> Slice {
         let mut state = Vec::new();
-        let mut new_page = tree.new_page()?;
+        let mut new_page = tree.new_page();
         let written = object.encode_paged(&mut state, &mut || {
             yield_core();
             new_page()
@@ -61,7 +55,7 @@ impl Leaves {
 
         self.kept.append(&mut object.pages());
         self.written.push((hash, key.clone(), written));
-        Ok(state.into())
+        state.into()
     }
 
     /// Notes the pages of the state that the tree currently has for a key.
@@ -140,7 +134,7 @@ impl Cells {
                         leaves.replace(scope, tree, span.hash, &key)?;
                     }
                     if let Some(object) = &span.large {
-                        state = Some(leaves.encode(tree, span.hash, &key, object)?);
+                        state = Some(leaves.encode(tree, span.hash, &key, object));
                     }
                     let old_bytes = stubs.note(&key, state.as_deref());
                     if span.was_stored {

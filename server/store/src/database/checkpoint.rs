@@ -13,6 +13,7 @@
 use super::Database;
 use super::upkeep::Upkeep;
 use crate::counts::Counts;
+use crate::disk::Space;
 use crate::error::StoreError;
 use crate::manifest::Manifest;
 use crate::tree::Tree;
@@ -108,7 +109,7 @@ impl Database {
     /// stay in memory.
     pub fn compaction_lag(&self) -> (usize, usize) {
         let tree = self.cells.tree();
-        let runs = if tree.is_stalled() {
+        let runs = if tree.compaction_stall().is_some() {
             0
         } else {
             tree.run_count()
@@ -145,21 +146,25 @@ impl Database {
             return Ok(false);
         }
         let tree = self.cells.tree();
-        if tree.run_count() > RUNS_WAIT {
-            // Holding the lock blocks further checkpoints until there are fewer runs.
-            self.compact(&tree)?;
-        }
-        drop(upkeep);
-        if !tree.is_compacting() {
-            self.compact(&tree)?;
-        }
+        // Holding the lock blocks further checkpoints until there are fewer runs.
+        while tree.run_count() > RUNS_WAIT && matches!(self.compact_step_of(&tree), Ok(true)) {}
         Ok(true)
     }
 
-    /// Compacts a tree of this database if that is due.
-    pub(crate) fn compact(&self, tree: &Tree) -> Result<(), StoreError> {
-        let space = self.disk.space(&self.directory);
-        Ok(tree.compact(space.map_or(u64::MAX, |space| space.free_bytes))?)
+    /// Runs the next step of compaction, and returns whether there was one. Blocks; for a background thread.
+    pub fn compact_step(&self) -> Result<bool, StoreError> {
+        self.compact_step_of(&self.cells.tree())
+    }
+
+    /// The same for any tree of this database.
+    pub(crate) fn compact_step_of(&self, tree: &Tree) -> Result<bool, StoreError> {
+        let space = || self.disk.space(&self.directory).unwrap_or(Space::UNBOUNDED);
+        Ok(tree.compact_step(space)?)
+    }
+
+    /// Returns the reason if compaction is due but cannot run.
+    pub fn compaction_stall(&self) -> Option<String> {
+        self.cells.tree().compaction_stall()
     }
 
     /// Makes the log durable. Must be called before a run becomes visible, because a tree must never be ahead of the

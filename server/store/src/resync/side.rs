@@ -134,7 +134,7 @@ impl Side {
         if unsaved.is_worth_writing(max, self.logged) {
             self.write_dirty(database)?;
             unsaved.dirty = 0;
-            database.compact(&self.cells.tree())?;
+            while database.compact_step_of(&self.cells.tree())? {}
         }
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {

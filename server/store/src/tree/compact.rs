@@ -1,104 +1,135 @@
-//! Compaction, which keeps reads cheap and the size on disk bounded.
+//! Compaction, which keeps reads cheap and the size on disk bounded. It runs in steps of about one table.
 //!
-//! The engine's levelled strategy only considers the sizes of levels. A tombstone is tiny and a page is never
-//! overwritten, so that strategy alone would keep removed pages forever. The tree is therefore rewritten when half of
-//! it is garbage.
-//!
-//! Keys are ordered by hash, so each run overlaps the whole tree, and merging it rewrites a whole level. Runs therefore
-//! pile up for as long as they leave little garbage.
+//! Several merges can be in progress, on different runs. They take turns, so that new runs are merged during a long
+//! merge of the old ones.
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+use std::time::Instant;
 
 use super::Tree;
+use super::compaction::{Compaction, Turn};
 use super::error::TreeError;
+use super::files::Files;
+use super::merge::{Failure, Merge, Progress};
+use super::merge_plan::{Plan, Situation};
 use super::rows::Rows;
-use super::writeback::Writeback;
-use lsm_tree::AbstractTree;
-use lsm_tree::AnyTree;
-use lsm_tree::compaction::Leveled;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
-
-/// Number of sorted runs above which the tree is compacted.
-const RUNS_MAX: u8 = 16;
-/// The same, if the runs have replaced a quarter of the tree, or if the volume is nearly full.
-const RUNS_WITH_GARBAGE_MAX: u8 = 4;
-/// Minimum amount of garbage for a major compaction.
-const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 4 << 20 };
-/// Space that a compaction leaves to the log.
-const SPARE_BYTES: u64 = 1 << 20;
-/// Pause after a compaction that has failed or lacked room.
-const RETRY_PAUSE: Duration = Duration::from_secs(10);
-/// Target size of a table, as in the levelled strategy.
-const TABLE_BYTES: u64 = 64 << 20;
+use super::run_writer::{SPARE_BYTES, table_bytes};
+use super::version::{RunId, Version};
+use crate::disk::Space;
 
 impl Tree {
-    /// Runs a compaction if one is due. `free_bytes` is the space left on the volume. Blocks; for a background thread.
-    pub fn compact(&self, free_bytes: u64) -> Result<(), TreeError> {
-        let Some(rows @ Rows::Files { tree, visible, .. }) = self.rows.get() else {
-            return Ok(());
+    /// Runs the next step of compaction, and returns whether there was one. `space` measures the volume. Blocks; for a
+    /// background thread.
+    pub fn compact_step(&self, space: impl FnOnce() -> Space) -> Result<bool, TreeError> {
+        let Some(Rows::Files { files, .. }) = self.rows.get() else {
+            return Ok(false);
         };
-        let _one_at_a_time = self.compacting.lock();
-        let garbage = self.turnover.lock().garbage_bytes(tree);
-        let live = tree.disk_space().saturating_sub(garbage);
-        let room = free_bytes.saturating_sub(SPARE_BYTES);
-        // The rewrite needs room for the live data, so it must not wait until that is gone.
-        let tolerated = if room < 2 * live { live / 4 } else { live };
-        let is_major = garbage >= tolerated.max(GARBAGE_BYTES_MIN) && live < room;
-        let replaced = self.turnover.lock().replaced_bytes;
-        let runs_max = if replaced < (tree.disk_space() / 4).min(free_bytes / 8) {
-            RUNS_MAX
-        } else {
-            RUNS_WITH_GARBAGE_MAX
+        let mut compaction = self.compaction.lock();
+        let version = files.version();
+        if compaction.settled.as_ptr() == Arc::as_ptr(&version) {
+            return Ok(false);
+        }
+        let space = space();
+        self.begin_merge(&mut compaction, files, &version, space);
+        // The step removes tables only when nothing holds their version.
+        drop(version);
+        let stepped = self.take_turn(&mut compaction, files, space);
+        self.note_stall(compaction.stall());
+        stepped
+    }
+
+    /// Begins a merge if one is due.
+    fn begin_merge(
+        &self,
+        compaction: &mut Compaction,
+        files: &Files,
+        version: &Arc<Version>,
+        space: Space,
+    ) {
+        if self.damage().is_none() {
+            compaction.damaged.clear();
+        }
+        let exists = |id: &RunId| version.runs.iter().any(|run| run.id == *id);
+        compaction.rewritten.retain(exists);
+        let table_bytes = table_bytes(space);
+        let size_of = |run| compaction.size_of(run, table_bytes);
+        // The log keeps growing during a merge.
+        let spare_bytes = SPARE_BYTES.max(space.free_bytes / 3);
+        let situation = Situation {
+            runs: version.runs.iter().map(size_of).collect(),
+            deleted_bytes: self.turnover.lock().deleted_bytes(version),
+            replaced_bytes: version.replaced_bytes,
+            room_bytes: space.free_bytes.saturating_sub(spare_bytes),
+            table_bytes,
         };
-        let runs = tree.l0_run_count();
-        if !is_major && runs <= runs_max.into() {
-            return Ok(());
-        }
-        let is_resting = (*self.stalled_at.lock()).is_some_and(|at| at.elapsed() < RETRY_PAUSE);
-        if is_resting || (!is_major && merged_bytes(tree).saturating_sub(replaced) > room) {
-            self.stalled_at.lock().get_or_insert_with(Instant::now);
-            return Ok(());
-        }
-        let _writeback = Writeback::begin(&self.directory);
-        let compacted = self.writers.run(tree, &self.directory, || {
-            if is_major {
-                tree.major_compact(TABLE_BYTES, visible.get())
-            } else {
-                let strategy = Leveled::default().with_l0_threshold(runs_max);
-                tree.compact(Arc::new(strategy), visible.get())
+        let plan = situation.plan();
+        if compaction.merges.is_empty() {
+            compaction.obstacle = plan.obstacle;
+            if plan == Plan::default() {
+                compaction.settled = Arc::downgrade(version);
             }
-        });
-        *self.stalled_at.lock() = compacted.is_err().then(Instant::now);
-        if compacted.is_ok() && (is_major || tree.l0_run_count() < runs) {
-            self.turnover.lock().replaced_bytes -= replaced;
         }
-        // The engine would keep the replaced tables until its next compaction. Readers hold the version that they use.
-        let released = tree
-            .get_version_history_lock()
-            .maintenance(&self.directory, visible.get());
-        rows.renew();
-        compacted
-            .and(released)
-            .map_err(|e| self.error("compact", e))
+        if let Some(runs) = plan.merge {
+            compaction.merges.push_front(Turn {
+                merge: Merge::new(files, version, runs),
+                failed: None,
+            });
+        }
     }
 
-    /// Whether compactions are due but cannot run, so that waiting for them is of no use.
-    pub fn is_stalled(&self) -> bool {
-        self.stalled_at.lock().is_some()
+    fn take_turn(
+        &self,
+        compaction: &mut Compaction,
+        files: &Files,
+        space: Space,
+    ) -> Result<bool, TreeError> {
+        let next = compaction.merges.iter().position(Turn::is_rested);
+        let Some(mut turn) = next.and_then(|next| compaction.merges.remove(next)) else {
+            return Ok(false);
+        };
+        match turn.merge.step(files, table_bytes(space)) {
+            Ok(Progress::Finished) => {
+                compaction.rewritten.insert(turn.merge.output());
+                Ok(true)
+            }
+            Ok(Progress::Unfinished) => {
+                turn.failed = None;
+                compaction.merges.push_back(turn);
+                Ok(true)
+            }
+            Err(Failure { run, source }) => {
+                let error = self.error("compact", source);
+                if let Some(run) = run.filter(|_| error.marks_tree()) {
+                    compaction.damaged.insert(run);
+                } else {
+                    turn.failed = Some((Instant::now(), error.describe()));
+                    compaction.merges.push_back(turn);
+                }
+                Err(error)
+            }
+        }
     }
 
-    /// Whether a compaction is in progress.
-    pub fn is_compacting(&self) -> bool {
-        self.compacting.is_locked()
+    fn note_stall(&self, stall: Option<String>) {
+        let directory = self.directory.display();
+        let before = std::mem::replace(&mut *self.stall.lock(), stall.clone());
+        match (before, stall) {
+            (None, Some(reason)) => tracing::error!(
+                reason,
+                %directory,
+                runs = self.run_count(),
+                "compaction is stalled, so reads get slower and old values keep their space"
+            ),
+            (Some(_), None) => tracing::info!(%directory, "compaction has resumed"),
+            _ => {}
+        }
     }
-}
 
-/// Returns the size of the two upper levels that have tables, which a merge of the runs rewrites.
-#[expect(
-    clippy::redundant_closure_for_method_calls,
-    reason = "the type of a level is private"
-)]
-fn merged_bytes(tree: &AnyTree) -> u64 {
-    let version = tree.current_version();
-    let sizes = version.iter_levels().map(|level| level.size());
-    sizes.filter(|size| *size > 0).take(2).sum()
+    /// Returns the reason if compaction is due but cannot run, so that waiting for it is of no use.
+    pub fn compaction_stall(&self) -> Option<String> {
+        self.stall.lock().clone()
+    }
 }

@@ -35,9 +35,9 @@ impl TreeError {
             })
     }
 
-    /// Whether the device has failed, as it does for a bad sector.
-    pub(super) fn is_of_device(&self) -> bool {
-        self.io().and_then(Errno::from_io_error) == Some(Errno::IO)
+    /// Whether the tree counts as damaged: a file is wrong, or the device has failed, as it does for a bad sector.
+    pub(super) fn marks_tree(&self) -> bool {
+        self.is_damage() || self.io().and_then(Errno::from_io_error) == Some(Errno::IO)
     }
 
     /// Whether the volume is full.

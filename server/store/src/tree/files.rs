@@ -1,88 +1,204 @@
-//! Opens the files of a tree with the LSM engine.
+//! The directory of a tree: opens its tables, and commits new versions.
+//!
+//! lsm-tree supplies the format of a table. Its own tree is not used: it cannot merge a chosen set of runs, so it needs
+//! room for a second copy of the data, and it cannot read back a list of more than 255 runs.
+//!
+//! ```text
+//! written ─ a stored list names it ─▶ listed ─ a stored list omits it ─▶ removed after its last reader
+//! ```
 
-use super::error::TreeError;
-use super::rows::Rows;
-use crate::disk::{Disk, RealDisk};
-use crate::readers::Readers;
-use lsm_tree::checksum::ChecksummedWriter;
-use lsm_tree::config::{
-    BloomConstructionPolicy, CompressionPolicy, FilterPolicy, FilterPolicyEntry, PinningPolicy,
-};
-use lsm_tree::{
-    AbstractTree, Cache, CompressionType, Config, DescriptorTable, SequenceNumberCounter,
-};
-use std::io::{self, Write as _};
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bits per row in the filters, by level. A checkpoint writes like level 1. A lookup asks many of its runs, and each
-/// wrong answer costs a read.
-const FILTER_BITS: [f32; 3] = [16.0, 16.0, 10.0];
+use lsm_tree::{Cache, DescriptorTable, Result, SeqNo, Table, TableId, TreeId};
+use parking_lot::{Mutex, RwLock};
 
-/// Checks the two files that list the tables of a tree, and returns the number of the version. Without them the engine
-/// would start empty, and with a damaged list it would delete the tables that are not listed.
-///
-/// ```text
-/// current = number of the version u64 | checksum of v<number> u128 | 0
-/// ```
-pub(super) fn check_version(directory: &Path) -> io::Result<u64> {
-    let bad = |path: &Path, what: &str| {
-        let text = format!("`{}` {what}", path.display());
-        io::Error::new(io::ErrorKind::InvalidData, text)
-    };
-    let read = |path: &Path| RealDisk.read(path)?.ok_or_else(|| bad(path, "is missing"));
-    let current = directory.join("current");
-    let bytes = read(&current)?;
-    let parts = bytes.split_first_chunk::<8>().and_then(|(number, rest)| {
-        let (checksum, kind) = rest.split_first_chunk::<16>()?;
-        (kind == [0]).then_some((u64::from_le_bytes(*number), u128::from_le_bytes(*checksum)))
-    });
-    let (number, checksum) = parts.ok_or_else(|| bad(&current, "is damaged"))?;
-    let version = directory.join(format!("v{number}"));
-    let mut sum = ChecksummedWriter::new(io::sink());
-    sum.write_all(&read(&version)?)?;
-    if sum.checksum().into_u128() == checksum {
-        Ok(number)
-    } else {
-        Err(bad(&version, "is damaged, or `current` beside it"))
-    }
+use super::guide::Guide;
+use super::list::{List, Listed};
+use super::version::{Run, RunId, Version};
+use crate::disk::{Disk, RealDisk};
+
+const TABLES: &str = "tables";
+
+/// The block cache and the open files, which all trees of a process share.
+#[derive(Clone)]
+pub(super) struct Caches {
+    pub(super) blocks: Arc<Cache>,
+    pub(super) descriptors: Arc<DescriptorTable>,
 }
 
-/// Returns the rows in a directory, and whether there are none.
-pub(super) fn open_files(
-    cache: &Arc<Cache>,
-    descriptors: &Arc<DescriptorTable>,
-    readers: &Arc<Readers>,
-    directory: &Path,
-) -> Result<(Rows, bool), TreeError> {
-    let fail = |source| TreeError {
-        verb: "open",
-        directory: directory.to_path_buf(),
-        source,
-    };
-    let sequence = SequenceNumberCounter::default();
-    let visible = SequenceNumberCounter::default();
-    let tree = Config::new(directory, sequence.clone(), visible.clone())
-        .use_cache(Arc::clone(cache))
-        .use_descriptor_table(Some(Arc::clone(descriptors)))
-        // Partition indexes and filters at all levels. During a compaction, an unpartitioned index pins every block
-        // that was read, because it refers to the last key of each. An unpartitioned filter of 600 KB per table evicts
-        // everything else from a small cache.
-        .index_block_partitioning_policy(PinningPolicy::all(true))
-        .filter_block_partitioning_policy(PinningPolicy::all(true))
-        .filter_policy(FilterPolicy::new(FILTER_BITS.map(|bits| {
-            FilterPolicyEntry::Bloom(BloomConstructionPolicy::BitsPerKey(bits))
-        })))
-        .data_block_compression_policy(CompressionPolicy::new([
-            CompressionType::None,
-            CompressionType::None,
-            CompressionType::Lz4,
-        ]))
-        .open()
-        .map_err(fail)?;
-    let highest = tree.get_highest_seqno().map_or(0, |seqno| seqno + 1);
-    sequence.fetch_max(highest);
-    visible.fetch_max(highest);
-    let empty = tree.table_count() == 0;
-    Ok((Rows::files(tree, visible, descriptors, readers), empty))
+/// The tables of one tree.
+pub(super) struct Files {
+    pub(super) directory: PathBuf,
+    /// Distinguishes the tree's entries in the caches.
+    id: TreeId,
+    caches: Caches,
+    /// Lookups never wait for a commit, which holds this only to replace it.
+    current: RwLock<Arc<Version>>,
+    /// The number of the last list that was or may have been stored. Held during a commit.
+    stored: Mutex<u64>,
+    next_table: AtomicU64,
+    next_run: AtomicU64,
+    next_sequence: AtomicU64,
+}
+
+impl Files {
+    /// Opens the tree in a directory, and creates an empty one if there is none.
+    pub(super) fn open(caches: &Caches, directory: &Path) -> Result<Self> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+        RealDisk.create_dir(&directory.join(TABLES))?;
+        if !List::exists(directory)? {
+            List::default().store(directory, 0)?;
+        }
+        let (number, list) = List::load(directory)?;
+        let files = Self {
+            directory: directory.to_path_buf(),
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
+            caches: caches.clone(),
+            current: RwLock::default(),
+            stored: Mutex::new(number),
+            next_table: AtomicU64::new(0),
+            next_run: AtomicU64::new(0),
+            next_sequence: AtomicU64::new(0),
+        };
+        let version = files.open_version(&list)?;
+        for table in version.tables() {
+            let sequence = table.table.get_highest_seqno() + 1;
+            files.next_sequence.fetch_max(sequence, Ordering::Relaxed);
+        }
+        files.remove_unlisted_tables(&version)?;
+        files.remove_other_lists(number)?;
+        *files.current.write() = Arc::new(version);
+        Ok(files)
+    }
+
+    fn open_version(&self, list: &List) -> Result<Version> {
+        let mut runs = Vec::new();
+        for entries in &list.runs {
+            let mut tables = Vec::new();
+            for entry in entries {
+                let table = self.open_table(*entry)?;
+                table.set_listed(true);
+                tables.push(table);
+            }
+            let id = self.new_run();
+            runs.push(Run { id, tables });
+        }
+        // Without an estimate, each newer row may have replaced an older one.
+        let newer_bytes = || runs.iter().rev().skip(1).map(Run::bytes).sum();
+        let replaced_bytes = list.replaced_bytes.unwrap_or_else(newer_bytes);
+        Ok(Version::new(runs, replaced_bytes))
+    }
+
+    /// Removes the tables that a crash has left, and numbers new ones after all that were found.
+    fn remove_unlisted_tables(&self, version: &Version) -> io::Result<()> {
+        let listed: BTreeSet<TableId> = version.tables().map(|it| it.table.id()).collect();
+        // The list may be that of a process which ended before it had synced it.
+        RealDisk.sync_directory(&self.directory)?;
+        for path in RealDisk.list(&self.directory.join(TABLES))? {
+            let name = path.file_name().and_then(|name| name.to_str());
+            let Some(id) = name.and_then(|name| name.parse::<TableId>().ok()) else {
+                continue;
+            };
+            self.next_table.fetch_max(id + 1, Ordering::Relaxed);
+            if !listed.contains(&id) {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn remove_other_lists(&self, number: u64) -> io::Result<()> {
+        let kept = List::path(&self.directory, number);
+        for path in RealDisk.list(&self.directory)? {
+            let name = path.file_name().and_then(|name| name.to_str());
+            if name.is_some_and(|name| name.starts_with('v')) && path != kept {
+                fs::remove_file(path)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn version(&self) -> Arc<Version> {
+        Arc::clone(&self.current.read())
+    }
+
+    /// Verifies the stored list.
+    pub(super) fn check_list(&self) -> io::Result<()> {
+        let _no_commit = self.stored.lock();
+        List::load(&self.directory).map(drop)
+    }
+
+    pub(super) fn new_run(&self) -> RunId {
+        RunId(self.next_run.fetch_add(1, Ordering::Relaxed))
+    }
+
+    pub(super) fn new_table(&self) -> TableId {
+        self.next_table.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Returns a sequence number above those of all rows. Releases up to 0.1.0 order the rows of a key by it.
+    pub(super) fn new_sequence(&self) -> SeqNo {
+        self.next_sequence.fetch_add(1, Ordering::Relaxed)
+    }
+
+    pub(super) fn table_path(&self, id: TableId) -> PathBuf {
+        self.directory.join(TABLES).join(id.to_string())
+    }
+
+    /// Opens a table, which counts as not listed.
+    pub(super) fn open_table(&self, entry: Listed) -> Result<Arc<Guide>> {
+        let descriptors = &self.caches.descriptors;
+        let table = Table::recover(
+            self.table_path(entry.id),
+            entry.checksum,
+            entry.sequence,
+            self.id,
+            Arc::clone(&self.caches.blocks),
+            Some(Arc::clone(descriptors)),
+            false,
+            false,
+        )?;
+        let id = (self.id, entry.id).into();
+        Ok(Arc::new(Guide::new(table, id, Arc::clone(descriptors))))
+    }
+
+    /// Stores the version that `change` derives from the current one, and then shows it to readers.
+    pub(super) fn commit(&self, change: impl FnOnce(&Version) -> Version) -> io::Result<()> {
+        let mut stored = self.stored.lock();
+        let old = self.version();
+        let new = Arc::new(change(&old));
+        *stored += 1;
+        let outcome = new.list().store(&self.directory, *stored);
+        if let Err(error) = outcome {
+            self.settle_failure(&new, *stored);
+            return Err(error);
+        }
+        new.tables().for_each(|table| table.set_listed(true));
+        let kept: BTreeSet<TableId> = new.tables().map(|it| it.table.id()).collect();
+        for table in old.tables().filter(|it| !kept.contains(&it.table.id())) {
+            table.set_listed(false);
+        }
+        *self.current.write() = new;
+        // The next commit tries again.
+        drop(self.remove_other_lists(*stored));
+        drop(stored);
+        // This may remove files, which takes long.
+        drop(old);
+        Ok(())
+    }
+
+    /// Keeps the tables of a failed commit if its list may have become current. The next start decides.
+    fn settle_failure(&self, version: &Version, number: u64) {
+        match List::load(&self.directory) {
+            Ok((current, _)) if current != number => {
+                drop(fs::remove_file(List::path(&self.directory, number)));
+            }
+            _ => version.tables().for_each(|table| table.set_listed(true)),
+        }
+    }
 }

@@ -1,18 +1,20 @@
-//! Looks up the row of a key in one table, with less work than the engine's own lookup.
+//! An open table. It looks up the row of a key with less work than lsm-tree's own lookup.
 //!
-//! The engine searches encoded keys to find the part of the filter and of the index for a key, in each run. Our keys
-//! begin with a hash, so a sorted list of numbers does the same. The engine also caches each block of rows, where it
+//! lsm-tree searches encoded keys to find the part of the filter and of the index for a key, in each run. Our keys
+//! begin with a hash, so a sorted list of numbers does the same. lsm-tree also caches each block of rows, where it
 //! displaces filters and indexes although the object is then kept in its stripe.
 
 use super::fetched::ROW_BYTES_MAX;
+use super::list::Listed;
 use super::row_key::{HASH_BYTES, PAGE_HASH};
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
 use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock};
 use lsm_tree::{
-    CompressionType, DescriptorTable, GlobalTableId, InternalValue, Result, SeqNo, Table,
+    CompressionType, DescriptorTable, GlobalTableId, InternalValue, Result, SeqNo, Slice, Table,
 };
 use std::fs::File;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 /// A table, with the places of the parts of its filter and its index.
@@ -22,6 +24,19 @@ pub(super) struct Guide {
     descriptors: Arc<DescriptorTable>,
     /// Read on first use. `None` for a table that an earlier release has written in one part.
     parts: OnceLock<Option<[Parts; 2]>>,
+    /// Whether the stored list may name the table. If not, dropping this removes the file.
+    is_listed: AtomicBool,
+}
+
+impl Drop for Guide {
+    fn drop(&mut self) {
+        // A removed file holds its space until it is closed.
+        self.descriptors.remove_for_table(&self.id);
+        if !*self.is_listed.get_mut() {
+            // The next start tries again.
+            drop(std::fs::remove_file(&*self.table.path));
+        }
+    }
 }
 
 /// Blocks in order, each with the hash of its last key.
@@ -62,7 +77,33 @@ impl Guide {
             id,
             descriptors,
             parts: OnceLock::new(),
+            is_listed: AtomicBool::new(false),
         }
+    }
+
+    pub(super) fn set_listed(&self, is_listed: bool) {
+        self.is_listed.store(is_listed, Ordering::Relaxed);
+    }
+
+    pub(super) fn entry(&self) -> Listed {
+        Listed {
+            id: self.table.id(),
+            checksum: self.table.checksum(),
+            sequence: self.table.global_seqno(),
+        }
+    }
+
+    /// Returns the size of the rows on disk, without the index and the filter.
+    pub(super) fn bytes(&self) -> u64 {
+        self.table.metadata.file_size
+    }
+
+    pub(super) fn first_key(&self) -> &Slice {
+        self.table.metadata.key_range.min()
+    }
+
+    pub(super) fn last_key(&self) -> &Slice {
+        self.table.metadata.key_range.max()
     }
 
     /// Like [`Table::get`], for a table whose rows are all visible.
@@ -149,6 +190,7 @@ impl Guide {
 
 #[cfg(test)]
 mod tests {
+    use crate::disk::Space;
     use crate::tree::{Engine, Tree, TreeError};
     use std::collections::BTreeMap;
 
@@ -177,7 +219,7 @@ mod tests {
                 sink.note_replaced(1 << 30);
                 Ok::<_, TreeError>(())
             })?;
-            tree.compact(u64::MAX)?;
+            while tree.compact_step(|| Space::UNBOUNDED)? {}
             for number in (0..40_100).filter(|_| round >= 3) {
                 let (hash, key) = place(number);
                 let expected = model.get(&number).and_then(Option::as_deref);

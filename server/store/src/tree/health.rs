@@ -65,7 +65,7 @@ impl Health {
             directory: self.directory.clone(),
             source,
         };
-        if (error.is_damage() || error.is_of_device()) && self.damage().is_none() {
+        if error.marks_tree() && self.damage().is_none() {
             let damage = error.describe();
             tracing::error!(damage, "a data file is damaged");
             // Without the file, the scrub finds the damage again after a restart.

@@ -36,10 +36,6 @@ impl MemoryTrees {
 }
 
 impl MemoryTree {
-    pub(super) fn is_empty(&self) -> bool {
-        self.0.lock().is_empty()
-    }
-
     pub(super) fn get(&self, key: &[u8]) -> Option<Slice> {
         self.0.lock().get(key).cloned()
     }

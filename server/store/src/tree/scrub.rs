@@ -5,11 +5,13 @@ use std::io::{self, Write};
 use std::ops::ControlFlow;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::sync::Arc;
 
 use lsm_tree::checksum::ChecksummedWriter;
-use lsm_tree::{AbstractTree, AnyTree, Table};
+use lsm_tree::{Table, TableId};
 
-use super::files::check_version;
+use super::files::Files;
+use super::guide::Guide;
 use super::rows::Rows;
 use super::{Tree, TreeError};
 
@@ -23,23 +25,16 @@ pub type Pace<'p> = dyn FnMut(usize) -> ControlFlow<()> + 'p;
 impl Tree {
     /// Reads all files. Damage marks the tree, and a pass without any removes an earlier mark.
     pub(crate) fn scrub(&self, pace: &mut Pace<'_>) -> Result<(), TreeError> {
-        let Some(Rows::Files { tree, .. }) = self.rows.get() else {
+        let Some(Rows::Files { files, .. }) = self.rows.get() else {
             return Ok(());
         };
         let was_damaged = self.damage().is_some();
         let fail = |error: io::Error| self.error("verify", error.into());
-        {
-            let _no_new_version = tree.get_version_history_lock();
-            check_version(&self.directory).map_err(fail)?;
-        }
-        let ids: Vec<_> = tree
-            .current_version()
-            .iter_tables()
-            .map(Table::id)
-            .collect();
+        files.check_list().map_err(fail)?;
+        let ids: Vec<_> = (files.version().tables()).map(|it| it.table.id()).collect();
         // Only one table is held at a time, so that compactions can free the others.
-        for table in ids.into_iter().filter_map(|id| find(tree, id)) {
-            if verify(&table, pace).map_err(fail)?.is_break() {
+        for guide in ids.into_iter().filter_map(|id| find(files, id)) {
+            if verify(&guide.table, pace).map_err(fail)?.is_break() {
                 return Ok(());
             }
         }
@@ -50,9 +45,9 @@ impl Tree {
     }
 }
 
-fn find(tree: &AnyTree, id: u64) -> Option<Table> {
-    let version = tree.current_version();
-    version.iter_tables().find(|it| it.id() == id).cloned()
+fn find(files: &Files, id: TableId) -> Option<Arc<Guide>> {
+    let version = files.version();
+    version.tables().find(|it| it.table.id() == id).cloned()
 }
 
 fn verify(table: &Table, pace: &mut Pace<'_>) -> io::Result<ControlFlow<()>> {

@@ -1,37 +1,34 @@
 //! Writes one sorted run.
 
-use std::io;
-
-use lsm_tree::Slice;
+use lsm_tree::{InternalValue, Slice, ValueType};
 use tandem_merge::PageId;
 
 use super::TreeError;
+use super::files::Files;
 use super::health::Health;
+use super::memory::MemoryTree;
 use super::row_key::PAGE_HASH;
+use super::rows::Rows;
+use super::run_writer::{Kind, RunWriter, table_bytes};
 use super::turnover::Turnover;
-use crate::background::yield_core;
-use crate::disk::{Disk, RealDisk};
+use super::version::{Run, Version};
+use crate::disk::{Disk, RealDisk, Space};
 
-/// Number of rows between two calls of [`yield_core`].
-const ROWS_PER_PAUSE: usize = 32;
-/// A run asks for the free space whenever it has grown by this much, and leaves as much to the log.
-const STEP_BYTES: usize = 1 << 20;
-
-pub(super) enum Ingestion<'t> {
-    Files(Box<lsm_tree::AnyIngestion<'t>>),
-    Memory(Vec<(Vec<u8>, Option<Slice>)>),
+enum Target<'t> {
+    Files(&'t Files, Box<RunWriter<'t>>),
+    Memory(&'t MemoryTree, Vec<(Vec<u8>, Option<Slice>)>),
 }
 
 /// The writer of a sorted run.
 pub(crate) struct Sink<'t> {
-    pub(super) into: Ingestion<'t>,
+    target: Target<'t>,
     pub(super) count: usize,
-    /// Bytes since the free space was last checked.
-    unchecked_bytes: usize,
+    /// Estimated size of the rows that the run replaces.
+    replaced_bytes: u64,
     /// Reused buffer for the hash and key of a row.
     key: Vec<u8>,
     health: &'t Health,
-    pub(super) turnover: Turnover,
+    turnover: Turnover,
 }
 
 impl std::fmt::Debug for Sink<'_> {
@@ -43,11 +40,20 @@ impl std::fmt::Debug for Sink<'_> {
 }
 
 impl<'t> Sink<'t> {
-    pub(super) fn new(into: Ingestion<'t>, health: &'t Health) -> Self {
+    pub(super) fn new(rows: &'t Rows, health: &'t Health) -> Self {
+        let target = match rows {
+            Rows::Files { files, .. } => {
+                let space = RealDisk.space(&files.directory);
+                let table_bytes = table_bytes(space.unwrap_or(Space::UNBOUNDED));
+                let kind = Kind::Ingested(files.new_sequence());
+                Target::Files(files, Box::new(RunWriter::new(files, kind, table_bytes)))
+            }
+            Rows::Memory(tree) => Target::Memory(tree, Vec::new()),
+        };
         Self {
-            into,
+            target,
             count: 0,
-            unchecked_bytes: 0,
+            replaced_bytes: 0,
             key: Vec::new(),
             health,
             turnover: Turnover::default(),
@@ -61,13 +67,13 @@ impl<'t> Sink<'t> {
 
     /// Writes the next page, or removes it for `None`. Pages must follow all keys.
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
-        self.turnover.note(leaf);
+        self.replaced_bytes += self.turnover.note(leaf);
         self.put(PAGE_HASH, &page.get().to_be_bytes(), leaf)
     }
 
     /// Notes that a row of about this size replaces an older one.
     pub(crate) fn note_replaced(&mut self, bytes: usize) {
-        self.turnover.replaced_bytes += bytes as u64;
+        self.replaced_bytes += bytes as u64;
     }
 
     /// Writes the next key with its state, or a tombstone for `None`.
@@ -81,32 +87,39 @@ impl<'t> Sink<'t> {
         self.key.extend_from_slice(&hash.to_be_bytes());
         self.key.extend_from_slice(key);
         self.count += 1;
-        let run = match &mut self.into {
-            Ingestion::Files(run) => run,
-            Ingestion::Memory(run) => {
+        let writer = match &mut self.target {
+            Target::Files(_, writer) => writer,
+            Target::Memory(_, run) => {
                 run.push((self.key.clone(), state.map(Into::into)));
                 return Ok(());
             }
         };
-        if self.count.is_multiple_of(ROWS_PER_PAUSE) {
-            yield_core();
-        }
-        let (key, state) = (self.key.as_slice(), state.map(Into::<Slice>::into));
-        self.unchecked_bytes += key.len() + state.as_ref().map_or(0, |it| it.len());
-        if self.unchecked_bytes >= STEP_BYTES {
-            let needed = std::mem::take(&mut self.unchecked_bytes) + STEP_BYTES;
-            if RealDisk
-                .space(&self.health.directory)
-                .is_ok_and(|it| it.free_bytes < needed as u64)
-            {
-                let full = io::Error::from(io::ErrorKind::StorageFull);
-                return Err(self.health.error("write", full.into()));
+        let key = self.key.as_slice();
+        let row = match state {
+            Some(state) => InternalValue::from_components(key, state, 0, ValueType::Value),
+            None => InternalValue::new_tombstone(key, 0),
+        };
+        let written = writer.write(row);
+        written.map_err(|source| self.health.error("write", source))
+    }
+
+    /// Makes the run durable and visible. Returns the counts of its pages.
+    pub(super) fn commit(self) -> Result<Turnover, TreeError> {
+        match self.target {
+            Target::Memory(tree, run) => tree.ingest(run),
+            Target::Files(files, writer) => {
+                let fail = |source| self.health.error("register tables of", source);
+                let run = Run {
+                    id: files.new_run(),
+                    tables: writer.finish().map_err(fail)?,
+                };
+                let committed = files.commit(|version| {
+                    let runs = [&[run], version.runs.as_slice()].concat();
+                    Version::new(runs, version.replaced_bytes + self.replaced_bytes)
+                });
+                committed.map_err(|error| fail(error.into()))?;
             }
         }
-        match state {
-            Some(state) => run.write(key, state),
-            None => run.write_tombstone(key),
-        }
-        .map_err(|source| self.health.error("write", source))
+        Ok(self.turnover)
     }
 }

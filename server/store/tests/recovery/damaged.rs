@@ -316,10 +316,7 @@ fn missing_unsynced_records_are_a_torn_tail_and_not_a_hole() {
 #[test]
 fn an_inaccessible_file_is_not_mistaken_for_a_damaged_one() {
     let (directory, whole) = filled(true);
-    // For an unreadable table, the engine only reports that the tree is incomplete.
-    let mut reached = files(directory.path());
-    reached.retain(|path| !path.parent().unwrap().ends_with("tables"));
-    for path in reached {
+    for path in files(directory.path()) {
         let aside = path.with_extension("aside");
         fs::rename(&path, &aside).unwrap();
         std::os::unix::fs::symlink(&path, &path).unwrap();

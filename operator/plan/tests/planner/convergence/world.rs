@@ -497,6 +497,7 @@ impl World {
             last_sync_age_ms: 0,
             poisoned: false,
             damage: None,
+            compaction_stall: None,
             volume: None,
             volume_full: false,
             clock_skew_ms: 0,

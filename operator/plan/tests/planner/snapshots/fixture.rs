@@ -145,6 +145,7 @@ struct InstanceFixture {
     read_only: bool,
     poisoned: bool,
     damage: Option<String>,
+    compaction_stall: Option<String>,
     /// Free and total bytes of its volume.
     volume: Option<(u64, u64)>,
     /// Whether it is one of the three voters of a `SingleMaster`.
@@ -196,6 +197,7 @@ impl Default for InstanceFixture {
             read_only: false,
             poisoned: false,
             damage: None,
+            compaction_stall: None,
             volume: None,
             votes: false,
             stalled: None,
@@ -478,6 +480,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         last_sync_age_ms: 0,
         poisoned: fixture.poisoned,
         damage: fixture.damage,
+        compaction_stall: fixture.compaction_stall,
         volume: fixture
             .volume
             .map(|(free_bytes, total_bytes)| VolumeStatus {

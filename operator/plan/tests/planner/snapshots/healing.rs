@@ -88,6 +88,18 @@ fn a_majority_in_one_place_is_ready_but_not_redundant_until_a_replica_can_move()
 }
 
 #[test]
+fn a_stalled_compaction_has_a_condition_and_disturbs_nothing() {
+    let plan = voters("", ["", ", compaction_stall: no room", ""]);
+    let condition = plan.status.condition("Compacted").unwrap();
+    assert_eq!(condition.reason, "Stalled");
+    let expected = "sm-a-1 cannot compact its data files: no room. Check its volume, and enlarge it if it is nearly full.";
+    assert_eq!(condition.message, expected);
+    assert!(plan.status.holds("Ready"), "{plan}");
+    assert_eq!(steps(&plan), Vec::<String>::new());
+    assert_eq!(voters("", [""; 3]).status.condition("Compacted"), None);
+}
+
+#[test]
 fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
     for (defect, ready) in [
         (", damage: bit", "DataDamaged"),

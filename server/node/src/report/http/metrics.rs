@@ -283,7 +283,7 @@ fn resources(server: &Server, page: &mut Page<'_>) -> Result {
 type Look = fn(&Database) -> u64;
 
 /// Gauges of each database.
-const DATABASE_GAUGES: [(&str, &str, Look); 15] = [
+const DATABASE_GAUGES: [(&str, &str, Look); 17] = [
     (
         "tandem_keys",
         "Keys, including expired keys that are not removed yet.",
@@ -342,6 +342,14 @@ const DATABASE_GAUGES: [(&str, &str, Look); 15] = [
         "tandem_damaged",
         "Whether a data file is damaged, so that some reads fail.",
         |d| u64::from(d.damage().is_some()),
+    ),
+    ("tandem_runs", "Sorted runs of data files.", |d| {
+        d.cells.tree().run_count() as u64
+    }),
+    (
+        "tandem_compaction_stalled",
+        "Whether compaction is due but cannot run.",
+        |d| u64::from(d.compaction_stall().is_some()),
     ),
     (
         "tandem_checkpoint_running",

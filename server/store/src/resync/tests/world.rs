@@ -333,6 +333,7 @@ pub(crate) fn digest(database: &Database) -> (u128, u64) {
 /// Writes a checkpoint, and repeats it if a flush has overtaken it.
 pub(crate) fn checkpoint(database: &Database) {
     while !database.checkpoint().expect("checkpoints") {}
+    while database.compact_step().expect("compacts") {}
 }
 
 /// Returns the pages that the states in the tree list, in ascending order.

@@ -1,0 +1,78 @@
+//! Compaction on a volume without room for a second copy of the data.
+
+use anyhow::{Result, ensure};
+use tandem_e2e::client::wait_for;
+use tandem_e2e::story::{Instance, Server, Story, http, ports};
+
+use super::disk::{ballast, fill, on_small_disk};
+use crate::stage::{TIMEOUT, noise};
+
+const KEYS: usize = 600;
+const VALUE_BYTES: usize = 64 << 10;
+
+fn metric(port: u16, name: &str) -> Result<u64> {
+    let text = http::get(port, "/metrics")?;
+    let lines = text.lines().filter(|line| line.starts_with(name));
+    let values = lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok());
+    Ok(values.max().unwrap_or(0))
+}
+
+fn checkpoints(instance: Instance, count: usize) -> Result<()> {
+    for round in 0..count {
+        instance.ask::<()>(&["SET", &format!("small:{round}"), "v"])?;
+        instance.ask::<()>(&["SAVE"])?;
+    }
+    Ok(())
+}
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn runs_merge_on_a_tight_volume_and_a_stall_is_reported() -> Result<()> {
+    let _story = Story::begin();
+    let metrics = ports::free()?;
+    let metrics_text = metrics.to_string();
+    let options = [
+        ("binlog-file-size", "1mb"),
+        ("metrics-port", metrics_text.as_str()),
+    ];
+    let mut server = Server::prepare(ports::free()?, &options)?;
+    on_small_disk(&mut server)?;
+    server.start_again()?;
+    let instance = server.instance();
+    for key in 0..KEYS {
+        let value = noise(VALUE_BYTES);
+        wait_for("room for a key", TIMEOUT, || {
+            let words = ["SET", &format!("large:{key}"), &value];
+            instance.ask::<()>(&words).map(Some)
+        })?;
+    }
+    let has_few_runs = || Ok((metric(metrics, "tandem_runs")? <= 16).then_some(()));
+    checkpoints(instance, 270)?;
+    wait_for("few runs", TIMEOUT, has_few_runs)?;
+    ensure!(instance.status()?.compaction_stall.is_none());
+
+    // Less than a compaction leaves to the log, but enough for small checkpoints.
+    fill(&ballast(&server))?;
+    let file = std::fs::File::options()
+        .write(true)
+        .open(ballast(&server))?;
+    file.set_len(file.metadata()?.len() - (900 << 10))?;
+    for key in 0..20 {
+        instance.ask::<()>(&["DEL", &format!("small:{key}")])?;
+        instance.ask::<()>(&["SAVE"])?;
+    }
+    let stall = wait_for("a stall", TIMEOUT, || {
+        Ok(instance.status()?.compaction_stall)
+    })?;
+    ensure!(stall == "the volume has too little free space", stall);
+    ensure!(metric(metrics, "tandem_compaction_stalled")? == 1);
+    ensure!(server.output().contains("compaction is stalled"));
+
+    file.set_len(0)?;
+    wait_for("few runs again", TIMEOUT, has_few_runs)?;
+    wait_for("the end of the stall", TIMEOUT, || {
+        Ok(instance.status()?.compaction_stall.is_none().then_some(()))
+    })?;
+    ensure!(instance.keys()? == KEYS as u64 + 250);
+    Ok(())
+}

@@ -1,0 +1,211 @@
+//! Writes sorted rows into tables of a bounded size, for checkpoints and compactions.
+
+use std::fs;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use lsm_tree::config::BloomConstructionPolicy;
+use lsm_tree::table::writer::Writer;
+use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice};
+use rustix::io::Errno;
+
+use super::files::Files;
+use super::guide::Guide;
+use super::list::Listed;
+use super::writeback::Writeback;
+use crate::background::yield_core;
+use crate::disk::{Disk, RealDisk, SYNC_STEP_BYTES, Space};
+
+/// Number of rows between two calls of [`yield_core`].
+const ROWS_PER_PAUSE: u64 = 32;
+/// The writer asks for the free space whenever it has written this much, and leaves as much to the log.
+pub(super) const SPARE_BYTES: u64 = 1 << 20;
+/// Largest row. lsm-tree stores the size of a block in 32 bits, and computes a wrong checksum for a block that takes
+/// more than one system call, which Linux limits to 2 GiB.
+const ROW_BYTES_MAX: u64 = 2_000_000_000;
+const TABLE_BYTES_MIN: u64 = if cfg!(test) { 16 << 10 } else { 256 << 10 };
+const TABLE_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
+/// A merge needs room for one table of each run, so a table is a small part of its volume.
+const TABLES_PER_VOLUME: u64 = 512;
+
+/// Returns the size at which a table ends.
+pub(super) fn table_bytes(space: Space) -> u64 {
+    (space.total_bytes / TABLES_PER_VOLUME).clamp(TABLE_BYTES_MIN, TABLE_BYTES_MAX)
+}
+
+/// The kind of run, which determines the format of its tables.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// New rows with this sequence number. They are not compressed, because writers may be waiting for them.
+    Ingested(SeqNo),
+    /// The result of a merge, above older runs.
+    Merged,
+    /// The result of a merge that includes the oldest run.
+    Oldest,
+}
+
+/// A table that is being written.
+struct Unfinished {
+    writer: Writer,
+    file: Temporary,
+    /// Size of the rows since the length of the file was measured.
+    unmeasured_bytes: u64,
+    synced_bytes: u64,
+}
+
+/// A file that is removed when this is dropped, unless it was taken.
+struct Temporary(Option<PathBuf>);
+
+impl Drop for Temporary {
+    fn drop(&mut self) {
+        if let Some(path) = self.0.take() {
+            // The next start tries again.
+            drop(fs::remove_file(path));
+        }
+    }
+}
+
+/// The writer of a run, or of a part of one. Its tables are removed unless a version with them is committed.
+pub(super) struct RunWriter<'f> {
+    files: &'f Files,
+    kind: Kind,
+    table_bytes: u64,
+    unfinished: Option<Unfinished>,
+    finished: Vec<Arc<Guide>>,
+    last_key: Option<Slice>,
+    rows: u64,
+    /// Size of the rows since the free space was checked.
+    unchecked_bytes: u64,
+    writeback: Writeback,
+}
+
+impl<'f> RunWriter<'f> {
+    pub(super) fn new(files: &'f Files, kind: Kind, table_bytes: u64) -> Self {
+        Self {
+            files,
+            kind,
+            table_bytes,
+            unfinished: None,
+            finished: Vec::new(),
+            last_key: None,
+            rows: 0,
+            unchecked_bytes: 0,
+            writeback: Writeback::default(),
+        }
+    }
+
+    /// Whether a table has reached its size.
+    pub(super) fn has_full_table(&self) -> bool {
+        !self.finished.is_empty()
+    }
+
+    /// Writes a row whose key is higher than that of the last one.
+    pub(super) fn write(&mut self, row: InternalValue) -> Result<()> {
+        let key = &row.key.user_key;
+        assert!(
+            self.last_key.as_ref().is_none_or(|last| last < key),
+            "the rows of a run are sorted"
+        );
+        self.last_key = Some(key.clone());
+        let bytes = (key.len() + row.value.len()) as u64;
+        if bytes > ROW_BYTES_MAX {
+            return Err(io::Error::from(Errno::OVERFLOW).into());
+        }
+        self.check_room(bytes)?;
+        self.rows += 1;
+        if self.rows.is_multiple_of(ROWS_PER_PAUSE) {
+            yield_core();
+        }
+        let table = match &mut self.unfinished {
+            Some(table) => table,
+            none => none.insert(begin(self.files, self.kind)?),
+        };
+        table.writer.write(row)?;
+        table.unmeasured_bytes += bytes;
+        if table.unmeasured_bytes >= SPARE_BYTES.min(self.table_bytes / 8)
+            && table.measure(&mut self.writeback)? >= self.table_bytes
+        {
+            self.finish_table()?;
+        }
+        Ok(())
+    }
+
+    fn check_room(&mut self, bytes: u64) -> io::Result<()> {
+        self.unchecked_bytes += bytes;
+        if self.unchecked_bytes < SPARE_BYTES {
+            return Ok(());
+        }
+        let needed = std::mem::take(&mut self.unchecked_bytes) + SPARE_BYTES;
+        let space = RealDisk.space(&self.files.directory);
+        if space.is_ok_and(|space| space.free_bytes < needed) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+
+    fn finish_table(&mut self) -> Result<()> {
+        let Some(mut table) = self.unfinished.take() else {
+            return Ok(());
+        };
+        let Some((id, checksum)) = table.writer.finish()? else {
+            return Ok(());
+        };
+        let sequence = match self.kind {
+            Kind::Ingested(sequence) => sequence,
+            Kind::Merged | Kind::Oldest => 0,
+        };
+        let entry = Listed {
+            id,
+            checksum,
+            sequence,
+        };
+        self.finished.push(self.files.open_table(entry)?);
+        table.file.0 = None;
+        Ok(())
+    }
+
+    /// Returns the tables, which are durable.
+    pub(super) fn finish(mut self) -> Result<Vec<Arc<Guide>>> {
+        self.finish_table()?;
+        Ok(self.finished)
+    }
+}
+
+fn begin(files: &Files, kind: Kind) -> Result<Unfinished> {
+    // A lookup asks the filters of many newer runs, and each wrong answer costs a read.
+    let (compression, filter_bits) = match kind {
+        Kind::Ingested(_) => (CompressionType::None, 16.0),
+        Kind::Merged => (CompressionType::Lz4, 16.0),
+        Kind::Oldest => (CompressionType::Lz4, 10.0),
+    };
+    let id = files.new_table();
+    let path = files.table_path(id);
+    // An index in one part would pin every block that a merge has read, because it refers to the last key of each. A
+    // filter in one part would evict everything else from a small cache.
+    let writer = Writer::new(path.clone(), id, 0)?
+        .use_partitioned_index()
+        .use_partitioned_filter()
+        .use_data_block_compression(compression)
+        .use_bloom_policy(BloomConstructionPolicy::BitsPerKey(filter_bits));
+    Ok(Unfinished {
+        writer,
+        file: Temporary(Some(path)),
+        unmeasured_bytes: 0,
+        synced_bytes: 0,
+    })
+}
+
+impl Unfinished {
+    /// Returns the length of the file, and has it synced if it has grown by a step.
+    fn measure(&mut self, writeback: &mut Writeback) -> io::Result<u64> {
+        let path = self.file.0.as_ref().expect("is taken when the table ends");
+        let length = fs::metadata(path)?.len();
+        self.unmeasured_bytes = 0;
+        if length >= self.synced_bytes + SYNC_STEP_BYTES {
+            self.synced_bytes = length;
+            writeback.request(path);
+        }
+        Ok(length)
+    }
+}
