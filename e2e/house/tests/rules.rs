@@ -38,10 +38,19 @@ const MAY_USE: &[(&str, &[&str])] = &[
     ("tandem-merge", &["tandem-proto"]),
     ("tandem-execute", &["tandem-proto", "tandem-merge"]),
     ("tandem-script", &["tandem-proto"]),
-    ("tandem-store", &["tandem-proto", "tandem-merge"]),
+    ("tandem-lock", &[]),
+    (
+        "tandem-store",
+        &["tandem-proto", "tandem-merge", "tandem-lock"],
+    ),
     (
         "tandem-link",
-        &["tandem-proto", "tandem-merge", "tandem-store"],
+        &[
+            "tandem-proto",
+            "tandem-merge",
+            "tandem-lock",
+            "tandem-store",
+        ],
     ),
     (
         "tandem-node",
@@ -53,6 +62,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
             "tandem-merge",
             "tandem-execute",
             "tandem-link",
+            "tandem-lock",
             "tandem-script",
             "tandem-store",
         ],
@@ -62,6 +72,7 @@ const MAY_USE: &[(&str, &[&str])] = &[
         &[
             "tandem-proto",
             "tandem-config",
+            "tandem-lock",
             "tandem-store",
             "tandem-node",
         ],
@@ -170,7 +181,6 @@ const PURE_MAY_USE: &[&str] = &[
     "crc",
     "indexmap",
     "itoa",
-    "parking_lot",
     "regex",
     "serde",
     "serde_json",

@@ -7,13 +7,13 @@ use crate::consensus::{
 use crate::registry::{Change, HubNode, Outcome, Registry};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
+use tandem_lock::Mutex;
 use tandem_node::base::machine::Machine;
 use tandem_node::base::random::random_u64;
 use tandem_node::instance::Instance;

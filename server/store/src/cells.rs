@@ -31,11 +31,11 @@ use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, ColdDue, Stripe, WARMED};
 use crate::tree::{ReadScope, Stored, Tree};
 use crate::usage::Usage;
-use parking_lot::{Mutex, MutexGuard, RwLock};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, MutexGuard, RwLock, order};
 use tandem_merge::{
     Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, VersionVector,
 };
@@ -43,10 +43,10 @@ use tandem_merge::{
 /// Stripes over a tree.
 #[derive(Debug)]
 pub struct Cells {
-    stripes: Vec<Mutex<Stripe>>,
+    stripes: Vec<Mutex<Stripe, order::Stripe>>,
     /// One prefetch hint per slice, allocated when the first table becomes large.
     hints: OnceLock<Vec<TableHint>>,
-    tree: RwLock<Arc<Tree>>,
+    tree: RwLock<Arc<Tree>, order::Innermost>,
     readers: Arc<Readers>,
     /// The [`OriginSet`] of the origins that may have contributed to a counter since the last complete flush.
     contributors: AtomicU64,
@@ -525,6 +525,13 @@ impl Cells {
         }
     }
 
+    /// The same without locks, so that the caller may hold later ones.
+    pub(crate) fn set_origins_unshared(&mut self, origins: &Arc<Origins>) {
+        for stripe in &mut self.stripes {
+            stripe.get_mut().origins = Arc::clone(origins);
+        }
+    }
+
     /// Sets [`Stripe::unsent`] in every stripe.
     pub(crate) fn set_unsent(&self, unsent: Option<(OriginIndex, u64)>) {
         for stripe in &self.stripes {
@@ -542,11 +549,11 @@ impl Cells {
         }
     }
 
-    /// Exchanges the contents of two states of the same database. No other thread may hold a lock on either.
-    pub(crate) fn swap(&self, guards: &mut Guards<'_>, other: &Self) -> Arc<Tree> {
-        for (mine, theirs) in guards.stripes_mut().zip(&other.stripes) {
-            let mut theirs = theirs.lock();
-            std::mem::swap(mine, &mut theirs);
+    /// Exchanges the contents of two states of the same database.
+    pub(crate) fn swap(&self, guards: &mut Guards<'_>, other: &mut Self) -> Arc<Tree> {
+        for (mine, theirs) in guards.stripes_mut().zip(&mut other.stripes) {
+            let theirs = theirs.get_mut();
+            std::mem::swap(mine, theirs);
             // Watches and blocked clients belong to the database, not to its state.
             std::mem::swap(&mut mine.interests, &mut theirs.interests);
             mine.interests.replaced();
@@ -555,7 +562,7 @@ impl Cells {
             .store(other.contributors().0, Ordering::Release);
         self.remembers
             .store(other.remembers.load(Ordering::Acquire), Ordering::Release);
-        std::mem::swap(&mut *self.copies.lock(), &mut *other.copies.lock());
+        std::mem::swap(&mut *self.copies.lock(), other.copies.get_mut());
         if let Some((_, observer)) = self.observer() {
             observer.lost_track();
         }

@@ -60,11 +60,11 @@ use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use crate::unsaved::Unsaved;
 use crossbeam_utils::atomic::AtomicCell;
-use parking_lot::{Mutex, MutexGuard};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
+use tandem_lock::{Mutex, MutexGuard, order};
 use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{
     Clock, Context, Dot, EffectWriter, History, Origin, OriginIndex, RecordHeader, Stamp,
@@ -191,7 +191,7 @@ pub struct Database {
     pub cells: Cells,
     /// The log of all writes.
     pub log: Arc<Log>,
-    commit: Mutex<Commit>,
+    commit: Mutex<Commit, order::Commit>,
     pub(crate) point: CommitPoint,
     pub(crate) directory: PathBuf,
     pub(crate) disk: Arc<dyn Disk>,
@@ -206,7 +206,7 @@ pub struct Database {
     pub(crate) hollow: AtomicBool,
     /// The file that records the durable LSN.
     synced: Mutex<SyncFile>,
-    pub(crate) upkeep: Mutex<Upkeep>,
+    pub(crate) upkeep: Mutex<Upkeep, order::Checkpoint>,
     pub(crate) retired: Mutex<Vec<Arc<Tree>>>,
     pub(crate) replay_from: AtomicU64,
     /// LSN before which the log belongs to a discarded state, and is never sent to receivers.
@@ -218,7 +218,7 @@ pub struct Database {
     /// Whether records have arrived or origins have become complete since the sweeper last asked.
     has_news: AtomicBool,
     /// Number of links that send this database to other groups.
-    sendings: Mutex<usize>,
+    sendings: Mutex<usize, order::StripeUpdate>,
     /// Whether a checkpoint is needed because the log is damaged.
     pub(crate) needs_checkpoint: AtomicBool,
     /// LSN from which a full resync still needs the log; `u64::MAX` while there is none.
@@ -232,7 +232,7 @@ pub struct Database {
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
     next_tree: Arc<AtomicU64>,
-    sharing: Mutex<()>,
+    sharing: Mutex<(), order::StripeUpdate>,
     /// Index of the local origin for drafts, or `u32::MAX` if this is not a writer. The commit checks it again under
     /// its lock.
     own: AtomicU32,
@@ -252,6 +252,7 @@ impl std::fmt::Debug for Database {
 
 impl Database {
     /// Takes the commit lock, which guards history and clock.
+    #[cfg_attr(debug_assertions, track_caller)]
     pub fn commit(&self) -> MutexGuard<'_, Commit> {
         self.commit.lock()
     }

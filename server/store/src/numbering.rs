@@ -11,10 +11,10 @@
 //! server id 2^32 - 1 | epoch: 1, generation (63 bits) | incarnation: writer (48 bits), number (8), stored number (8)
 //! ```
 
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use tandem_lock::{RwLock, order};
 use tandem_merge::{History, Origin, Stamp};
 
 /// The least origin that is an entry of a numbering.
@@ -107,7 +107,7 @@ impl Numbering {
 /// The numberings of all databases of a store. Its lock is taken after the commit lock of a database.
 #[derive(Default)]
 pub struct Numberings {
-    state: RwLock<State>,
+    state: RwLock<State, order::Innermost>,
     version: AtomicU64,
     is_unannounced: AtomicBool,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,

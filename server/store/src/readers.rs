@@ -4,12 +4,12 @@
 //! threads. They cost two context switches per read, which is more than a read from the page cache.
 
 use crate::background::lower_priority;
-use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+use tandem_lock::{Condvar, Mutex, MutexGuard};
 
 /// Largest number of concurrent reads.
 const THREADS_MAX: usize = 32;

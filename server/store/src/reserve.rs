@@ -15,8 +15,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use parking_lot::Mutex;
 use rustix::fs::{FallocateFlags, fallocate};
+use tandem_lock::{Mutex, order};
 
 use crate::disk::{Disk, DiskFile, Space};
 use crate::log::is_out_of_space;
@@ -34,7 +34,7 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     is_short: AtomicBool,
-    resizing: Mutex<()>,
+    resizing: Mutex<(), order::Innermost>,
 }
 
 impl std::fmt::Debug for Reserve {

@@ -9,11 +9,11 @@ use crate::numbering::Numberings;
 use crate::observer::Observer;
 use crate::place::Place;
 use crate::tree::Engine;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use tandem_lock::{Mutex, order};
 use tandem_merge::{Origin, Stamp};
 
 /// Number of the system database, which holds replicated server state such as functions and users. Clients cannot
@@ -32,9 +32,9 @@ pub struct Store {
     options: Options,
     databases: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
-    opening: Mutex<Option<Origin>>,
+    opening: Mutex<Option<Origin>, order::Opening>,
     /// Numbers of the databases that refuse local writes.
-    closed: Mutex<BTreeSet<u32>>,
+    closed: Mutex<BTreeSet<u32>, order::Closed>,
     /// The states of the partitions, by number. They change under `opening`.
     places: Mutex<BTreeMap<u32, Place>>,
     listener: Mutex<Option<Arc<dyn Listener>>>,

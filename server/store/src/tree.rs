@@ -49,7 +49,6 @@ use health::Health;
 use list::List;
 use lsm_tree::{Cache, DescriptorTable, Slice};
 use memory::MemoryTrees;
-use parking_lot::Mutex;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
 use std::collections::BTreeSet;
@@ -57,6 +56,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use tandem_lock::{Mutex, order};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 use turnover::Turnover;
 
@@ -136,7 +136,7 @@ pub struct Tree {
     /// Held while the directory is created.
     creating: Mutex<()>,
     /// Held during a step of compaction.
-    compaction: Mutex<Compaction>,
+    compaction: Mutex<Compaction, order::Compaction>,
     /// The reason why compaction is due but cannot run.
     stall: Mutex<Option<String>>,
     turnover: Mutex<Turnover>,

@@ -6,8 +6,8 @@
 
 use crate::hash::{STRIPES, stripe_of, table_hash};
 use hashbrown::HashTable;
-use parking_lot::{Mutex, RwLock};
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{NEVER, Object, Stamp};
 
@@ -166,7 +166,7 @@ pub(crate) struct Scan {
 #[derive(Debug)]
 pub struct Usage {
     is_on: AtomicBool,
-    tables: Vec<Mutex<Table>>,
+    tables: Vec<Mutex<Table, order::Innermost>>,
     scan: RwLock<Scan>,
     /// Table and bucket at which the next sample begins. Samples move through all keys, so none is drawn twice early.
     hand: Mutex<(usize, usize)>,
@@ -270,7 +270,8 @@ impl Usage {
 
     /// Returns the large collections whose size may have changed.
     pub(crate) fn take_unmeasured(&self) -> Vec<u64> {
-        let take = |table: &Mutex<Table>| std::mem::take(&mut table.lock().unmeasured);
+        let take =
+            |table: &Mutex<Table, order::Innermost>| std::mem::take(&mut table.lock().unmeasured);
         self.tables.iter().flat_map(take).collect()
     }
 

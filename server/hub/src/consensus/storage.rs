@@ -3,10 +3,10 @@
 
 use super::voter::{Answer, Ballot, Question, Version, Voter};
 use anyhow::Context as _;
-use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_lock::Mutex;
 use tandem_node::base::random::random_u64;
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;

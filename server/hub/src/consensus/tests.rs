@@ -3,10 +3,10 @@
 use super::voter::Voter;
 use super::*;
 use crate::registry::{Change, Member};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_lock::Mutex;
 use tandem_proto::Address;
 
 struct World {

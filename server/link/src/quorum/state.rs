@@ -4,9 +4,9 @@ use super::standing::{Standing, StandingFile};
 use super::tally::Tally;
 use crate::Rule;
 use crate::message::{Lead, Welcome};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
+use tandem_lock::{Mutex, RwLock, RwLockReadGuard, order};
 use tandem_proto::status::quorum::{Ballot, QuorumStatus, Term, Voters};
 use tandem_store::Store;
 
@@ -63,12 +63,12 @@ pub struct Quorum {
     pub(super) id: String,
     pub(super) boot_id: String,
     file: Option<StandingFile>,
-    standing: Mutex<Standing>,
+    standing: Mutex<Standing, order::Innermost>,
     /// Held while the file is written, so that `standing` stays readable.
-    storing: Mutex<()>,
+    storing: Mutex<(), order::Standing>,
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
     /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
-    pub(super) fence: RwLock<()>,
+    pub(super) fence: RwLock<(), order::Fence>,
     /// Instance id of the leader that has a lease from this instance, and the end of the lease.
     granted: Mutex<(String, u64)>,
     /// Ids of the voters whose records this candidate fetches. Every change of `standing` clears it.

@@ -4,10 +4,10 @@
 use crate::quorum::Quorum;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::view::{SharedView, View};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
+use tandem_lock::Mutex;
 
 /// One process as an endpoint of all its links, in both directions.
 #[derive(Debug)]

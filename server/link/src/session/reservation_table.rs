@@ -16,10 +16,10 @@ use crate::reservations::{
     Bounds, DurableFrontier, End, Frontier, Owner, Removed, Reservation, Reservations, ReviewInput,
     Start,
 };
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use tandem_lock::{Mutex, order};
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::{LinkKind, ReservationStatus};
 use tandem_store::{Database, Store};
@@ -27,7 +27,7 @@ use tandem_store::{Database, Store};
 /// The reservations of one instance.
 #[derive(Debug, Default)]
 pub struct ReservationTable {
-    state: Mutex<TableState>,
+    state: Mutex<TableState, order::Reservations>,
 }
 
 #[derive(Debug, Default)]

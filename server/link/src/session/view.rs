@@ -5,9 +5,9 @@
 //! links can extend the view in any order. Rows use the indexes of the local table of origins. Origins that are not in
 //! the table yet are kept in full.
 
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use tandem_lock::Mutex;
 use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
 
 /// A view that all links with an instance share.

@@ -7,11 +7,11 @@ use super::layout::Layout;
 use super::marks::{Marks, place_of};
 use crate::Rule;
 use crate::quorum::Quorum;
-use parking_lot::{Mutex, RwLock};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::{Kind, Origin, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
 use tandem_store::{Locked, Place, SYSTEM, Store, StoreError};
@@ -71,7 +71,7 @@ pub struct Shards {
     layout: RwLock<Option<Arc<Layout>>>,
     directory: RwLock<Option<Arc<Directory>>>,
     /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
-    read: Mutex<(VersionVector, Option<Arc<Assignment>>)>,
+    read: Mutex<(VersionVector, Option<Arc<Assignment>>), order::ShardMap>,
     /// End of the system database when a map arrived at an instance without data.
     first_map_lsn: AtomicU64,
     /// Whether the last promotion of this process was in Async mode. Such a primary writes before it leaves its quorum.

@@ -2,8 +2,8 @@
 
 use super::account::Account;
 use crate::base::machine::wall_ms;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
+use tandem_lock::Mutex;
 use tandem_proto::command::Named;
 use tandem_proto::reply::Reply;
 

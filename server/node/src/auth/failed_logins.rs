@@ -2,11 +2,11 @@
 
 use super::unauthenticated::network_of;
 use crate::base::log_limiter::LogLimiter;
-use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_lock::Mutex;
 
 /// Number of failures per address that cause no delay.
 const FREE_FAILURES: u32 = 10;

@@ -4,10 +4,10 @@
 //! client that opens many idle connections therefore only affects itself.
 
 use crate::base::log_limiter::LogLimiter;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
+use tandem_lock::Mutex;
 use tokio::sync::oneshot;
 
 /// Bounds of [`ConnectionLimiter`].

@@ -12,12 +12,12 @@ use super::account::{Account, UserSource};
 use super::denials::Denials;
 use super::stored::{Accounts, StoredUsers};
 use crate::instance::Instance;
-use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
+use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::Kind;
 use tandem_store::{Locked, SYSTEM, StoreError};
 
@@ -96,7 +96,7 @@ pub struct Users {
     is_changing: AtomicBool,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Content of `aclfile` that is in effect. Locked while the file is loaded.
-    loaded: Mutex<Vec<u8>>,
+    loaded: Mutex<Vec<u8>, order::UsersFile>,
     /// The error of the last periodic refresh, which is logged once.
     problem: Mutex<Option<String>>,
     pub denials: Denials,

@@ -3,12 +3,12 @@
 use super::publication::Publication;
 use super::writes::Write;
 use mio::{Poll, Token, Waker};
-use parking_lot::Mutex;
 use std::io;
 use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Instant;
+use tandem_lock::{Mutex, order};
 use tandem_proto::Side;
 
 /// Token of the event that wakes a worker for its inbox.
@@ -85,7 +85,7 @@ pub struct Ticket {
 
 #[derive(Debug)]
 pub struct Inbox {
-    messages: Mutex<Vec<Message>>,
+    messages: Mutex<Vec<Message>, order::Innermost>,
     waiting: AtomicBool,
     publication_bytes: AtomicUsize,
     /// Uptime from which the worker counts as stalled, unless it begins another turn.

@@ -5,9 +5,9 @@ mod pressure;
 
 pub(crate) use pressure::Pressure;
 
-use parking_lot::RwLock;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
+use tandem_lock::RwLock;
 use tandem_merge::record::RECORD_BYTES_MAX;
 
 const MACHINE_FILE: &str = "/proc/meminfo";

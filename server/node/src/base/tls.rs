@@ -3,7 +3,6 @@
 //! The files are read again while the server runs, so that renewed certificates need no restart.
 //! Invalid files are ignored with a warning.
 
-use parking_lot::{Mutex, RwLock};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
@@ -12,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_client::tls::{InvalidIdentity, client_config};
 use tandem_config::{AuthClients, Config};
+use tandem_lock::{Mutex, RwLock, order};
 
 /// Reason why certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -41,7 +41,7 @@ pub enum TlsError {
 /// The active certificates.
 #[derive(Debug, Default)]
 pub(crate) struct Tls {
-    current: RwLock<Option<Arc<Identity>>>,
+    current: RwLock<Option<Arc<Identity>>, order::Innermost>,
     /// Error of the last attempt to load the files.
     problem: Mutex<Option<String>>,
 }

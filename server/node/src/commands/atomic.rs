@@ -199,6 +199,10 @@ fn lock<'s>(
     needs: &Needs<'_>,
     turn: &Turn,
 ) -> Result<ByDatabase<Locked<'s>>, StoreError> {
+    // Opening a database waits for a change of role, which waits for the stripes.
+    for (number, _) in needs.0.iter().skip(1) {
+        database(server, number)?;
+    }
     let mut locks = ByDatabase::default();
     for (number, need) in needs.0.iter() {
         let database = database(server, number)?;

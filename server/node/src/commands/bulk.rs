@@ -9,11 +9,11 @@ use crate::state::functions;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Context as _, Result, ensure};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::dump_libraries;
 use tandem_link::backup::{BackupError, Head, Restored};
+use tandem_lock::{Mutex, order};
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
@@ -60,7 +60,7 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
 
 fn answer(
     server: &Server,
-    transfer: &Mutex<Transfer>,
+    transfer: &Mutex<Transfer, order::Transfer>,
     version: u64,
     command: BulkCommand,
     reply: &mut Reply<'_>,

@@ -10,9 +10,9 @@ use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
-use parking_lot::Mutex;
 use std::sync::Arc;
 use tandem_link::shards::map;
+use tandem_lock::{Mutex, order};
 use tandem_proto::admin::ShardsCommand;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::SYSTEM;
@@ -50,7 +50,7 @@ pub(super) fn run(
 async fn answer(
     server: &Server,
     shared: &Arc<Shared>,
-    transfer: &Mutex<Transfer>,
+    transfer: &Mutex<Transfer, order::Transfer>,
     command: ShardsCommand,
     reply: &mut Reply<'_>,
 ) -> Result<()> {

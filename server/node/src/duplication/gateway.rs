@@ -4,7 +4,6 @@ use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::replication::shared::Shared;
 use crate::replication::upstream::Upstream;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::convert::Infallible;
@@ -14,6 +13,7 @@ use tandem_link::duplication::{
 };
 use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
+use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
 use tandem_proto::Address;
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
@@ -38,7 +38,7 @@ pub(crate) struct Gateway {
     /// By number of the shard.
     pub(super) shards: Mutex<BTreeMap<u32, Contact<ShardReport>>>,
     /// By id of the duplication.
-    pub(super) sessions: Mutex<BTreeMap<u64, Sessions>>,
+    pub(super) sessions: Mutex<BTreeMap<u64, Sessions>, order::Receivers>,
 }
 
 /// The connections that should exist. A connection ends when the plan no longer allows it.

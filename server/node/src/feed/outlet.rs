@@ -1,9 +1,9 @@
 //! The bounded buffer between the thread of a follower and its connection.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
-use parking_lot::{Condvar, Mutex};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tandem_lock::{Condvar, Mutex};
 
 /// Size of the buffered output at which the follower's thread blocks.
 const BYTES_MAX: usize = 256 << 10;

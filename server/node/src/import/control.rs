@@ -11,13 +11,13 @@ use crate::instance::import_state::{
 };
 use crate::instance::{Instance, socket};
 use crate::state::server::Server;
-use parking_lot::MutexGuard;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_client::tls::names;
 use tandem_client::{Connection, Error as ClientError};
 use tandem_config::BootRole;
+use tandem_lock::MutexGuard;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
 use tandem_store::checked_json;

@@ -14,13 +14,13 @@ use crate::base::writes::Durability;
 use crate::instance::import_state::{Marker, Phase, Position, Progress, Source};
 use crate::state::server::Server;
 use bytes::Buf;
-use parking_lot::MutexGuard;
 use std::convert::Infallible;
 use std::io::{self, Read};
 use std::time::Duration;
 use tandem_config::Secret;
 use tandem_execute::{RdbError, RdbFile};
 use tandem_link::Frontier;
+use tandem_lock::MutexGuard;
 use tandem_proto::resp::{Args, Limits, Parsed, parse_command};
 use tandem_store::Database;
 

@@ -1,11 +1,11 @@
 //! The catalog of duplications as a hash in the system database, which is replicated within the cluster and never sent
 //! to another one. Reading the catalog closes and opens databases accordingly.
 
-use parking_lot::Mutex;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::Frontier;
 use tandem_link::duplication::Catalog;
+use tandem_lock::Mutex;
 use tandem_merge::{Kind, Stamp, VersionVector};
 use tandem_store::{Database, Locked, SYSTEM, Store, StoreError};
 use tokio::sync::Notify;

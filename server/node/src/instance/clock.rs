@@ -2,10 +2,10 @@
 //! [`SteadyClock`].
 
 use crate::base::machine::Clocks;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
+use tandem_lock::Mutex;
 use tandem_merge::Stamp;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::steady::{SteadyClock, wall_beside};

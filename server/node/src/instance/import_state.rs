@@ -1,7 +1,6 @@
 //! The state of an import: the marker that all instances of the data set see, and the thread on one of them.
 
 use super::identity::Target;
-use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::thread::JoinHandle;
@@ -10,6 +9,7 @@ use tandem_client::tls::Naming;
 use tandem_client::url::Url;
 use tandem_config::Secret;
 use tandem_link::Frontier;
+use tandem_lock::{Mutex, order};
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -152,7 +152,7 @@ pub(crate) struct Task {
 #[derive(Debug, Default)]
 pub(crate) struct Import {
     /// Locked while an import starts or ends, and during `REPLICAOF`.
-    pub(crate) task: Mutex<Option<Task>>,
+    pub(crate) task: Mutex<Option<Task>, order::Import>,
     pub(crate) progress: Mutex<Progress>,
     /// The primary that the last `REPLICAOF` has named. Only that command may delete keys without a confirmation.
     pub(crate) requested: Mutex<Option<Target>>,

@@ -106,13 +106,16 @@ impl Instance {
             Ok(()) | Err(RoleError::Stale { .. }) => {}
             Err(error) => return Err(error),
         }
+        let writing = self.writing.lock();
         let mut meta = self.meta.write();
         if self.is_writable() && meta.writer_epoch == epoch {
             return Ok(origin_of(&meta));
         }
         let origin = self.store_promotion(&mut meta, epoch)?;
-        self.begin_origin(origin);
+        // The new origin waits for running scripts, which may read the identity.
         drop(meta);
+        self.begin_origin(origin);
+        drop(writing);
         // No replica would follow a primary that is still a voter. Without an origin, it gives up its role.
         let left = self.quorum.leave(&self.store);
         let left = left.inspect_err(|_| self.suspend());

@@ -1,9 +1,9 @@
 //! The [`Routing`] of the `rw-port`, shared between threads.
 
-use parking_lot::Mutex;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::routing::{Phase, Routing};
+use tandem_lock::Mutex;
 use tandem_proto::Address;
 use tandem_proto::status::RwStatus;
 use tokio::sync::watch;

@@ -13,7 +13,6 @@ use crate::base::machine::{Machine, uptime_ms};
 use crate::base::memory::Pressure;
 use crate::base::random::random_hex;
 use crate::base::tls::Tls;
-use parking_lot::{Mutex, RwLock, RwLockUpgradableReadGuard};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -26,6 +25,7 @@ use tandem_link::duplication::Catalog;
 use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::routing::Routing;
 use tandem_link::shards::Shards;
+use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
 use tandem_merge::stamp::ms_of;
 use tandem_proto::status::quorum::Term;
 use tandem_store::reserve::Reserve;
@@ -35,7 +35,7 @@ use tandem_store::{Database, Store, StoreError};
 pub struct Instance {
     pub store: Store,
     /// Active configuration.
-    pub config: RwLock<Config>,
+    pub config: RwLock<Config, order::Config>,
     /// Time at which the process was ready.
     pub started: Instant,
     /// State of an import from Redis.
@@ -55,7 +55,7 @@ pub struct Instance {
     /// The map and the partitions of a sharded cluster.
     pub(crate) shards: Shards,
     /// Held by `SWAPDB` and by `DUP`, which exclude each other.
-    pub(crate) swapping: parking_lot::Mutex<()>,
+    pub(crate) swapping: Mutex<(), order::Swap>,
     /// Evidence that this instance has not been replaced.
     pub tenure: SharedTenure,
     /// State of the `rw-port`.
@@ -69,11 +69,11 @@ pub struct Instance {
     /// Uptime at which a replica began to apply its current records; 0 between them.
     pub(crate) applying_since_ms: AtomicU64,
     /// Held while the origin begins or ends.
-    pub(super) writing: Mutex<()>,
+    pub(super) writing: Mutex<(), order::Origin>,
     /// Whether the stored role is that of a writer.
     pub(super) is_primary: AtomicBool,
     /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
-    pub(super) meta: RwLock<Meta>,
+    pub(super) meta: RwLock<Meta, order::Identity>,
     /// Space for a full volume.
     pub(crate) reserve: OnceLock<Arc<Reserve>>,
     /// Files for the identity and other small files.
@@ -180,7 +180,7 @@ impl Instance {
             catalog: StoredCatalog::default(),
             logs: LogNotifier::default(),
             syncer: Syncer::default(),
-            swapping: parking_lot::Mutex::default(),
+            swapping: Mutex::default(),
             has_members: AtomicBool::default(),
             writer_tag: AtomicU32::default(),
             meta: RwLock::new(meta),

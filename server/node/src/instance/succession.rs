@@ -1,8 +1,8 @@
 //! The cluster that takes over the keys of this data set. It is stored in the system database, so that all instances
 //! redirect their clients, also after a failover.
 
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::{Mutex, order};
 use tandem_proto::Address;
 use tandem_proto::shards::Successor;
 use tandem_store::{SYSTEM, Store, StoreError};
@@ -15,7 +15,7 @@ pub(crate) struct Succession {
     known: Mutex<(Option<Successor>, u64)>,
     is_complete: AtomicBool,
     /// Held during each step of a hand-over.
-    pub(crate) step: Mutex<()>,
+    pub(crate) step: Mutex<(), order::HandOver>,
 }
 
 impl Succession {

@@ -2,10 +2,10 @@
 //! (`everysec`), after every turn with writes (`always`), or on request. One fsync covers
 //! everything that was written before it (group commit).
 
-use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 use tandem_config::AppendFsync;
+use tandem_lock::{Condvar, Mutex};
 use tandem_store::Store;
 use tandem_store::disk::SYNC_STEP_BYTES;
 use tandem_store::log::Log;

@@ -1,8 +1,8 @@
 //! The [`Tenure`] of this instance, shared between threads.
 
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use tandem_link::tenure::{Doubt, HANG_TIMEOUT_MS, Tenure, WriteVerdict};
+use tandem_lock::Mutex;
 use tokio::sync::Notify;
 
 /// The evidence that this instance has not been replaced.

@@ -17,10 +17,10 @@ pub use view::{KeyState, KeyStates, View};
 
 use super::pubsub::PubSub;
 use crate::base::publication::Topic;
-use parking_lot::RwLock;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use tandem_config::EventClasses;
+use tandem_lock::RwLock;
 use tandem_proto::command::CommandSpec;
 use tandem_store::{Numbering, StoreError};
 

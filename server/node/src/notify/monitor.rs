@@ -1,11 +1,11 @@
 //! `MONITOR`: streams executed commands to clients.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
-use parking_lot::Mutex;
 use std::fmt::{Display, Write as _};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
+use tandem_lock::Mutex;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, Group};
 
 /// Limit of lines that wait for a worker, in bytes. Beyond it, commands are omitted.

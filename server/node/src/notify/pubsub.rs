@@ -9,10 +9,10 @@
 use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::publication::{Publication, Subscriptions, Topic};
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tandem_lock::Mutex;
 use tandem_proto::glob;
 
 /// Limit of messages that wait for a worker, in bytes. Beyond it, messages are dropped. Publishing

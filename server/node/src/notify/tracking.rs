@@ -13,12 +13,12 @@ mod mailbox;
 pub use mailbox::Mailbox;
 
 use indexmap::IndexMap;
-use parking_lot::{Mutex, RwLock};
 use smallvec::SmallVec;
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
+use tandem_lock::{Mutex, RwLock, order};
 use tandem_store::Listener;
 use tandem_store::background::free;
 use tandem_store::hash::{STRIPES, hash_key, stripe_of};
@@ -117,9 +117,9 @@ pub struct Totals {
 /// The tracking table of a server. `clients` is locked before a stripe.
 #[derive(Debug)]
 pub struct Tracker {
-    clients: RwLock<TrackingClients>,
+    clients: RwLock<TrackingClients, order::Tracking>,
     has_clients: AtomicBool,
-    stripes: Vec<Mutex<Stripe>>,
+    stripes: Vec<Mutex<Stripe, order::TrackedKeys>>,
     key_count: AtomicUsize,
     keys_max: AtomicUsize,
 }
@@ -229,7 +229,7 @@ impl Tracker {
     }
 
     fn clear(&self) {
-        let take = |stripe: &Mutex<Stripe>| {
+        let take = |stripe: &Mutex<Stripe, order::TrackedKeys>| {
             let mut stripe = stripe.lock();
             self.key_count.fetch_sub(stripe.readers.len(), Relaxed);
             std::mem::take(&mut *stripe)

@@ -286,7 +286,7 @@ fn serve(
 ) -> anyhow::Result<Running> {
     let frontend = Arc::<Frontend>::default();
     let (threads, link_addresses) = {
-        let config = instance.config.read();
+        let config = instance.config.read().clone();
         instance.tls.load(&config)?;
         frontend.users.load_file(&config)?;
         frontend.users.load_recovered(instance)?;

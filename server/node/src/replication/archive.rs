@@ -6,9 +6,9 @@
 use crate::instance::Instance;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tandem_link::Frontier;
 use tandem_link::backup::{BackupError, Batch, Position, Progress, Tail};
+use tandem_lock::{Mutex, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
 use tandem_proto::status::ArchiveStatus;
@@ -101,7 +101,7 @@ enum Health {
 /// The last report of each archive, as this instance knows it.
 #[derive(Debug, Default)]
 pub(crate) struct Archived {
-    reports: Mutex<Vec<Progress>>,
+    reports: Mutex<Vec<Progress>, order::Receivers>,
     health: Mutex<Health>,
 }
 

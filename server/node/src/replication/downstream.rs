@@ -1,10 +1,10 @@
 //! A linked receiver, with the signals for its tasks.
 
 use super::outbox::Outbox;
-use parking_lot::Mutex;
 use std::sync::Arc;
 use tandem_link::source::Receiver;
 use tandem_link::{Hello, Refusal, RefuseCode};
+use tandem_lock::Mutex;
 use tandem_store::Store;
 use tandem_store::module_types::EarlierReceiver;
 use tokio::sync::Notify;

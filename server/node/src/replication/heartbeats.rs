@@ -194,9 +194,10 @@ mod tests {
             write(one);
         }
         let found = || -> BTreeSet<Origin> {
+            let meta = instance.meta();
             let commit = database.commit();
             let (removed, former) = (Removed::new(), BTreeSet::new());
-            let found = closable(&commit, &instance.meta(), &removed, &former, &database);
+            let found = closable(&commit, &meta, &removed, &former, &database);
             found.into_iter().collect()
         };
         assert_eq!(found(), BTreeSet::from([earlier, superseded]));

@@ -1,10 +1,10 @@
 //! Published messages that wait until the records before them were sent.
 
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::message::FORMAT_FORMER;
 use tandem_link::{Hello, SourceSession};
+use tandem_lock::Mutex;
 use tandem_proto::status::LinkKind;
 
 /// Limit of waiting messages per receiver, in bytes. Beyond it, messages are dropped.

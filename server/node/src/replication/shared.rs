@@ -14,7 +14,6 @@ use crate::base::random::random_u64;
 use crate::instance::Instance;
 use crate::instance::identity::Target;
 use crate::notify::Frontend;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
@@ -28,6 +27,7 @@ use tandem_link::message::SYNC_WANTED;
 use tandem_link::reservations::PRESENCE_MS;
 use tandem_link::source::Receiver;
 use tandem_link::source::{BatchSizes, SourceSettings};
+use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
 use tandem_proto::status::LinkKind;
 use tandem_store::StoreError;
@@ -37,12 +37,12 @@ pub(crate) struct Shared {
     pub(crate) frontend: Arc<Frontend>,
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) runtime: tokio::runtime::Handle,
-    pub(crate) receivers: Mutex<Vec<Arc<Downstream>>>,
+    pub(crate) receivers: Mutex<Vec<Arc<Downstream>>, order::Receivers>,
     /// The shards that fetch a partition, by its number. The log is kept while their sessions last.
     pub(crate) tunnels: Mutex<BTreeMap<u32, LiveSet<Receiver>>>,
-    pub(crate) dials: Mutex<Vec<Arc<Upstream>>>,
+    pub(crate) dials: Mutex<Vec<Arc<Upstream>>, order::Dials>,
     /// The request of a running `REPLICAOF`, until a link has taken it.
-    pub(crate) requested: Mutex<Option<Request>>,
+    pub(crate) requested: Mutex<Option<Request>, order::Requested>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     /// Instances from which a handover is in progress, and whether another one must follow.
     pub(crate) pulling: Mutex<Vec<(Target, bool)>>,
     /// Published messages that have arrived.
-    pub(crate) seen_messages: Mutex<SeenMessages>,
+    pub(crate) seen_messages: Mutex<SeenMessages, order::SeenMessages>,
     /// Number of received records that were present already.
     pub(crate) duplicates: AtomicU64,
     /// Number of links that began a full resync of a database that had keys.

@@ -3,11 +3,11 @@
 use super::refill::Refill;
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::Target;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_link::{FullMode, Welcome};
+use tandem_lock::{Mutex, order};
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 
 /// Properties of a link. If one changes, the link is replaced.
@@ -58,7 +58,7 @@ pub(crate) struct Upstream {
     /// Full resync that was requested.
     pub(crate) requested_resync: Mutex<Option<FullMode>>,
     /// Attempts to refill damaged databases from this source. Links to other clusters and shards make none.
-    pub(super) refill: Mutex<Option<Refill>>,
+    pub(super) refill: Mutex<Option<Refill>, order::Refill>,
     /// Whether an administrator requested the link.
     pub(crate) by_hand: AtomicBool,
     shown: Mutex<ReportedState>,

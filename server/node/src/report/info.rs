@@ -103,7 +103,7 @@ fn one(server: &Server, section: &str, out: &mut String) {
 }
 
 fn about_server(server: &Server, out: &mut String) {
-    // This reads the configuration too, which would deadlock behind a waiting writer if the lock were held.
+    // This reads the configuration too, so it must come before the lock.
     let mode = server.mode();
     let config = server.instance.config.read();
     let meta = server.instance.meta();

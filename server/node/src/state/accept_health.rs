@@ -1,8 +1,8 @@
 //! The state of the listeners, for health checks.
 
-use parking_lot::Mutex;
 use std::io;
 use std::time::{Duration, Instant};
+use tandem_lock::Mutex;
 
 /// Start and reason of a failure to accept connections, for health checks.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The partitions that this instance is fetching from other shards.
 
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use tandem_lock::Mutex;
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]

@@ -6,7 +6,6 @@
 
 use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::notify::tracking::{Mailbox, Mode, Tracking};
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -14,6 +13,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32, AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 use tandem_acl::DEFAULT_USER;
+use tandem_lock::Mutex;
 use tandem_proto::command::Named;
 
 mod buffers;

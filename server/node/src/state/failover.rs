@@ -1,7 +1,7 @@
 //! State of a `FAILOVER`. `commands::failover` runs it.
 
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::{Mutex, order};
 
 /// Phase of a `FAILOVER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -29,7 +29,7 @@ impl FailoverPhase {
 /// State of the failover of an instance.
 #[derive(Debug, Default)]
 pub struct Failover {
-    phase: Mutex<FailoverPhase>,
+    phase: Mutex<FailoverPhase, order::Failover>,
     aborted: AtomicBool,
 }
 

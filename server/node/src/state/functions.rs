@@ -9,10 +9,10 @@
 //! ```
 
 use super::interpreter::Interpreter;
-use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::RwLock;
 use tandem_merge::{Kind, Stamp};
 use tandem_script::{Function, Library, digest};
 use tandem_store::{Locked, SYSTEM, Store, StoreError};

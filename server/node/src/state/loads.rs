@@ -1,9 +1,9 @@
 //! Measures the use of each partition, by which the operator can balance the shards.
 
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, order};
 use tandem_proto::shards::Load;
 
 use crate::instance::Instance;
@@ -20,7 +20,7 @@ pub(crate) struct Loads {
     /// Commands since the last sample, by partition.
     counts: Vec<AtomicU64>,
     /// The time of that sample, and the average so far.
-    rates: Mutex<BTreeMap<u32, (Instant, Option<f64>)>>,
+    rates: Mutex<BTreeMap<u32, (Instant, Option<f64>)>, order::Load>,
 }
 
 impl Loads {

@@ -1,9 +1,9 @@
 //! Delays the commands of clients: for `CLIENT PAUSE`, and while a failover, a swap or a step-down needs them stopped.
 
-use parking_lot::Mutex;
 use std::any::Any;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
 
 /// Commands that a pause delays. The greater value includes the smaller one.
@@ -31,7 +31,7 @@ pub(crate) struct HandOverPause {
 /// The current pauses.
 #[derive(Debug, Default)]
 pub struct Pause {
-    reasons: Mutex<Reasons>,
+    reasons: Mutex<Reasons, order::Innermost>,
     /// Whether there may be a pause. Every command reads this.
     is_active: AtomicBool,
 }

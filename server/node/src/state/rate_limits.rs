@@ -1,9 +1,9 @@
 //! `write-throttling` and `read-throttling`: counts the commands of all clients per second.
 
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tandem_config::{Config, Throttling};
+use tandem_lock::Mutex;
 
 /// Treatment of a command above a limit. The greater one applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

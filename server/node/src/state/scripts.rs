@@ -9,12 +9,12 @@
 
 use super::turn::Turn;
 use crate::stats::commands::CommandCounts;
-use parking_lot::{Mutex, RwLock};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{Sender, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, RwLock};
 use tandem_script::{Digest, Script};
 
 /// Largest number of cached scripts that came from `EVAL` rather than `SCRIPT LOAD`, as in Redis 7.4.

@@ -74,7 +74,7 @@ pub struct Server {
     pub(crate) arrivals: Arrivals,
     pub(crate) loads: Loads,
     pub(crate) sharing: Sharing,
-    pub(crate) hand_over: parking_lot::Mutex<Option<HandOverPause>>,
+    pub(crate) hand_over: tandem_lock::Mutex<Option<HandOverPause>>,
     pub(crate) relay: Relay,
     /// The reasons for which commands wait.
     pub pause: Pause,
@@ -121,7 +121,7 @@ impl Server {
             tracker: Arc::default(),
             arrivals: Arrivals::default(),
             sharing: Sharing::default(),
-            hand_over: parking_lot::Mutex::default(),
+            hand_over: tandem_lock::Mutex::default(),
             relay: Relay::default(),
             pause: Pause::default(),
             rate_limits: RateLimits::default(),

@@ -13,13 +13,13 @@ use crate::base::inbox::{Inbox, Ticket};
 use crate::base::publication::{Subscriptions, Topic};
 use crate::notify::tracking::Tracking;
 use crate::replication::backup::Transfer;
-use parking_lot::Mutex;
 use parts::{Activity, Awaited, Caching, Following, Route, User, Writer};
 use std::io::Write;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, order};
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
 use tandem_store::Numbering;
@@ -56,7 +56,7 @@ pub struct Session {
     pub migration: Option<Box<Migration>>,
     /// `None` if there are none.
     pub subscriptions: Option<Box<Subscriptions>>,
-    pub(crate) transfer: Option<Arc<Mutex<Transfer>>>,
+    pub(crate) transfer: Option<Arc<Mutex<Transfer, order::Transfer>>>,
     /// State for readers on other threads.
     pub(crate) live: Arc<Live>,
     last_at: Instant,

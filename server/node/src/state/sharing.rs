@@ -1,10 +1,10 @@
 //! The changes of definitions that commands have made, on their way to the [other shards](crate::moves::sharing).
 
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
+use tandem_lock::{Mutex, order};
 use tandem_merge::Stamp;
 use tokio::sync::Notify;
 
@@ -75,9 +75,9 @@ pub(crate) struct Applied {
 #[derive(Debug, Default)]
 pub(crate) struct Sharing {
     /// Held during each update. Its lock comes before those of the store.
-    pub(crate) applied: Mutex<Applied>,
+    pub(crate) applied: Mutex<Applied, order::Definitions>,
     /// Edits that are not stored yet. Held while the scripts or the settings change.
-    pub(crate) edits: Mutex<Vec<Edit>>,
+    pub(crate) edits: Mutex<Vec<Edit>, order::Edits>,
     /// Signalled after a command has changed a definition.
     pub(crate) changed: Notify,
     /// When other shards have last changed each library and user.

@@ -2,9 +2,9 @@
 
 use crate::replication::archive::Archived;
 use crate::replication::heartbeats::HeartbeatCounts;
-use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
+use tandem_lock::{Condvar, Mutex};
 
 /// State of the maintenance thread.
 #[derive(Debug, Default)]

@@ -1,12 +1,12 @@
 //! The logs of slow commands, large requests and large replies, newest commands first.
 
 use crate::base::machine::wall_ms;
-use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_config::{Config, is_secret};
+use tandem_lock::Mutex;
 
 /// A logged command.
 #[derive(Debug, Clone)]

@@ -4,12 +4,12 @@
 //! Each I/O thread has its own table, so that counting needs no atomic read-modify-write. `INFO`
 //! adds the tables.
 
-use parking_lot::Mutex;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
+use tandem_lock::Mutex;
 use tandem_proto::command::Named;
 
 /// Latencies below 2^7 ns share the first bucket. Each power of two above has four.

@@ -2,9 +2,9 @@
 
 use super::heaviest::Heaviest;
 use crate::base::memory::cpu_seconds;
-use parking_lot::Mutex;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
+use tandem_lock::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// Options of a measurement.

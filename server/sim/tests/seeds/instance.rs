@@ -469,7 +469,7 @@ impl Instance {
     /// Whether it refuses another instance for data from before the removal of its group.
     pub(crate) fn refuses(&self, other: &Self) -> bool {
         other.databases().any(|database| {
-            let history = &database.commit().history;
+            let history = database.commit().history.clone();
             let held = [(database.number, &history.origins, &history.vv)];
             let reservations = &self.endpoint.reservations;
             let checked = reservations.check_removed(other.identity.server_id, held);

@@ -61,6 +61,7 @@ impl World {
         let identity = &instance.identity;
         let is_settled = identity.siblings.iter().all(|id| self.holds_all_of(at, id));
         let mut closes = Vec::new();
+        let has_expiries = database.cells.has_expiries();
         let commit = database.commit();
         if let Some(own) = commit.own().filter(|_| is_settled) {
             let history = &commit.history;
@@ -69,7 +70,7 @@ impl World {
                 (life.server_id == identity.server_id && is_older) || identity.lives.contains(life)
             };
             closes = history.closable(own, |_, life| is_ended(life));
-            let holds_up_expiry = !history.is_settled(own) && database.cells.has_expiries();
+            let holds_up_expiry = !history.is_settled(own) && has_expiries;
             is_due |= !closes.is_empty() || holds_up_expiry || history.is_settlement_awaited(own);
         }
         drop(commit);

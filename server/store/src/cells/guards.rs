@@ -3,9 +3,9 @@
 use crate::hash::{STRIPES, stripe_of};
 use crate::stripe::Stripe;
 use lsm_tree::Slice;
-use parking_lot::MutexGuard;
 use smallvec::SmallVec;
 use std::sync::Arc;
+use tandem_lock::MutexGuard;
 use tandem_merge::Origins;
 
 /// The locks of the stripes that a command or record touches, taken in order.

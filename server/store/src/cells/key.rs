@@ -8,8 +8,8 @@ use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, Stripe};
 use crate::tree::ReadScope;
 use lsm_tree::Slice;
-use parking_lot::MutexGuard;
 use smallvec::SmallVec;
+use tandem_lock::MutexGuard;
 use tandem_merge::{EffectReader, Object, Wanted};
 
 /// The locked stripe of one key.

@@ -8,8 +8,8 @@ use crate::error::StoreError;
 use crate::hash::slice_of;
 use crate::stripe::{Bucket, Stripe};
 use lsm_tree::Slice;
-use parking_lot::MutexGuard;
 use std::sync::Arc;
+use tandem_lock::MutexGuard;
 use tandem_merge::{Context, Effect, Object};
 
 impl Cells {

@@ -83,7 +83,7 @@ impl Database {
     }
 
     /// Replaces the objects and the history, unless the log has grown beyond `head`.
-    fn take_state(&self, replay: Replay, head: u64) -> bool {
+    fn take_state(&self, mut replay: Replay, head: u64) -> bool {
         let mut guards = self.cells.lock_all();
         let mut commit = self.commit();
         if commit.head() != head || commit.own().is_some() {
@@ -93,7 +93,7 @@ impl Database {
         history.origins = commit.history.origins.clone();
         history.seen = history.seen.max(commit.history.seen);
         history.base = history.vv.clone();
-        self.cells.swap(&mut guards, &replay.cells);
+        self.cells.swap(&mut guards, &mut replay.cells);
         let origins = Arc::new(history.origins.clone());
         for stripe in guards.stripes_mut() {
             stripe.origins = Arc::clone(&origins);

@@ -1,7 +1,7 @@
 //! Buffers that the logs of all databases share. A log borrows one while it writes or reads, so an
 //! idle database holds none.
 
-use parking_lot::Mutex;
+use tandem_lock::Mutex;
 
 /// Maximum total capacity of the buffers in a pool.
 const KEPT_BYTES: usize = 8 << 20;

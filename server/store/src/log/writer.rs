@@ -15,7 +15,6 @@ use super::recover::Recovered;
 use super::segment::{SegmentInfo, path_of};
 use super::timing::Timing;
 use crate::disk::{Disk, DiskFile};
-use parking_lot::Mutex;
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::io;
@@ -23,6 +22,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
+use tandem_lock::{Mutex, order};
 
 /// The reason why the log refuses writes.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -103,15 +103,15 @@ type Numbered = (u64, Arc<dyn DiskFile>);
 pub struct Log {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
-    writer: Mutex<Writer>,
+    writer: Mutex<Writer, order::LogWriter>,
     /// Serialises syncs. Otherwise one could succeed after another has consumed a failure, or report data as durable
     /// that an earlier sync is still writing.
-    syncing: Mutex<()>,
+    syncing: Mutex<(), order::LogSync>,
     /// Number of the next segment, if its file was created in advance. Held while a segment file is created, and while
     /// `newest` changes.
     ahead: Mutex<Option<u64>>,
     /// The newest segment, whose descriptor readers share with the writer.
-    open: Mutex<Numbered>,
+    open: Mutex<Numbered, order::Innermost>,
     written: AtomicU64,
     durable: AtomicU64,
     poisoned: AtomicBool,
@@ -123,7 +123,7 @@ pub struct Log {
     syncs: AtomicU64,
     timing: Timing,
     newest: AtomicU64,
-    segments: Mutex<BTreeMap<u64, SegmentInfo>>,
+    segments: Mutex<BTreeMap<u64, SegmentInfo>, order::Innermost>,
 }
 
 impl std::fmt::Debug for Log {
@@ -230,7 +230,11 @@ impl Log {
     }
 
     /// Writes the log to the kernel at least up to the LSN `upto`. One caller writes the entries of all threads.
-    pub fn flush<T: Tail>(&self, upto: u64, tail: &Mutex<T>) -> Result<(), LogError> {
+    pub fn flush<T: Tail>(
+        &self,
+        upto: u64,
+        tail: &Mutex<T, order::Commit>,
+    ) -> Result<(), LogError> {
         if self.written() >= upto {
             return Ok(());
         }

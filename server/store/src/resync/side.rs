@@ -74,7 +74,7 @@ impl Side {
     fn share_origins(&mut self) {
         self.history.find_complete(None, None);
         let origins = Arc::new(self.history.origins.clone());
-        self.cells.set_origins(&origins);
+        self.cells.set_origins_unshared(&origins);
     }
 
     /// Applies a record with the database's origin indexes. Returns false if it was already held.

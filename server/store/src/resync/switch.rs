@@ -15,11 +15,11 @@ use crate::cells::Guards;
 use crate::database::{Commit, Database, Upkeep};
 use crate::error::{ResyncError, StoreError};
 use crate::manifest::Manifest;
-use parking_lot::MutexGuard;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tandem_lock::MutexGuard;
 use tandem_merge::History;
 
 /// Bytes of the local log that may remain to be replayed while clients are paused.
@@ -195,13 +195,13 @@ impl FullResync {
 /// Swaps the objects of the side and the database, and releases the locks. `commit` already has the new history.
 fn exchange(
     database: &Database,
-    side: &Side,
+    side: &mut Side,
     mut guards: Guards<'_>,
     mut commit: MutexGuard<'_, Commit>,
     upkeep: &mut Upkeep,
 ) {
     database.note_numbering(&mut commit);
-    let old = database.cells.swap(&mut guards, &side.cells);
+    let old = database.cells.swap(&mut guards, &mut side.cells);
     let origins = Arc::new(commit.history.origins.clone());
     for stripe in guards.stripes_mut() {
         stripe.origins = Arc::clone(&origins);

@@ -238,10 +238,8 @@ fn a_crash_at_the_manifest_leaves_the_old_state_or_the_new_one() {
         let after = open(taken.1.path());
         assert_eq!(digest(&after), b.digest(), "seed {seed}");
         assert_eq!(vector(&after), b.vector(), "seed {seed}");
-        assert_eq!(
-            after.commit().history.base,
-            b.database.commit().history.base
-        );
+        let base = after.commit().history.base.clone();
+        assert_eq!(base, b.database.commit().history.base);
         assert_eq!(after.serve_from(), b.database.serve_from());
     }
 }

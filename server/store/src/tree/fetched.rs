@@ -2,15 +2,15 @@
 //! filters of all runs a second time.
 
 use lsm_tree::Slice;
-use parking_lot::Mutex;
 use std::sync::OnceLock;
+use tandem_lock::{Mutex, order};
 
 const SLOTS: usize = 512;
 /// Largest row that is kept. For a larger one, the search is a small part of the cost.
 pub(super) const ROW_BYTES_MAX: usize = 4 << 10;
 
 /// The key of a row, and its value if it exists.
-type Slot = Mutex<Option<(Slice, Option<Slice>)>>;
+type Slot = Mutex<Option<(Slice, Option<Slice>)>, order::Innermost>;
 
 /// Results of lookups in one version of a tree. A result may be displaced by another one.
 #[derive(Default)]

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use lsm_tree::{Cache, DescriptorTable, Result, SeqNo, Table, TableId, TreeId};
-use parking_lot::{Mutex, RwLock};
+use tandem_lock::{Mutex, RwLock, order};
 
 use super::guide::Guide;
 use super::list::{List, Listed};
@@ -38,7 +38,7 @@ pub(super) struct Files {
     id: TreeId,
     caches: Caches,
     /// Lookups never wait for a commit, which holds this only to replace it.
-    current: RwLock<Arc<Version>>,
+    current: RwLock<Arc<Version>, order::Innermost>,
     /// The number of the last list that was or may have been stored. Held during a commit.
     stored: Mutex<u64>,
     next_table: AtomicU64,

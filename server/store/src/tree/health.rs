@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use parking_lot::Mutex;
+use tandem_lock::{Mutex, order};
 
 use super::TreeError;
 
@@ -15,7 +15,7 @@ const FILE: &str = "DAMAGED";
 #[derive(Debug)]
 pub(super) struct Health {
     pub(super) directory: PathBuf,
-    damage: Mutex<Option<String>>,
+    damage: Mutex<Option<String>, order::Innermost>,
     /// Keys whose rows lack a record that could not be replayed.
     pub(super) unknown: OnceLock<BTreeSet<Vec<u8>>>,
 }

@@ -1,19 +1,19 @@
 //! In-memory trees for the simulator. Ingested rows count as durable, and outlive the simulated process.
 
 use lsm_tree::Slice;
-use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::ops::RangeBounds;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_lock::{Mutex, order};
 
 /// One tree's keys and states.
 #[derive(Clone, Default)]
-pub(super) struct MemoryTree(Arc<Mutex<BTreeMap<Vec<u8>, Slice>>>);
+pub(super) struct MemoryTree(Arc<Mutex<BTreeMap<Vec<u8>, Slice>, order::Innermost>>);
 
 /// All trees, by directory.
 #[derive(Clone, Default)]
-pub(super) struct MemoryTrees(Arc<Mutex<BTreeMap<PathBuf, MemoryTree>>>);
+pub(super) struct MemoryTrees(Arc<Mutex<BTreeMap<PathBuf, MemoryTree>, order::Innermost>>);
 
 impl MemoryTrees {
     /// Returns the tree of a directory, creating it if necessary.

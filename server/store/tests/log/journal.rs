@@ -1,9 +1,9 @@
 //! A log that remembers all appended records, for comparison after recovery.
 
-use parking_lot::Mutex;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use tandem_lock::{Mutex, order};
 use tandem_merge::record::{encode_plain, peek};
 use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
 use tandem_sim::disk::SimDisk;
@@ -49,7 +49,7 @@ pub(crate) struct FoundDamage {
 pub(crate) struct Journal {
     pub(crate) disk: SimDisk,
     pub(crate) log: Arc<Log>,
-    pub(crate) tail: Mutex<JournalTail>,
+    pub(crate) tail: Mutex<JournalTail, order::Commit>,
     pub(crate) appended: Vec<Appended>,
     pub(crate) recovered: FoundDamage,
     sequences: Vec<u64>,

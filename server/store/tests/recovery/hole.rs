@@ -26,7 +26,8 @@ fn ten(segment_bytes: u64) -> Site {
 pub(crate) fn ship(from: &Arc<Database>, to: &Arc<Database>) {
     from.flush_all().unwrap();
     let mut map = OriginMap::default();
-    for (_, origin) in from.commit().history.origins.clone().iter() {
+    let origins = from.commit().history.origins.clone();
+    for (_, origin) in origins.iter() {
         to.announce(&mut map, origin);
     }
     let mut reader = LogReader::open(Arc::clone(&from.log), 0).unwrap();

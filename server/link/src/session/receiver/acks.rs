@@ -5,9 +5,9 @@ use crate::message::{Ack, Message, Rows};
 use crate::reservations::Frontier;
 use crate::session::endpoint::Endpoint;
 use crate::session::origins::announce_origins;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use tandem_lock::{Mutex, order};
 use tandem_merge::VersionVector;
 use tandem_store::Database;
 
@@ -44,9 +44,9 @@ struct DatabaseAcks {
 
 /// Acknowledgements for all databases of a link. The applying thread and the timer share it.
 pub struct Acks {
-    accounts: Mutex<BTreeMap<u32, DatabaseAcks>>,
+    accounts: Mutex<BTreeMap<u32, DatabaseAcks>, order::Acks>,
     /// Times of the last `Held` report and of the last ping.
-    last_sent_ms: Mutex<(u64, u64)>,
+    last_sent_ms: Mutex<(u64, u64), order::LastAck>,
     /// Whether the source has a reservation for this receiver.
     has_reservation: bool,
 }

@@ -10,11 +10,11 @@ use crate::session::endpoint::Endpoint;
 use crate::session::state::state_weight;
 use crate::session::view::SharedView;
 use crate::session::window::Window;
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_lock::{Mutex, order};
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
@@ -154,7 +154,7 @@ pub struct Receiver {
     pub owner: Option<Owner>,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
-    progress: Mutex<BTreeMap<u32, DatabaseProgress>>,
+    progress: Mutex<BTreeMap<u32, DatabaseProgress>, order::Progress>,
     /// Partitions that the receiver still had at the handshake, although this instance no longer has them.
     leftovers: Mutex<Vec<u32>>,
     last_received_ms: AtomicU64,
@@ -309,7 +309,8 @@ impl Receiver {
                 ..
             } => {
                 self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
-                if let Some((term, Some(_))) = *self.voting.lock() {
+                let voting = *self.voting.lock();
+                if let Some((term, Some(_))) = voting {
                     endpoint
                         .quorum
                         .count_receiving((term, &self.instance_id), now.uptime_ms);

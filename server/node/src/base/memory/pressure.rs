@@ -2,9 +2,9 @@
 //! behind, which would soon exceed it too.
 
 use crate::base::log_limiter::LogLimiter;
-use parking_lot::{Condvar, Mutex};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
+use tandem_lock::{Condvar, Mutex};
 
 /// Largest excess as a fraction of the budget. Writers are almost stopped there.
 const EXCESS_PART: u64 = 4;

@@ -1,10 +1,10 @@
 //! Invalidations that wait for the worker of a connection.
 
 use crate::base::inbox::{Inbox, Message, Ticket};
-use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::Mutex;
 use tandem_proto::reply::{Protocol, Reply};
 
 /// Size of waiting keys above which the whole cache is invalidated instead.

@@ -125,7 +125,8 @@ fn references_have_the_same_result_as_listed_elements() {
             match random.u8(..24) {
                 0..3 => {
                     checkpoint(&site.database);
-                    if let Some((before_manifest, _)) = site.images.taken.lock().take() {
+                    let images = site.images.taken.lock().take();
+                    if let Some((before_manifest, _)) = images {
                         assert_recovers(before_manifest.path(), &twin);
                     }
                 }

@@ -8,10 +8,10 @@ use crate::log::{Class, LogReader};
 use crate::resync::{FullResync, Mode, Source};
 use crate::tree::{Engine, ReadScope};
 use fastrand::Rng;
-use parking_lot::Mutex;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Barrier};
+use tandem_lock::Mutex;
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
