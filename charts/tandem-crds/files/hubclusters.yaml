@@ -3200,6 +3200,10 @@ spec:
                     description: Latest moment, RFC 3339. Updated once a minute.
                     nullable: true
                     type: string
+                  unreviewedSince:
+                    description: Time since which the archiver has been unable to check its store, RFC 3339.
+                    nullable: true
+                    type: string
                 type: object
               backup:
                 description: Outcome of the latest backups, if `spec.backup` is set.

@@ -59,7 +59,10 @@ pub fn report(previous: &FleetStatus, status: &mut FleetStatus, archiver: Option
     let time = |text: &str| text.parse::<Timestamp>().ok();
     let times = time(&status.observed_at).zip(period.latest_at.as_deref().and_then(time));
     let is_current = times.is_some_and(|(now, latest)| now.duration_since(latest) < BEHIND_AFTER);
-    let problem = if period.earliest_at.is_none() {
+    let is_unknown = is_current && period.unreviewed_since.is_some();
+    let problem = if is_unknown {
+        Some(("ReviewFailing", "The archiver cannot check its store"))
+    } else if period.earliest_at.is_none() {
         Some(("NoBaseBackup", "The archive has no base backup yet"))
     } else {
         (!is_current).then_some(("ArchiveBehind", "The archive is over a minute behind"))
@@ -70,7 +73,11 @@ pub fn report(previous: &FleetStatus, status: &mut FleetStatus, archiver: Option
     };
     let condition = Condition {
         kind: ArchivePeriod::CONDITION.into(),
-        status: ConditionStatus::of(problem.is_none()),
+        status: if is_unknown {
+            ConditionStatus::Unknown
+        } else {
+            ConditionStatus::of(problem.is_none())
+        },
         reason: reason.into(),
         message,
         observed_generation: status.observed_generation,

@@ -154,6 +154,9 @@ pub struct ArchivePeriod {
     /// Latest moment, RFC 3339. Updated once a minute.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_at: Option<String>,
+    /// Time since which the archiver has been unable to check its store, RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unreviewed_since: Option<String>,
 }
 
 impl ArchivePeriod {

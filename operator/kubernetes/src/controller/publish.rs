@@ -309,6 +309,7 @@ mod tests {
             archive: Some(tandem_api::instances::ArchivePeriod {
                 earliest_at: Some(earliest.into()),
                 latest_at: Some(latest.into()),
+                unreviewed_since: None,
             }),
             ..FleetStatus::default()
         };

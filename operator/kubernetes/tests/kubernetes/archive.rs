@@ -122,6 +122,11 @@ fn the_condition_is_false_without_a_base_and_a_minute_after_the_last_report() {
         // A new primary has not heard from the archiver yet.
         (68, Value::Null, "ArchiveCurrent"),
         (69, Value::Null, "ArchiveBehind"),
+        (
+            75,
+            json!({"latestAt": at(74), "unreviewedSince": at(70)}),
+            "ReviewFailing",
+        ),
         (80, complete(79), "ArchiveCurrent"),
         (140, complete(79), "ArchiveBehind"),
     ] {

@@ -138,5 +138,6 @@ pub(super) fn period(fleet: &Fleet, observed: &Observed) -> Option<ArchivePeriod
     fleet.is_archived().then(|| ArchivePeriod {
         earliest_at: text(report.earliest_ms.div_ceil(1000)),
         latest_at: text(report.latest_ms / 1000),
+        unreviewed_since: report.unreviewed_since_ms.and_then(|ms| text(ms / 1000)),
     })
 }
