@@ -214,6 +214,12 @@ impl<'t> Parser<'t> {
         if self.rest.starts_with('\\') {
             return self.refuse("a name with an escape needs brackets and quotes");
         }
+        // As a name, `n%2` would be missing everywhere, and `!=` would select every value.
+        if self.nesting > 0 && name.contains(['+', '/', '%']) {
+            return self.refuse(
+                "filters have no arithmetic; a name with +, / or % needs brackets and quotes",
+            );
+        }
         (!name.is_empty()).then_some(name)
     }
 
