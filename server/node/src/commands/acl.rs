@@ -247,7 +247,7 @@ fn list_category(name: &[u8], reply: &mut Reply<'_>) {
 
 fn dry_run(users: &Users, name: &[u8], args: &[&[u8]], reply: &mut Reply<'_>) {
     let text = String::from_utf8_lossy;
-    let Some(account) = users.find(name) else {
+    let Some(account) = users.find_latest(name) else {
         return reply.error_display(format_args!("ERR User '{}' not found", text(name)));
     };
     let Some(spec) = lookup(args[0]) else {

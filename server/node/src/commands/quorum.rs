@@ -33,7 +33,7 @@ pub(super) fn shows_data(spec: &CommandSpec, args: &[&[u8]]) -> bool {
     };
     match spec.id {
         Id::Ping => false,
-        Id::Acl => is_one_of(&["setuser", "deluser", "getuser", "list", "users"]),
+        Id::Acl => is_one_of(&["setuser", "deluser", "getuser", "dryrun", "list", "users"]),
         Id::Cluster => is_one_of(&["countkeysinslot", "getkeysinslot"]),
         Id::Dup => !is_one_of(&["list", "detail"]),
         Id::Exec

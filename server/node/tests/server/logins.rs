@@ -32,6 +32,11 @@ fn new_users_passwords_and_rules_wait_for_the_majority_and_the_old_ones_work() {
     let mut app = primary.client();
     app.send(b"ACL SETUSER gone on >word\r\nACL SETUSER app on >old +echo\r\nAUTH app old\r\n");
     assert_eq!([(); 3].map(|()| app.next_line()), ["OK"; 3]);
+    app = primary.client();
+    app.send(b"MULTI\r\nACL SETUSER tried on +ping\r\nACL DRYRUN tried PING\r\nEXEC\r\n");
+    let replies = [(); 4].map(|()| app.next_line());
+    assert_eq!(replies, ["OK", "QUEUED", "QUEUED", "[OK OK]"]);
+    app.expect(&[("AUTH app old", "OK")]);
 
     let changes = [
         "MULTI",
