@@ -6,6 +6,7 @@ mod copy;
 mod flush;
 mod guards;
 mod key;
+mod leaves;
 mod observe;
 mod read_ahead;
 mod replace;

@@ -9,95 +9,21 @@
 //! The states and pages of a run become visible together, so a state in the tree never lists a missing page.
 
 use super::Cells;
-use super::snapshots::Snapshots;
-use crate::background::yield_core;
+use super::leaves::Leaves;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
-use crate::hash::{SLICES, STRIPES, SliceId, hash_key, stripe_of};
+use crate::hash::{SLICES, STRIPES, SliceId, hash_key};
 use crate::span::Span;
 use crate::stripe::{LARGE_BYTES, Stripe, begin_flush};
-use crate::tree::{ReadScope, Sink, Stubs, Summary, Tree, TreeError};
-use lsm_tree::Slice;
+use crate::tree::{ReadScope, Stubs, Summary, Tree};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tandem_merge::{NewPage, Object, Origins, PageId, is_paged};
+use tandem_merge::Origins;
 
-/// Maximum number of leaves that are marked as stored under one lock of their stripe.
-const SETTLED_MAX: usize = 256;
-/// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
-/// random writes, that is soon most of them.
-const RELEASES: usize = 16;
 /// A string gets a stub from this fraction of the size of a large collection on, by default 512 bytes. The stubs of
 /// shorter ones would not stay in memory when the values do not.
 const STUB_DIVISOR: usize = 128;
-
-/// Leaves of large collections that a run writes and removes.
-#[derive(Default)]
-struct Leaves {
-    /// Pages of the states that are replaced.
-    replaced: Vec<PageId>,
-    /// Pages that the new states still list, possibly under another key.
-    kept: Vec<PageId>,
-    /// New pages, with the hash and key of their object.
-    written: Vec<(u64, Slice, Vec<NewPage>)>,
-}
-
-impl Leaves {
-    /// Encodes a large object, and keeps its new leaves for the end of the run.
-    fn encode(&mut self, tree: &Tree, hash: u64, key: &Slice, object: &Object) -> Slice {
-        let mut state = Vec::new();
-        let mut new_page = tree.new_page();
-        let written = object.encode_paged(&mut state, &mut || {
-            yield_core();
-            new_page()
-        });
-
-        self.kept.append(&mut object.pages());
-        self.written.push((hash, key.clone(), written));
-        state.into()
-    }
-
-    /// Notes the pages of the state that the tree currently has for a key.
-    fn replace(
-        &mut self,
-        scope: &ReadScope,
-        tree: &Tree,
-        hash: u64,
-        key: &Slice,
-    ) -> Result<(), StoreError> {
-        if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
-            self.replaced
-                .append(&mut tree.load(scope, key, &state)?.pages());
-        }
-        Ok(())
-    }
-
-    /// Writes the page tombstones and then the new pages, whose numbers are higher than all others.
-    fn write(&mut self, sink: &mut Sink<'_>, snapshots: &Snapshots) -> Result<(), TreeError> {
-        self.replaced.sort_unstable();
-        self.kept.sort_unstable();
-        for page in &self.replaced {
-            if self.kept.binary_search(page).is_err() {
-                sink.put_page(*page, None)?;
-            }
-        }
-        for (_, _, pages) in &mut self.written {
-            let part = (pages.len() / RELEASES).max(SETTLED_MAX);
-            for (count, new) in (1..).zip(std::mem::take(pages)) {
-                sink.put_page(new.id, Some(new.bytes()))?;
-                snapshots.note_written(new.bytes().len());
-                if new.is_in_use() {
-                    pages.push(new);
-                }
-                if count % part == 0 {
-                    pages.retain(NewPage::is_in_use);
-                }
-            }
-        }
-        Ok(())
-    }
-}
 
 impl Cells {
     /// Writes all dirty objects to the tree in one sorted run. They stay marked [`flags::FLUSHING`] until
@@ -165,7 +91,7 @@ impl Cells {
         });
         self.snapshots.release();
         if result.is_ok() {
-            self.settle_leaves(tree, &leaves.written);
+            self.settle_leaves(tree, &leaves);
         } else {
             *counts += self.end_run();
             self.settle(|flags| flags | flags::DIRTY);
@@ -215,21 +141,6 @@ impl Cells {
         stripe.unsaved.drop_dirty(cleaned);
         stripe.unsaved.flushing += cleaned;
         grown
-    }
-
-    /// Marks these leaves as stored, so that they can be unloaded.
-    fn settle_leaves(&self, tree: &Arc<Tree>, written: &[(u64, Slice, Vec<NewPage>)]) {
-        for (hash, key, pages) in written {
-            for pages in pages.chunks(SETTLED_MAX) {
-                yield_core();
-                let mut stripe = self.stripes[stripe_of(*hash)].lock();
-                // A flush has replaced this tree.
-                if !Arc::ptr_eq(&self.tree(), tree) {
-                    return;
-                }
-                stripe.note_written(*hash, key, pages, tree.pages());
-            }
-        }
     }
 
     /// Completes [`Cells::ingest_dirty`], after which its objects can be unloaded.

@@ -1,0 +1,105 @@
+//! Decides which pages of large collections a run writes and removes.
+
+use super::Cells;
+use super::snapshots::Snapshots;
+use crate::background::yield_core;
+use crate::error::StoreError;
+use crate::hash::stripe_of;
+use crate::tree::{ReadScope, Sink, Tree, TreeError};
+use lsm_tree::Slice;
+use std::sync::Arc;
+use tandem_merge::{NewPage, Object, PageId, is_paged};
+
+/// Maximum number of leaves that are marked as stored under one lock of their stripe.
+const SETTLED_MAX: usize = 256;
+/// Number of times per collection that a run frees the leaves that were changed after it had written them. Under
+/// random writes, that is soon most of them.
+const RELEASES: usize = 16;
+
+/// Leaves of large collections that a run writes and removes.
+#[derive(Default)]
+pub(super) struct Leaves {
+    /// Pages of the states that are replaced.
+    replaced: Vec<PageId>,
+    /// Pages that the new states still list, possibly under another key.
+    kept: Vec<PageId>,
+    /// New pages, with the hash and key of their object.
+    written: Vec<(u64, Slice, Vec<NewPage>)>,
+}
+
+impl Leaves {
+    /// Encodes a large object, and keeps its new leaves for the end of the run.
+    pub(super) fn encode(&mut self, tree: &Tree, hash: u64, key: &Slice, object: &Object) -> Slice {
+        let mut state = Vec::new();
+        let mut new_page = tree.new_page();
+        let written = object.encode_paged(&mut state, &mut || {
+            yield_core();
+            new_page()
+        });
+
+        self.kept.append(&mut object.pages());
+        self.written.push((hash, key.clone(), written));
+        state.into()
+    }
+
+    /// Notes the pages of the state that the tree currently has for a key.
+    pub(super) fn replace(
+        &mut self,
+        scope: &ReadScope,
+        tree: &Tree,
+        hash: u64,
+        key: &Slice,
+    ) -> Result<(), StoreError> {
+        if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
+            self.replaced
+                .append(&mut tree.load(scope, key, &state)?.pages());
+        }
+        Ok(())
+    }
+
+    /// Writes the page tombstones and then the new pages, whose numbers are higher than all others.
+    pub(super) fn write(
+        &mut self,
+        sink: &mut Sink<'_>,
+        snapshots: &Snapshots,
+    ) -> Result<(), TreeError> {
+        self.replaced.sort_unstable();
+        self.kept.sort_unstable();
+        for page in &self.replaced {
+            if self.kept.binary_search(page).is_err() {
+                sink.put_page(*page, None)?;
+            }
+        }
+        for (_, _, pages) in &mut self.written {
+            let part = (pages.len() / RELEASES).max(SETTLED_MAX);
+            for (count, new) in (1..).zip(std::mem::take(pages)) {
+                sink.put_page(new.id, Some(new.bytes()))?;
+                snapshots.note_written(new.bytes().len());
+                if new.is_in_use() {
+                    pages.push(new);
+                }
+                if count % part == 0 {
+                    pages.retain(NewPage::is_in_use);
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Cells {
+    /// Marks the new leaves as stored, so that they can be unloaded.
+    pub(super) fn settle_leaves(&self, tree: &Arc<Tree>, leaves: &Leaves) {
+        for (hash, key, pages) in &leaves.written {
+            for pages in pages.chunks(SETTLED_MAX) {
+                yield_core();
+                let mut stripe = self.stripes[stripe_of(*hash)].lock();
+                // A flush has replaced this tree.
+                if !Arc::ptr_eq(&self.tree(), tree) {
+                    return;
+                }
+                stripe.note_written(*hash, key, pages, tree.pages());
+            }
+        }
+    }
+}
