@@ -11,7 +11,7 @@ const COMMANDS: &str = "\
     stralgo trimslots vadd vcard vdim vemb vgetattr vinfo vismember vlinks vrandmember vrange \
     vrem vsetattr vsim \
     expiremember expirememberat pexpirememberat replping rreplay \
-    clearcache clearreplicationid compact compactrange dbslaveof delbackup delvx diskrecovery hscanx \
+    clearcache clearreplicationid compactrange dbslaveof delbackup delvx diskrecovery hscanx \
     padding pkcluster pkhrscanrange pkhscanrange pkpatternmatchdel pkrscanrange pkscanrange pksetexat \
     purgelogsto scandb scanx tcmalloc";
 

@@ -47,6 +47,7 @@ pub(crate) fn mode_of(id: CommandId) -> Option<Mode> {
         | Id::LastSave
         | Id::BgSave
         | Id::BgRewriteAof
+        | Id::Compact
         | Id::Role
         | Id::Wait
         | Id::WaitAof => Mode::ServerQuery,

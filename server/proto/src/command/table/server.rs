@@ -126,6 +126,10 @@ macro_rules! server_commands {
             "6.2.0" "O(1)"
             "[TO host port [FORCE]] [ABORT] [TIMEOUT milliseconds]"
             "Hands the role of primary over to a replica.",
+        Compact "compact" -1 [ADMIN NOSCRIPT STALE] []
+            "0.2.0" "O(1)"
+            "[databases] [ALL | STRING | HASH | SET | ZSET | LIST]"
+            "Rewrites the data files in the background, to free the space of old values.",
         Dup "dup" -2 [ADMIN NOSCRIPT STALE NO_MULTI] []
             "0.1.0" "O(1)"
             "subcommand [argument...]"
