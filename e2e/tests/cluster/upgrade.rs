@@ -1,4 +1,4 @@
-//! An upgrade from the previous release, and a rollback, lose no write.
+//! An upgrade from the previous release, and a rollback of the operator, lose no write.
 //!
 //! `TANDEM_PREVIOUS_IMAGE` names the image of that release as `NAME:TAG`. Both operators run with the chart
 //! and the definitions of this tree.
@@ -90,9 +90,9 @@ fn replace_servers<K: Deployable>(deployed: &Deployed<'_, K>, image: &str) -> Re
     all_run(deployed.stage(), SERVERS, image)
 }
 
-/// Upgrades a resource and rolls it back, while clients write through these Services. They write only small values,
-/// which the previous release can read.
-fn there_and_back<K: Deployable>(name: &'static str, spec: &Value, services: &[&str]) {
+/// Upgrades a resource while clients write through these Services. Only the operator is also rolled back, because the
+/// previous release cannot open the data of upgraded servers.
+fn upgrade<K: Deployable>(name: &'static str, spec: &Value, services: &[&str]) {
     let stage = Stage::begin(name).unwrap();
     let (operator, [previous, current]) = install_previous(&stage).unwrap();
     let deployed = Deployed::<K>::start(&stage, spec).unwrap();
@@ -103,9 +103,9 @@ fn there_and_back<K: Deployable>(name: &'static str, spec: &Value, services: &[&
 
     go_on(Ok(()));
     go_on(replace_operator(&operator, &deployed, &current));
-    go_on(replace_servers(&deployed, &current));
-    go_on(replace_servers(&deployed, &previous));
     go_on(replace_operator(&operator, &deployed, &previous));
+    go_on(replace_operator(&operator, &deployed, &current));
+    go_on(replace_servers(&deployed, &current));
 
     let ledger = writers.finish().unwrap();
     deployed.nothing_is_lost(&ledger).unwrap();
@@ -113,21 +113,21 @@ fn there_and_back<K: Deployable>(name: &'static str, spec: &Value, services: &[&
 
 #[test]
 #[ignore = "needs a cluster and TANDEM_PREVIOUS_IMAGE"]
-fn a_single_master_is_upgraded_and_rolled_back() {
-    there_and_back::<SingleMaster>("upgrade single", &usual_spec(), &["rw"]);
+fn a_single_master_is_upgraded_under_load() {
+    upgrade::<SingleMaster>("upgrade single", &usual_spec(), &["rw"]);
 }
 
 #[test]
 #[ignore = "needs a cluster and TANDEM_PREVIOUS_IMAGE"]
-fn a_double_master_is_upgraded_and_rolled_back() {
-    there_and_back::<DoubleMaster>("upgrade pair", &usual_spec(), &["rw", "a", "b"]);
+fn a_double_master_is_upgraded_under_load() {
+    upgrade::<DoubleMaster>("upgrade pair", &usual_spec(), &["rw", "a", "b"]);
 }
 
 #[test]
 #[ignore = "needs a cluster and TANDEM_PREVIOUS_IMAGE"]
-fn a_hub_cluster_is_upgraded_and_rolled_back() {
+fn a_hub_cluster_is_upgraded_under_load() {
     let members = ["bj", "tj"];
-    there_and_back::<HubCluster>("upgrade hub", &spec_of(&members), &members);
+    upgrade::<HubCluster>("upgrade hub", &spec_of(&members), &members);
 }
 
 #[test]

@@ -140,22 +140,17 @@ fn clusters_are_upgraded_one_after_the_other() -> Result<()> {
     let story = Story::begin();
     let previous = std::env::var_os("TANDEM_PREVIOUS_BINARY")
         .context("set TANDEM_PREVIOUS_BINARY to the program of the previous release")?;
-    let restart = |site: &mut Site, binary| {
-        site.master.stop()?;
-        site.master.set_binary(binary);
-        site.master.start_again()
-    };
+    let start = |name, id| Site::start_binary(Some(previous.clone().into()), name, id, &[]);
     for order in [[0, 1], [1, 0]] {
-        let mut sites = Site::two(&[])?;
-        for site in &mut sites {
-            restart(site, Some(previous.clone().into()))?;
-        }
+        let mut sites = [start("east", 1)?, start("west", 2)?];
+        sites[0].dial(&sites[1])?;
         sites[0].duplicate(&sites[1], "")?;
         let all = sites.each_ref().map(Site::at);
         let writers = Writers::start("live", &all, 2, Pace::default());
         for next in order {
             writers.wait_for_more(200)?;
-            restart(&mut sites[next], None)?;
+            sites[next].master.set_binary(None);
+            sites[next].master.restart()?;
             for (from, to) in [(0, 1), (1, 0)] {
                 sites[from].run(&format!("SET from{from} {next}"))?;
                 wait_for_value(all[to], &format!("from{from}"), &next.to_string())?;

@@ -1,5 +1,7 @@
 //! A cluster of one group, without an operator. Other clusters reach its first primary through a proxy.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, ensure};
 use redis::FromRedisValue;
 use tandem_e2e::client::wait_for;
@@ -41,9 +43,22 @@ impl Site {
         server_id: u32,
         options: &[(&str, &str)],
     ) -> Result<Self> {
-        let ((port, line), id) = (line()?, server_id.to_string());
+        Self::start_binary(None, name, server_id, options)
+    }
+
+    /// Like [`Self::start`], with the program of another release if one is given.
+    pub(crate) fn start_binary(
+        binary: Option<PathBuf>,
+        name: &'static str,
+        server_id: u32,
+        options: &[(&str, &str)],
+    ) -> Result<Self> {
+        let (port, line) = line()?;
+        let id = server_id.to_string();
         let own = [("server-id", id.as_str()), ("duplication-port", &port)];
-        let master = Server::start(&[&own, options].concat())?;
+        let mut master = Server::prepare(ports::free()?, &[&own, options].concat())?;
+        master.set_binary(binary);
+        master.start_again()?;
         let site = Self { name, master, line };
         site.run(&format!("DUP CLUSTER {name}"))?;
         Ok(site)
