@@ -1,4 +1,4 @@
-//! Child processes and scratch directories that never outlive the program. Drop removes them, and [`clean_up_on_exit`]
+//! Child processes, mounts and scratch directories that never outlive the program. Drop removes them, and [`clean_up_on_exit`]
 //! covers signals and aborting panics, where destructors do not run. Processes are only killed by their id.
 
 use std::fs::File;
@@ -11,14 +11,16 @@ use anyhow::{Context, Result, ensure};
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 use tandem_support::client::wait_for;
 
-/// Processes and directories to clean up on an early exit.
+/// Processes, mounts and directories to clean up on an early exit.
 struct Live {
     processes: Vec<Pid>,
+    mounts: Vec<PathBuf>,
     directories: Vec<PathBuf>,
 }
 
 static LIVE: Mutex<Live> = Mutex::new(Live {
     processes: Vec::new(),
+    mounts: Vec::new(),
     directories: Vec::new(),
 });
 
@@ -71,6 +73,9 @@ fn clean_up() -> MutexGuard<'static, Live> {
         if kill_process(pid, Signal::KILL).is_ok() {
             waitpid(Some(pid), WaitOptions::empty()).ok();
         }
+    }
+    for mount in live.mounts.drain(..) {
+        unmount(&mount);
     }
     for directory in live.directories.drain(..) {
         std::fs::remove_dir_all(directory).ok();
@@ -213,6 +218,45 @@ impl Drop for ScratchDirectory {
         std::fs::remove_dir_all(&self.0).ok();
         live().directories.retain(|other| *other != self.0);
     }
+}
+
+/// A mounted file system. Drop unmounts it.
+#[derive(Debug)]
+pub struct Mount(PathBuf);
+
+impl Mount {
+    /// Runs `mount` with these arguments on the directory `path`, which is created if necessary.
+    pub fn new(arguments: &[&str], path: &Path) -> Result<Self> {
+        let mut live = live();
+        std::fs::create_dir_all(path)?;
+        output_of(Command::new("mount").args(arguments).arg(path))?;
+        live.mounts.push(path.to_owned());
+        Ok(Self(path.to_owned()))
+    }
+
+    /// Mounts an empty volume of this size, which is kept in memory.
+    pub fn in_memory(bytes: u64, path: &Path) -> Result<Self> {
+        Self::new(
+            &["-t", "tmpfs", "-o", &format!("size={bytes}"), "tmpfs"],
+            path,
+        )
+    }
+
+    /// Returns the mount point.
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        unmount(&self.0);
+        live().mounts.retain(|other| *other != self.0);
+    }
+}
+
+fn unmount(path: &Path) {
+    Command::new("umount").arg("--lazy").arg(path).output().ok();
 }
 
 /// Removes the contents of a directory.

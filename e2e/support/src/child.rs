@@ -1,6 +1,6 @@
 //! Runs the current test again in a child process, for tests that kill a process or change its global state.
 
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 /// Set in the child process.
@@ -55,6 +55,25 @@ pub fn isolated(body: impl FnOnce()) {
             String::from_utf8_lossy(&output.stderr)
         );
     }
+}
+
+/// Runs the current test again in a child with its own mount namespace, and panics unless it passes there.
+#[track_caller]
+pub fn pass_with_own_mounts() {
+    let test = command();
+    let output = Command::new("unshare")
+        .arg("-rm")
+        .arg(test.get_program())
+        .args(test.get_args())
+        .env(CHILD_VARIABLE, "1")
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("unshare starts");
+    assert!(
+        has_passed(&output),
+        "{}",
+        String::from_utf8_lossy(&output.stdout)
+    );
 }
 
 #[cfg(test)]

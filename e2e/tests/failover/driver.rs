@@ -5,13 +5,13 @@
 //! `TANDEM_DRIVER_SEED` plays one seed, which fixes the choices but not their timing. `TANDEM_DRIVER_MINUTES` plays
 //! fresh seeds for that long. A failure prints its seed and where its logs are.
 
+mod ageing;
 mod archive;
 mod check;
 mod fault;
 mod modules;
 mod world;
 
-use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -25,7 +25,8 @@ use fault::Fault;
 use world::{Kind, World};
 
 /// One seed for each kind of resource. That of the pair damages a master that has no replica and has purged its log.
-const SEEDS: [u64; 4] = [0, 956_223_757, 3, 4];
+/// The last one begins from aged volumes.
+const SEEDS: [u64; 5] = [0, 956_223_757, 3, 4, 6];
 const ROUNDS: usize = 4;
 const PACE: Pace = Pace {
     pause: Duration::from_millis(10),
@@ -37,24 +38,7 @@ const PACE: Pace = Pace {
 fn random_faults_heal_without_a_person() {
     if !child::is_child() {
         let _story = Story::alone();
-        let (test, mut command) = (child::command(), Command::new("unshare"));
-        command
-            .arg("-rm")
-            .arg(test.get_program())
-            .args(test.get_args());
-        command.envs(
-            test.get_envs()
-                .filter_map(|(name, value)| Some((name, value?))),
-        );
-        let output = command
-            .stderr(std::process::Stdio::inherit())
-            .output()
-            .unwrap();
-        return assert!(
-            child::has_passed(&output),
-            "{}",
-            String::from_utf8_lossy(&output.stdout)
-        );
+        return child::pass_with_own_mounts();
     }
     let story = Story::alone();
     let number = |name| std::env::var(name).ok().map(|text| text.parse().unwrap());
@@ -90,6 +74,10 @@ fn play(story: &Story, seed: u64) -> Result<()> {
     let mut world = World::draw(seed, &mut random)?;
     let has_archive = world.kind == Kind::Shards || random.u8(..3) == 0;
     story.says(format_args!("seed {seed}: {world}, archive: {has_archive}"));
+    if world.is_aged {
+        ageing::age(&mut world, &mut random.fork())
+            .with_context(|| format!("ageing; {}", world.keep_logs()))?;
+    }
     let archiver = has_archive
         .then(|| Archiver::start(world.entrances(&world.tags()[0])?[0]))
         .transpose()?;

@@ -1,5 +1,6 @@
 //! Disk faults and crashes: no acknowledged write is lost, and no damaged data is served.
 
+mod ageing;
 mod bytes;
 mod cold_set;
 mod compaction;

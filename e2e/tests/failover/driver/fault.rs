@@ -10,13 +10,16 @@ use anyhow::{Context as _, Result};
 use fastrand::Rng;
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
-use tandem_e2e::process::{empty_directory, output_of};
+use tandem_e2e::process::{Mount, empty_directory, output_of};
 use tandem_e2e::story::instance::command;
 use tandem_e2e::story::local::{Member, copy_directory, send};
 
 use super::check::{self, REPORT_LIMIT};
 use super::world::{Kind, Unit, World};
 use crate::support::set_cut;
+
+const SMALL_VOLUME_BYTES: u64 = 256 << 20;
+const TABLES: &str = "*/db*/tree-*/tables/*";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -43,10 +46,10 @@ pub(super) enum Fault {
 }
 
 /// An instance and its process.
-struct Victim<'u> {
+pub(super) struct Victim<'u> {
     member: &'u Member,
     pid: u32,
-    data: PathBuf,
+    pub(super) data: PathBuf,
 }
 
 impl Fault {
@@ -160,7 +163,7 @@ fn is_served(world: &World, unit: &Unit) -> Result<()> {
 }
 
 impl<'u> Victim<'u> {
-    fn of(member: &'u Member) -> Result<Self> {
+    pub(super) fn of(member: &'u Member) -> Result<Self> {
         let pid = member.pid.context("it has no process")?;
         let line = std::fs::read_to_string(format!("/proc/{pid}/cmdline"))?;
         let data = line.split('\0').skip_while(|word| *word != "--dir").nth(1);
@@ -175,11 +178,45 @@ impl<'u> Victim<'u> {
         send(self.pid, Signal::KILL)
     }
 
+    /// Copies the data to a small volume, and kills the instance so that it restarts there.
+    pub(super) fn move_to_small_volume(&self) -> Result<Mount> {
+        let copy = self.data.with_extension("copy");
+        send(self.pid, Signal::STOP)?;
+        copy_directory(&self.data, &copy)?;
+        let mount = Mount::in_memory(SMALL_VOLUME_BYTES, &self.data)?;
+        output_of(
+            Command::new("cp")
+                .arg("-a")
+                .arg(copy.join("."))
+                .arg(&self.data),
+        )?;
+        self.kill()?;
+        Ok(mount)
+    }
+
+    /// Returns the files that match a pattern and are not empty, one per line.
+    fn find(&self, pattern: &str) -> Result<String> {
+        let tests = ["-type", "f", "-size", "+0", "-path", pattern];
+        output_of(Command::new("find").arg(&self.data).args(tests))
+    }
+
+    /// Waits for a pause in compaction, which could discard a damaged table before anything has read the damage.
+    fn wait_for_stable_tables(&self) -> Result<()> {
+        wait_for("a pause in compaction", REPORT_LIMIT, || {
+            let before = self.find(TABLES)?;
+            std::thread::sleep(Duration::from_secs(1));
+            Ok((self.find(TABLES)? == before).then_some(()))
+        })
+    }
+
     /// Damages a file, perhaps just before a crash, and waits until the damage has been found.
     fn damage(&self, is_table: bool, random: &mut Rng) -> Result<()> {
         self.member.instance()?.ask::<()>(&["SAVE"])?;
+        if is_table {
+            self.wait_for_stable_tables()?;
+        }
         let pattern = match random.u8(..7) {
-            _ if is_table => "*/db*/tree-*/tables/*",
+            _ if is_table => TABLES,
             0 => "*/instance.json",
             1 => "*/quorum*.json",
             2 => "*/MANIFEST",
@@ -188,11 +225,7 @@ impl<'u> Victim<'u> {
             _ => "*/log/log.*",
         };
         send(self.pid, Signal::STOP)?;
-        let mut find = Command::new("find");
-        let found = output_of(
-            find.arg(&self.data)
-                .args(["-type", "f", "-size", "+0", "-path", pattern]),
-        )?;
+        let found = self.find(pattern)?;
         let Some(file) = random
             .choice(found.lines().collect::<Vec<_>>())
             .map(Path::new)
@@ -250,18 +283,8 @@ fn flip_bit(path: &Path, fraction: f64) -> Result<()> {
 /// Moves an instance to a small volume, and lets another program fill that until the clients are served elsewhere.
 fn fill_volume(world: &mut World, unit: &Unit, victim: &Victim<'_>) -> Result<()> {
     let data = &victim.data;
-    if !world.mounts.contains(data) {
-        let copy = data.with_extension("copy");
-        send(victim.pid, Signal::STOP)?;
-        copy_directory(data, &copy)?;
-        output_of(
-            Command::new("mount")
-                .args(["-t", "tmpfs", "-o", "size=256m", "tmpfs"])
-                .arg(data),
-        )?;
-        world.mounts.push(data.clone());
-        output_of(Command::new("cp").arg("-a").arg(copy.join(".")).arg(data))?;
-        victim.kill()?;
+    if !world.mounts.iter().any(|it| it.path() == data) {
+        world.mounts.push(victim.move_to_small_volume()?);
         check::heals(world, false)?;
     }
     // The restart has cost a primary its role, which another failover may give back.

@@ -2,14 +2,13 @@
 
 use std::fmt;
 use std::path::PathBuf;
-use std::process::Command;
 
 use anyhow::{Context as _, Result};
 use fastrand::Rng;
 use serde_json::{Value, json};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::history::tag_of;
-use tandem_e2e::process::ScratchDirectory;
+use tandem_e2e::process::{Mount, ScratchDirectory};
 use tandem_e2e::story::Instance;
 use tandem_e2e::story::local::{Local, Report, Service};
 use tandem_e2e::story::sharded::Sharded;
@@ -38,8 +37,10 @@ pub(super) struct World {
     spec: Value,
     pub(super) shards: u32,
     has_large_values: bool,
-    /// Small volumes that faults have mounted.
-    pub(super) mounts: Vec<PathBuf>,
+    /// Whether the faults begin on aged and nearly full volumes.
+    pub(super) is_aged: bool,
+    /// The small volumes to which instances have been moved.
+    pub(super) mounts: Vec<Mount>,
     runtime: Runtime,
 }
 
@@ -94,6 +95,10 @@ impl World {
         {
             spec["config"][key] = json!(value);
         }
+        let is_aged = seed % 4 == 2;
+        if is_aged {
+            spec["config"]["binlog-file-size"] = json!("1mb");
+        }
         let runtime = if kind == Kind::Shards {
             let cluster =
                 json!({"shards": 2, "partitions": PARTITIONS, "template": {"singleMaster": spec}});
@@ -110,6 +115,7 @@ impl World {
             spec,
             shards: 2,
             has_large_values: random.bool(),
+            is_aged,
             mounts: Vec::new(),
             runtime,
         })
@@ -260,8 +266,8 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "{:?} {}, large values: {}",
-            self.kind, self.spec, self.has_large_values
+            "{:?} {}, large values: {}, aged: {}",
+            self.kind, self.spec, self.has_large_values, self.is_aged
         )
     }
 }
@@ -269,8 +275,6 @@ impl fmt::Display for World {
 impl Drop for World {
     fn drop(&mut self) {
         self.local().kill_runtime();
-        for mount in &self.mounts {
-            Command::new("umount").arg("-l").arg(mount).output().ok();
-        }
+        self.mounts.clear();
     }
 }
