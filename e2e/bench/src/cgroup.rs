@@ -13,6 +13,7 @@ pub struct Cgroup {
     /// The directories for memory and for I/O, which are the same in version 2.
     memory: PathBuf,
     io: PathBuf,
+    memory_bytes: u64,
 }
 
 impl Cgroup {
@@ -29,6 +30,7 @@ impl Cgroup {
         let group = Self {
             memory: directory("memory"),
             io: directory("blkio"),
+            memory_bytes,
         };
         for path in [&group.memory, &group.io] {
             std::fs::create_dir_all(path)
@@ -37,6 +39,11 @@ impl Cgroup {
         let file = group.pick("memory.limit_in_bytes", "memory.max");
         write(&group.memory.join(file), &memory_bytes.to_string())?;
         Ok(group)
+    }
+
+    /// Returns the memory limit.
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory_bytes
     }
 
     fn pick<T>(&self, version_1: T, version_2: T) -> T {

@@ -8,12 +8,13 @@ use tandem_e2e::usage::{cpu_seconds, written_bytes};
 
 use super::cgroup::Cgroup;
 use super::check::samples_are_whole;
+use super::figures::{self, Figure};
 use super::load::{Load, LoadReport};
 use super::peak::PeakMemory;
 use super::request::{KEY_BYTES, Operation, Order, Requests, Values};
 use super::server::{Kind, Server};
 use super::settings::{DiskSettings, Settings};
-use super::table::{Better, Row, Table, percentile};
+use super::table::{Better, Table, percentile};
 
 /// Reads per second of a default cloud volume.
 const CLOUD_IOPS: u32 = 3000;
@@ -22,29 +23,12 @@ const LAST_KEYS: u64 = 10_000;
 /// How long compactions and replicas may take.
 const SETTLE_TIMEOUT: Duration = Duration::from_mins(30);
 
-/// One measure of one server.
-struct Figure {
-    name: String,
-    better: Better,
-    value: f64,
-    cpu_us: Option<f64>,
-}
-
 /// Measures both servers. Rows that Kvrocks lacks show Tandem alone.
 pub fn run(settings: &Settings, disk: &DiskSettings, table: &mut Table) -> Result<()> {
     let measure = |kind| Run::start(settings, disk, kind)?.measure();
     let baseline = disk.kvrocks.as_ref().map(|_| measure(Kind::Kvrocks));
     let baseline = baseline.transpose()?.unwrap_or_default();
-    for own in measure(Kind::Tandem)? {
-        match baseline.iter().find(|other| other.name == own.name) {
-            Some(other) => table.add(&Row {
-                pairs: vec![(other.value, own.value)],
-                cpu_us: other.cpu_us.zip(own.cpu_us).into_iter().collect(),
-                ..Row::new(own.name, own.better)
-            }),
-            None => table.add_own(&[own.name], &[Ok(vec![own.value])]),
-        }
-    }
+    figures::compare(&baseline, measure(Kind::Tandem)?, table);
     Ok(())
 }
 
@@ -61,21 +45,8 @@ struct Run<'s> {
 impl<'s> Run<'s> {
     fn start(settings: &'s Settings, disk: &'s DiskSettings, kind: Kind) -> Result<Self> {
         let group = Cgroup::new(disk.memory_mib << 20)?;
-        // The defaults of Kvrocks take several gigabytes, whatever memory there is.
-        let part = (disk.memory_mib / 8).to_string();
-        let more: &[&str] = match kind {
-            Kind::Kvrocks => &[
-                "--rocksdb.block_cache_size",
-                &part,
-                "--rocksdb.write_buffer_size",
-                &part,
-                "--rocksdb.max_write_buffer_number",
-                "2",
-            ],
-            _ => &[],
-        };
         Ok(Self {
-            server: Server::start_in(settings, kind, &group, more)?,
+            server: Server::start_in(settings, kind, &group, &[])?,
             settings,
             disk,
             group,

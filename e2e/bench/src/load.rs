@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::io::{ErrorKind, Read, Write};
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -47,6 +47,8 @@ pub struct Load<'a> {
     pub time_max: Option<Duration>,
     /// Arrivals per second, or `None` for a closed loop.
     pub rate: Option<f64>,
+    /// Counter of the replies, for another thread to watch.
+    pub answered: Option<&'a AtomicU64>,
 }
 
 /// The measurements of a load.
@@ -62,12 +64,20 @@ pub struct LoadReport {
     pub latencies_us: Vec<u32>,
     /// The highest latency of each second, by the time of the reply.
     pub worst_us: Vec<u32>,
+    /// The number of replies in each second.
+    pub replies_by_second: Vec<u64>,
 }
 
 impl LoadReport {
     /// Returns the requests per second.
     pub fn rate(&self) -> f64 {
         self.requests as f64 / self.elapsed.as_secs_f64().max(1e-9)
+    }
+
+    /// Returns the replies of the slowest whole second as a share of the mean, if the load took that long.
+    pub fn worst_second_share(&self) -> Option<f64> {
+        let (_, whole) = self.replies_by_second.split_last()?;
+        Some(*whole.iter().min()? as f64 / self.rate())
     }
 }
 
@@ -83,6 +93,7 @@ impl<'a> Load<'a> {
             count_max: u64::MAX,
             time_max: None,
             rate: None,
+            answered: None,
         }
     }
 
@@ -265,10 +276,15 @@ impl<'a> Driver<'a> {
         };
         connection.waiting = waiting;
         self.report.requests += replies;
+        if let Some(answered) = self.load.answered {
+            answered.fetch_add(replies, Ordering::Relaxed);
+        }
+        let second = (now - self.start).as_secs() as usize;
+        self.report.replies_by_second.resize(second + 1, 0);
+        self.report.replies_by_second[second] += replies;
         if self.load.rate.is_some() {
             let latency = now.saturating_duration_since(connection.arrived);
             let latency_us = u32::try_from(latency.as_micros()).unwrap_or(u32::MAX);
-            let second = (now - self.start).as_secs() as usize;
             let worst_us = &mut self.report.worst_us;
             worst_us.resize(worst_us.len().max(second + 1), 0);
             worst_us[second] = worst_us[second].max(latency_us);

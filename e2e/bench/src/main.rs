@@ -8,7 +8,7 @@ use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
     Comparison, Section, Settings, applications, collections, commands, disk, host, instructions,
-    lag, latency, memory, modules, queue, quorum, restart, resync, throughput,
+    lag, latency, memory, modules, overwrite, queue, quorum, restart, resync, throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -53,6 +53,14 @@ fn main() -> Result<()> {
         Some(Comparison::Disk(disk)) => {
             table.begin("Kvrocks", "Tandem");
             return disk::run(&settings, disk, &mut table);
+        }
+        Some(Comparison::Overwrite(options)) => {
+            table.begin("Kvrocks", "Tandem");
+            return overwrite::beside_kvrocks(&settings, options, &mut table);
+        }
+        Some(Comparison::Scale(options)) => {
+            table.begin("a tenth", "full size");
+            return overwrite::beside_a_tenth(&settings, options, &mut table);
         }
         Some(Comparison::Modules { .. }) => {
             table.begin("Kvrocks", "Tandem");

@@ -13,6 +13,8 @@ pub const FIELDS_PER_HASH: u64 = 10;
 const KEY_DIGITS: usize = 12;
 /// Size of the pool of random bytes from which values are sliced.
 const POOL_BYTES: usize = 256 << 10;
+/// Size of a pool so large that the values in one block of a table hardly ever overlap.
+const LARGE_POOL_BYTES: usize = 16 << 20;
 
 /// A command of the load.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,9 +49,17 @@ impl Values {
         Self { pool, size }
     }
 
+    /// Creates values of `size` bytes that a server cannot compress. Each seed gives other values.
+    pub fn incompressible(size: usize, seed: u64) -> Self {
+        let mut pool = vec![0; LARGE_POOL_BYTES + size];
+        fastrand::Rng::with_seed(seed).fill(&mut pool);
+        Self { pool, size }
+    }
+
     /// Returns the value for number `index`.
     pub fn of(&self, index: u64) -> &[u8] {
-        let at = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize % POOL_BYTES;
+        let at = (index.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40) as usize
+            % (self.pool.len() - self.size);
         &self.pool[at..at + self.size]
     }
 }
@@ -120,6 +130,12 @@ impl Requests {
         Self { group, ..self }
     }
 
+    /// Replaces the values with others of the same size.
+    #[must_use]
+    pub fn with_values(self, values: Values) -> Self {
+        Self { values, ..self }
+    }
+
     /// Adds a command without placeholders to each request.
     #[must_use]
     pub fn followed_by(mut self, command: &str) -> Self {
@@ -174,6 +190,15 @@ pub enum Order {
         /// The exclusive upper bound.
         end: u64,
     },
+    /// Each number less than `end` once, in random order.
+    Shuffled {
+        /// The count of numbers taken so far.
+        taken: u64,
+        /// The exclusive upper bound.
+        end: u64,
+        /// Selects the order.
+        seed: u64,
+    },
     /// An endless sequence of random numbers less than `below`.
     Random {
         /// The exclusive upper bound.
@@ -194,6 +219,15 @@ impl Order {
         Self::Each { next: 0, end }
     }
 
+    /// Yields each number less than `end` once, in random order.
+    pub fn shuffled(end: u64, seed: u64) -> Self {
+        Self::Shuffled {
+            taken: 0,
+            end,
+            seed,
+        }
+    }
+
     /// Yields random numbers less than `below`.
     pub fn random(below: u64, seed: u64) -> Self {
         Self::Random {
@@ -209,9 +243,32 @@ impl Order {
                 *next += 1;
                 Some(*next - 1)
             }
-            Self::Each { .. } => None,
+            Self::Shuffled { taken, end, seed } if *taken < *end => {
+                *taken += 1;
+                Some(permute(*taken - 1, *end, *seed))
+            }
+            Self::Each { .. } | Self::Shuffled { .. } => None,
             Self::Random { below, random } => Some(random.u64(..*below)),
             Self::Zipf { below } => Some((*below as f64).powf(fastrand::f64()) as u64 - 1),
+        }
+    }
+}
+
+/// Maps the numbers less than `end` onto each other. Each step is a bijection below the next power of two, and the steps
+/// repeat until the result is in range.
+fn permute(mut number: u64, end: u64, seed: u64) -> u64 {
+    let mask = end.next_power_of_two() - 1;
+    let shift = mask.count_ones() / 2 + 1;
+    loop {
+        for _ in 0..3 {
+            number = number
+                .wrapping_add(seed)
+                .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+                & mask;
+            number ^= number >> shift;
+        }
+        if number < end {
+            return number;
         }
     }
 }
@@ -280,6 +337,17 @@ mod tests {
         }
         let writes = String::from_utf8(out).unwrap().matches("DEL").count();
         assert!((800..1200).contains(&writes), "{writes}");
+    }
+
+    #[test]
+    fn shuffled_order_has_each_number_once() {
+        for end in [1000, 1024, 1025] {
+            let mut order = Order::shuffled(end, 1);
+            let mut numbers: Vec<u64> = std::iter::from_fn(|| order.take()).collect();
+            assert!(!numbers.is_sorted());
+            numbers.sort_unstable();
+            assert_eq!(numbers, (0..end).collect::<Vec<_>>());
+        }
     }
 
     #[test]

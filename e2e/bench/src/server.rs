@@ -89,7 +89,22 @@ impl Server {
         more: &[&str],
     ) -> Result<Self> {
         let port = ports::free()?;
-        Self::launch(settings, kind, Fsync::Everysec, port, group.wrapper(), more)
+        // The defaults of Kvrocks take several gigabytes, whatever memory there is.
+        let part_mib = ((group.memory_bytes() >> 20) / 8).to_string();
+        let mut more = more.to_vec();
+        if kind == Kind::Kvrocks {
+            more.extend(["--rocksdb.block_cache_size", &part_mib]);
+            more.extend(["--rocksdb.write_buffer_size", &part_mib]);
+            more.extend(["--rocksdb.max_write_buffer_number", "2"]);
+        }
+        Self::launch(
+            settings,
+            kind,
+            Fsync::Everysec,
+            port,
+            group.wrapper(),
+            &more,
+        )
     }
 
     /// Starts Tandem through another program, such as valgrind.
@@ -262,6 +277,20 @@ impl Server {
         };
         let data = self.directory.path().join("data");
         directory_bytes(&data, &|path| path.iter().any(|part| part == name))
+    }
+
+    /// Returns the size of the tables of Tandem or Kvrocks, including unfinished ones.
+    pub fn table_bytes(&self) -> Result<u64> {
+        let is_table = |path: &Path| match self.kind {
+            Kind::Tandem => path.parent().is_some_and(|it| it.ends_with("tables")),
+            _ => path.extension().is_some_and(|it| it == "sst"),
+        };
+        directory_bytes(&self.directory.path().join("data"), &is_table)
+    }
+
+    /// Returns the last lines of the server's output.
+    pub fn last_output(&self) -> String {
+        self.process.last_output()
     }
 
     /// Returns the total size of the files in the data directory.

@@ -37,6 +37,10 @@ pub enum Comparison {
     Quorum,
     /// Data many times larger than memory, beside Kvrocks; needs root. --rows selects among restart, replica and hash
     Disk(DiskSettings),
+    /// A load in random order and 1.5 overwrites per key, beside Kvrocks; needs root
+    Overwrite(OverwriteSettings),
+    /// A load, overwrites and a kill with --keys, beside the same with a tenth of them; needs root
+    Scale(ScaleSettings),
     /// JSON documents and Bloom filters, beside Kvrocks
     Modules {
         /// The Kvrocks server
@@ -73,6 +77,40 @@ pub struct DiskSettings {
     /// Duration of each measurement after the load
     #[arg(long, default_value_t = 10)]
     pub seconds: u64,
+}
+
+/// The options of [`Comparison::Overwrite`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct OverwriteSettings {
+    /// The Kvrocks server [default: Tandem is measured alone]
+    #[arg(long)]
+    pub kvrocks: Option<PathBuf>,
+    /// Memory of each server, including the page cache
+    #[arg(long, default_value_t = 256)]
+    pub memory_mib: u64,
+    /// Bytes of each value
+    #[arg(long, default_value_t = 1000)]
+    pub value_bytes: usize,
+}
+
+/// The options of [`Comparison::Scale`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct ScaleSettings {
+    /// Memory at both sizes, including the page cache
+    #[arg(long, default_value_t = 512)]
+    pub memory_mib: u64,
+    /// Bytes of each value
+    #[arg(long, default_value_t = 1000)]
+    pub value_bytes: usize,
+    /// Gigabytes of a volume that is made for the full size; the small run gets a tenth [default: the volume of --dir]
+    #[arg(long)]
+    pub volume_gb: Option<u64>,
+    /// Share of the writes that set a TTL, which is longer than a day
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u8).range(..=100))]
+    pub ttl_percent: u8,
+    /// Share of the keys that are overwritten, unless --time-max ends that earlier
+    #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..=100))]
+    pub overwrite_percent: u64,
 }
 
 /// Redis and Tandem side by side, as one table of ratios.
@@ -205,6 +243,7 @@ impl Settings {
     pub fn kvrocks_path(&self) -> Result<PathBuf> {
         match &self.comparison {
             Some(Comparison::Disk(disk)) => disk.kvrocks.clone(),
+            Some(Comparison::Overwrite(options)) => options.kvrocks.clone(),
             Some(Comparison::Modules { kvrocks }) => Some(kvrocks.clone()),
             _ => None,
         }

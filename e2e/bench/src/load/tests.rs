@@ -81,3 +81,14 @@ fn error_reply_ends_the_load_with_its_text() {
     assert!(error.contains("ERR no such thing"), "{error}");
     server.join().unwrap();
 }
+
+#[test]
+fn the_worst_second_is_a_whole_one() {
+    let report = LoadReport {
+        requests: 250,
+        elapsed: Duration::from_millis(2500),
+        replies_by_second: vec![190, 50, 10],
+        ..LoadReport::default()
+    };
+    assert_eq!(report.worst_second_share(), Some(0.5));
+}
