@@ -1,10 +1,13 @@
 //! Compaction on a volume without room for a second copy of the data.
 
+use std::fs::File;
+use std::io::Write as _;
+
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story, http, ports};
 
-use super::disk::{ballast, fill, on_small_disk};
+use super::disk::{ballast, on_small_disk};
 use crate::stage::{TIMEOUT, noise};
 
 const KEYS: usize = 600;
@@ -23,6 +26,13 @@ fn checkpoints(instance: Instance, count: usize) -> Result<()> {
         instance.ask::<()>(&["SAVE"])?;
     }
     Ok(())
+}
+
+/// Leaves less than a compaction leaves to the log, but enough for small checkpoints.
+fn take_free_space(ballast: &mut File) -> Result<()> {
+    let volume = rustix::fs::fstatvfs(&*ballast)?;
+    let excess = (volume.f_bavail * volume.f_frsize).saturating_sub(900 << 10);
+    Ok(ballast.write_all(&vec![7; excess as usize])?)
 }
 
 #[test]
@@ -51,28 +61,32 @@ fn runs_merge_on_a_tight_volume_and_a_stall_is_reported() -> Result<()> {
     wait_for("few runs", TIMEOUT, has_few_runs)?;
     ensure!(instance.status()?.compaction_stall.is_none());
 
-    // Less than a compaction leaves to the log, but enough for small checkpoints.
-    fill(&ballast(&server))?;
-    let file = std::fs::File::options()
-        .write(true)
-        .open(ballast(&server))?;
-    file.set_len(file.metadata()?.len() - (900 << 10))?;
-    for key in 0..20 {
-        instance.ask::<()>(&["DEL", &format!("small:{key}")])?;
-        instance.ask::<()>(&["SAVE"])?;
-    }
+    // Purges of the log return space, so it is taken again before each checkpoint.
+    let mut file = File::create(ballast(&server))?;
+    let mut deleted = 0;
     let stall = wait_for("a stall", TIMEOUT, || {
-        Ok(instance.status()?.compaction_stall)
+        take_free_space(&mut file)?;
+        if instance.ask::<bool>(&["DEL", &format!("small:{deleted}")])? {
+            deleted += 1;
+        }
+        instance.ask::<()>(&["SAVE"])?;
+        let is_shown = metric(metrics, "tandem_compaction_stalled")? == 1;
+        let stall = instance.status()?.compaction_stall;
+        Ok(if is_shown { stall } else { None })
     })?;
     ensure!(stall == "the volume has too little free space", stall);
-    ensure!(metric(metrics, "tandem_compaction_stalled")? == 1);
-    ensure!(server.output().contains("compaction is stalled"));
+    wait_for("the log line", TIMEOUT, || {
+        Ok(server
+            .output()
+            .contains("compaction is stalled")
+            .then_some(()))
+    })?;
 
     file.set_len(0)?;
     wait_for("few runs again", TIMEOUT, has_few_runs)?;
     wait_for("the end of the stall", TIMEOUT, || {
         Ok(instance.status()?.compaction_stall.is_none().then_some(()))
     })?;
-    ensure!(instance.keys()? == KEYS as u64 + 250);
+    ensure!(instance.keys()? == KEYS as u64 + 270 - deleted);
     Ok(())
 }
