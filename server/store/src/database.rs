@@ -8,6 +8,7 @@ mod begin;
 mod checkpoint;
 mod closed;
 mod committed;
+mod compaction;
 mod empty;
 mod evict_keys;
 mod forget;

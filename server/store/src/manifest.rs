@@ -4,18 +4,15 @@
 use crate::counts::{Counts, TreeContents};
 use crate::disk::Disk;
 use crate::error::StoreError;
-use crate::module_types;
 use std::io;
 use std::path::{Path, PathBuf};
 use tandem_merge::History;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 
 const MAGIC: &[u8; 8] = b"TNDMMAN\n";
-const FORMAT: u64 = 3;
-/// The same fields, for a database that has held documents or filters. Earlier releases refuse it.
-const FORMAT_MODULE_TYPES: u64 = 4;
-/// An older format with the same fields, whose tree has to be converted.
-const FORMAT_UNORDERED: u8 = 2;
+/// All formats have the same fields. The number keeps earlier releases away from a tree that they would misread.
+const FORMAT: u64 = 5;
+const FORMAT_UNORDERED: u64 = 2;
 const CRC_BYTES: usize = 4;
 
 /// The result of a checkpoint: a tree, and the LSN from which the log completes it.
@@ -49,6 +46,17 @@ pub struct Manifest {
     pub hollow: bool,
 }
 
+/// The format in which a manifest was found.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Format {
+    /// Format 2, whose tree has to be converted.
+    Unordered,
+    /// Format 3 or 4, whose tree can be used as it is.
+    Earlier,
+    /// The format that is written.
+    Current,
+}
+
 /// Name of the file.
 pub const FILE: &str = "MANIFEST";
 
@@ -63,15 +71,7 @@ impl Manifest {
     /// Encodes the manifest, with a trailing checksum.
     pub fn encode(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
-        let is_later = module_types::are_used(&self.history);
-        put_varint(
-            &mut out,
-            if is_later {
-                FORMAT_MODULE_TYPES
-            } else {
-                FORMAT
-            },
-        );
+        put_varint(&mut out, FORMAT);
         put_prefixed(&mut out, self.tree.as_bytes());
         put_varint(&mut out, self.replay_from);
         put_varint(&mut out, self.counts.keys.max(0) as u64);
@@ -95,10 +95,9 @@ impl Manifest {
             return Err(reader.error("manifest checksum"));
         }
         if reader.bytes(MAGIC.len(), "manifest magic")? != MAGIC
-            || !(FORMAT_UNORDERED.into()..=FORMAT_MODULE_TYPES)
-                .contains(&reader.varint("manifest format")?)
+            || !(FORMAT_UNORDERED..=FORMAT).contains(&reader.varint("manifest format")?)
         {
-            return Err(reader.error("manifest of format 2 to 4"));
+            return Err(reader.error("manifest of format 2 to 5"));
         }
         let tree = String::from_utf8_lossy(reader.prefixed("tree name")?).into_owned();
         let replay_from = reader.varint("replay position")?;
@@ -130,25 +129,29 @@ impl Manifest {
         directory.join(FILE)
     }
 
-    /// Reads the manifest of a database, with a flag that is set if its tree has to be converted. Returns `None` if
-    /// there is no manifest. The inner error describes a damaged one.
+    /// Reads the manifest of a database, with its format. Returns `None` if there is no manifest. The inner error
+    /// describes a damaged one.
     pub fn load(
         disk: &dyn Disk,
         directory: &Path,
-    ) -> io::Result<Result<Option<(Self, bool)>, String>> {
+    ) -> io::Result<Result<Option<(Self, Format)>, String>> {
         let path = Self::path(directory);
         let Some(bytes) = disk.read(&path)? else {
             return Ok(Ok(None));
         };
-        let format = bytes.get(MAGIC.len()).copied().unwrap_or(0);
-        if u64::from(format) > FORMAT_MODULE_TYPES && is_intact(&bytes) {
+        let format = bytes.get(MAGIC.len()).copied().map_or(0, u64::from);
+        if format > FORMAT && is_intact(&bytes) {
             // Recovery would replace a damaged manifest, and remove its tree.
             let path = path.display();
             let text = format!("`{path}` is from a later release; start that release again");
             return Err(io::Error::new(io::ErrorKind::Unsupported, text));
         }
-        let is_old = format == FORMAT_UNORDERED;
-        let decoded = Self::decode(&bytes).map(|manifest| Some((manifest, is_old)));
+        let format = match format {
+            FORMAT => Format::Current,
+            FORMAT_UNORDERED => Format::Unordered,
+            _ => Format::Earlier,
+        };
+        let decoded = Self::decode(&bytes).map(|manifest| Some((manifest, format)));
         Ok(decoded.map_err(|error| format!("`{}` is damaged: {error}", path.display())))
     }
 
@@ -176,7 +179,7 @@ mod tests {
             std::fs::write(Manifest::path(directory.path()), bytes).unwrap();
             Manifest::load(&RealDisk, directory.path())
         };
-        let mut bytes = [&MAGIC[..], b"\x05fields"].concat();
+        let mut bytes = [&MAGIC[..], b"\x06fields"].concat();
         assert!(load(&bytes).unwrap().unwrap_err().contains("damaged"));
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         let error = load(&bytes).unwrap_err();

@@ -14,8 +14,6 @@ pub(crate) struct Span {
     pub(crate) large: Option<Object>,
     /// Whether its state in the tree may list leaves.
     pub(crate) was_paged: bool,
-    /// Whether the tree has a state of its key.
-    pub(crate) was_stored: bool,
 }
 
 impl Span {
@@ -45,7 +43,6 @@ impl Span {
             is_void,
             large,
             was_paged: false,
-            was_stored: true,
         }
     }
 

@@ -5,10 +5,10 @@
 //! hash of the key u64 | key                state
 //! 2^64 - 1            | 0                  summary of the last checkpoint
 //! 2^64 - 1            | 0 | 1 u8 | key     stub of a long string
-//! 2^64 - 1            | number of a page   leaf of a large collection
+//! 2^64 - 1            | 0 | 2 to 4 u8 | …  index by time
+//! 2^64 - 1            | number of a page   node of a large collection
 //! ```
 
-mod compact;
 mod compaction;
 mod error;
 mod fetched;
@@ -17,10 +17,10 @@ mod guide;
 mod health;
 mod list;
 mod memory;
-mod merge;
-mod merge_plan;
 mod newest_rows;
 mod pages;
+mod piece;
+mod piece_rows;
 mod row_key;
 mod rows;
 mod run_writer;
@@ -29,10 +29,10 @@ mod scrub;
 mod sink;
 mod stubs;
 mod summary;
-mod turnover;
 mod version;
 mod writeback;
 
+pub use compaction::CompactionReport;
 pub use error::TreeError;
 pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
@@ -41,10 +41,11 @@ pub(crate) use sink::Sink;
 pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, Space};
 use crate::readers::Readers;
-use compaction::Compaction;
-use files::{Caches, Files};
+use compaction::Scheduler;
+use files::Files;
+use guide::Caches;
 use health::Health;
 use list::List;
 use lsm_tree::{Cache, DescriptorTable, Slice};
@@ -56,9 +57,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use tandem_lock::{Mutex, order};
+use tandem_lock::Mutex;
 use tandem_merge::{DecodeError, Object, PageId, Pages};
-use turnover::Turnover;
 
 /// Resources that all trees of a process share: block cache, open files and reading threads.
 #[derive(Clone)]
@@ -69,7 +69,7 @@ pub struct Engine {
 
 #[derive(Clone)]
 enum Backend {
-    Files(Caches),
+    Files(Arc<Caches>),
     Memory(MemoryTrees),
 }
 
@@ -82,10 +82,11 @@ impl std::fmt::Debug for Engine {
 impl Engine {
     /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
     pub fn new(cache_bytes: u64, files: usize) -> Self {
-        Self::with(Backend::Files(Caches {
+        Self::with(Backend::Files(Arc::new(Caches {
             blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
             descriptors: Arc::new(DescriptorTable::new(files)),
-        }))
+            table_bytes: AtomicU64::new(0),
+        })))
     }
 
     /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
@@ -135,11 +136,7 @@ pub struct Tree {
     health: Arc<Health>,
     /// Held while the directory is created.
     creating: Mutex<()>,
-    /// Held during a step of compaction.
-    compaction: Mutex<Compaction, order::Compaction>,
-    /// The reason why compaction is due but cannot run.
-    stall: Mutex<Option<String>>,
-    turnover: Mutex<Turnover>,
+    compaction: Scheduler,
     /// Whether dropping the tree removes its directory.
     is_to_be_deleted: AtomicBool,
 }
@@ -238,9 +235,7 @@ impl Tree {
             keeps_stubs: AtomicBool::new(true),
             version: AtomicU64::new(0),
             creating: Mutex::default(),
-            compaction: Mutex::default(),
-            stall: Mutex::default(),
-            turnover: Mutex::default(),
+            compaction: Scheduler::default(),
             is_to_be_deleted: AtomicBool::new(false),
         }
     }
@@ -353,8 +348,9 @@ impl Tree {
             return Vec::new();
         };
         let rows = rows.range(&row_key::PAGE_HASH.to_be_bytes(), &[u8::MAX; 17]);
-        let keys = rows.map(|row| row.expect("reads").0);
-        keys.map(|key| pages::number_of(&key))
+        let rows = rows.map(|row| row.expect("reads"));
+        rows.filter(|(_, value)| value.is_some())
+            .map(|(key, _)| pages::number_of(&key))
             .filter(|number| *number > 0)
             .collect()
     }
@@ -374,17 +370,26 @@ impl Tree {
         first: u64,
         last: u64,
     ) -> Box<dyn Iterator<Item = Result<Stored, TreeError>> + Send> {
-        let Some(rows) = self.rows.get() else {
-            return Box::new(std::iter::empty());
-        };
-        let health = Arc::clone(&self.health);
         // Pages sort after the highest hash of any key.
         let end = last.saturating_add(1);
-        let pairs = rows.range(&first.to_be_bytes(), &end.to_be_bytes());
-        Box::new(pairs.map(move |pair| match pair {
-            Ok(pair) => Ok(Stored::new(pair)),
-            Err(source) => Err(health.error("scan", source)),
+        let rows = self.rows_between(&first.to_be_bytes(), &end.to_be_bytes());
+        Box::new(rows.filter_map(|row| match row {
+            Ok((key, value)) => Some(Ok(Stored::new((key, value?)))),
+            Err(error) => Some(Err(error)),
         }))
+    }
+
+    /// Iterates over a snapshot of the rows from `first` on and below `end`. It includes the tombstones, without a value,
+    /// so that the caller can bound its work.
+    pub(crate) fn rows_between(
+        &self,
+        first: &[u8],
+        end: &[u8],
+    ) -> impl Iterator<Item = Result<(Slice, Option<Slice>), TreeError>> + Send + use<> {
+        let health = Arc::clone(&self.health);
+        let rows = self.rows.get().map(|rows| rows.range(first, end));
+        let rows = rows.into_iter().flatten();
+        rows.map(move |row| row.map_err(|source| health.error("scan", source)))
     }
 
     /// Ingests a sorted run, which `fill` writes to the sink in ascending order of (hash, key). The run becomes visible
@@ -398,11 +403,44 @@ impl Tree {
         if sink.count == 0 {
             return Ok(());
         }
-        let turnover = sink.commit()?;
-        self.turnover.lock().add(turnover);
+        sink.commit()?;
         self.empty.store(false, Ordering::Release);
         self.version.fetch_add(1, Ordering::AcqRel);
         Ok(())
+    }
+
+    fn files(&self) -> Option<&Files> {
+        match self.rows.get()? {
+            Rows::Files { files, .. } => Some(files),
+            Rows::Memory(_) => None,
+        }
+    }
+
+    /// Runs the next step of compaction, and returns whether there was one. `space` measures the volume. Blocks; for a
+    /// background thread.
+    pub fn compact_step(&self, space: impl FnOnce() -> Space) -> Result<bool, TreeError> {
+        let step = |files| self.compaction.step(files, &self.health, space);
+        self.files().map_or(Ok(false), step)
+    }
+
+    pub(crate) fn request_compaction(&self) -> Result<(), TreeError> {
+        let requested = self
+            .files()
+            .map_or(Ok(()), |files| self.compaction.request(files));
+        requested.map_err(|error| self.error("compact", error.into()))
+    }
+
+    pub(crate) fn compaction_report(&self) -> CompactionReport {
+        let version = self.files().map(Files::version).unwrap_or_default();
+        self.compaction.report(&version)
+    }
+
+    pub(crate) fn compaction_stall(&self) -> Option<String> {
+        self.compaction.stall()
+    }
+
+    pub(crate) fn write_rate_max(&self) -> Option<u64> {
+        self.compaction.write_rate_max()
     }
 
     /// Returns the number of sorted runs that a lookup may have to search.

@@ -51,9 +51,8 @@ pub(crate) fn run(server: &Server) {
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
         let databases = instance.store.opened();
-        let lag = databases.map(|one| one.compaction_lag()).max();
-        let lag = lag.unwrap_or_default();
-        instance.pressure.found(held as u64, budget, lag);
+        let rate_max = databases.filter_map(|one| one.write_rate_max()).min();
+        instance.pressure.found(held as u64, budget, rate_max);
         instance.pressure.await_eviction(round.lag);
         period = if round.has_work {
             // The check of the memory takes at most half of the time.

@@ -62,11 +62,7 @@ impl Cells {
                     if let Some(object) = &span.large {
                         state = Some(leaves.encode(tree, span.hash, &key, object));
                     }
-                    let old_bytes = stubs.note(&key, state.as_deref());
-                    if span.was_stored {
-                        let bytes = old_bytes.or(state.as_deref().map(<[u8]>::len));
-                        sink.note_replaced(key.len() + bytes.unwrap_or(0));
-                    }
+                    stubs.note(&key, state.as_deref());
                     sink.put(span.hash, &key, state)?;
                 }
             }
@@ -116,13 +112,10 @@ impl Cells {
             {
                 continue;
             }
-            let was_stored = object.flags() & flags::IN_TREE != 0;
             grown += begin_flush(object);
             cleaned += object.heap_bytes();
             let hash = hash_key(object.key());
-            let mut span = Span::copy(hash, object, self.large_bytes, arena);
-            span.was_stored = was_stored;
-            spans.push(span);
+            spans.push(Span::copy(hash, object, self.large_bytes, arena));
         }
         for one in early {
             let copy = |object| Span::copy(one.hash, object, self.large_bytes, arena);

@@ -13,7 +13,7 @@ use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::has_segments;
-use crate::manifest::Manifest;
+use crate::manifest::{Format, Manifest};
 use crate::sync_point::SyncPoint;
 use crate::tree::{Engine, Tree, TreeError};
 use std::path::{Path, PathBuf};
@@ -66,9 +66,10 @@ pub(super) fn begin(
             former = Some(manifest);
             found.unwrap_or_default()
         }
-        Ok(Some((manifest, is_old))) => match resume(manifest.clone(), engine, directory, is_old) {
+        Ok(Some((manifest, format))) => match resume(manifest.clone(), engine, directory, format) {
             Ok(start) => {
-                if is_old {
+                // An earlier release would take the next list of tables for damage, and must refuse the directory.
+                if format != Format::Current {
                     start.manifest.store(disk, directory)?;
                 }
                 return Ok(start);
@@ -77,7 +78,7 @@ pub(super) fn begin(
             Err(error) if !error.is_damage() => return Err(error.into()),
             Err(error) => {
                 from = from.max(manifest.serve_from);
-                former = Some(manifest).filter(|_| !is_old);
+                former = (format != Format::Unordered).then_some(manifest);
                 error.describe()
             }
         },
@@ -124,22 +125,23 @@ fn return_to_former(
     let former = bytes.and_then(|it| Manifest::decode(&it).ok());
     let former =
         former.filter(|it| stored.hollow && it.replay_from >= stored.serve_from.max(serve_from));
-    let Some(start) = former.and_then(|it| resume(it, engine, directory, false).ok()) else {
+    let Some(start) = former.and_then(|it| resume(it, engine, directory, Format::Current).ok())
+    else {
         return Ok(None);
     };
     start.manifest.store(disk, directory)?;
     Ok(Some(start))
 }
 
-/// Opens the tree of a manifest, and converts it if it `is_old`.
+/// Opens the tree of a manifest, and converts it if its format requires that.
 fn resume(
     mut manifest: Manifest,
     engine: &Engine,
     directory: &Path,
-    is_old: bool,
+    format: Format,
 ) -> Result<ReplayStart, TreeError> {
     let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
-    if is_old {
+    if format == Format::Unordered {
         tracing::info!(directory = %directory.display(), "converting the data of an earlier version");
         manifest.counts = upgrade::convert(&tree, &manifest.history.origins)?;
     }

@@ -13,7 +13,6 @@
 use super::Database;
 use super::upkeep::Upkeep;
 use crate::counts::Counts;
-use crate::disk::Space;
 use crate::error::StoreError;
 use crate::manifest::Manifest;
 use crate::tree::Tree;
@@ -21,10 +20,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Number of sorted runs above which writers are throttled, so that compactions keep up.
-const RUNS_SLOW: usize = 32;
-/// Number of sorted runs above which the next checkpoint waits for a compaction.
-const RUNS_WAIT: usize = 64;
 /// Shortest pause after a failed checkpoint. Each attempt encodes all dirty objects, so a long one rests for longer.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
@@ -105,18 +100,6 @@ impl Database {
         self.lacks_room.load(Ordering::Acquire)
     }
 
-    /// Returns the compaction backlog in sorted runs, and the backlog at which checkpoints wait, so that dirty objects
-    /// stay in memory.
-    pub fn compaction_lag(&self) -> (usize, usize) {
-        let tree = self.cells.tree();
-        let runs = if tree.compaction_stall().is_some() {
-            0
-        } else {
-            tree.run_count()
-        };
-        (runs.saturating_sub(RUNS_SLOW), RUNS_WAIT - RUNS_SLOW)
-    }
-
     /// Whether a checkpoint is being written.
     pub fn is_checkpointing(&self) -> bool {
         self.upkeep.is_locked()
@@ -142,29 +125,7 @@ impl Database {
         upkeep.rests_until = done.is_err().then(|| Instant::now() + pause);
         let lacks_room = done.as_ref().is_err_and(StoreError::is_out_of_space);
         self.lacks_room.store(lacks_room, Ordering::Release);
-        if !done? {
-            return Ok(false);
-        }
-        let tree = self.cells.tree();
-        // Holding the lock blocks further checkpoints until there are fewer runs.
-        while tree.run_count() > RUNS_WAIT && matches!(self.compact_step_of(&tree), Ok(true)) {}
-        Ok(true)
-    }
-
-    /// Runs the next step of compaction, and returns whether there was one. Blocks; for a background thread.
-    pub fn compact_step(&self) -> Result<bool, StoreError> {
-        self.compact_step_of(&self.cells.tree())
-    }
-
-    /// The same for any tree of this database.
-    pub(crate) fn compact_step_of(&self, tree: &Tree) -> Result<bool, StoreError> {
-        let space = || self.disk.space(&self.directory).unwrap_or(Space::UNBOUNDED);
-        Ok(tree.compact_step(space)?)
-    }
-
-    /// Returns the reason if compaction is due but cannot run.
-    pub fn compaction_stall(&self) -> Option<String> {
-        self.cells.tree().compaction_stall()
+        done
     }
 
     /// Makes the log durable. Must be called before a run becomes visible, because a tree must never be ahead of the

@@ -7,96 +7,93 @@
 //! written ─ a stored list names it ─▶ listed ─ a stored list omits it ─▶ removed after its last reader
 //! ```
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use lsm_tree::{Cache, DescriptorTable, Result, SeqNo, Table, TableId, TreeId};
+use lsm_tree::{Checksum, Result, Table, TableId, TreeId};
 use tandem_lock::{Mutex, RwLock, order};
 
-use super::guide::Guide;
-use super::list::{List, Listed};
+use super::guide::{Caches, Guide};
+use super::list::List;
+use super::piece::Piece;
 use super::version::{Run, RunId, Version};
 use crate::disk::{Disk, RealDisk};
 
 const TABLES: &str = "tables";
-
-/// The block cache and the open files, which all trees of a process share.
-#[derive(Clone)]
-pub(super) struct Caches {
-    pub(super) blocks: Arc<Cache>,
-    pub(super) descriptors: Arc<DescriptorTable>,
-}
 
 /// The tables of one tree.
 pub(super) struct Files {
     pub(super) directory: PathBuf,
     /// Distinguishes the tree's entries in the caches.
     id: TreeId,
-    caches: Caches,
+    caches: Arc<Caches>,
     /// Lookups never wait for a commit, which holds this only to replace it.
     current: RwLock<Arc<Version>, order::Innermost>,
     /// The number of the last list that was or may have been stored. Held during a commit.
     stored: Mutex<u64>,
     next_table: AtomicU64,
     next_run: AtomicU64,
-    next_sequence: AtomicU64,
+    /// The lowest id of a table that was written since the tree was opened.
+    pub(super) first_new_table: TableId,
 }
 
 impl Files {
     /// Opens the tree in a directory, and creates an empty one if there is none.
-    pub(super) fn open(caches: &Caches, directory: &Path) -> Result<Self> {
+    pub(super) fn open(caches: &Arc<Caches>, directory: &Path) -> Result<Self> {
         static NEXT_ID: AtomicU64 = AtomicU64::new(0);
         RealDisk.create_dir(&directory.join(TABLES))?;
         if !List::exists(directory)? {
             List::default().store(directory, 0)?;
         }
         let (number, list) = List::load(directory)?;
-        let files = Self {
+        let mut files = Self {
             directory: directory.to_path_buf(),
             id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
-            caches: caches.clone(),
+            caches: Arc::clone(caches),
             current: RwLock::default(),
             stored: Mutex::new(number),
             next_table: AtomicU64::new(0),
             next_run: AtomicU64::new(0),
-            next_sequence: AtomicU64::new(0),
+            first_new_table: 0,
         };
-        let version = files.open_version(&list)?;
-        for table in version.tables() {
-            let sequence = table.table.get_highest_seqno() + 1;
-            files.next_sequence.fetch_max(sequence, Ordering::Relaxed);
-        }
+        let version = files.open_version(list)?;
         files.remove_unlisted_tables(&version)?;
+        files.first_new_table = *files.next_table.get_mut();
         files.remove_other_lists(number)?;
         *files.current.write() = Arc::new(version);
         Ok(files)
     }
 
-    fn open_version(&self, list: &List) -> Result<Version> {
+    fn open_version(&self, list: List) -> Result<Version> {
+        let mut opened = BTreeMap::new();
         let mut runs = Vec::new();
-        for entries in &list.runs {
-            let mut tables = Vec::new();
-            for entry in entries {
-                let table = self.open_table(*entry)?;
+        for run in list.runs.into_iter().rev() {
+            let mut pieces = Vec::new();
+            for entry in run.pieces {
+                let table = match opened.entry(entry.id) {
+                    Entry::Occupied(known) => known.into_mut(),
+                    Entry::Vacant(new) => new.insert(self.open_table(entry.id, entry.checksum)?),
+                };
                 table.set_listed(true);
-                tables.push(table);
+                pieces.push(Piece::from_list(Arc::clone(table), entry.bounds));
             }
-            let id = self.new_run();
-            runs.push(Run { id, tables });
+            runs.push(Run {
+                id: self.new_run(),
+                pieces,
+                is_draining: run.is_draining,
+            });
         }
-        // Without an estimate, each newer row may have replaced an older one.
-        let newer_bytes = || runs.iter().rev().skip(1).map(Run::bytes).sum();
-        let replaced_bytes = list.replaced_bytes.unwrap_or_else(newer_bytes);
-        Ok(Version::new(runs, replaced_bytes))
+        runs.reverse();
+        Ok(Version::new(runs, list.cursor))
     }
 
     /// Removes the tables that a crash has left, and numbers new ones after all that were found.
     fn remove_unlisted_tables(&self, version: &Version) -> io::Result<()> {
-        let listed: BTreeSet<TableId> = version.tables().map(|it| it.table.id()).collect();
         // The list may be that of a process which ended before it had synced it.
         RealDisk.sync_directory(&self.directory)?;
         for path in RealDisk.list(&self.directory.join(TABLES))? {
@@ -105,7 +102,7 @@ impl Files {
                 continue;
             };
             self.next_table.fetch_max(id + 1, Ordering::Relaxed);
-            if !listed.contains(&id) {
+            if !version.has_table(id) {
                 fs::remove_file(path)?;
             }
         }
@@ -141,9 +138,9 @@ impl Files {
         self.next_table.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns a sequence number above those of all rows. Releases up to 0.1.0 order the rows of a key by it.
-    pub(super) fn new_sequence(&self) -> SeqNo {
-        self.next_sequence.fetch_add(1, Ordering::Relaxed)
+    /// Returns the size of the tables of all trees of the process.
+    pub(super) fn bytes_of_all_trees(&self) -> u64 {
+        self.caches.table_bytes.load(Ordering::Relaxed)
     }
 
     pub(super) fn table_path(&self, id: TableId) -> PathBuf {
@@ -151,20 +148,20 @@ impl Files {
     }
 
     /// Opens a table, which counts as not listed.
-    pub(super) fn open_table(&self, entry: Listed) -> Result<Arc<Guide>> {
+    pub(super) fn open_table(&self, id: TableId, checksum: Checksum) -> Result<Arc<Guide>> {
         let descriptors = &self.caches.descriptors;
         let table = Table::recover(
-            self.table_path(entry.id),
-            entry.checksum,
-            entry.sequence,
+            self.table_path(id),
+            checksum,
+            0,
             self.id,
             Arc::clone(&self.caches.blocks),
             Some(Arc::clone(descriptors)),
             false,
             false,
         )?;
-        let id = (self.id, entry.id).into();
-        Ok(Arc::new(Guide::new(table, id, Arc::clone(descriptors))))
+        let id = (self.id, id).into();
+        Ok(Arc::new(Guide::new(table, id, &self.caches)))
     }
 
     /// Stores the version that `change` derives from the current one, and then shows it to readers.
@@ -179,8 +176,7 @@ impl Files {
             return Err(error);
         }
         new.tables().for_each(|table| table.set_listed(true));
-        let kept: BTreeSet<TableId> = new.tables().map(|it| it.table.id()).collect();
-        for table in old.tables().filter(|it| !kept.contains(&it.table.id())) {
+        for table in old.tables().filter(|it| !new.has_table(it.table.id())) {
             table.set_listed(false);
         }
         *self.current.write() = new;

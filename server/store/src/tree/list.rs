@@ -2,54 +2,78 @@
 //!
 //! ```text
 //! current     number of the list u64 | checksum of v<number> u128 | 0
-//! v<number>   an `sfa` archive with `tables` or `runs`, `replaced`, and the sections that lsm-tree expects
+//! v<number>   an `sfa` archive with the section `pieces`
 //!
-//! tables      7 | for each level: number of runs u8 | run ...
-//! runs        run ...
-//! run         number of tables u32 | for each: id u64 | 0 | checksum u128 | sequence number u64
-//! replaced    bytes u64
+//! pieces      1 if a pass is requested | key of the cursor | run ...
+//! run         1 if it is draining | number of pieces | piece ...
+//! piece       id | checksum u128 | 0
+//!             id | checksum u128 | 1 | first key | end key | first offset | end offset
 //! ```
 //!
-//! `tables` is the layout of lsm-tree, which releases up to 0.1.0 read. A list with too many runs for its counts has
-//! `runs` instead, which those releases refuse without removing a file.
+//! Other numbers are varints, and a key begins with its length.
 
-use std::io::{self, Cursor, Write as _};
+mod released;
+
+use std::io::{self, Write as _};
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use lsm_tree::checksum::ChecksummedWriter;
-use lsm_tree::{Checksum, SeqNo, TableId};
+use lsm_tree::{Checksum, Slice, TableId};
+use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 
 use crate::disk::{Disk, RealDisk};
+use released::take;
 
 const CURRENT: &str = "current";
-/// Number of levels in `tables`.
-const LEVELS: u8 = 7;
-/// Sections without which lsm-tree does not open a tree.
-const FIXED_SECTIONS: [(&str, &[u8]); 6] = [
-    ("format_version", &[3]),
-    ("tree_type", &[0]),
-    ("level_count", &[LEVELS]),
-    ("filter_hash_type", &[0]),
-    ("blob_files", &[0; 4]),
-    ("blob_gc_stats", &[0; 4]),
-];
+const SECTION: &str = "pieces";
 
-/// The entry of a table.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// The entry of a piece.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Listed {
     pub(super) id: TableId,
     pub(super) checksum: Checksum,
-    /// Is added to the sequence number of each row.
-    pub(super) sequence: SeqNo,
+    /// `None` for a whole table.
+    pub(super) bounds: Option<Bounds>,
+}
+
+/// The place of a piece in its table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Bounds {
+    pub(super) keys: Range<Slice>,
+    pub(super) offsets: Range<u64>,
+}
+
+/// The entry of a run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ListedRun {
+    pub(super) pieces: Vec<Listed>,
+    pub(super) is_draining: bool,
+}
+
+/// The position at which the collection of garbage continues.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Cursor {
+    pub(super) key: Slice,
+    /// Whether it must go on to the last key, however little garbage there is.
+    pub(super) is_requested: bool,
+}
+
+impl Default for Cursor {
+    fn default() -> Self {
+        Self {
+            key: Slice::empty(),
+            is_requested: false,
+        }
+    }
 }
 
 /// The contents of a list.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct List {
-    /// The tables of each run in the order of their keys, the newest run first. No run is empty.
-    pub(super) runs: Vec<Vec<Listed>>,
-    /// Estimated size of the rows that newer runs have replaced. Releases up to 0.1.0 do not store it.
-    pub(super) replaced_bytes: Option<u64>,
+    /// The newest run first.
+    pub(super) runs: Vec<ListedRun>,
+    pub(super) cursor: Cursor,
 }
 
 impl List {
@@ -96,53 +120,97 @@ impl List {
     }
 
     fn encode(&self) -> io::Result<Vec<u8>> {
-        let mut archive = sfa::Writer::from_writer(Cursor::new(Vec::new()));
-        for (name, bytes) in FIXED_SECTIONS {
-            archive.start(name)?;
-            archive.write_all(bytes)?;
+        let mut bytes = vec![u8::from(self.cursor.is_requested)];
+        put_prefixed(&mut bytes, &self.cursor.key);
+        for run in &self.runs {
+            bytes.push(u8::from(run.is_draining));
+            put_varint(&mut bytes, run.pieces.len() as u64);
+            for piece in &run.pieces {
+                piece.encode(&mut bytes);
+            }
         }
-        // lsm-tree allows several runs only in the first level.
-        let (newer, oldest) = self.runs.split_at(self.runs.len().saturating_sub(1));
-        if let Ok(count) = u8::try_from(newer.len()) {
-            archive.start("tables")?;
-            archive.write_all(&[LEVELS, count])?;
-            archive.write_all(&encode_runs(newer))?;
-            archive.write_all(&[0; LEVELS as usize - 2])?;
-            archive.write_all(&[u8::from(!oldest.is_empty())])?;
-            archive.write_all(&encode_runs(oldest))?;
-        } else {
-            archive.start("runs")?;
-            archive.write_all(&encode_runs(&self.runs))?;
-        }
-        if let Some(bytes) = self.replaced_bytes {
-            archive.start("replaced")?;
-            archive.write_all(&bytes.to_le_bytes())?;
-        }
+        let mut archive = sfa::Writer::from_writer(io::Cursor::new(Vec::new()));
+        archive.start(SECTION)?;
+        archive.write_all(&bytes)?;
         let written = archive.into_inner().map_err(io::Error::other)?;
         Ok(written.into_inner())
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let archive = sfa::Reader::from_reader(&mut Cursor::new(bytes)).ok()?;
+        let archive = sfa::Reader::from_reader(&mut io::Cursor::new(bytes)).ok()?;
         let section = |name: &str| {
             let entry = archive.toc().section(name.as_bytes())?;
             let rest = bytes.get(usize::try_from(entry.pos()).ok()?..)?;
             rest.get(..usize::try_from(entry.len()).ok()?)
         };
-        let runs = match section("runs") {
-            Some(mut rest) => {
-                let mut runs = Vec::new();
-                while !rest.is_empty() {
-                    runs.push(decode_run(&mut rest)?);
-                }
-                runs
-            }
-            None => decode_levels(section("tables")?)?,
+        match section(SECTION) {
+            Some(pieces) => Self::decode_pieces(&mut Reader::new(pieces)).ok(),
+            None => Self::decode_released(section("tables")?),
+        }
+    }
+
+    fn decode_pieces(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let is_requested = reader.byte("request")? == 1;
+        let key = reader.prefixed("cursor")?.into();
+        let mut runs = Vec::new();
+        while !reader.is_empty() {
+            let is_draining = reader.byte("draining")? == 1;
+            let count = reader.varint("number of pieces")?;
+            let pieces = (0..count).map(|_| Listed::decode(reader));
+            runs.push(ListedRun {
+                pieces: pieces.collect::<Result<_, _>>()?,
+                is_draining,
+            });
+        }
+        let cursor = Cursor { key, is_requested };
+        Ok(Self { runs, cursor })
+    }
+
+    fn decode_released(section: &[u8]) -> Option<Self> {
+        let whole = |(id, checksum)| Listed {
+            id,
+            checksum,
+            bounds: None,
         };
-        let replaced = section("replaced").and_then(|mut rest| take(&mut rest));
-        Some(Self {
-            runs,
-            replaced_bytes: replaced.map(u64::from_le_bytes),
+        let mut list = Self::default();
+        for tables in released::decode(section)? {
+            list.runs.push(ListedRun {
+                pieces: tables.into_iter().map(whole).collect(),
+                is_draining: false,
+            });
+        }
+        Some(list)
+    }
+}
+
+impl Listed {
+    fn encode(&self, out: &mut Vec<u8>) {
+        put_varint(out, self.id);
+        out.extend(self.checksum.into_u128().to_le_bytes());
+        out.push(u8::from(self.bounds.is_some()));
+        if let Some(Bounds { keys, offsets }) = &self.bounds {
+            put_prefixed(out, &keys.start);
+            put_prefixed(out, &keys.end);
+            put_varint(out, offsets.start);
+            put_varint(out, offsets.end);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let id = reader.varint("table")?;
+        let low = u128::from(reader.fixed64("checksum")?);
+        let high = u128::from(reader.fixed64("checksum")?);
+        let bounds = match reader.byte("bounds")? {
+            0 => None,
+            _ => Some(Bounds {
+                keys: reader.prefixed("first key")?.into()..reader.prefixed("end key")?.into(),
+                offsets: reader.varint("first offset")?..reader.varint("end offset")?,
+            }),
+        };
+        Ok(Self {
+            id,
+            checksum: Checksum::from_raw(high << 64 | low),
+            bounds,
         })
     }
 }
@@ -159,77 +227,8 @@ fn checksum_of(bytes: &[u8]) -> io::Result<u128> {
     Ok(sum.checksum().into_u128())
 }
 
-fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
-    let (taken, after) = rest.split_first_chunk()?;
-    *rest = after;
-    Some(*taken)
-}
-
 fn decode_current(mut rest: &[u8]) -> Option<(u64, u128)> {
     let number = u64::from_le_bytes(take(&mut rest)?);
     let checksum = u128::from_le_bytes(take(&mut rest)?);
     (rest == [0]).then_some((number, checksum))
-}
-
-fn encode_runs(runs: &[Vec<Listed>]) -> Vec<u8> {
-    let mut bytes = Vec::new();
-    for run in runs {
-        let count = u32::try_from(run.len()).expect("each table of a run is a file");
-        bytes.extend(count.to_le_bytes());
-        for table in run {
-            bytes.extend(table.id.to_le_bytes());
-            bytes.push(0);
-            bytes.extend(table.checksum.into_u128().to_le_bytes());
-            bytes.extend(table.sequence.to_le_bytes());
-        }
-    }
-    bytes
-}
-
-fn decode_run(rest: &mut &[u8]) -> Option<Vec<Listed>> {
-    let count = u32::from_le_bytes(take(rest)?);
-    let mut run = Vec::new();
-    for _ in 0..count {
-        let id = u64::from_le_bytes(take(rest)?);
-        if take(rest)? != [0] {
-            return None;
-        }
-        run.push(Listed {
-            id,
-            checksum: Checksum::from_raw(u128::from_le_bytes(take(rest)?)),
-            sequence: u64::from_le_bytes(take(rest)?),
-        });
-    }
-    (!run.is_empty()).then_some(run)
-}
-
-/// Decodes `tables`. Releases up to 0.1.0 wrote only the lowest byte of the number of runs in the first level, so this
-/// adds 256 runs at a time until the other levels end with the section.
-fn decode_levels(mut rest: &[u8]) -> Option<Vec<Vec<Listed>>> {
-    let [LEVELS, lowest_byte] = take(&mut rest)? else {
-        return None;
-    };
-    let mut runs = Vec::new();
-    let mut count = usize::from(lowest_byte);
-    loop {
-        while runs.len() < count {
-            runs.push(decode_run(&mut rest)?);
-        }
-        if let Some(older) = decode_lower_levels(rest) {
-            runs.extend(older);
-            return Some(runs);
-        }
-        count += 256;
-    }
-}
-
-fn decode_lower_levels(mut rest: &[u8]) -> Option<Vec<Vec<Listed>>> {
-    let mut runs = Vec::new();
-    for _ in 1..LEVELS {
-        let [count] = take(&mut rest)?;
-        for _ in 0..count {
-            runs.push(decode_run(&mut rest)?);
-        }
-    }
-    rest.is_empty().then_some(runs)
 }

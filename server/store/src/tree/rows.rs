@@ -2,7 +2,7 @@
 
 use super::files::Files;
 use super::memory::MemoryTree;
-use super::newest_rows::{Extent, NewestRows};
+use super::newest_rows::NewestRows;
 use super::row_key::RowKey;
 use crate::readers::Readers;
 use lsm_tree::Slice;
@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 /// A result with an error of lsm-tree.
 pub(super) type Result<T> = std::result::Result<T, lsm_tree::Error>;
 
-/// The keys and values of rows, in order.
-pub(super) type Pairs = Box<dyn Iterator<Item = Result<(Slice, Slice)>> + Send>;
+/// The keys and values of rows, in order. A tombstone has no value.
+pub(super) type Pairs = Box<dyn Iterator<Item = Result<(Slice, Option<Slice>)>> + Send>;
 
 /// Who looks up a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -59,17 +59,16 @@ impl Rows {
     pub(super) fn range(&self, first: &[u8], end: &[u8]) -> Pairs {
         match self {
             Self::Files { files, .. } => {
-                let extent = Extent::Range(first.into(), end.into());
-                let rows = NewestRows::new(&files.version().runs, extent);
-                Box::new(rows.filter_map(|newest| match newest {
-                    Ok(newest) if newest.row.is_tombstone() => None,
-                    Ok(newest) => Some(Ok((newest.row.key.user_key, newest.row.value))),
-                    Err(error) => Some(Err(error.source)),
+                let rows = NewestRows::new(&files.version().runs, first.into()..end.into());
+                Box::new(rows.map(|row| match row {
+                    Ok(row) if row.is_tombstone() => Ok((row.key.user_key, None)),
+                    Ok(row) => Ok((row.key.user_key, Some(row.value))),
+                    Err(error) => Err(error.source),
                 }))
             }
             Self::Memory(tree) => {
                 let pairs = tree.range(first.to_vec()..end.to_vec());
-                Box::new(pairs.into_iter().map(Ok))
+                Box::new(pairs.into_iter().map(|(key, value)| Ok((key, Some(value)))))
             }
         }
     }

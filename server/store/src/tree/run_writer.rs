@@ -3,16 +3,14 @@
 use std::fs;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
 
 use lsm_tree::config::BloomConstructionPolicy;
 use lsm_tree::table::writer::Writer;
-use lsm_tree::{CompressionType, InternalValue, Result, SeqNo, Slice};
+use lsm_tree::{CompressionType, InternalValue, Result, Slice};
 use rustix::io::Errno;
 
 use super::files::Files;
-use super::guide::Guide;
-use super::list::Listed;
+use super::piece::Piece;
 use super::writeback::Writeback;
 use crate::background::yield_core;
 use crate::disk::{Disk, RealDisk, SYNC_STEP_BYTES, Space};
@@ -24,21 +22,28 @@ pub(super) const SPARE_BYTES: u64 = 1 << 20;
 /// Largest row. lsm-tree stores the size of a block in 32 bits, and computes a wrong checksum for a block that takes
 /// more than one system call, which Linux limits to 2 GiB.
 const ROW_BYTES_MAX: u64 = 2_000_000_000;
-const TABLE_BYTES_MIN: u64 = if cfg!(test) { 16 << 10 } else { 256 << 10 };
+const TABLE_BYTES_MIN: u64 = if cfg!(test) { 16 << 10 } else { 128 << 10 };
 const TABLE_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 /// A merge needs room for one table of each run, so a table is a small part of its volume.
 const TABLES_PER_VOLUME: u64 = 512;
+/// Each run can have a trimmed table, so a table is also a small part of its tree, but not less than this for that.
+const SMALL_TREE_TABLE_BYTES: u64 = 8 << 20;
+const TABLES_PER_TREE: u64 = 128;
 
 /// Returns the size at which a table ends.
-pub(super) fn table_bytes(space: Space) -> u64 {
-    (space.total_bytes / TABLES_PER_VOLUME).clamp(TABLE_BYTES_MIN, TABLE_BYTES_MAX)
+pub(super) fn table_bytes(space: Space, tree_bytes: u64) -> u64 {
+    let for_volume = space.total_bytes / TABLES_PER_VOLUME;
+    let for_tree = SMALL_TREE_TABLE_BYTES.max(tree_bytes / TABLES_PER_TREE);
+    for_volume
+        .min(for_tree)
+        .clamp(TABLE_BYTES_MIN, TABLE_BYTES_MAX)
 }
 
 /// The kind of run, which determines the format of its tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// New rows with this sequence number. They are not compressed, because writers may be waiting for them.
-    Ingested(SeqNo),
+    /// New rows. They are not compressed, because writers may be waiting for them.
+    Ingested,
     /// The result of a merge, above older runs.
     Merged,
     /// The result of a merge that includes the oldest run.
@@ -72,7 +77,8 @@ pub(super) struct RunWriter<'f> {
     kind: Kind,
     table_bytes: u64,
     unfinished: Option<Unfinished>,
-    finished: Vec<Arc<Guide>>,
+    finished: Vec<Piece>,
+    finished_bytes: u64,
     last_key: Option<Slice>,
     rows: u64,
     /// Size of the rows since the free space was checked.
@@ -88,6 +94,7 @@ impl<'f> RunWriter<'f> {
             table_bytes,
             unfinished: None,
             finished: Vec::new(),
+            finished_bytes: 0,
             last_key: None,
             rows: 0,
             unchecked_bytes: 0,
@@ -95,9 +102,9 @@ impl<'f> RunWriter<'f> {
         }
     }
 
-    /// Whether a table has reached its size.
-    pub(super) fn has_full_table(&self) -> bool {
-        !self.finished.is_empty()
+    /// Returns the size of the tables that have reached their end.
+    pub(super) fn finished_bytes(&self) -> u64 {
+        self.finished_bytes
     }
 
     /// Writes a row whose key is higher than that of the last one.
@@ -151,22 +158,15 @@ impl<'f> RunWriter<'f> {
         let Some((id, checksum)) = table.writer.finish()? else {
             return Ok(());
         };
-        let sequence = match self.kind {
-            Kind::Ingested(sequence) => sequence,
-            Kind::Merged | Kind::Oldest => 0,
-        };
-        let entry = Listed {
-            id,
-            checksum,
-            sequence,
-        };
-        self.finished.push(self.files.open_table(entry)?);
+        let guide = self.files.open_table(id, checksum)?;
+        self.finished_bytes += guide.bytes();
+        self.finished.push(Piece::whole(guide));
         table.file.0 = None;
         Ok(())
     }
 
     /// Returns the tables, which are durable.
-    pub(super) fn finish(mut self) -> Result<Vec<Arc<Guide>>> {
+    pub(super) fn finish(mut self) -> Result<Vec<Piece>> {
         self.finish_table()?;
         Ok(self.finished)
     }
@@ -175,7 +175,7 @@ impl<'f> RunWriter<'f> {
 fn begin(files: &Files, kind: Kind) -> Result<Unfinished> {
     // A lookup asks the filters of many newer runs, and each wrong answer costs a read.
     let (compression, filter_bits) = match kind {
-        Kind::Ingested(_) => (CompressionType::None, 16.0),
+        Kind::Ingested => (CompressionType::None, 16.0),
         Kind::Merged => (CompressionType::Lz4, 16.0),
         Kind::Oldest => (CompressionType::Lz4, 10.0),
     };

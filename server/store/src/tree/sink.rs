@@ -10,7 +10,6 @@ use super::memory::MemoryTree;
 use super::row_key::PAGE_HASH;
 use super::rows::Rows;
 use super::run_writer::{Kind, RunWriter, table_bytes};
-use super::turnover::Turnover;
 use super::version::{Run, Version};
 use crate::disk::{Disk, RealDisk, Space};
 
@@ -23,12 +22,9 @@ enum Target<'t> {
 pub(crate) struct Sink<'t> {
     target: Target<'t>,
     pub(super) count: usize,
-    /// Estimated size of the rows that the run replaces.
-    replaced_bytes: u64,
     /// Reused buffer for the hash and key of a row.
     key: Vec<u8>,
     health: &'t Health,
-    turnover: Turnover,
 }
 
 impl std::fmt::Debug for Sink<'_> {
@@ -44,19 +40,18 @@ impl<'t> Sink<'t> {
         let target = match rows {
             Rows::Files { files, .. } => {
                 let space = RealDisk.space(&files.directory);
-                let table_bytes = table_bytes(space.unwrap_or(Space::UNBOUNDED));
-                let kind = Kind::Ingested(files.new_sequence());
-                Target::Files(files, Box::new(RunWriter::new(files, kind, table_bytes)))
+                let table_bytes =
+                    table_bytes(space.unwrap_or(Space::UNBOUNDED), files.version().bytes());
+                let writer = RunWriter::new(files, Kind::Ingested, table_bytes);
+                Target::Files(files, Box::new(writer))
             }
             Rows::Memory(tree) => Target::Memory(tree, Vec::new()),
         };
         Self {
             target,
             count: 0,
-            replaced_bytes: 0,
             key: Vec::new(),
             health,
-            turnover: Turnover::default(),
         }
     }
 
@@ -67,13 +62,7 @@ impl<'t> Sink<'t> {
 
     /// Writes the next page, or removes it for `None`. Pages must follow all keys.
     pub(crate) fn put_page(&mut self, page: PageId, leaf: Option<&[u8]>) -> Result<(), TreeError> {
-        self.replaced_bytes += self.turnover.note(leaf);
         self.put(PAGE_HASH, &page.get().to_be_bytes(), leaf)
-    }
-
-    /// Notes that a row of about this size replaces an older one.
-    pub(crate) fn note_replaced(&mut self, bytes: usize) {
-        self.replaced_bytes += bytes as u64;
     }
 
     /// Writes the next key with its state, or a tombstone for `None`.
@@ -103,23 +92,25 @@ impl<'t> Sink<'t> {
         written.map_err(|source| self.health.error("write", source))
     }
 
-    /// Makes the run durable and visible. Returns the counts of its pages.
-    pub(super) fn commit(self) -> Result<Turnover, TreeError> {
+    /// Makes the run durable and visible.
+    pub(super) fn commit(self) -> Result<(), TreeError> {
         match self.target {
             Target::Memory(tree, run) => tree.ingest(run),
             Target::Files(files, writer) => {
                 let fail = |source| self.health.error("register tables of", source);
-                let run = Run {
-                    id: files.new_run(),
-                    tables: writer.finish().map_err(fail)?,
-                };
+                let pieces = writer.finish().map_err(fail)?;
                 let committed = files.commit(|version| {
-                    let runs = [&[run], version.runs.as_slice()].concat();
-                    Version::new(runs, version.replaced_bytes + self.replaced_bytes)
+                    let mut runs = vec![Run {
+                        id: files.new_run(),
+                        pieces,
+                        is_draining: false,
+                    }];
+                    runs.extend_from_slice(&version.runs);
+                    Version::new(runs, version.cursor.clone())
                 });
                 committed.map_err(|error| fail(error.into()))?;
             }
         }
-        Ok(self.turnover)
+        Ok(())
     }
 }

@@ -69,9 +69,8 @@ impl<'t> Stubs<'t> {
         }
     }
 
-    /// Notes the state that the run has for a key; `None` if it removes the key. If the key loses its stub, returns the
-    /// size of its old state.
-    pub(crate) fn note(&mut self, key: &Slice, state: Option<&[u8]>) -> Option<usize> {
+    /// Notes the state that the run has for a key; `None` if it removes the key.
+    pub(crate) fn note(&mut self, key: &Slice, state: Option<&[u8]>) {
         if let Some(state) = state
             && state.len() >= self.state_bytes_min
             && key.len() <= STUB_KEY_BYTES_MAX
@@ -80,12 +79,12 @@ impl<'t> Stubs<'t> {
         {
             let row = [&size.to_le_bytes(), &stub[..]].concat();
             self.changed.push((key.clone(), Some(row.into())));
-            return None;
+            return;
         }
         // A stub that cannot be read is removed, too.
-        let old = self.tree.stub(key).transpose()?;
-        self.changed.push((key.clone(), None));
-        old.ok().map(|(size, _)| size)
+        if !matches!(self.tree.stub(key), Ok(None)) {
+            self.changed.push((key.clone(), None));
+        }
     }
 
     /// Writes the stubs. Must follow the summary and precede all pages.

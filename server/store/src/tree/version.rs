@@ -1,76 +1,175 @@
 //! One version of a tree: its sorted runs, which never change. A reader holds the version that it uses.
 
+use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
-use lsm_tree::{Result, Slice};
+use lsm_tree::table::filter::standard_bloom::Builder;
+use lsm_tree::{Slice, TableId};
 
 use super::fetched::Fetched;
 use super::guide::Guide;
-use super::list::List;
+use super::list::{Cursor, List, ListedRun};
+use super::piece::Piece;
 
-/// Identifies a run while its tree is open.
+/// Identifies a run while its tree is open. A newer run has a higher id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RunId(pub(super) u64);
 
-/// Tables in the order of their keys, without overlaps.
+/// A failed read of a table.
+pub(super) struct Unreadable {
+    pub(super) table: TableId,
+    pub(super) source: lsm_tree::Error,
+}
+
+impl Unreadable {
+    pub(super) fn new(piece: &Piece, source: lsm_tree::Error) -> Self {
+        let table = piece.guide.table.id();
+        Self { table, source }
+    }
+}
+
+/// Pieces in the order of their keys, without overlaps. All pieces of a table are in the same run.
 #[derive(Clone)]
 pub(super) struct Run {
     pub(super) id: RunId,
-    pub(super) tables: Vec<Arc<Guide>>,
+    pub(super) pieces: Vec<Piece>,
+    /// Whether a merge is moving its rows into the next older run that is not draining.
+    pub(super) is_draining: bool,
 }
 
 impl Run {
     pub(super) fn bytes(&self) -> u64 {
-        self.tables.iter().map(|table| table.bytes()).sum()
+        self.pieces.iter().map(Piece::bytes).sum()
     }
 
-    /// Returns the tables from the first one that may have this key or a higher one.
-    pub(super) fn tables_from(&self, key: &[u8]) -> &[Arc<Guide>] {
-        let first = (self.tables).partition_point(|table| **table.last_key() < *key);
-        &self.tables[first..]
+    /// Returns the size of the parts of its tables that are in no piece.
+    pub(super) fn trimmed_bytes(&self) -> u64 {
+        let guides = self.pieces.iter().map(|piece| &piece.guide);
+        let sizes: BTreeMap<_, _> = guides.map(|it| (it.table.id(), it.bytes())).collect();
+        sizes.values().sum::<u64>() - self.bytes()
     }
+
+    /// Returns the pieces from the first one that may have this key or a higher one.
+    pub(super) fn pieces_from(&self, key: &[u8]) -> &[Piece] {
+        let first = self.pieces.partition_point(|piece| *piece.keys.end <= *key);
+        &self.pieces[first..]
+    }
+
+    pub(super) fn pieces_within(&self, keys: &Range<Slice>) -> impl Iterator<Item = &Piece> {
+        let pieces = self.pieces_from(&keys.start).iter();
+        pieces.take_while(|piece| piece.keys.start < keys.end)
+    }
+
+    /// Returns the piece whose range includes a key.
+    pub(super) fn piece_at(&self, key: &[u8]) -> Option<&Piece> {
+        let first = self.pieces_from(key).first();
+        first.filter(|piece| *piece.keys.start <= *key)
+    }
+
+    /// Replaces the rows within a range with these pieces.
+    pub(super) fn replace(
+        &mut self,
+        keys: &Range<Slice>,
+        new: Vec<Piece>,
+    ) -> Result<(), Unreadable> {
+        let mut pieces = Vec::new();
+        let mut later = Vec::new();
+        for piece in &self.pieces {
+            let fail = |source| Unreadable::new(piece, source);
+            pieces.extend(piece.below(&keys.start).map_err(fail)?);
+            later.extend(piece.starting_at(&keys.end).map_err(fail)?);
+        }
+        pieces.extend(new);
+        pieces.extend(later);
+        assert!(
+            pieces.is_sorted_by(|a, b| a.keys.end <= b.keys.start),
+            "the pieces of a run never overlap"
+        );
+        self.pieces = pieces;
+        Ok(())
+    }
+}
+
+/// Whether any of these runs is known to have a row or a tombstone for a key. An unreadable table has none.
+pub(super) fn is_hidden_by(runs: &[Run], key: &[u8]) -> bool {
+    let hash = Builder::get_hash(key);
+    let mut pieces = runs.iter().filter_map(|run| run.piece_at(key));
+    pieces.any(|piece| piece.guide.contains(key, hash).unwrap_or(false))
+}
+
+/// Returns the smallest range that includes all pieces of these runs.
+pub(super) fn key_range(runs: &[Run]) -> Option<Range<Slice>> {
+    let firsts = runs.iter().filter_map(|run| run.pieces.first());
+    let lasts = runs.iter().filter_map(|run| run.pieces.last());
+    let start = firsts.map(|piece| &piece.keys.start).min()?;
+    let end = lasts.map(|piece| &piece.keys.end).max()?;
+    Some(start.clone()..end.clone())
 }
 
 /// The rows of a tree at one moment.
 #[derive(Default)]
 pub(super) struct Version {
-    /// The newest run first. Its row for a key hides those of older runs.
+    /// The newest run first. Its row for a key hides those of older runs. No run is empty.
     pub(super) runs: Vec<Run>,
-    /// Estimated size of the rows that newer runs have replaced.
-    pub(super) replaced_bytes: u64,
+    pub(super) cursor: Cursor,
     pub(super) fetched: Fetched,
+    tables: BTreeMap<TableId, Arc<Guide>>,
+    file_bytes: u64,
 }
 
 impl Version {
-    pub(super) fn new(mut runs: Vec<Run>, replaced_bytes: u64) -> Self {
-        runs.retain(|run| !run.tables.is_empty());
+    pub(super) fn new(all_runs: Vec<Run>, mut cursor: Cursor) -> Self {
+        let mut runs: Vec<Run> = Vec::new();
+        for run in all_runs {
+            if !run.pieces.is_empty() {
+                runs.push(run);
+            } else if let Some(newer) = runs.last_mut() {
+                // If the target of a merge is gone, its oldest input takes its place.
+                newer.is_draining &= run.is_draining;
+            }
+        }
+        assert!(
+            runs.last().is_none_or(|oldest| !oldest.is_draining),
+            "each merge has a target"
+        );
+        cursor.is_requested &= !runs.is_empty();
+        let pieces = runs.iter().flat_map(|run| &run.pieces);
+        let by_id = pieces.map(|piece| (piece.guide.table.id(), Arc::clone(&piece.guide)));
+        let tables: BTreeMap<_, _> = by_id.collect();
         Self {
             runs,
-            replaced_bytes,
+            cursor,
             fetched: Fetched::default(),
+            file_bytes: tables.values().map(|table| table.file_bytes()).sum(),
+            tables,
         }
     }
 
-    pub(super) fn tables(&self) -> impl Iterator<Item = &Arc<Guide>> {
-        self.runs.iter().flat_map(|run| &run.tables)
+    /// Iterates over the tables in the order of their ids.
+    pub(super) fn tables(&self) -> impl ExactSizeIterator<Item = &Arc<Guide>> {
+        self.tables.values()
     }
 
+    pub(super) fn has_table(&self, id: TableId) -> bool {
+        self.tables.contains_key(&id)
+    }
+
+    /// Returns the size of the files of all tables.
     pub(super) fn bytes(&self) -> u64 {
-        self.runs.iter().map(Run::bytes).sum()
+        self.file_bytes
     }
 
-    /// Returns the highest key of any row, including tombstones.
+    /// Returns a key that no row exceeds.
     pub(super) fn last_key(&self) -> Option<Slice> {
-        let tables = self.runs.iter().filter_map(|run| run.tables.last());
-        tables.map(|table| table.last_key()).max().cloned()
+        self.tables().map(|table| table.last_key()).max().cloned()
     }
 
     /// Searches a row by its key, and the hash of that for the filters.
-    pub(super) fn search(&self, key: &[u8], hash: u64) -> Result<Option<Slice>> {
+    pub(super) fn search(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<Slice>> {
         for run in &self.runs {
-            if let Some(table) = run.tables_from(key).first()
-                && **table.first_key() <= *key
-                && let Some(row) = table.get(key, hash)?
+            if let Some(piece) = run.piece_at(key)
+                && let Some(row) = piece.guide.get(key, hash)?
             {
                 return Ok((!row.is_tombstone()).then_some(row.value));
             }
@@ -80,10 +179,13 @@ impl Version {
 
     /// Returns the stored form.
     pub(super) fn list(&self) -> List {
-        let entries = |run: &Run| run.tables.iter().map(|table| table.entry()).collect();
+        let listed = |run: &Run| ListedRun {
+            pieces: run.pieces.iter().map(Piece::entry).collect(),
+            is_draining: run.is_draining,
+        };
         List {
-            runs: self.runs.iter().map(entries).collect(),
-            replaced_bytes: Some(self.replaced_bytes),
+            runs: self.runs.iter().map(listed).collect(),
+            cursor: self.cursor.clone(),
         }
     }
 }

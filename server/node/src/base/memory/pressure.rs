@@ -166,11 +166,11 @@ impl Pressure {
         self.rate.fetch_min(rate, Ordering::Relaxed);
     }
 
-    /// Ends a check and sets the write rate. `lag` is the compaction backlog and its limit.
-    pub(crate) fn found(&self, held: u64, budget: u64, lag: (usize, usize)) {
+    /// Ends a check and sets the write rate. Compaction can follow `rate_max` bytes per second.
+    pub(crate) fn found(&self, held: u64, budget: u64, rate_max: Option<u64>) {
         self.held.store(held, Ordering::Relaxed);
         let for_memory = rate(held.saturating_sub(budget), budget / EXCESS_PART);
-        let rate = for_memory.min(rate(lag.0 as u64, lag.1 as u64));
+        let rate = for_memory.min(rate_max.map_or(u64::MAX, |rate| RATE_MIN.max(rate / 1_000)));
         self.rate.store(rate, Ordering::Relaxed);
         let is_short = rate < NOTED_RATE;
         self.is_short.store(is_short, Ordering::Relaxed);
@@ -178,7 +178,7 @@ impl Pressure {
             tracing::warn!(
                 memory_bytes = held,
                 budget_bytes = budget,
-                compaction_lag = lag.0,
+                rate_max,
                 omitted,
                 "throttling writers, because the disk is too slow"
             );
@@ -197,21 +197,21 @@ mod tests {
         let budget = 400 * MIB;
         let pressure = Pressure::default();
         let rates = [300, 400, 401, 425, 450, 475, 499, 600].map(|held| {
-            pressure.found(held * MIB, budget, (0, 48));
+            pressure.found(held * MIB, budget, None);
             pressure.rate.load(Ordering::Relaxed)
         });
         assert_eq!(rates[..2], [u64::MAX; 2]);
         assert!(rates.is_sorted_by(|a, b| a >= b), "{rates:?}");
         assert_eq!(rates[4], HALFWAY_RATE);
         assert_eq!(rates[7], RATE_MIN, "a removal gets through");
-        pressure.found(1, 0, (0, 48));
+        pressure.found(1, 0, None);
         assert_eq!(pressure.rate.load(Ordering::Relaxed), RATE_MIN);
     }
 
     #[test]
     fn writers_slow_down_when_compactions_do_not_keep_up() {
         let pressure = Pressure::default();
-        pressure.found(MIB, 400 * MIB, (24, 48));
+        pressure.found(MIB, 400 * MIB, Some(HALFWAY_RATE * 1_000));
         assert_eq!(pressure.rate.load(Ordering::Relaxed), HALFWAY_RATE);
         assert!(pressure.is_short());
     }

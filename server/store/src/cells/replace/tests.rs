@@ -6,7 +6,7 @@ use crate::hash::hash_key;
 use crate::resync::tests::world::{
     LATE_MS, Link, Site, checkpoint, copy_of, digest, name, open, unload_all,
 };
-use crate::tree::{Stubs, Summary};
+use crate::tree::Summary;
 use std::path::Path;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, EffectWriter, Kind, NEVER, Number, Stamp, direct};
@@ -85,14 +85,6 @@ fn a_string_is_replaced_unread_and_counted_once() {
         assert_eq!(site.database.cells.counts(), Counts { keys: 1, expires });
         assert_eq!(site.string("key-1"), Some(value));
     }
-}
-
-#[test]
-fn a_string_that_loses_its_stub_counts_as_garbage_with_its_old_size() {
-    let site = with_cold_string(&[b'v'; 900], NEVER);
-    let tree = site.database.cells.tree();
-    let old_bytes = Stubs::new(&tree, 512).note(&KEY.into(), Some(b"short"));
-    assert!(old_bytes.is_some_and(|bytes| bytes > 900), "{old_bytes:?}");
 }
 
 #[test]

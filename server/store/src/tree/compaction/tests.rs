@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use lsm_tree::{AbstractTree, AnyTree, Config, Guard, SeqNo, SequenceNumberCounter};
+use lsm_tree::{AnyTree, Config, SequenceNumberCounter};
 use tempfile::TempDir;
 
+use super::tiers::RUNS_MAX;
 use crate::disk::Space;
-use crate::tree::merge_plan::RUNS_MAX;
 use crate::tree::run_writer::SPARE_BYTES;
 use crate::tree::{Engine, Tree, TreeError};
 
@@ -39,16 +39,6 @@ fn open(directory: &Path) -> Tree {
 fn open_as_released(directory: &Path) -> lsm_tree::Result<AnyTree> {
     let sequence = SequenceNumberCounter::default();
     Config::new(directory, sequence, SequenceNumberCounter::default()).open()
-}
-
-fn contents_as_released(directory: &Path) -> Contents {
-    let tree = open_as_released(directory).unwrap();
-    let rows = tree.iter(SeqNo::MAX, None);
-    let pairs = rows.map(|row| row.into_inner().unwrap());
-    let number = |key: &[u8]| u32::from_be_bytes(*key.first_chunk().unwrap());
-    pairs
-        .map(|(key, value)| (number(&key), value.to_vec()))
-        .collect()
 }
 
 fn table_files(directory: &Path) -> Vec<fs::DirEntry> {
@@ -90,12 +80,12 @@ impl Subject {
     }
 
     fn write(&mut self, keys: impl IntoIterator<Item = u32>, deleted: u8) {
-        let keys: Vec<u32> = keys.into_iter().collect();
-        let replaced = keys.iter().filter(|key| self.model.contains_key(key));
-        let replaced_bytes = replaced.count() * VALUE_BYTES;
         let changes = self.draw(keys, deleted);
+        self.ingest(&changes);
+    }
+
+    fn ingest(&self, changes: &Changes) {
         let written = self.tree.ingest(|_, sink| {
-            sink.note_replaced(replaced_bytes);
             let mut rows = changes.iter();
             rows.try_for_each(|(number, value)| sink.put(hash_of(*number), b"k", value.as_deref()))
         });
@@ -104,6 +94,7 @@ impl Subject {
 
     /// Writes each set of keys as a run, in the way of release 0.1.0. The tree must be empty.
     fn write_as_released(&mut self, runs: impl Iterator<Item = Vec<u32>>) {
+        fs::remove_dir_all(self.directory.path()).unwrap();
         let released = open_as_released(self.directory.path()).unwrap();
         for keys in runs {
             let mut run = released.ingestion().unwrap();
@@ -125,6 +116,27 @@ impl Subject {
     fn used_bytes(&self) -> u64 {
         let files = table_files(self.directory.path());
         files.iter().map(|it| it.metadata().unwrap().len()).sum()
+    }
+
+    fn live_bytes(&self) -> u64 {
+        self.model.values().map(|value| value.len() as u64).sum()
+    }
+
+    /// Compacts with a restart after each step, and returns the bytes written.
+    fn compact_with_restarts(&mut self) -> u64 {
+        let mut written_bytes = 0;
+        self.restart();
+        while self.step().unwrap() {
+            let step_bytes = self.tree.compaction_report().written_bytes;
+            assert!(step_bytes < 200 << 10, "a step wrote {step_bytes} bytes");
+            written_bytes += step_bytes;
+            assert!(
+                written_bytes < 10 * self.live_bytes(),
+                "the work never ends"
+            );
+            self.restart();
+        }
+        written_bytes
     }
 
     fn step(&self) -> Result<bool, TreeError> {
@@ -189,7 +201,7 @@ fn garbage_is_removed_on_a_volume_without_room_for_a_second_copy() {
 }
 
 #[test]
-fn each_step_leaves_a_whole_tree_for_this_release_and_the_last() {
+fn each_step_leaves_a_whole_tree() {
     let mut subject = Subject::new(8 << 20);
     let mut steps = 0;
     for round in 0..40 {
@@ -201,9 +213,8 @@ fn each_step_leaves_a_whole_tree_for_this_release_and_the_last() {
         for _ in 0..subject.random.u8(..6) {
             steps += u32::from(subject.step().unwrap());
             subject.assert_whole();
-            assert!(contents_as_released(subject.directory.path()) == subject.model);
         }
-        if round % 8 == 7 {
+        if round % 3 == 2 {
             subject.restart();
         }
     }
@@ -228,7 +239,7 @@ fn a_tree_that_an_earlier_release_cannot_read_back_opens_whole() {
 
         subject.compact();
         assert!(subject.tree.run_count() <= RUNS_MAX);
-        assert!(contents_as_released(&directory) == subject.model);
+        subject.assert_whole();
     }
 }
 
@@ -265,10 +276,10 @@ fn a_stall_is_reported_until_there_is_room_and_the_tree_still_opens() {
 }
 
 #[test]
-fn a_damaged_run_is_kept_and_the_others_are_merged_without_it() {
+fn a_damaged_table_is_kept_and_the_others_are_compacted_without_it() {
     let mut subject = Subject::new(64 << 20);
     subject.write(0..1_000, 0);
-    let damaged = table_files(subject.directory.path())[0].path();
+    let damaged = subject.directory.path().join("tables/1");
     let whole = fs::read(&damaged).unwrap();
     let mut bytes = whole.clone();
     bytes[whole.len() / 2] ^= 1;
@@ -285,6 +296,9 @@ fn a_damaged_run_is_kept_and_the_others_are_merged_without_it() {
     }
     assert_eq!(failures, 1);
     assert!(subject.tree.run_count() <= RUNS_MAX + 1);
+    assert!(subject.used_bytes() < subject.live_bytes() * 2);
+    subject.tree.request_compaction().unwrap();
+    subject.compact();
     let stall = subject.tree.compaction_stall();
     assert_eq!(stall.unwrap(), "a data file is damaged");
 
@@ -311,7 +325,90 @@ fn a_failed_step_leaves_no_table_and_is_repeated() {
     fs::remove_dir(&obstacle).unwrap();
     subject.compact();
     assert_eq!(subject.tree.compaction_stall(), None);
-    assert_eq!(subject.tree.run_count(), 1);
+    assert!(subject.used_bytes() < subject.live_bytes() * 3 / 2);
     subject.restart();
+    subject.assert_whole();
+}
+
+#[test]
+fn a_merge_continues_after_each_restart() {
+    let mut subject = Subject::new(64 << 20);
+    for run in 0..20 {
+        subject.write((run..4_000).step_by(20), 0);
+    }
+    let written_bytes = subject.compact_with_restarts();
+    assert_eq!(subject.tree.run_count(), 1);
+    assert!(written_bytes < subject.live_bytes() * 6 / 5);
+    subject.assert_whole();
+}
+
+#[test]
+fn a_requested_pass_continues_after_each_restart_and_leaves_no_garbage() {
+    let mut subject = Subject::new(64 << 20);
+    subject.write(0..3_000, 0);
+    subject.write((0..3_000).step_by(11), 50);
+    assert!(!subject.step().unwrap(), "there is too little garbage");
+    subject.tree.request_compaction().unwrap();
+    let written_bytes = subject.compact_with_restarts();
+    let report = subject.tree.compaction_report();
+    assert_eq!(
+        (report.runs, report.garbage_bytes, report.is_requested),
+        (1, 0, false)
+    );
+    assert!(written_bytes < subject.live_bytes() * 6 / 5);
+    subject.assert_whole();
+}
+
+#[test]
+fn garbage_is_measured_in_bytes_when_few_large_rows_are_deleted_or_shrink() {
+    for (large_bytes, deleted) in [(9_000, 100), (150_000, 100), (150_000, 0)] {
+        let mut subject = Subject::new(64 << 20);
+        let large = (0..2_000).step_by(large_bytes / 1_500);
+        let mut changes = subject.draw(0..2_000, 0);
+        for number in large.clone() {
+            let mut value = vec![0; large_bytes];
+            subject.random.fill(&mut value);
+            changes.insert(number, Some(value));
+        }
+        subject.ingest(&changes);
+        subject.write(large, deleted);
+        subject.restart();
+        assert!(subject.step().unwrap());
+        let measured = subject.tree.compaction_report().garbage_bytes;
+        assert!(measured.abs_diff(3_000_000) < 200_000, "{measured} bytes");
+        subject.compact();
+        assert!(subject.used_bytes() < subject.live_bytes() * 3 / 2);
+        subject.assert_whole();
+    }
+}
+
+#[test]
+fn garbage_in_one_range_is_removed_without_rewriting_the_others() {
+    let mut subject = Subject::new(64 << 20);
+    subject.write(0..10_000, 0);
+    for _ in 0..8 {
+        subject.write(6_000..7_000, 0);
+    }
+    subject.compact();
+    assert!(subject.used_bytes() < subject.live_bytes() * 3 / 2);
+    assert!(subject.tree.compaction_report().written_bytes < subject.live_bytes() / 4);
+    subject.assert_whole();
+}
+
+#[test]
+fn random_overwrites_cost_bounded_space_and_writes() {
+    let mut subject = Subject::new(64 << 20);
+    subject.write(0..16_000, 0);
+    for round in 0..100 {
+        let keys = subject.some_keys(320, 16_000);
+        subject.write(keys, 0);
+        subject.compact();
+        assert!(
+            subject.used_bytes() < subject.live_bytes() * 3 / 2,
+            "round {round}"
+        );
+    }
+    let rewritten = subject.tree.compaction_report().written_bytes / (2 * subject.live_bytes());
+    assert!(rewritten < 5, "each new byte caused {rewritten} more");
     subject.assert_whole();
 }

@@ -1,0 +1,39 @@
+//! The compaction of a database's current tree.
+
+use super::Database;
+use crate::disk::Space;
+use crate::error::StoreError;
+use crate::tree::{CompactionReport, Tree};
+
+impl Database {
+    /// Runs the next step of compaction, and returns whether there was one. Blocks; for a background thread.
+    pub fn compact_step(&self) -> Result<bool, StoreError> {
+        self.compact_step_of(&self.cells.tree())
+    }
+
+    /// The same for any tree of this database.
+    pub(crate) fn compact_step_of(&self, tree: &Tree) -> Result<bool, StoreError> {
+        let space = || self.disk.space(&self.directory).unwrap_or(Space::UNBOUNDED);
+        Ok(tree.compact_step(space)?)
+    }
+
+    /// Requests a pass that removes all garbage of the checkpoints so far. Blocks until the request is durable.
+    pub fn request_compaction(&self) -> Result<(), StoreError> {
+        Ok(self.cells.tree().request_compaction()?)
+    }
+
+    /// Describes the state of compaction, without waiting for a step.
+    pub fn compaction_report(&self) -> CompactionReport {
+        self.cells.tree().compaction_report()
+    }
+
+    /// Returns the reason if compaction is due but cannot run.
+    pub fn compaction_stall(&self) -> Option<String> {
+        self.cells.tree().compaction_stall()
+    }
+
+    /// Returns the bytes per second that compaction can follow, if it has fallen behind.
+    pub fn write_rate_max(&self) -> Option<u64> {
+        self.cells.tree().write_rate_max()
+    }
+}

@@ -1,0 +1,204 @@
+//! Measures how much of a tree is garbage, and where.
+//!
+//! A *sample* is the row at a random byte of the tables, so large and small rows count by the space that they take. It
+//! is garbage if it is a tombstone, or once a newer run has its key. About a thousand samples give the share of garbage
+//! with a standard error below 2 % of the tree, for any size and any kind of row. They are drawn again after a restart.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use lsm_tree::{Slice, TableId};
+
+use crate::background::yield_core;
+use crate::tree::piece::Piece;
+use crate::tree::version::{Run, RunId, Version, is_hidden_by};
+
+/// Number of samples of a large tree. They are drawn again when its size has doubled or halved.
+const SAMPLES: u64 = 1024;
+/// Least number of bytes for each sample.
+const SPACING_MIN: u64 = if cfg!(test) { 2 << 10 } else { 64 << 10 };
+/// The density of garbage is compared among windows of this fraction of the samples.
+const WINDOW_PART: usize = 16;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fate {
+    Live,
+    /// Only a merge with all older runs can remove it.
+    Tombstone,
+    /// A newer run has the key.
+    Hidden,
+}
+
+struct Sample {
+    key: Slice,
+    run: RunId,
+    table: TableId,
+    fate: Fate,
+}
+
+impl Sample {
+    fn is_garbage(&self) -> bool {
+        self.fate != Fate::Live
+    }
+
+    fn is_in(&self, version: &Version) -> bool {
+        let run = version.runs.iter().find(|run| run.id == self.run);
+        let piece = run.and_then(|run| run.piece_at(&self.key));
+        piece.is_some_and(|piece| piece.guide.table.id() == self.table)
+    }
+}
+
+/// The size of a tree's rows on disk, by their use.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Amounts {
+    pub(super) live: u64,
+    /// Tombstones and hidden rows.
+    pub(super) obsolete: u64,
+    /// The parts of tables that are in no piece, without those that a merge in progress is about to free.
+    pub(super) trimmed: u64,
+}
+
+impl Amounts {
+    pub(super) fn garbage(self) -> u64 {
+        self.obsolete + self.trimmed
+    }
+
+    pub(super) fn total(self) -> u64 {
+        self.live + self.garbage()
+    }
+}
+
+/// The samples of one tree.
+pub(super) struct Samples {
+    /// In the order of their keys.
+    rows: Vec<Sample>,
+    /// Average number of bytes for each sample.
+    spacing: u64,
+    /// Number of bytes of new tables before the next sample.
+    gap: u64,
+    sampled: BTreeSet<TableId>,
+    /// The newest run with which the samples were compared.
+    compared: Option<RunId>,
+    random: fastrand::Rng,
+}
+
+impl Default for Samples {
+    fn default() -> Self {
+        Self {
+            rows: Vec::new(),
+            spacing: SPACING_MIN,
+            gap: SPACING_MIN / 2,
+            sampled: BTreeSet::new(),
+            compared: None,
+            random: fastrand::Rng::with_seed(0),
+        }
+    }
+}
+
+impl Samples {
+    /// Catches up with a version. Must precede each step, which can move new rows into a run that was already compared.
+    pub(super) fn update(&mut self, version: &Version) {
+        let spacing = SPACING_MIN.max(version.bytes() / SAMPLES);
+        if !(self.spacing / 2..self.spacing * 2).contains(&spacing) {
+            *self = Self::default();
+            self.spacing = spacing;
+        }
+        self.rows.retain(|sample| sample.is_in(version));
+        let count = version
+            .runs
+            .partition_point(|run| Some(run.id) > self.compared);
+        for sample in &mut self.rows {
+            if sample.fate != Fate::Hidden && is_hidden_by(&version.runs[..count], &sample.key) {
+                sample.fate = Fate::Hidden;
+            }
+            yield_core();
+        }
+        for (index, run) in version.runs.iter().enumerate() {
+            for piece in &run.pieces {
+                if !self.sampled.contains(&piece.guide.table.id()) {
+                    self.draw(piece, run.id, &version.runs[..index]);
+                }
+            }
+        }
+        self.rows.sort_by(|a, b| a.key.cmp(&b.key));
+        self.sampled = version.tables().map(|guide| guide.table.id()).collect();
+        self.compared = version.runs.first().map(|run| run.id);
+    }
+
+    fn draw(&mut self, piece: &Piece, run: RunId, newer: &[Run]) {
+        let mut offset = piece.offsets.start + self.gap;
+        while offset < piece.offsets.end {
+            // An unreadable block is left to the scrub.
+            if let Ok(Some(row)) = piece.guide.key_at(offset)
+                && piece.keys.contains(&row.key)
+            {
+                let fate = if is_hidden_by(newer, &row.key) {
+                    Fate::Hidden
+                } else if row.is_tombstone {
+                    Fate::Tombstone
+                } else {
+                    Fate::Live
+                };
+                self.rows.push(Sample {
+                    key: row.key,
+                    run,
+                    table: piece.guide.table.id(),
+                    fate,
+                });
+            }
+            offset += self.spacing / 2 + self.random.u64(..self.spacing);
+            yield_core();
+        }
+        self.gap = offset - piece.offsets.end;
+    }
+
+    pub(super) fn spacing(&self) -> u64 {
+        self.spacing
+    }
+
+    pub(super) fn amounts(&self, version: &Version) -> Amounts {
+        let groups = version.runs.split_inclusive(|run| !run.is_draining);
+        let outside_merges = groups.filter(|group| group.len() == 1).flatten();
+        let in_pieces: u64 = version.runs.iter().map(Run::bytes).sum();
+        let obsolete = in_pieces * self.garbage_count() as u64 / self.rows.len().max(1) as u64;
+        Amounts {
+            live: in_pieces - obsolete,
+            obsolete,
+            trimmed: outside_merges.map(Run::trimmed_bytes).sum(),
+        }
+    }
+
+    fn garbage_count(&self) -> usize {
+        self.rows.iter().filter(|it| it.is_garbage()).count()
+    }
+
+    /// Returns the estimated size of the hidden rows in each table that has any.
+    pub(super) fn hidden_bytes(&self) -> BTreeMap<TableId, u64> {
+        let mut bytes = BTreeMap::new();
+        for sample in self.rows.iter().filter(|it| it.fate == Fate::Hidden) {
+            *bytes.entry(sample.table).or_default() += self.spacing;
+        }
+        bytes
+    }
+
+    /// Whether the keys from this one on have at least half of the average density of garbage.
+    pub(super) fn is_rich_from(&self, key: &Slice) -> bool {
+        let first = self.rows.partition_point(|sample| sample.key < *key);
+        let count = self.garbage_in_window(first);
+        count > 0 && 2 * WINDOW_PART * count >= self.garbage_count()
+    }
+
+    /// Returns the key at which the window with the most garbage begins.
+    pub(super) fn richest(&self) -> Option<&Slice> {
+        let starts = (0..self.rows.len()).filter(|index| self.rows[*index].is_garbage());
+        let best = starts
+            .rev()
+            .max_by_key(|index| self.garbage_in_window(*index))?;
+        Some(&self.rows[best].key)
+    }
+
+    fn garbage_in_window(&self, first: usize) -> usize {
+        let onwards = self.rows[first..].iter().chain(&self.rows);
+        let window = onwards.take(self.rows.len().div_ceil(WINDOW_PART));
+        window.filter(|sample| sample.is_garbage()).count()
+    }
+}

@@ -1,0 +1,289 @@
+//! Decides which steps are due, from a version, its samples and the free space. Does no I/O.
+//!
+//! While there is too much garbage, a cursor goes round the keys and *collects* one range of all runs at a time. The
+//! range ahead of it has waited longest, so it has about twice the average garbage. The cursor skips ranges with little,
+//! such as cold keys beside a busy queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use lsm_tree::{Slice, TableId};
+
+use super::garbage::{Amounts, Samples};
+use super::job::{Job, Task};
+use super::tiers::{Availability, INPUTS_MAX, RunSize, Tiers};
+use crate::disk::Space;
+use crate::tree::files::Files;
+use crate::tree::piece::Piece;
+use crate::tree::run_writer::{SPARE_BYTES, table_bytes};
+use crate::tree::version::{Run, Version, key_range};
+
+const STEP_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
+/// Fraction of the live data that may be garbage if the volume has room for it.
+const GARBAGE_PART: u64 = 4;
+/// Fraction of the live data that may be garbage even on a full volume.
+const GARBAGE_PART_TIGHT: u64 = 128;
+/// Least garbage that is worth a step.
+const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 512 << 10 };
+/// Fraction of a table that its rewrite must free.
+const REWRITE_PART: u64 = 16;
+
+/// The reason why a step that is due cannot run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    Room,
+    Damage,
+}
+
+/// The state of a tree and its volume.
+pub(super) struct Situation<'s> {
+    version: &'s Version,
+    samples: &'s Samples,
+    damaged: &'s BTreeSet<TableId>,
+    /// Tables below this id were written before the start, perhaps with another size.
+    first_new_table: TableId,
+    pub(super) amounts: Amounts,
+    pub(super) garbage_bytes_max: u64,
+    /// Space that compaction may use.
+    room_bytes: u64,
+    table_bytes: u64,
+    step_bytes: u64,
+}
+
+impl<'s> Situation<'s> {
+    pub(super) fn new(
+        files: &Files,
+        version: &'s Version,
+        samples: &'s Samples,
+        damaged: &'s BTreeSet<TableId>,
+        space: Space,
+    ) -> Self {
+        let amounts = samples.amounts(version);
+        // The garbage of all trees together must not take more than is left free.
+        let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
+        let affordable = (space.free_bytes as f64 * share) as u64;
+        let allowed = affordable.clamp(
+            amounts.live / GARBAGE_PART_TIGHT,
+            amounts.live / GARBAGE_PART,
+        );
+        // The log keeps growing during a step.
+        let spare_bytes = SPARE_BYTES.max(space.free_bytes / 3);
+        let room_bytes = space.free_bytes.saturating_sub(spare_bytes);
+        let table_bytes = table_bytes(space, version.bytes());
+        Self {
+            version,
+            samples,
+            damaged,
+            first_new_table: files.first_new_table,
+            amounts,
+            garbage_bytes_max: allowed.max(GARBAGE_BYTES_MIN),
+            room_bytes,
+            table_bytes,
+            step_bytes: (room_bytes / 4).min(STEP_BYTES_MAX).max(table_bytes),
+        }
+    }
+
+    /// Returns the next step of each piece of work that is due, or what prevents it.
+    pub(super) fn plan(&self) -> Vec<Result<Job, Obstacle>> {
+        let mut due = Vec::new();
+        if self.tiers().has_too_many_runs() {
+            due.push(self.begin_merge().ok_or(Obstacle::Room));
+        }
+        for runs in self.merges() {
+            due.push(self.continue_merge(runs));
+        }
+        if self.version.cursor.is_requested || self.excess_bytes() > 0 {
+            due.push(self.remove_garbage());
+        }
+        due
+    }
+
+    /// Returns about how much compaction has to read until nothing is due.
+    pub(super) fn pending_bytes(&self) -> u64 {
+        let runs = self.version.runs.iter();
+        let cursor = &self.version.cursor;
+        if cursor.is_requested {
+            let pieces = runs.flat_map(|run| run.pieces_from(&cursor.key));
+            return pieces.map(Piece::bytes).sum();
+        }
+        let draining: u64 = runs.filter(|run| run.is_draining).map(Run::bytes).sum();
+        let share = self.excess_bytes() as f64 / self.amounts.garbage().max(1) as f64;
+        draining + (self.amounts.total() as f64 * share) as u64
+    }
+
+    fn excess_bytes(&self) -> u64 {
+        self.amounts
+            .garbage()
+            .saturating_sub(self.garbage_bytes_max)
+    }
+
+    fn job(&self, task: Task, runs: Range<usize>, keys: Range<Slice>) -> Job {
+        Job {
+            task,
+            runs,
+            keys,
+            table_bytes: self.table_bytes,
+            step_bytes: self.step_bytes,
+        }
+    }
+
+    fn is_damaged(&self, piece: &Piece) -> bool {
+        self.damaged.contains(&piece.guide.table.id())
+    }
+
+    fn has_damage(&self, run: &Run) -> bool {
+        run.pieces.iter().any(|piece| self.is_damaged(piece))
+    }
+
+    /// Returns the positions of the runs of each merge in progress.
+    fn merges(&self) -> Vec<Range<usize>> {
+        let mut merges = Vec::new();
+        let mut start = 0;
+        for group in self.version.runs.split_inclusive(|run| !run.is_draining) {
+            if group.len() > 1 {
+                merges.push(start..start + group.len());
+            }
+            start += group.len();
+        }
+        merges
+    }
+
+    fn tiers(&self) -> Tiers {
+        let merges = self.merges();
+        let size_of = |(index, run): (usize, &Run)| RunSize {
+            bytes: run.bytes(),
+            largest_piece_bytes: run.pieces.iter().map(Piece::bytes).max().unwrap_or(0),
+            availability: if self.has_damage(run) {
+                Availability::Damaged
+            } else if merges.iter().any(|merge| merge.contains(&index)) {
+                Availability::Merging
+            } else {
+                Availability::Free
+            },
+        };
+        Tiers {
+            runs: self.version.runs.iter().enumerate().map(size_of).collect(),
+            room_bytes: self.room_bytes,
+            step_bytes: self.step_bytes,
+        }
+    }
+
+    /// Returns the first step of the best merge. If none has room, returns a step after which merges need less.
+    fn begin_merge(&self) -> Option<Job> {
+        match self.tiers().best_merge() {
+            Some(runs) => Some(self.merge_step(runs)),
+            None => self.split_large_table(),
+        }
+    }
+
+    fn continue_merge(&self, runs: Range<usize>) -> Result<Job, Obstacle> {
+        let inputs = &self.version.runs[runs.clone()];
+        if inputs.iter().any(|run| self.has_damage(run)) {
+            return Err(Obstacle::Damage);
+        }
+        if self.step_bytes >= self.room_bytes {
+            return Err(Obstacle::Room);
+        }
+        Ok(self.merge_step(runs))
+    }
+
+    /// A merge empties its newer runs from the front, so it continues at their first key.
+    fn merge_step(&self, runs: Range<usize>) -> Job {
+        let inputs = &self.version.runs[runs.clone()];
+        let (target, newer) = inputs.split_last().expect("a merge has a target");
+        let keys = key_range(newer).expect("a merge has at least two runs");
+        let start = start_of_piece(target, &keys.start);
+        let last = target.piece_at(&keys.end);
+        let end = last.map_or(keys.end, |piece| piece.keys.end.clone());
+        self.job(Task::Merge, runs, start..end)
+    }
+
+    fn remove_garbage(&self) -> Result<Job, Obstacle> {
+        let is_mostly_trimmed =
+            self.excess_bytes() > 0 && self.amounts.trimmed > self.amounts.obsolete;
+        if is_mostly_trimmed && let Some(job) = self.rewrite_worst_table() {
+            return Ok(job);
+        }
+        match self.collect() {
+            Ok(job) => Ok(job),
+            Err(Obstacle::Damage) => self.rewrite_worst_table().ok_or(Obstacle::Damage),
+            // With fewer runs or smaller tables, a collection needs less room.
+            Err(Obstacle::Room) => (self.rewrite_worst_table())
+                .or_else(|| self.split_large_table())
+                .or_else(|| self.begin_merge())
+                .ok_or(Obstacle::Room),
+        }
+    }
+
+    fn collect(&self) -> Result<Job, Obstacle> {
+        let runs = &self.version.runs;
+        if runs.iter().any(|run| self.has_damage(run)) {
+            return Err(Obstacle::Damage);
+        }
+        let oldest = runs.last().expect("nothing is due in an empty tree");
+        let all = key_range(runs).expect("no run is empty");
+        let cursor = &self.version.cursor;
+        let start = if cursor.is_requested || self.samples.is_rich_from(&cursor.key) {
+            cursor.key.clone()
+        } else if let Some(richest) = self.samples.richest() {
+            start_of_piece(oldest, richest)
+        } else {
+            cursor.key.clone()
+        };
+        // Each of these tables keeps its space until the cursor has passed its end.
+        let next_pieces = runs
+            .iter()
+            .filter_map(|run| run.pieces_from(&start).first());
+        let needed_bytes = next_pieces.map(Piece::bytes).sum::<u64>() + self.step_bytes;
+        if runs.len() > INPUTS_MAX || needed_bytes >= self.room_bytes {
+            return Err(Obstacle::Room);
+        }
+        let start = start.min(all.end.clone());
+        Ok(self.job(Task::Collect, 0..runs.len(), start..all.end))
+    }
+
+    /// Iterates over the readable pieces, with the positions of their runs.
+    fn pieces(&self) -> impl Iterator<Item = (usize, &Piece)> {
+        let runs = self.version.runs.iter().enumerate();
+        let pieces = runs.flat_map(|(index, run)| run.pieces.iter().map(move |it| (index, it)));
+        pieces.filter(|(_, piece)| !self.is_damaged(piece))
+    }
+
+    /// Returns the rewrite that frees the most, among those that have room.
+    fn rewrite_worst_table(&self) -> Option<Job> {
+        let hidden = self.samples.hidden_bytes();
+        let mut used = BTreeMap::<TableId, u64>::new();
+        for (_, piece) in self.pieces() {
+            *used.entry(piece.guide.table.id()).or_default() += piece.bytes();
+        }
+        let rewrites = self.pieces().filter_map(|(run, piece)| {
+            let id = piece.guide.table.id();
+            let live_bytes = used[&id].saturating_sub(hidden.get(&id).copied().unwrap_or(0));
+            let needed_bytes = used[&id].min(live_bytes + 4 * self.samples.spacing());
+            let freed_bytes = piece.guide.bytes() - live_bytes;
+            let is_worthwhile = freed_bytes > piece.guide.bytes() / REWRITE_PART;
+            (is_worthwhile && needed_bytes < self.room_bytes).then_some((freed_bytes, run, piece))
+        });
+        let (_, run, piece) = rewrites.max_by_key(|(freed_bytes, ..)| *freed_bytes)?;
+        Some(self.rewrite(run, piece))
+    }
+
+    fn split_large_table(&self) -> Option<Job> {
+        let (run, piece) = self.pieces().find(|(_, piece)| {
+            // A new table is large only because of a large row.
+            piece.guide.table.id() < self.first_new_table
+                && (2 * self.table_bytes..self.room_bytes).contains(&piece.bytes())
+        })?;
+        Some(self.rewrite(run, piece))
+    }
+
+    fn rewrite(&self, run: usize, piece: &Piece) -> Job {
+        self.job(Task::Rewrite, run..run + 1, piece.keys.clone())
+    }
+}
+
+/// Moves a key back to the start of the piece that includes it, so that a step does not cut that piece in two.
+fn start_of_piece(run: &Run, key: &Slice) -> Slice {
+    let piece = run.piece_at(key);
+    piece.map_or(key, |piece| &piece.keys.start).clone()
+}
