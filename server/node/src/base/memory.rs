@@ -99,7 +99,7 @@ pub(crate) fn client_bytes(total: u64) -> u64 {
 /// Returns the size of the block cache.
 pub(crate) fn cache_bytes(total: u64) -> u64 {
     let least = (total / 2).clamp(1 << 20, 8 << 20);
-    (total / 8).clamp(least, 1 << 30)
+    (total / 8).max(least)
 }
 
 /// Memory for code, threads and their buffers, in addition to the budget.
@@ -151,6 +151,12 @@ mod tests {
     use super::*;
 
     const MIB: u64 = 1 << 20;
+
+    #[test]
+    fn the_block_cache_grows_with_the_budget() {
+        assert_eq!(cache_bytes(512 * MIB), 64 * MIB);
+        assert_eq!(cache_bytes(64 << 30), 8 << 30);
+    }
 
     #[test]
     fn a_small_budget_leaves_room_for_objects() {

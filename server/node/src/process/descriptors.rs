@@ -6,10 +6,17 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 const RESERVED: u64 = 96;
 /// Descriptors for the log of each database: the newest segment, and one that ends or is sent.
 const RESERVED_FOR_LOG: u64 = 2;
-/// Largest number of open tables.
-const TABLES_MAX: u64 = 512;
-/// Fraction of all descriptors for open tables.
+/// Number of open tables that take precedence over clients.
+const TABLES_BEFORE_CLIENTS: u64 = 512;
+/// Largest fraction of all descriptors for open tables.
 const TABLES_PART: u64 = 4;
+
+/// The largest numbers of open tables and of clients.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Shares {
+    pub(crate) tables: u32,
+    pub(crate) clients: u32,
+}
 
 /// The limit of open files.
 #[derive(Debug, Clone, Copy)]
@@ -31,16 +38,17 @@ impl Descriptors {
         Self(current.unwrap_or(u64::MAX))
     }
 
-    /// Returns the largest number of open tables.
-    pub(crate) fn tables_max(self) -> usize {
-        (self.0 / TABLES_PART).clamp(1, TABLES_MAX) as usize
-    }
-
-    /// Returns the largest number of clients.
-    pub(crate) fn clients_max(self, databases: u32) -> u32 {
-        let others = RESERVED + RESERVED_FOR_LOG * u64::from(databases) + self.tables_max() as u64;
-        let clients = self.0.saturating_sub(others).max(1);
-        u32::try_from(clients).unwrap_or(u32::MAX)
+    /// Divides the descriptors. A table can be opened again, so most tables give way to the wanted clients.
+    pub(crate) fn divide(self, databases: u32, clients_wanted: u32) -> Shares {
+        let reserved = RESERVED + RESERVED_FOR_LOG * u64::from(databases);
+        let available = self.0.saturating_sub(reserved);
+        let spare = available.saturating_sub(clients_wanted.into());
+        let tables = (self.0 / TABLES_PART).clamp(1, spare.max(TABLES_BEFORE_CLIENTS));
+        let clients = available.saturating_sub(tables).max(1);
+        Shares {
+            tables: u32::try_from(tables).unwrap_or(u32::MAX),
+            clients: u32::try_from(clients).unwrap_or(u32::MAX),
+        }
     }
 }
 
@@ -49,20 +57,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn clients_get_the_descriptors_that_are_not_reserved() {
-        let most = |limit| {
-            (
-                Descriptors(limit).tables_max(),
-                Descriptors(limit).clients_max(16),
-            )
-        };
-        assert_eq!(most(1_048_576), (512, 1_047_936));
-        assert_eq!(most(1024), (256, 640));
-        assert_eq!(
-            most(64),
-            (16, 1),
-            "too few for all: it starts, and serves one"
-        );
-        assert_eq!(most(u64::MAX), (512, u32::MAX));
+    fn tables_follow_the_limit_and_leave_room_for_the_wanted_clients() {
+        for (limit, tables, clients) in [
+            (64, 16, 1),
+            (1_024, 256, 640),
+            (10_000, 512, 9_360),
+            (12_000, 1_872, 10_000),
+            (65_536, 16_384, 49_024),
+            (u64::MAX, u32::MAX, u32::MAX),
+        ] {
+            let shares = Descriptors(limit).divide(16, 10_000);
+            assert_eq!(shares, Shares { tables, clients }, "{limit}");
+        }
     }
 }

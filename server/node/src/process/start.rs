@@ -90,10 +90,11 @@ impl Running {
         if config.disable_thp {
             memory::disable_huge_pages();
         }
-        let descriptors = Descriptors::raise();
         // The Sentinel port admits as many clients again.
         let ports = 1 + u32::from(config.sentinel_port != 0);
-        let possible = descriptors.clients_max(config.databases).div_ceil(ports);
+        let clients_wanted = config.maxclients.saturating_mul(ports);
+        let shares = Descriptors::raise().divide(config.databases, clients_wanted);
+        let possible = shares.clients.div_ceil(ports);
         if let Some(wanted) = config.fit_clients(possible) {
             tracing::warn!(
                 wanted,
@@ -121,7 +122,7 @@ impl Running {
         machine.disk = disk;
         reserve.review(false);
         let found = damage::inspect(&config, &machine.disk, &directory)?;
-        let store = open_store(&config, &machine.disk, found.repair, descriptors)?;
+        let store = open_store(&config, &machine.disk, found.repair, shares.tables)?;
         // Only valid for one start, so `CONFIG REWRITE` must not write it.
         config.accept_damaged_data = false;
         let instance = Instance::new(store, config, machine, &directory)?;
@@ -193,7 +194,7 @@ fn open_store(
     config: &Config,
     disk: &Arc<dyn Disk>,
     repair: Repair,
-    descriptors: Descriptors,
+    tables_max: u32,
 ) -> anyhow::Result<Store> {
     let total = memory::total_bytes(config.maxmemory);
     let available = memory::available();
@@ -211,7 +212,7 @@ fn open_store(
         commit_wait: Duration::from_millis(500),
         ..Options::default()
     };
-    let engine = Engine::new(memory::cache_bytes(total), descriptors.tables_max());
+    let engine = Engine::new(memory::cache_bytes(total), tables_max as usize);
     Ok(Store::open(
         &config.dir,
         config.databases,
