@@ -4,11 +4,15 @@
 //! long recovery does not look like a dead process. They reveal no secrets and change nothing.
 
 mod archive;
+mod clients;
 mod duplication;
 mod exposition;
+mod instance;
 mod metrics;
+mod replication;
 mod responses;
 mod server;
+mod storage;
 mod subject;
 
 use crate::state::server::Server;

@@ -7,6 +7,7 @@ use prometheus_client::encoding::{
 };
 use prometheus_client::metrics::MetricType;
 use std::fmt::Result;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Metrics that were renamed, and their deprecated names. Both names are served.
 const RENAMED: [(&str, &str); 5] = [
@@ -122,4 +123,12 @@ impl Page<'_> {
 fn encode_histogram(metric: &mut MetricEncoder<'_>, latencies: &Latencies) -> Result {
     let count = latencies.buckets.iter().map(|(_, count)| count).sum();
     metric.encode_histogram::<NoLabelSet>(latencies.sum, count, &latencies.buckets, None)
+}
+
+pub(super) fn read(counter: &AtomicU64) -> u64 {
+    counter.load(Ordering::Relaxed)
+}
+
+pub(super) fn seconds(ms: u64) -> f64 {
+    ms as f64 / 1000.0
 }

@@ -1,0 +1,160 @@
+//! Metrics of the databases: their keys, trees and logs.
+
+use super::exposition::{Page, seconds};
+use crate::state::server::Server;
+use crate::stats::Latencies;
+use std::fmt::Result;
+use tandem_store::Database;
+use tandem_store::log::{BOUNDS_US, GROUPS};
+
+pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
+    databases(server, page)?;
+    syncs(server, page)
+}
+
+type Look = fn(&Database) -> u64;
+
+/// Gauges of each database.
+const DATABASE_GAUGES: [(&str, &str, Look); 17] = [
+    (
+        "tandem_keys",
+        "Keys, including expired keys that are not removed yet.",
+        |d| d.cells.reported_counts().keys.max(0) as u64,
+    ),
+    ("tandem_keys_with_expiry", "Keys with a TTL.", |d| {
+        d.cells.reported_counts().expires.max(0) as u64
+    }),
+    (
+        "tandem_data_bytes",
+        "Size of the data on disk, without the log.",
+        |d| d.cells.tree().disk_bytes(),
+    ),
+    ("tandem_log_bytes", "Size of the log on disk.", |d| {
+        d.log.bytes()
+    }),
+    ("tandem_log_files", "Number of log segments.", |d| {
+        d.log.segments().len() as u64
+    }),
+    (
+        "tandem_log_position_file",
+        "End of the log: number of the segment.",
+        |d| d.commit().position().segment,
+    ),
+    (
+        "tandem_log_position_offset_bytes",
+        "End of the log: offset in the segment.",
+        |d| d.commit().position().offset,
+    ),
+    (
+        "tandem_log_unsynced_bytes",
+        "Bytes of the log that are not synced to disk yet.",
+        |d| d.log.written().saturating_sub(d.log.durable()),
+    ),
+    (
+        "tandem_log_replay_bytes",
+        "Bytes of the log since the last checkpoint, which a restart replays.",
+        |d| d.log.written().saturating_sub(d.replay_from()),
+    ),
+    (
+        "tandem_log_full",
+        "Whether writes are refused because the disk is full.",
+        |d| u64::from(d.log.is_full()),
+    ),
+    (
+        "tandem_log_poisoned",
+        "Whether an fsync failed. Writes are refused until a restart.",
+        |d| u64::from(d.log.is_poisoned()),
+    ),
+    (
+        "tandem_holes",
+        "Whether data is missing, for example after damage in the log.",
+        |d| u64::from(d.has_holes()),
+    ),
+    (
+        "tandem_damaged",
+        "Whether a data file is damaged, so that some reads fail.",
+        |d| u64::from(d.damage().is_some()),
+    ),
+    ("tandem_runs", "Sorted runs of data files.", |d| {
+        d.cells.tree().run_count() as u64
+    }),
+    (
+        "tandem_compaction_stalled",
+        "Whether compaction is due but cannot run.",
+        |d| u64::from(d.compaction_stall().is_some()),
+    ),
+    (
+        "tandem_checkpoint_running",
+        "Whether a checkpoint is being written.",
+        |d| u64::from(d.is_checkpointing()),
+    ),
+    (
+        "tandem_resync_running",
+        "Whether a full resync is being received.",
+        |d| u64::from(d.is_resyncing()),
+    ),
+];
+
+/// Counters of each database.
+const DATABASE_COUNTERS: [(&str, &str, Look); 4] = [
+    (
+        "tandem_log_written_bytes",
+        "Bytes written to the log.",
+        |d| d.log.written(),
+    ),
+    (
+        "tandem_log_durable_bytes",
+        "Bytes of the log synced to disk.",
+        |d| d.log.durable(),
+    ),
+    (
+        "tandem_records_held",
+        "Records received and written, of all origins.",
+        |d| d.commit().history.vv.rows().map(|(_, row)| row.high).sum(),
+    ),
+    (
+        "tandem_conflicts_merged",
+        "Received records that were concurrent with local data and were merged.",
+        Database::concurrent,
+    ),
+];
+
+fn databases(server: &Server, page: &mut Page<'_>) -> Result {
+    let each = |value: Look| {
+        let opened = server.instance.store.opened();
+        opened.map(move |database| ([("database", database.number)], value(database)))
+    };
+    for (name, help, value) in DATABASE_GAUGES {
+        page.gauges(name, help, each(value))?;
+    }
+    for (name, help, value) in DATABASE_COUNTERS {
+        page.counters(name, help, each(value))?;
+    }
+    Ok(())
+}
+
+fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
+    let (mut counts, mut sum_us) = ([0; GROUPS], 0);
+    for database in server.instance.store.opened() {
+        let (one, us) = database.log.timing().read();
+        for (count, more) in counts.iter_mut().zip(one) {
+            *count += more;
+        }
+        sum_us += us;
+    }
+    let bounds = BOUNDS_US.iter().map(|us| *us as f64 / 1e6);
+    let latencies = Latencies {
+        buckets: bounds.chain([f64::INFINITY]).zip(counts).collect(),
+        sum: sum_us as f64 / 1e6,
+    };
+    page.histogram(
+        "tandem_fsync_duration_seconds",
+        "Duration of an fsync of the log.",
+        &latencies,
+    )?;
+    page.gauge(
+        "tandem_fsync_age_seconds",
+        "Time since the last fsync. Grows if the disk hangs.",
+        seconds(server.instance.syncer.age_ms()),
+    )
+}
