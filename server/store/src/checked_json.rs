@@ -8,7 +8,7 @@ use std::path::Path;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::disk::Disk;
+use crate::disk::{Disk, RealDisk};
 
 const OPENING: &str = "{\n  \"checksum\": \"";
 
@@ -42,6 +42,11 @@ pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
 /// Reads a file. Returns `None` if it does not exist.
 pub fn load<T: DeserializeOwned>(disk: &dyn Disk, path: &Path) -> io::Result<Option<T>> {
     disk.read(path)?.map(|bytes| decode(&bytes)).transpose()
+}
+
+/// Replaces a file without syncing it, for state whose loss only repeats work.
+pub fn store_unsynced(path: &Path, value: &impl Serialize) -> io::Result<()> {
+    RealDisk.replace_unsynced(path, &encode(value)?)
 }
 
 /// Writes a file again unless it has exactly this value. Returns whether it did.

@@ -42,6 +42,7 @@ pub(crate) use keyspace::digest_object;
 pub use locked::Locked;
 pub use open::OpenReport;
 pub use purge::Retention;
+pub use scrub::ScrubStage;
 pub use sending::Sending;
 pub(crate) use upkeep::Upkeep;
 pub use view::LockedView;

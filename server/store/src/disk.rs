@@ -122,6 +122,13 @@ impl DiskFile for RealFile {
 }
 
 impl RealDisk {
+    /// Replaces a file. After a power failure, it may be outdated or incomplete.
+    pub fn replace_unsynced(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        let temporary = path.with_extension("new");
+        fs::write(&temporary, bytes)?;
+        fs::rename(temporary, path)
+    }
+
     /// Like [`Disk::replace`], but preserves mode and owner, so that a private configuration file stays private.
     pub fn replace_keeping_permissions(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
         let path = path.canonicalize()?;

@@ -4,7 +4,9 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use serde_json::json;
 use tandem_proto::value::Value;
+use tandem_store::checked_json;
 
 use crate::quorum::{await_voters, group};
 use crate::support::{Site, converged, forward, primary_with_replica, until};
@@ -247,4 +249,31 @@ fn a_flush_frees_the_tables_of_a_quiet_database() {
     let table = saved_table(&site);
     site.client().ok(&["FLUSHALL"]);
     until("the table is removed", || !table.exists());
+}
+
+#[test]
+fn the_scrub_continues_with_the_stored_database_and_stores_its_rest() {
+    let mut site = Site::start(&["--scrub-rate", "0"]);
+    on_all_keys(&site, "SET");
+    site.client().integer(&["COPY", "key:1", "key", "DB", "1"]);
+    saved_table(&site);
+    site.end();
+    site.configure(&["--scrub-rate", "1kb"]);
+    // At this rate, database 0 would take minutes.
+    let file = site.directory().join("scrub.json");
+    let stage = json!({"log": {"lsn": 0, "end": 1}});
+    let pass = json!({"database": 1, "stage": stage, "worked_ms": 3_600_000});
+    checked_json::store_unsynced(&file, &json!({"progress": {"pass": pass}})).unwrap();
+    site.begin();
+    let rest = |field: &str| {
+        let stored: serde_json::Value =
+            serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+        stored["progress"]["rest"][field].as_u64()
+    };
+    until("the pass ends", || rest("until_ms").is_some());
+    let until_ms = rest("until_ms").unwrap();
+    assert!(until_ms - rest("from_ms").unwrap() >= 3 * 3_600_000);
+    site.restart();
+    site.end();
+    assert_eq!(rest("until_ms"), Some(until_ms));
 }

@@ -61,7 +61,7 @@ impl FullResync {
         }
         side.write_dirty(&self.database)?;
         let unpaced = &mut |_| ControlFlow::Continue(());
-        Ok(side.cells.tree().scrub(unpaced)?)
+        Ok(side.cells.tree().scrub(unpaced).map(drop)?)
     }
 
     fn switch_merged(&mut self, side: &mut Side) -> Result<(), StoreError> {

@@ -5,17 +5,22 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use tandem_lock::{Mutex, order};
 
 use super::TreeError;
 
 const FILE: &str = "DAMAGED";
+/// The progress of an unfinished scrub.
+const SCRUB_FILE: &str = "SCRUB";
 
 #[derive(Debug)]
 pub(super) struct Health {
     pub(super) directory: PathBuf,
     damage: Mutex<Option<String>, order::Innermost>,
+    /// Number of times that this process has found damage.
+    findings: AtomicU64,
     /// Keys whose rows lack a record that could not be replayed.
     pub(super) unknown: OnceLock<BTreeSet<Vec<u8>>>,
 }
@@ -25,6 +30,7 @@ impl Health {
         Self {
             directory: directory.to_path_buf(),
             damage: Mutex::default(),
+            findings: AtomicU64::new(0),
             unknown: OnceLock::new(),
         }
     }
@@ -36,6 +42,19 @@ impl Health {
 
     pub(super) fn damage(&self) -> Option<String> {
         self.damage.lock().clone()
+    }
+
+    pub(super) fn findings(&self) -> u64 {
+        self.findings.load(Ordering::SeqCst)
+    }
+
+    pub(super) fn scrub_path(&self) -> PathBuf {
+        self.directory.join(SCRUB_FILE)
+    }
+
+    /// Makes the next scrub begin with the first table.
+    pub(super) fn forget_scrub(&self) {
+        drop(std::fs::remove_file(self.scrub_path()));
     }
 
     /// Fails for a key whose value is unknown.
@@ -65,7 +84,13 @@ impl Health {
             directory: self.directory.clone(),
             source,
         };
-        if error.marks_tree() && self.damage().is_none() {
+        if !error.marks_tree() {
+            return error;
+        }
+        // The damage may be in a table that the scrub has passed.
+        self.findings.fetch_add(1, Ordering::SeqCst);
+        self.forget_scrub();
+        if self.damage().is_none() {
             let damage = error.describe();
             tracing::error!(damage, "a data file is damaged");
             // Without the file, the scrub finds the damage again after a restart.
@@ -75,10 +100,15 @@ impl Health {
         error
     }
 
-    /// Removes the mark, because all files were read correctly since it was set.
-    pub(super) fn clear(&self) {
+    /// Removes the mark after a scrub that began at this number of findings, unless there have been more.
+    pub(super) fn clear(&self, findings: u64) {
+        let mut damage = self.damage.lock();
+        if self.findings() != findings {
+            return;
+        }
         drop(std::fs::remove_file(self.directory.join(FILE)));
-        *self.damage.lock() = None;
+        *damage = None;
+        drop(damage);
         tracing::info!(directory = %self.directory.display(), "the data files are intact again");
     }
 }
