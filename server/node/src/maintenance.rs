@@ -3,6 +3,7 @@
 
 mod cache;
 pub(crate) mod compaction;
+mod indexer;
 pub mod log_space;
 pub(crate) mod role_check;
 pub(crate) mod schedule;

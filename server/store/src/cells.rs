@@ -31,7 +31,7 @@ use crate::readers::Readers;
 use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, ColdDue, Stripe, WARMED};
 use crate::tree::{ReadScope, Stored, Tree};
-use crate::usage::Usage;
+use crate::usage::{Snapshot, Usage};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -67,7 +67,7 @@ pub struct Cells {
     /// The counts of the last report.
     reported: Mutex<Counts>,
     copies: Mutex<run::Copies>,
-    /// Size and use of the keys, if this is a cache.
+    /// Size and use of the keys, for a cache or a quota.
     pub usage: Usage,
 }
 
@@ -86,6 +86,10 @@ impl Cells {
         large_bytes: usize,
     ) -> Self {
         let whole = tree.is_empty();
+        let usage = Usage::new(large_bytes);
+        if let Some(snapshot) = tree.directory().and_then(Snapshot::load) {
+            usage.resume(snapshot);
+        }
         let cells = Self {
             stripes: (0..STRIPES)
                 .map(|_| Mutex::new(Stripe::new(Arc::clone(origins), whole)))
@@ -104,7 +108,7 @@ impl Cells {
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
-            usage: Usage::new(large_bytes),
+            usage,
         };
         // The counts of the tree are not known per slice, so each slice is walked once if there may be any garbage.
         let due = if counts.expires > 0 || has_counters {

@@ -24,6 +24,7 @@ mod rewind;
 mod scrub;
 mod sending;
 mod set_aside;
+mod sizes;
 mod survey;
 #[cfg(test)]
 mod tests;

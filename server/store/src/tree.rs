@@ -271,6 +271,11 @@ impl Tree {
         self.health.unknown_key_error()
     }
 
+    /// Returns the tree's directory, if it has one on disk.
+    pub(crate) fn directory(&self) -> Option<&Path> {
+        matches!(self.rows.get(), Some(Rows::Files { .. })).then_some(&self.directory)
+    }
+
     /// Returns the name of the tree's directory within the database directory.
     pub fn name(&self) -> String {
         self.directory

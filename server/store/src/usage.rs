@@ -1,8 +1,13 @@
-//! The size and the use of every key of a database, from which a cache chooses the keys to evict.
+//! The size and the use of the keys of a database. A cache indexes all keys, to choose those to evict. A quota only
+//! needs their total size, and indexes a sample of a bounded size.
 //!
-//! The index is advisory and only in memory. It is empty until it is switched on, and a scan fills it while writes
-//! update it. It identifies keys by their hash, so eviction checks the key itself before removing it. Its locks are
-//! taken last.
+//! The index is advisory. It is empty until it is switched on, and a scan fills it while writes update it. It
+//! identifies keys by their hash, so eviction checks the key itself before removing it. Its locks are taken last.
+
+mod weighted;
+
+pub use weighted::Grain;
+pub(crate) use weighted::Snapshot;
 
 use crate::hash::{STRIPES, stripe_of, table_hash};
 use hashbrown::HashTable;
@@ -31,6 +36,18 @@ pub struct Counting {
     pub decay_minutes: u32,
 }
 
+/// The keys that an index holds.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Coverage {
+    /// None.
+    #[default]
+    Off,
+    /// A sample, whose [`Grain`] bounds its size. Checkpoints store it.
+    Sample,
+    /// All keys, only in memory.
+    All,
+}
+
 /// The use of a key before it was dumped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum PastUse {
@@ -57,6 +74,17 @@ pub struct KeyUse {
 }
 
 impl KeyUse {
+    fn new(hash: u64, bytes: u32) -> Self {
+        Self {
+            hash,
+            bytes,
+            deadline: 0,
+            used: [0; 6],
+            frequency: 0,
+            is_unshared: false,
+        }
+    }
+
     /// Returns the bytes that the key counts.
     pub fn bytes(&self) -> u64 {
         self.bytes.into()
@@ -98,11 +126,11 @@ impl KeyUse {
 /// Sums over the keys of an index.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Totals {
-    /// Number of keys.
+    /// Number of keys in the index.
     pub keys: u64,
     /// Number of keys with an expiry.
     pub expiring: u64,
-    /// Size of the keys with their values.
+    /// Size of the keys with their values. A sample estimates that of all keys.
     pub bytes: u64,
     /// Memory of the index itself.
     pub index_bytes: u64,
@@ -128,6 +156,7 @@ struct Table {
     /// Large collections that have changed since they were measured.
     unmeasured: std::collections::BTreeSet<u64>,
     counting: Counting,
+    grain: Grain,
 }
 
 impl Table {
@@ -140,13 +169,16 @@ impl Table {
             .keys
             .find_entry(table_hash(hash), |one| one.hash == hash);
         let (old, _) = entry.ok()?.remove();
-        self.bytes -= old.bytes();
+        self.bytes -= self.grain.weight(old.bytes);
         self.expiring -= u64::from(old.deadline != 0);
         Some(old)
     }
 
     fn put(&mut self, key: KeyUse) {
-        self.bytes += key.bytes();
+        if !self.grain.admits(key.hash, key.bytes) {
+            return;
+        }
+        self.bytes += self.grain.weight(key.bytes);
         self.expiring += u64::from(key.deadline != 0);
         self.keys
             .insert_unique(table_hash(key.hash), key, |one| table_hash(one.hash));
@@ -158,6 +190,7 @@ impl Table {
 pub(crate) struct Scan {
     /// Number of times that the index was emptied.
     round: u64,
+    coverage: Coverage,
     /// Hash at which the scan continues; `None` after its end.
     pub(crate) from: Option<u64>,
 }
@@ -191,12 +224,17 @@ impl Usage {
         self.is_on.load(Ordering::Relaxed)
     }
 
-    /// Switches the index on, or with `None` off. Only one thread may call this.
-    pub fn configure(&self, counting: Option<Counting>) {
-        if self.is_on.swap(counting.is_some(), Ordering::Relaxed) != counting.is_some() {
-            self.reset();
+    /// Returns which keys the index holds.
+    pub fn coverage(&self) -> Coverage {
+        self.scan().coverage
+    }
+
+    /// Sets which keys the index holds. A change empties it.
+    pub fn configure(&self, coverage: Coverage, counting: Counting) {
+        if self.coverage() != coverage {
+            self.begin(&mut self.scan.write(), coverage);
         }
-        if let Some(counting) = counting {
+        if coverage == Coverage::All {
             for table in &self.tables {
                 table.lock().counting = counting;
             }
@@ -204,8 +242,15 @@ impl Usage {
     }
 
     /// Empties the index, and starts its scan again.
-    pub(crate) fn reset(&self) {
+    pub fn reset(&self) {
         let mut scan = self.scan.write();
+        let coverage = scan.coverage;
+        self.begin(&mut scan, coverage);
+    }
+
+    fn begin(&self, scan: &mut Scan, coverage: Coverage) {
+        self.is_on
+            .store(coverage != Coverage::Off, Ordering::Relaxed);
         for table in &self.tables {
             let mut table = table.lock();
             *table = Table {
@@ -215,8 +260,68 @@ impl Usage {
         }
         *scan = Scan {
             round: scan.round + 1,
+            coverage,
             from: self.is_on().then_some(0),
         };
+    }
+
+    /// Returns the grain of the sample.
+    pub fn grain(&self) -> Grain {
+        self.tables[0].lock().grain
+    }
+
+    /// Doubles the grain, which drops up to about half of the sample.
+    pub fn coarsen(&self) {
+        let _no_snapshot = self.scan.write();
+        for table in &self.tables {
+            let mut table = table.lock();
+            table.grain = table.grain.doubled();
+            table.bytes = 0;
+            table.expiring = 0;
+            for key in std::mem::take(&mut table.keys) {
+                table.put(key);
+            }
+        }
+    }
+
+    /// Copies the index if it is a sample.
+    pub(crate) fn snapshot(&self) -> Option<Snapshot> {
+        let scan = self.scan.read();
+        if scan.coverage != Coverage::Sample {
+            return None;
+        }
+        let mut snapshot = Snapshot {
+            grain: self.grain(),
+            scan_from: scan.from,
+            ..Snapshot::default()
+        };
+        for table in &self.tables {
+            let table = table.lock();
+            snapshot
+                .sizes
+                .extend(table.keys.iter().map(|key| (key.hash, key.bytes)));
+            snapshot.unmeasured.extend(&table.unmeasured);
+        }
+        snapshot.sizes.sort_unstable();
+        Some(snapshot)
+    }
+
+    /// Replaces the index by a stored sample.
+    pub(crate) fn resume(&self, snapshot: Snapshot) {
+        let mut scan = self.scan.write();
+        self.begin(&mut scan, Coverage::Sample);
+        scan.from = snapshot.scan_from;
+        for table in &self.tables {
+            table.lock().grain = snapshot.grain;
+        }
+        for (hash, bytes) in snapshot.sizes {
+            self.tables[stripe_of(hash)]
+                .lock()
+                .put(KeyUse::new(hash, bytes));
+        }
+        for hash in snapshot.unmeasured {
+            self.tables[stripe_of(hash)].lock().unmeasured.insert(hash);
+        }
     }
 
     pub(crate) fn scan(&self) -> Scan {
@@ -242,14 +347,7 @@ impl Usage {
         let Some(object) = object.filter(is_shown) else {
             return;
         };
-        let mut key = old.unwrap_or(KeyUse {
-            hash,
-            bytes: 0,
-            deadline: 0,
-            used: [0; 6],
-            frequency: 0,
-            is_unshared: false,
-        });
+        let mut key = old.unwrap_or(KeyUse::new(hash, 0));
         key.use_at(now, table.counting);
         if old.is_none() {
             key.frequency = FREQUENCY_NEW;
@@ -269,28 +367,39 @@ impl Usage {
     }
 
     /// Returns the large collections whose size may have changed.
-    pub(crate) fn take_unmeasured(&self) -> Vec<u64> {
-        let take =
-            |table: &Mutex<Table, order::Innermost>| std::mem::take(&mut table.lock().unmeasured);
-        self.tables.iter().flat_map(take).collect()
+    pub fn unmeasured(&self) -> Vec<u64> {
+        let mut hashes = Vec::new();
+        for table in &self.tables {
+            hashes.extend(&table.lock().unmeasured);
+        }
+        hashes
     }
 
-    /// Sets the size of a known key.
+    /// Leaves a collection at its known size until its next change.
+    pub(crate) fn skip_measuring(&self, hash: u64) {
+        self.tables[stripe_of(hash)].lock().unmeasured.remove(&hash);
+    }
+
+    /// Sets the size of an unmeasured collection, whose stripe is locked.
     pub(crate) fn resize(&self, hash: u64, bytes: usize) {
         let mut table = self.tables[stripe_of(hash)].lock();
-        if let Some(key) = table.take(hash) {
-            let bytes = counted(bytes);
-            // A size is exact once it stops changing.
-            if bytes != key.bytes {
-                table.unmeasured.insert(hash);
-            }
-            table.put(KeyUse { bytes, ..key });
+        if !table.unmeasured.remove(&hash) {
+            return;
         }
+        let bytes = counted(bytes);
+        let key = table.take(hash).unwrap_or(KeyUse::new(hash, 0));
+        // A size is exact once it stops changing.
+        if bytes != key.bytes && table.grain.admits(hash, bytes) {
+            table.unmeasured.insert(hash);
+        }
+        table.put(KeyUse { bytes, ..key });
     }
 
     /// Removes a key that no longer exists or has expired.
     pub(crate) fn forget(&self, hash: u64) {
-        self.tables[stripe_of(hash)].lock().take(hash);
+        let mut table = self.tables[stripe_of(hash)].lock();
+        table.take(hash);
+        table.unmeasured.remove(&hash);
     }
 
     /// Counts a use by a client. `chance` is random, from 0 to 1.
@@ -324,6 +433,9 @@ impl Usage {
 
     /// Returns the idle milliseconds and the frequency of a key.
     pub fn of(&self, hash: u64, now: Stamp) -> Option<(u64, u8)> {
+        if self.coverage() != Coverage::All {
+            return None;
+        }
         let mut table = self.tables[stripe_of(hash)].lock();
         let counting = table.counting;
         let key = table.find(hash)?;

@@ -8,6 +8,7 @@
 //! data   ── bound: the first master evicts ── +1/16: the second ── +1/12: the third ── +1/8: writers slow down
 //! ```
 
+use super::indexer::{Indexer, fit_samples};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
 use crate::base::memory;
@@ -23,7 +24,7 @@ use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
 use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
 use tandem_proto::status::LinkState;
-use tandem_store::usage::{Counting, KeyUse, Totals};
+use tandem_store::usage::{Counting, Coverage, KeyUse, Totals};
 use tandem_store::{Database, StoreError};
 
 /// Time after which a round starts no more work.
@@ -38,8 +39,6 @@ const GRACE_TIME: Duration = Duration::from_secs(1);
 const CATCH_UP_MAX: Duration = Duration::from_mins(1);
 /// Interval at which other instances are told which keys were used.
 const PERIOD_SHARE: Duration = Duration::from_millis(100);
-/// Interval at which large collections are measured.
-const PERIOD_MEASURE: Duration = Duration::from_secs(1);
 
 /// Result of a round.
 #[derive(Debug, Clone, Copy, Default)]
@@ -56,6 +55,7 @@ pub(super) struct Round {
 struct Limits {
     eviction: Eviction,
     bytes: Option<u64>,
+    /// Largest number of keys; `u64::MAX` for a quota.
     keys: u64,
 }
 
@@ -64,6 +64,13 @@ impl Limits {
         Counting {
             log_factor: self.eviction.lfu_log_factor,
             decay_minutes: self.eviction.lfu_decay_minutes,
+        }
+    }
+
+    fn coverage(&self) -> Coverage {
+        match self.eviction.policy {
+            EvictionPolicy::NoEviction => Coverage::Sample,
+            _ => Coverage::All,
         }
     }
 
@@ -110,7 +117,7 @@ pub(super) struct Cache<'s> {
     /// Since when a link applies its backlog.
     behind_since: Option<Instant>,
     shared: Instant,
-    measured: Instant,
+    indexer: Indexer<'s>,
     /// Whether the warning that `maxmemory-policy` is not applied was logged.
     has_warned: bool,
     failures: LogLimiter,
@@ -124,7 +131,7 @@ impl<'s> Cache<'s> {
             connections: 0,
             behind_since: None,
             shared: Instant::now(),
-            measured: Instant::now(),
+            indexer: Indexer::new(&server.instance),
             has_warned: false,
             failures: LogLimiter::new(),
         }
@@ -134,9 +141,10 @@ impl<'s> Cache<'s> {
     pub(super) fn round(&mut self) -> Round {
         let (state, store) = (&self.server.eviction, &self.server.instance.store);
         let limits = self.limits();
+        let coverage = limits.as_ref().map_or(Coverage::Off, Limits::coverage);
+        let counting = limits.as_ref().map(Limits::counting).unwrap_or_default();
         for database in store.selectable() {
-            let counting = limits.as_ref().map(Limits::counting);
-            database.cells.usage.configure(counting);
+            database.cells.usage.configure(coverage, counting);
         }
         let order = limits.as_ref().and_then(|it| it.eviction.policy.order());
         let counts_reads = order.is_some_and(|order| order != EvictionOrder::Lrm);
@@ -146,7 +154,11 @@ impl<'s> Cache<'s> {
             state.data_bytes.store(0, Ordering::Relaxed);
             return Round::default();
         };
-        self.share_uses();
+        if coverage == Coverage::Sample {
+            fit_samples(store, limits.eviction.maxdata);
+        } else {
+            self.share_uses();
+        }
         self.watch_links();
         let has_work = self.work(&limits).unwrap_or_else(|error| {
             if let Some(omitted) = self.failures.admit() {
@@ -187,7 +199,10 @@ impl<'s> Cache<'s> {
         let limits = Limits {
             eviction,
             bytes: eviction.bound(maxmemory),
-            keys: (memory::total_bytes(maxmemory) / BUDGET_PER_KEY).max(1),
+            keys: match eviction.policy {
+                EvictionPolicy::NoEviction => u64::MAX,
+                _ => (memory::total_bytes(maxmemory) / BUDGET_PER_KEY).max(1),
+            },
         };
         if eviction.maxdata > 0 {
             return Some(limits);
@@ -228,30 +243,20 @@ impl<'s> Cache<'s> {
 
     /// Evicts keys and completes the indexes. Returns whether time ran out.
     fn work(&mut self, limits: &Limits) -> Result<bool, StoreError> {
-        let (instance, end) = (&self.server.instance, Instant::now() + ROUND);
-        if self.measured.elapsed() >= PERIOD_MEASURE {
-            self.measured = Instant::now();
-            for database in instance.store.selectable() {
-                database.measure_large(instance.clock.now())?;
-            }
-        }
+        let begun = Instant::now();
+        let end = begun + ROUND;
+        let is_measuring = self.indexer.measure(begun + ROUND / 2)?;
         let allowed = self.allowed_fill(limits.fill(totals(writable(&self.server.instance))));
         while self.may_evict() && self.evict_batch(limits, allowed)? {
             if Instant::now() >= end {
                 return Ok(true);
             }
         }
-        if totals(instance.store.selectable()).keys > limits.keys + limits.keys / 4 {
-            return Ok(false);
+        let indexed = totals(self.server.instance.store.selectable()).keys;
+        if is_measuring || indexed > limits.keys.saturating_add(limits.keys / 4) {
+            return Ok(is_measuring);
         }
-        for database in instance.store.selectable() {
-            while database.index_more(instance.clock.now())? {
-                if Instant::now() >= end {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(false)
+        self.indexer.scan(end)
     }
 
     /// Notes whether a link that has just connected still applies its backlog. Until then, the data can be larger than it

@@ -313,3 +313,33 @@ fn a_returning_master_catches_up_before_it_evicts() {
     converged(&one, &two);
     assert_eq!(client.integer(&["DBSIZE"]), 900);
 }
+
+#[test]
+fn a_quota_limits_bytes_but_not_keys() {
+    // A cache with this budget keeps 32,768 keys.
+    let mut site = Site::start(&["--maxmemory", "4mb", "--maxdata", "1gb"]);
+    let keys = |batch: u32| (0..1_000).map(move |n| format!("{batch}:{n}"));
+    let mut client = site.client();
+    for batch in 0..40 {
+        let mut words = vec!["MSET".to_owned()];
+        words.extend(keys(batch).flat_map(|key| [key, "v".to_owned()]));
+        client.ok(&words);
+    }
+    until("the data is measured by a sample", || {
+        let totals = site.database(0).cells.usage.totals();
+        totals.keys <= 32_768 && totals.bytes > 3_000_000
+    });
+    client.ok(&["SET", "k", "v"]);
+    client.ok(&["SAVE"]);
+    site.configure(&["--maxdata", "3000000"]);
+    site.restart();
+    assert!(site.database(0).cells.usage.totals().bytes > 3_000_000);
+    let mut client = site.client();
+    until("it is full", || client.line("SET k v").contains("OOM "));
+    for batch in 0..20 {
+        let mut words = vec!["DEL".to_owned()];
+        words.extend(keys(batch));
+        assert_eq!(client.integer(&words), 1_000);
+    }
+    client.ok(&["SET", "k", "v"]);
+}

@@ -167,7 +167,10 @@ impl Database {
             return Ok(true);
         }
         self.check_complete()?;
-        let seal = || self.persist_log().map(|()| delay());
+        let seal = || {
+            self.store_sizes(&tree)?;
+            self.persist_log().map(|()| delay())
+        };
         let (counts, last_record) = (&mut upkeep.tree_counts, &self.point.last_record);
         let ingested = self.cells.ingest_dirty(&tree, counts, last_record, seal);
         if !Arc::ptr_eq(&tree, &self.cells.tree()) {

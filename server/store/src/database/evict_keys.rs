@@ -31,18 +31,21 @@ impl Database {
         Ok(true)
     }
 
-    /// Updates the sizes of the large collections that have changed. This reads some of their leaves, so writes leave
-    /// it to a background thread.
-    pub fn measure_large(&self, now: Stamp) -> Result<(), StoreError> {
-        for hash in self.cells.usage.take_unmeasured() {
+    /// Updates the size of a large collection that has changed. This reads some of its leaves, so writes leave it to a
+    /// background thread.
+    pub fn measure_large(&self, hash: u64, now: Stamp) -> Result<(), StoreError> {
+        let usage = &self.cells.usage;
+        let measure = || {
             if let Some(key) = self.key_of(hash)? {
                 let locked = self.lock_one(&key, now)?;
-                if let Some(bytes) = locked.read(|view| view.draft().memory_bytes(&key))? {
-                    self.cells.usage.resize(hash, bytes);
+                match locked.read(|view| view.draft().memory_bytes(&key))? {
+                    Some(bytes) => usage.resize(hash, bytes),
+                    None => usage.forget(hash),
                 }
             }
-        }
-        Ok(())
+            Ok(())
+        };
+        measure().inspect_err(|_| usage.skip_measuring(hash))
     }
 
     /// Removes the keys with these hashes as `DEL` does. With `only_expiring`, a key that has lost its expiry since it

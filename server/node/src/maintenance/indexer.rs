@@ -1,0 +1,108 @@
+//! Completes the indexes of a cache or a quota in short steps, and bounds the sample of a quota.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use tandem_store::usage::{Coverage, Usage};
+use tandem_store::{Store, StoreError};
+
+use crate::instance::Instance;
+use crate::state::eviction::totals;
+
+/// Largest number of keys in the samples of all databases. Half as many give a standard error of 0.8 %.
+const SAMPLED_MAX: u64 = 32_768;
+/// Number of grains in a quota below which it would be too inexact.
+const GRAINS_MIN: u64 = SAMPLED_MAX / 8;
+/// Interval at which large collections are measured.
+const PERIOD_MEASURE: Duration = Duration::from_secs(1);
+/// Interval at which the progress of a scan is stored.
+const PERIOD_SAVE: Duration = Duration::from_secs(5);
+
+pub(super) struct Indexer<'i> {
+    instance: &'i Instance,
+    /// Database and hash of the large collections that are measured next.
+    unmeasured: Vec<(u32, u64)>,
+    /// When the last of them was measured.
+    measured: Instant,
+    /// Since when the scan of a database has progress that is not stored.
+    unsaved: BTreeMap<u32, Instant>,
+}
+
+impl<'i> Indexer<'i> {
+    pub(super) fn new(instance: &'i Instance) -> Self {
+        Self {
+            instance,
+            unmeasured: Vec::new(),
+            measured: Instant::now(),
+            unsaved: BTreeMap::new(),
+        }
+    }
+
+    /// Measures the large collections that have changed. Returns whether time ran out.
+    pub(super) fn measure(&mut self, end: Instant) -> Result<bool, StoreError> {
+        let store = &self.instance.store;
+        if self.unmeasured.is_empty() && self.measured.elapsed() >= PERIOD_MEASURE {
+            self.measured = Instant::now();
+            for database in store.selectable() {
+                let hashes = database.cells.usage.unmeasured().into_iter();
+                self.unmeasured
+                    .extend(hashes.map(|hash| (database.number, hash)));
+            }
+        }
+        while let Some((number, hash)) = self.unmeasured.pop() {
+            if let Some(database) = store.get(number) {
+                database.measure_large(hash, self.instance.clock.now())?;
+            }
+            self.measured = Instant::now();
+            if self.measured >= end {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Adds the keys that the indexes have not seen yet. Returns whether time ran out.
+    pub(super) fn scan(&mut self, end: Instant) -> Result<bool, StoreError> {
+        for database in self.instance.store.selectable() {
+            let is_sample = database.cells.usage.coverage() == Coverage::Sample;
+            let mut is_late = false;
+            while !is_late && database.index_more(self.instance.clock.now())? {
+                if is_sample {
+                    self.unsaved
+                        .entry(database.number)
+                        .or_insert_with(Instant::now);
+                }
+                is_late = Instant::now() >= end;
+            }
+            let since = self.unsaved.get(&database.number);
+            let is_due = since.is_some_and(|since| !is_late || since.elapsed() >= PERIOD_SAVE);
+            if is_due && database.save_sizes()? {
+                self.unsaved.remove(&database.number);
+            }
+            if is_late {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// Keeps the samples small enough for memory, and fine enough for a quota of this size.
+pub(super) fn fit_samples(store: &Store, quota_bytes: u64) {
+    let samples = || store.selectable().map(|database| &database.cells.usage);
+    let mut sampled = totals(store.selectable()).keys;
+    if sampled < GRAINS_MIN {
+        // If both the data and the quota have shrunk a lot, only a scan finds the keys that were left out.
+        let grain_max = quota_bytes.div_ceil(GRAINS_MIN);
+        for usage in samples().filter(|usage| usage.grain().bytes() > grain_max) {
+            usage.reset();
+        }
+    }
+    while sampled > SAMPLED_MAX {
+        let finest = samples().map(Usage::grain).min();
+        for usage in samples().filter(|usage| Some(usage.grain()) == finest) {
+            usage.coarsen();
+        }
+        sampled = totals(store.selectable()).keys;
+    }
+}
