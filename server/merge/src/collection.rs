@@ -1,9 +1,9 @@
-//! The storage of a key's elements: a copy-on-write B+ tree whose leaves can be unloaded to disk.
+//! The storage of a key's elements: a copy-on-write B+ tree whose nodes can be unloaded to disk.
 //!
 //! ```text
 //! rows    the tree
 //! leaf    up to 64 elements, packed into one allocation
-//! pages   leaves on disk, which are read through a callback of the store
+//! pages   nodes on disk, which are read through a callback of the store
 //! order   the sort orders
 //! ```
 //!

@@ -43,8 +43,8 @@ pub use draft::{AddError, Draft, Elements, Objects, direct};
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
 pub use history::{Admission, History, Last, Refused};
 pub use object::{
-    NewPage, Object, Observed, PageId, Pages, PartEnd, Summary, Wanted, is_leaf, is_paged,
-    is_unordered, merge_objects, name_hash, score,
+    NewPage, Object, Observed, PageCheck, PageId, Pages, PartEnd, Subtree, Summary, Wanted,
+    is_leaf, is_paged, is_unordered, merge_objects, name_hash, score,
 };
 pub use origin::{Dot, ORIGINS_MAX, Origin, OriginIndex, OriginSet, Origins};
 pub use patch::Patch;

@@ -22,7 +22,8 @@ mod view;
 
 pub use crate::cell::counter::Entry;
 pub use crate::collection::order::{name_hash, score};
-pub use crate::collection::pages::{PageId, Pages};
+pub use crate::collection::pages::{PageCheck, PageId, Pages};
+pub use crate::collection::rows::Subtree;
 pub use disk::{NewPage, is_leaf, is_paged};
 pub use merge::merge_objects;
 pub use part::PartEnd;

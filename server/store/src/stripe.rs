@@ -89,7 +89,7 @@ pub(crate) fn begin_flush(object: &mut Object) -> Counts {
         expires: i64::from(flags & flags::TREE_EXPIRES != 0),
     };
     // A small object becomes unloadable at once, unless it is used again.
-    let cooled = if object.heap_bytes() > LARGE_BYTES {
+    let cooled = if object.heap_bytes() > LARGE_BYTES || object.has_many_pages() {
         0
     } else {
         flags::TOUCHED
@@ -306,7 +306,9 @@ impl Stripe {
         {
             let (had, before, flags) = (object.summary(), object.heap_bytes(), object.flags());
             let is_known = is_known(object, self.unsent);
-            if before > FREED_INLINE_MAX && object.goes_whole(effect, context) {
+            if (before > FREED_INLINE_MAX || object.has_many_pages())
+                && object.goes_whole(effect, context)
+            {
                 free(std::mem::replace(object, Object::new(key)));
             }
             if flags & flags::FLUSHING != 0 {
@@ -546,7 +548,7 @@ impl Stripe {
                 due = due.min(next_look_at(object));
                 let size = object.heap_bytes();
                 *bytes -= size;
-                if size > FREED_INLINE_MAX {
+                if size > FREED_INLINE_MAX || object.has_many_pages() {
                     free(std::mem::take(object));
                 }
             }

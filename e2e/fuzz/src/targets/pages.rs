@@ -1,4 +1,4 @@
-//! The values of the tree: objects, the page lists of large collections, and leaves. Every object that decodes must
+//! The values of the tree: objects, the roots of large collections, and leaves. Every object that decodes must
 //! survive a round trip, and every element of an accepted leaf must be readable.
 //!
 //! An input is tried both as the state of an object and as a leaf.
@@ -41,11 +41,14 @@ fn check_paged(state: &[u8]) -> bool {
     if object.pages().is_empty() {
         object.encode(&mut Vec::new());
     }
-    let (state, _) = store(&object);
+    let (state, written) = store(&object);
     if is_paged(&state) {
         match Object::load(KEY, &state, &no_pages()) {
             Ok(again) => {
-                assert_eq!(again.pages(), object.pages());
+                // A long flat list is stored as new inner pages.
+                if written.is_empty() {
+                    assert_eq!(again.pages(), object.pages());
+                }
                 assert_eq!(store(&again).0, state);
             }
             // The origins in a leaf are not validated, but the summary that is derived from them is.
@@ -56,10 +59,10 @@ fn check_paged(state: &[u8]) -> bool {
 }
 
 fn no_pages() -> Arc<Pages> {
-    Pages::new(|_| None)
+    Pages::new(|_, _| None)
 }
 
-/// Returns the state of a large object, and the leaves that a checkpoint would write with it.
+/// Returns the state of a large object, and the pages that a checkpoint would write with it.
 fn store(object: &Object) -> (Vec<u8>, Vec<Vec<u8>>) {
     let (mut state, mut numbers) = (Vec::new(), 1..);
     let mut next_page = || numbers.next().and_then(PageId::new).unwrap();
@@ -89,5 +92,8 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         let smallest = leaves.into_iter().min_by_key(Vec::len).unwrap();
         seeds.extend([state, hash_with(&smallest), smallest]);
     }
+    // A hash with a flat list of two leaves.
+    let head = [3, 0, 0, 1, Kind::Hash as u8, 0, 0, 0, 0];
+    seeds.push([&head[..], &[2], &[0, 0, 5, 1], &[9, 0, 5, 2], &[0, 0]].concat());
     seeds
 }

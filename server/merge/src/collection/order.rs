@@ -66,12 +66,12 @@ impl<'o> Order<'o> {
         }
     }
 
-    /// Returns a name that separates two neighbours with the same key. For the order by score it is the shortest such
-    /// prefix, because members may be long and separators stay in memory.
+    /// Returns a name that separates two neighbours with the same key. Except in a list, it is the shortest such prefix,
+    /// because names may be long and an inner node has many separators.
     pub(crate) fn separator(self, before: &[u8], name: &[u8]) -> Arc<[u8]> {
-        let Self::Score = self else {
+        if let Self::Position(_) = self {
             return name.into();
-        };
+        }
         let common = before
             .iter()
             .zip(name)

@@ -1,19 +1,23 @@
 //! Leaves of large collections on disk. A stored leaf can be unloaded from memory, and is loaded again on demand.
 
+use super::leaf::Leaf;
 use std::num::NonZeroU64;
 use std::sync::atomic::AtomicU32;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Identifies a leaf on disk. Stored leaves are immutable.
+/// Identifies a leaf or an inner node on disk. Pages are immutable.
 pub type PageId = NonZeroU64;
 
-type Read = dyn Fn(PageId) -> Option<Arc<[u8]>> + Send + Sync;
+/// Tells whether the bytes of a page are a node of the expected form.
+pub type PageCheck<'a> = &'a dyn Fn(&[u8]) -> bool;
 
-/// The loader of the leaves of one tree on disk, with their memory accounting.
+type Read = dyn Fn(PageId, PageCheck<'_>) -> Option<Arc<[u8]>> + Send + Sync;
+
+/// The loader of the pages of one tree on disk, with their memory accounting.
 pub struct Pages {
     read: Box<Read>,
-    /// Heap bytes of the cached leaves.
+    /// Heap bytes of the cached nodes.
     held: AtomicUsize,
     /// Bytes of leaves that were changed after they had been read.
     changed: AtomicUsize,
@@ -28,9 +32,12 @@ impl std::fmt::Debug for Pages {
 }
 
 impl Pages {
-    /// Creates a loader. If `read` returns `None`, the leaf appears empty and any result computed from its object is
-    /// wrong, so `read` must report the error to the code that would use that result.
-    pub fn new(read: impl Fn(PageId) -> Option<Arc<[u8]>> + Send + Sync + 'static) -> Arc<Self> {
+    /// Creates a loader. `read` returns `None` for a page that is unreadable or fails the check. The node then appears
+    /// empty and any result computed from its object is wrong, so `read` must report the error to the code that would
+    /// use that result.
+    pub fn new(
+        read: impl Fn(PageId, PageCheck<'_>) -> Option<Arc<[u8]>> + Send + Sync + 'static,
+    ) -> Arc<Self> {
         Arc::new(Self {
             read: Box::new(read),
             held: AtomicUsize::new(0),
@@ -38,7 +45,19 @@ impl Pages {
         })
     }
 
-    /// Returns the heap bytes that unloading all cached leaves would free.
+    pub(super) fn read(&self, page: PageId, is_valid: PageCheck<'_>) -> Option<Arc<[u8]>> {
+        (self.read)(page, is_valid)
+    }
+
+    pub(super) fn note_cached(&self, bytes: usize) {
+        self.held.fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    pub(super) fn note_freed(&self, bytes: usize) {
+        self.held.fetch_sub(bytes, Ordering::Relaxed);
+    }
+
+    /// Returns the heap bytes that unloading all cached nodes would free.
     pub fn held_bytes(&self) -> usize {
         self.held.load(Ordering::Relaxed)
     }
@@ -72,7 +91,7 @@ impl CachedLeaf {
             was_read,
             pages: Arc::clone(pages),
         };
-        pages.held.fetch_add(held.bytes(), Ordering::Relaxed);
+        pages.note_cached(held.bytes());
         Arc::new(held)
     }
 
@@ -84,7 +103,7 @@ impl CachedLeaf {
 
 impl Drop for CachedLeaf {
     fn drop(&mut self) {
-        self.pages.held.fetch_sub(self.bytes(), Ordering::Relaxed);
+        self.pages.note_freed(self.bytes());
     }
 }
 
@@ -92,7 +111,7 @@ impl Drop for CachedLeaf {
 #[derive(Debug)]
 pub(crate) struct Page {
     pub(crate) id: PageId,
-    /// Size of the leaf; 0 until it was written or read.
+    /// Size of the leaf; 0 if it comes from a flat list, and was not read yet.
     bytes: AtomicU32,
     held: OnceLock<Arc<CachedLeaf>>,
 }
@@ -108,12 +127,12 @@ impl Clone for Page {
 }
 
 impl Page {
-    /// Creates a leaf that is not loaded yet.
-    pub(crate) fn cold(id: PageId) -> Self {
+    /// Creates a leaf that is not loaded yet. `bytes` is 0 if its size is unknown.
+    pub(crate) fn cold(id: PageId, bytes: u32) -> Self {
         let held = OnceLock::new();
         Self {
             id,
-            bytes: 0.into(),
+            bytes: bytes.into(),
             held,
         }
     }
@@ -159,7 +178,9 @@ impl Page {
     }
 
     fn read(&self, pages: &Pages) -> Option<Arc<[u8]>> {
-        (pages.read)(self.id).inspect(|leaf| self.bytes.store(leaf.len() as u32, Ordering::Relaxed))
+        let leaf = pages.read(self.id, &|bytes| Leaf::is_sound(bytes))?;
+        self.bytes.store(leaf.len() as u32, Ordering::Relaxed);
+        Some(leaf)
     }
 
     /// Returns the size of the leaf, if it is known without a read.

@@ -5,22 +5,28 @@
 //!              ▼         ▼         ▼
 //!   leaf:   elements  elements  elements     ≤ 64, packed: see `leaf`
 //! ```
-//! A copy takes constant time. A lookup by name, index or rank takes logarithmic time. Leaves may be on disk only.
+//! A copy takes constant time. A lookup by name, index or rank takes logarithmic time. Any node but the root may be
+//! on disk only. An inner node that cannot be read ends a descent, and appears as an empty leaf.
 
+mod branch;
 mod builder;
 mod change;
 mod disk;
 mod ends;
 mod iter;
+mod listing;
 mod redot;
+mod residency;
 
+pub use branch::Subtree;
 pub(crate) use builder::RowsBuilder;
+pub(crate) use disk::NewNode;
 pub(crate) use redot::Redot;
 
 use super::leaf::{Leaf, LeafRow, SHARED_BYTES};
 use super::order::{Order, Target};
 use super::pages::{Page, PageId, Pages};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// A tree of sorted elements. All calls on one tree must use the same [`Order`].
 #[derive(Clone, Default)]
@@ -42,7 +48,7 @@ struct Child {
     low_name: Option<Arc<[u8]>>,
     /// Number of elements in the subtree.
     len: usize,
-    /// Heap usage of the subtree in bytes, excluding leaves that are also on disk.
+    /// Heap usage of the subtree in bytes, excluding nodes that are also on disk.
     bytes: usize,
     node: Node,
 }
@@ -56,7 +62,23 @@ enum Node {
     Leaf(Arc<[u8]>),
     /// A leaf that is on disk. Never the root.
     Page(Page),
+    /// The root, or an inner node that is not on disk yet.
     Inner(Arc<[Child]>),
+    /// An inner node that is on disk, as are all nodes below it. Never the root.
+    Branch(Arc<Branch>),
+}
+
+/// An inner node on disk, with its children while they are in memory.
+#[derive(Debug)]
+struct Branch {
+    id: PageId,
+    /// Size of all leaves below, if it is known.
+    leaf_bytes: Option<usize>,
+    height: u8,
+    /// Number of elements below.
+    len: usize,
+    held: OnceLock<Arc<[Child]>>,
+    pages: Arc<Pages>,
 }
 
 /// Maximum number of children of an inner node.
@@ -110,6 +132,12 @@ fn count_before(children: &[Child], at: usize, len: usize) -> usize {
     }
 }
 
+/// Returns the heap usage of an inner node with these children.
+fn inner_bytes(children: &[Child]) -> usize {
+    let below: usize = children.iter().map(|child| child.bytes).sum();
+    SHARED_BYTES + size_of_val(children) + below
+}
+
 impl Rows {
     /// Makes a tree of one leaf.
     pub(crate) fn of_leaf(leaf: Leaf<'_>) -> Self {
@@ -132,7 +160,7 @@ impl Rows {
         self.len == 0
     }
 
-    /// Returns the heap usage in bytes, excluding leaves that are also on disk. Shared nodes count in full.
+    /// Returns the heap usage in bytes, excluding nodes that are also on disk. Shared nodes count in full.
     pub(crate) fn heap_bytes(&self) -> usize {
         self.bytes
     }
@@ -162,21 +190,32 @@ impl Rows {
     /// Returns the bytes of the target's leaf without touching them; empty if the leaf is not in memory.
     #[inline]
     pub(crate) fn memory(&self, target: &Target<'_>) -> &[u8] {
-        self.leaf_node(target).held()
+        self.held_node(target).held()
     }
 
-    /// Returns the page of the target's leaf, unless the leaf is in memory.
+    /// Returns the first page on the path to the target that is not in memory.
     pub(crate) fn missing_page(&self, target: &Target<'_>) -> Option<PageId> {
-        match self.leaf_node(target) {
+        match self.held_node(target) {
+            Node::Branch(branch) => Some(branch.id),
             Node::Page(page) if page.held().is_empty() => Some(page.id),
             _ => None,
         }
     }
 
+    /// Descends towards the target as far as possible without a read.
+    #[inline]
+    fn held_node(&self, target: &Target<'_>) -> &Node {
+        let mut node = &self.root;
+        while let Some(children) = node.held_children() {
+            node = &children[pick(children, target)].node;
+        }
+        node
+    }
+
     #[inline]
     fn leaf_node(&self, target: &Target<'_>) -> &Node {
         let mut node = &self.root;
-        while let Node::Inner(children) = node {
+        while let Some(children) = node.children() {
             node = &children[pick(children, target)].node;
         }
         node
@@ -185,7 +224,7 @@ impl Rows {
     /// Like [`slice::binary_search`].
     pub(crate) fn rank(&self, target: &Target<'_>) -> Result<usize, usize> {
         let (mut node, mut before, mut len) = (&self.root, 0, self.len);
-        while let Node::Inner(children) = node {
+        while let Some(children) = node.children() {
             let at = pick(children, target);
             before += count_before(children, at, len);
             len = children[at].len;
@@ -200,7 +239,7 @@ impl Rows {
     /// Like [`slice::partition_point`].
     pub(crate) fn partition_point(&self, mut before: impl FnMut(LeafRow<'_>) -> bool) -> usize {
         let (mut node, mut count, mut len) = (&self.root, 0, self.len);
-        while let Node::Inner(children) = node {
+        while let Some(children) = node.children() {
             let after =
                 children.partition_point(|child| self.first(child).is_some_and(&mut before));
             let at = after.max(1) - 1;
@@ -214,7 +253,7 @@ impl Rows {
     /// Returns the first element of a subtree.
     fn first<'a>(&'a self, child: &'a Child) -> Option<LeafRow<'a>> {
         let mut node = &child.node;
-        while let Node::Inner(children) = node {
+        while let Some(children) = node.children() {
             node = &children[0].node;
         }
         let leaf = self.leaf(node);
@@ -223,6 +262,25 @@ impl Rows {
 }
 
 impl Node {
+    /// Returns the children of an inner node, reading its page if necessary. Returns `None` if that fails.
+    #[inline]
+    fn children(&self) -> Option<&[Child]> {
+        match self {
+            Self::Inner(children) => Some(children),
+            Self::Branch(branch) => Some(branch.load()?),
+            Self::Empty | Self::Leaf(_) | Self::Page(_) => None,
+        }
+    }
+
+    /// Returns the children of an inner node, if they are in memory.
+    #[inline]
+    fn held_children(&self) -> Option<&[Child]> {
+        match self {
+            Self::Branch(branch) => branch.held(),
+            node => node.children(),
+        }
+    }
+
     /// Returns the bytes of a leaf; empty if it is not in memory.
     #[inline]
     fn held(&self) -> &[u8] {
@@ -240,7 +298,7 @@ impl Node {
             Self::Page(page) => pages
                 .and_then(|pages| page.leaf(pages))
                 .map_or(&[], |leaf| leaf),
-            Self::Empty | Self::Inner(_) => &[],
+            Self::Empty | Self::Inner(_) | Self::Branch(_) => &[],
         }
     }
 }
@@ -261,11 +319,7 @@ impl Child {
             low: first.low,
             low_name: first.low_name.clone(),
             len: children.iter().map(|child| child.len).sum(),
-            bytes: SHARED_BYTES
-                + children
-                    .iter()
-                    .map(|child| size_of::<Self>() + child.bytes)
-                    .sum::<usize>(),
+            bytes: inner_bytes(&children),
             node: Node::Inner(children.into()),
         }
     }

@@ -1,5 +1,5 @@
-//! A large collection on disk. Each leaf is stored as a separate page, and the key's state lists the pages. A change
-//! therefore rewrites only its leaf, and memory need not hold all leaves.
+//! A large collection on disk. The key's state has the roots of its trees, and each other node is a separate page. A
+//! change therefore rewrites only the path to its leaf, and memory need not hold all nodes.
 //!
 //! ```text
 //! 3 | types | deadlines | number of collections | collection × number
@@ -13,6 +13,7 @@ use crate::codec::{DecodeError, Reader, put_varint};
 use crate::collection::leaf::Leaf;
 use crate::collection::order::{Order, Target};
 use crate::collection::pages::{PageId, Pages};
+use crate::collection::rows::{NewNode, Subtree};
 use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use std::ops::Range;
@@ -20,26 +21,27 @@ use std::sync::Arc;
 
 const PAGED: u8 = 3;
 
-/// A leaf that has to be written.
+/// A page that has to be written.
 #[derive(Debug)]
 pub struct NewPage {
     /// The page's name.
     pub id: PageId,
-    leaf: Arc<[u8]>,
-    /// The leaf in its disk format, if that differs from its format in memory.
-    converted: Option<Arc<[u8]>>,
+    node: NewNode,
     location: (Kind, Tree),
 }
 
 impl NewPage {
     /// Returns the content of the page.
     pub fn bytes(&self) -> &[u8] {
-        Leaf::new(self.converted.as_ref().unwrap_or(&self.leaf)).used()
+        self.node.bytes()
     }
 
-    /// Whether a collection still has this leaf.
+    /// Whether a collection may still have this node.
     pub fn is_in_use(&self) -> bool {
-        Arc::strong_count(&self.leaf) > 1
+        match &self.node {
+            NewNode::Leaf { leaf, .. } => Arc::strong_count(leaf) > 1,
+            NewNode::Inner(_) => true,
+        }
     }
 }
 
@@ -48,7 +50,7 @@ pub fn is_leaf(bytes: &[u8]) -> bool {
     Leaf::is_sound(bytes)
 }
 
-/// Whether a state in a tree lists the leaves of a large collection.
+/// Whether a state in a tree refers to the pages of a large collection.
 pub fn is_paged(state: &[u8]) -> bool {
     state.first() == Some(&PAGED)
 }
@@ -64,7 +66,7 @@ impl Object {
         for _ in 0..reader.varint("collection count")? {
             general
                 .tables
-                .push(Table::decode_leaves(&mut reader, pages)?);
+                .push(Table::decode_roots(&mut reader, pages)?);
         }
         if reader.is_empty() {
             Ok(Self::from_general(general))
@@ -84,6 +86,16 @@ impl Object {
         // A string is always read as a whole.
         let has_leaves = |table: &Table| table.kind != Kind::String && table.shown().is_tree();
         tables.any(|table| table.has_pages() || (is_large && has_leaves(table)))
+    }
+
+    /// Whether the object has thousands of pages. [`heap_bytes`](Self::heap_bytes) omits those that are cached.
+    #[inline]
+    pub fn has_many_pages(&self) -> bool {
+        let Repr::General(general) = &self.0 else {
+            return false;
+        };
+        let mut trees = general.tables.iter().map(Table::shown);
+        trees.any(|rows| rows.has_pages() && rows.height() > 2)
     }
 
     /// Estimates the bytes that an effect copies because a checkpoint shares its leaves. Lists and streams do not
@@ -115,7 +127,7 @@ impl Object {
         trees * self.table(kind).map_or(0, shared)
     }
 
-    /// Appends the state of a large object for its LSM tree. Returns the leaves that have to be written with it, under
+    /// Appends the state of a large object for its LSM tree. Returns the pages that have to be written with it, under
     /// the ids that `new_page` allocates.
     pub fn encode_paged(
         &self,
@@ -131,12 +143,11 @@ impl Object {
         encode_key(general, out);
         put_varint(out, general.tables.len() as u64);
         for table in &general.tables {
-            table.encode_leaves(out, &mut |tree, leaf| {
+            table.encode_roots(out, &mut |tree, node| {
                 let id = new_page();
                 pages.push(NewPage {
                     id,
-                    leaf: Arc::clone(leaf),
-                    converted: Leaf::new(leaf).without_slots(),
+                    node,
                     location: (table.kind, tree),
                 });
                 id
@@ -145,25 +156,36 @@ impl Object {
         pages
     }
 
-    /// Returns the ids of the object's pages, in no particular order.
-    pub fn pages(&self) -> Vec<PageId> {
-        let mut pages = Vec::new();
+    /// Returns the largest subtrees that are entirely on disk. Together they have all pages of the object. Reads none.
+    pub fn subtrees(&self) -> Vec<Subtree> {
+        let mut subtrees = Vec::new();
         if let Repr::General(general) = &self.0 {
             for table in &general.tables {
-                table.for_each_page(&mut |page| pages.push(page));
+                table.collect_subtrees(&mut subtrees);
             }
+        }
+        subtrees
+    }
+
+    /// Returns the ids of all pages of the object, in no particular order. Reads all its inner pages.
+    pub fn pages(&self) -> Vec<PageId> {
+        let mut pages = Vec::new();
+        let mut pending = self.subtrees();
+        while let Some(subtree) = pending.pop() {
+            pages.push(subtree.id);
+            pending.append(&mut subtree.read_children());
         }
         pages
     }
 
-    /// Marks a leaf as written, so that it can be unloaded, unless it has changed since. `pages` must belong to the LSM
-    /// tree that has the page.
+    /// Marks a node as written, so that it can be unloaded, unless it has changed since. The calls must follow the order
+    /// of [`encode_paged`](Self::encode_paged). `pages` must belong to the LSM tree that has the page.
     pub fn note_written(&mut self, new: &NewPage, pages: &Arc<Pages>, origins: &Origins) {
         let (kind, tree) = new.location;
         if let Repr::General(general) = &mut self.0
             && let Some(table) = general.tables.iter_mut().find(|table| table.kind == kind)
         {
-            table.note_written((tree, &new.leaf), new.id, pages, origins);
+            table.note_written(tree, &new.node, new.id, pages, origins);
         }
     }
 

@@ -38,7 +38,7 @@ impl Object {
         found.map_or(&[], |(rows, target)| rows.memory(&target))
     }
 
-    /// Returns the page that would have an element, unless it is in memory.
+    /// Returns the first page on the path to an element that is not in memory.
     pub fn missing_page(&self, wanted: Wanted<'_>) -> Option<PageId> {
         let (rows, target) = self.locate(wanted, 0)?;
         rows.missing_page(&target)

@@ -65,7 +65,7 @@ impl World {
             sequence: 0,
             plain: Objects::new(),
             paged: Objects::new(),
-            pages: Pages::new(move |page| read.lock().unwrap().get(&page).cloned()),
+            pages: Pages::new(move |page, _| read.lock().unwrap().get(&page).cloned()),
             leaves,
             last_page: 0,
             stored: None,
@@ -150,9 +150,10 @@ impl World {
             copy.encode(&mut state);
         }
         let old = self.load().map_or_else(Vec::new, |object| object.pages());
+        let kept = copy.pages();
         {
             let mut leaves = self.leaves.lock().unwrap();
-            leaves.retain(|page, _| !old.contains(page) || copy.pages().contains(page));
+            leaves.retain(|page, _| !old.contains(page) || kept.contains(page));
             leaves.extend(new.iter().map(|new| (new.id, Arc::from(new.bytes()))));
         }
         drop(copy);
@@ -263,7 +264,7 @@ fn a_dense_leaf_reaches_the_disk_in_the_ordinary_form() {
         let new = object.encode_paged(&mut state, &mut || ids.next().unwrap());
         assert!(new.iter().all(|page| tandem_merge::is_leaf(page.bytes())));
         let pages =
-            Pages::new(move |id| Some(new.iter().find(|page| page.id == id)?.bytes().into()));
+            Pages::new(move |id, _| Some(new.iter().find(|page| page.id == id)?.bytes().into()));
         let loaded = Object::load(KEY, &state, &pages).unwrap();
         assert_eq!(loaded.fingerprint(), object.fingerprint());
     }
@@ -283,7 +284,7 @@ fn a_removal_that_looks_at_each_element_does_not_need_memory_for_all() {
     world.begin_checkpoint();
     world.end_checkpoint();
     let (read, given) = (Arc::clone(&world.leaves), Mutex::new(Vec::new()));
-    let pages = Pages::new(move |page| {
+    let pages = Pages::new(move |page, _| {
         let mut given = given.lock().unwrap();
         given.retain(|leaf: &std::sync::Weak<[u8]>| leaf.strong_count() > 0);
         assert!(given.len() < 3, "{} leaves are held", given.len());
@@ -339,7 +340,7 @@ fn a_removal_that_has_seen_all_writes_to_a_collection_reads_no_leaf() {
         (WRITES, vec![(3, 4)], 2),
     ] {
         let leaves = Arc::clone(&world.leaves);
-        let pages = Pages::new(move |page| {
+        let pages = Pages::new(move |page, _| {
             assert!(left > 0, "a leaf was read");
             leaves.lock().unwrap().get(&page).cloned()
         });
@@ -442,7 +443,11 @@ fn long_members_with_equal_scores_are_not_repeated_in_the_list_of_leaves() {
         Object::load(KEY, &state, &world.pages).unwrap(),
     ] {
         state.clear();
-        object.encode_paged(&mut state, &mut || PageId::new(1).unwrap());
+        for page in object.encode_paged(&mut state, &mut || PageId::new(1).unwrap()) {
+            if !tandem_merge::is_leaf(page.bytes()) {
+                state.extend(page.bytes());
+            }
+        }
         assert!(state.len() < 20 * COUNT, "{} bytes", state.len());
     }
 }

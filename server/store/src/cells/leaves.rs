@@ -1,4 +1,8 @@
 //! Decides which pages of large collections a run writes and removes.
+//!
+//! Pages are immutable, and each has one parent. A new state that keeps a page therefore keeps all pages below it. The
+//! run descends from the old states, stops at the kept pages, and removes those that it has passed. It reads only the
+//! inner pages that it removes.
 
 use super::Cells;
 use super::snapshots::Snapshots;
@@ -8,7 +12,7 @@ use crate::hash::stripe_of;
 use crate::tree::{ReadScope, Sink, Tree, TreeError};
 use lsm_tree::Slice;
 use std::sync::Arc;
-use tandem_merge::{NewPage, Object, PageId, is_paged};
+use tandem_merge::{NewPage, Object, PageId, Subtree, is_paged};
 
 /// Maximum number of leaves that are marked as stored under one lock of their stripe.
 const SETTLED_MAX: usize = 256;
@@ -16,19 +20,19 @@ const SETTLED_MAX: usize = 256;
 /// random writes, that is soon most of them.
 const RELEASES: usize = 16;
 
-/// Leaves of large collections that a run writes and removes.
+/// Pages of large collections that a run writes and removes.
 #[derive(Default)]
 pub(super) struct Leaves {
-    /// Pages of the states that are replaced.
-    replaced: Vec<PageId>,
-    /// Pages that the new states still list, possibly under another key.
+    /// Subtrees of the states that are replaced.
+    replaced: Vec<Subtree>,
+    /// Topmost pages of the subtrees that the new states keep, possibly under another key.
     kept: Vec<PageId>,
     /// New pages, with the hash and key of their object.
     written: Vec<(u64, Slice, Vec<NewPage>)>,
 }
 
 impl Leaves {
-    /// Encodes a large object, and keeps its new leaves for the end of the run.
+    /// Encodes a large object, and keeps its new pages for the end of the run.
     pub(super) fn encode(&mut self, tree: &Tree, hash: u64, key: &Slice, object: &Object) -> Slice {
         let mut state = Vec::new();
         let mut new_page = tree.new_page();
@@ -37,7 +41,8 @@ impl Leaves {
             new_page()
         });
 
-        self.kept.append(&mut object.pages());
+        self.kept
+            .extend(object.subtrees().iter().map(|subtree| subtree.id));
         self.written.push((hash, key.clone(), written));
         state.into()
     }
@@ -52,9 +57,34 @@ impl Leaves {
     ) -> Result<(), StoreError> {
         if let Some(state) = tree.get(hash, key)?.filter(|state| is_paged(state)) {
             self.replaced
-                .append(&mut tree.load(scope, key, &state)?.pages());
+                .append(&mut tree.load(scope, key, &state)?.subtrees());
         }
         Ok(())
+    }
+
+    /// Returns the pages that only the replaced states have, in ascending order.
+    fn take_removed(&mut self) -> Result<Vec<PageId>, TreeError> {
+        self.kept.sort_unstable();
+        let mut removed = Vec::new();
+        while let Some(subtree) = self.replaced.pop() {
+            if self.kept.binary_search(&subtree.id).is_ok() {
+                continue;
+            }
+            yield_core();
+            removed.push(subtree.id);
+            match ReadScope::run(|_| subtree.read_children()) {
+                Ok(mut children) => self.replaced.append(&mut children),
+                // Otherwise, deleting a damaged collection would stop all checkpoints.
+                Err(error) if error.marks_tree() => tracing::warn!(
+                    error = &error as &dyn std::error::Error,
+                    page = subtree.id.get(),
+                    "a replaced page is damaged; the pages below it take space until a full resync"
+                ),
+                Err(error) => return Err(error),
+            }
+        }
+        removed.sort_unstable();
+        Ok(removed)
     }
 
     /// Writes the page tombstones and then the new pages, whose numbers are higher than all others.
@@ -63,12 +93,8 @@ impl Leaves {
         sink: &mut Sink<'_>,
         snapshots: &Snapshots,
     ) -> Result<(), TreeError> {
-        self.replaced.sort_unstable();
-        self.kept.sort_unstable();
-        for page in &self.replaced {
-            if self.kept.binary_search(page).is_err() {
-                sink.put_page(*page, None)?;
-            }
+        for page in self.take_removed()? {
+            sink.put_page(page, None)?;
         }
         for (_, _, pages) in &mut self.written {
             let part = (pages.len() / RELEASES).max(SETTLED_MAX);
@@ -88,7 +114,7 @@ impl Leaves {
 }
 
 impl Cells {
-    /// Marks the new leaves as stored, so that they can be unloaded.
+    /// Marks the new pages as stored, so that they can be unloaded.
     pub(super) fn settle_leaves(&self, tree: &Arc<Tree>, leaves: &Leaves) {
         for (hash, key, pages) in &leaves.written {
             for pages in pages.chunks(SETTLED_MAX) {
@@ -103,3 +129,6 @@ impl Cells {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -53,8 +53,8 @@ impl Cells {
             }
             let is_touched = flags & flags::TOUCHED != 0;
             object.set_flags(flags & !flags::TOUCHED);
-            let is_kept =
-                object.heap_bytes() > LARGE_BYTES && self.keeps_large(&object, is_touched);
+            let is_large = object.heap_bytes() > LARGE_BYTES || object.has_many_pages();
+            let is_kept = is_large && self.keeps_large(&object, is_touched);
             is_touched || is_kept
         });
         let mut gained = before - stripe.bytes;

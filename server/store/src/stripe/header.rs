@@ -26,6 +26,10 @@ impl<'o> Header<'o> {
         self.0.heap_bytes()
     }
 
+    pub(crate) fn has_many_pages(&self) -> bool {
+        self.0.has_many_pages()
+    }
+
     pub(crate) fn is_void(&self) -> bool {
         self.0.is_void()
     }

@@ -36,7 +36,7 @@ impl TreeError {
     }
 
     /// Whether the tree counts as damaged: a file is wrong, or the device has failed, as it does for a bad sector.
-    pub(super) fn marks_tree(&self) -> bool {
+    pub(crate) fn marks_tree(&self) -> bool {
         self.is_damage() || self.io().and_then(Errno::from_io_error) == Some(Errno::IO)
     }
 

@@ -1,4 +1,4 @@
-//! Pages: the leaves of large collections, stored by number after the rows of all keys.
+//! Pages: the nodes of large collections, stored by number after the rows of all keys.
 
 use super::health::Health;
 use super::row_key::{PAGE_HASH, RowKey};
@@ -6,17 +6,18 @@ use super::rows::{Purpose, Result, Rows};
 use super::scope::report;
 use std::io;
 use std::sync::{Arc, OnceLock};
-use tandem_merge::{PageId, Pages, is_leaf};
+use tandem_merge::{PageCheck, PageId, Pages};
 
 /// Returns the page loader of a tree. It reports failures to the current [`ReadScope`](super::ReadScope).
 pub(super) fn loader(rows: &Arc<OnceLock<Rows>>, health: &Arc<Health>) -> Arc<Pages> {
     let (rows, health) = (Arc::clone(rows), Arc::clone(health));
-    Pages::new(move |page| {
-        report(read(&rows, page).map_err(|source| health.error("read a collection from", source)))
+    Pages::new(move |page, is_valid| {
+        let bytes = read(&rows, page, is_valid);
+        report(bytes.map_err(|source| health.error("read a collection from", source)))
     })
 }
 
-fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
+fn read(rows: &OnceLock<Rows>, page: PageId, is_valid: PageCheck<'_>) -> Result<Arc<[u8]>> {
     let key = RowKey::of_page(page);
     let stored = rows
         .get()
@@ -24,7 +25,7 @@ fn read(rows: &OnceLock<Rows>, page: PageId) -> Result<Arc<[u8]>> {
         .transpose()?
         .flatten();
     match stored {
-        Some(leaf) if is_leaf(&leaf) => Ok(Arc::from(&*leaf)),
+        Some(node) if is_valid(&node) => Ok(Arc::from(&*node)),
         stored => {
             let what = stored.map_or("missing", |_| "damaged");
             let text = format!("page {page} is {what}");

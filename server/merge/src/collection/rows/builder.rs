@@ -3,6 +3,7 @@
 use super::{CHILDREN_MAX, Child, Rows};
 use crate::collection::leaf::{Leaf, LeafBuilder, LeafRow};
 use crate::collection::order::Order;
+use crate::kind::{Kind, Sorting};
 use std::sync::Arc;
 
 /// Builds a tree from sorted elements.
@@ -26,6 +27,19 @@ impl RowsBuilder {
         }
     }
 
+    /// Creates a builder for the order in which a collection of this type is stored.
+    pub(crate) fn of(kind: Kind) -> Self {
+        let order = match kind.sorting() {
+            Sorting::Position => None,
+            Sorting::Name => Some(Order::Name),
+            Sorting::Hash => Some(Order::Hash),
+        };
+        Self {
+            order,
+            ..Self::default()
+        }
+    }
+
     /// Appends an element, which must sort after all others.
     pub(crate) fn push(&mut self, key: u64, row: &LeafRow<'_>) {
         if self.leaf.is_full() {
@@ -33,8 +47,10 @@ impl RowsBuilder {
             self.low = key;
             self.low_name = (self.last == Some(key)).then(|| {
                 let left = Leaf::new(self.leaves[self.leaves.len() - 1].node.bytes(None));
-                let order = self.order.unwrap_or(Order::Name);
-                order.separator(left.name(left.len() - 1), row.name)
+                match self.order {
+                    Some(order) => order.separator(left.name(left.len() - 1), row.name),
+                    None => row.name.into(),
+                }
             });
         }
         self.leaf.push(key, row);

@@ -1,6 +1,6 @@
 //! Changes to a tree: shared nodes on the path are copied, full nodes are split, and sparse nodes are merged.
 
-use super::{CHILDREN_MAX, Child, Node, Rows, pick};
+use super::{CHILDREN_MAX, Child, Node, Rows, inner_bytes, pick};
 use crate::collection::leaf::{BYTES_MAX, Leaf, LeafBuilder, LeafRow, ROWS_MAX};
 use crate::collection::order::{Order, Target};
 use crate::collection::pages::Pages;
@@ -60,7 +60,7 @@ impl Rows {
     fn set_root(&mut self, mut root: Child) {
         while let Node::Inner(children) = &root.node
             && let [only] = &**children
-            && !matches!(only.node, Node::Page(_))
+            && !matches!(only.node, Node::Page(_) | Node::Branch(_))
         {
             root = only.clone();
         }
@@ -87,6 +87,18 @@ impl From<Child> for Rows {
 }
 
 impl Child {
+    /// Turns a branch into an inner node that can be changed. It stays a branch if its page cannot be read.
+    #[inline]
+    fn open(&mut self) {
+        if let Node::Branch(branch) = &self.node
+            && let Some(children) = branch.load()
+        {
+            self.bytes = inner_bytes(children);
+            self.node = Node::Inner(Arc::clone(children));
+            self.set_lower_bound(self.low, self.low_name.clone());
+        }
+    }
+
     /// Changes an element in the subtree. Returns the new right sibling if this node was split.
     fn change(
         &mut self,
@@ -94,8 +106,11 @@ impl Child {
         new: Option<&LeafRow<'_>>,
         pages: PageSource<'_>,
     ) -> Option<Self> {
+        self.open();
         let shared = match &mut self.node {
             Node::Inner(shared) => shared,
+            // The page cannot be read, so the command fails.
+            Node::Branch(_) => return None,
             Node::Empty => {
                 if let Some(row) = new {
                     *self = Self::leaf(single_leaf(target, row, false));
@@ -170,12 +185,13 @@ impl Child {
 
     /// Removes the leaves that lie entirely within a range of indexes. At least one element must remain.
     fn remove_leaves(&mut self, range: Range<usize>) {
-        let Node::Inner(children) = &mut self.node else {
-            return;
-        };
         if range.is_empty() {
             return;
         }
+        self.open();
+        let Node::Inner(children) = &mut self.node else {
+            return;
+        };
         let (mut kept, mut first) = (Vec::new(), 0);
         for mut child in Arc::make_mut(children).iter_mut().map(std::mem::take) {
             let within = |index: usize| index.saturating_sub(first).min(child.len);
@@ -191,8 +207,8 @@ impl Child {
         self.set_lower_bound(low, low_name);
     }
 
-    /// Sets the lower bound of a node and of its leftmost descendants, because only the bounds of leaves are stored on
-    /// disk.
+    /// Sets the lower bound of a node and of its leftmost descendants, which need it when nodes are merged. A branch
+    /// passes it on when it is opened: until then, no search depends on the bound of its first child.
     fn set_lower_bound(&mut self, low: u64, low_name: Option<Arc<[u8]>>) {
         if let Node::Inner(children) = &mut self.node {
             Arc::make_mut(children)[0].set_lower_bound(low, low_name.clone());
@@ -220,7 +236,7 @@ impl Child {
                 self.len <= ROWS_MAX / 4 && Leaf::new(leaf).used().len() <= BYTES_MAX / 4
             }
             Node::Inner(children) => self.len == 0 || children.len() <= CHILDREN_MAX / 4,
-            Node::Page(_) => false,
+            Node::Page(_) | Node::Branch(_) => false,
             Node::Empty => true,
         }
     }
@@ -233,7 +249,10 @@ impl Child {
             return true;
         }
         match (&self.node, &next.node) {
-            (Node::Inner(one), Node::Inner(other)) => fits(one.len() + other.len(), CHILDREN_MAX),
+            (one @ (Node::Inner(_) | Node::Branch(_)), other) => {
+                let both = one.children().zip(other.children());
+                both.is_some_and(|(one, other)| fits(one.len() + other.len(), CHILDREN_MAX))
+            }
             _ if !fits(self.len + next.len, ROWS_MAX) => false,
             (one, other) => {
                 let [one, other] =
@@ -246,7 +265,12 @@ impl Child {
     }
 
     /// Merges this node with the next.
-    fn joined(self, next: Self, order: Order<'_>, pages: PageSource<'_>) -> Self {
+    fn joined(mut self, mut next: Self, order: Order<'_>, pages: PageSource<'_>) -> Self {
+        if self.len > 0 && next.len > 0 {
+            // This cannot fail, because `fits_with` has loaded both.
+            self.open();
+            next.open();
+        }
         let (low, low_name) = (self.low, self.low_name.clone());
         let mut joined = match (self.node, next.node) {
             (node, _) if next.len == 0 => Self { node, ..self },

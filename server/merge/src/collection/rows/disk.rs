@@ -1,19 +1,41 @@
-//! A tree on disk: each leaf is a page, and the key's state lists the pages.
+//! A tree on disk: the key's state has the root, and every other node is a page. A change rewrites one path.
 //!
 //! ```text
-//! tree = 0 | the only leaf                  without bytes for an empty tree
-//!      | number of leaves | leaf × number
-//! leaf = distance to the previous low key | 0, or the low name's length + 1 and the name | elements | page
+//! tree = 0 | root                         a leaf, an inner node (see `listing`), or no bytes for an empty tree
+//!      | number of leaves | flat list     only read
 //! ```
 
+use super::branch::{BRANCH_BYTES, Subtree, cold_children};
 use super::builder::build_root;
-use super::{Child, Node, Rows, pick};
-use crate::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use super::listing::{Entry, INNER, Listing};
+use super::{Branch, Child, Node, Rows, pick};
+use crate::codec::{DecodeError, Reader, put_prefixed};
 use crate::collection::leaf::Leaf;
-use crate::collection::order::Target;
+use crate::collection::order::{Order, Target};
 use crate::collection::pages::{Page, PageId, Pages};
-use std::ops::Range;
 use std::sync::Arc;
+
+/// A node that has to be written.
+#[derive(Debug)]
+pub(crate) enum NewNode {
+    Leaf {
+        leaf: Arc<[u8]>,
+        /// The leaf in its disk format, if that differs from its format in memory.
+        converted: Option<Arc<[u8]>>,
+    },
+    /// An encoded [`Listing`].
+    Inner(Box<[u8]>),
+}
+
+impl NewNode {
+    /// Returns the content of its page.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Leaf { leaf, converted } => Leaf::new(converted.as_ref().unwrap_or(leaf)).used(),
+            Self::Inner(listing) => listing,
+        }
+    }
+}
 
 impl Rows {
     /// Whether there is more than one leaf.
@@ -26,204 +48,190 @@ impl Rows {
         self.pages.is_some() && self.is_tree()
     }
 
-    /// Returns the size of the target's leaf if it is shared and not on disk, so that a change would copy it; else 0.
-    pub(crate) fn shared_bytes(&self, target: &Target<'_>) -> usize {
-        let (mut node, mut is_shared) = (&self.root, false);
-        while let Node::Inner(children) = node {
-            is_shared |= Arc::strong_count(children) > 1;
-            node = &children[pick(children, target)].node;
-        }
-        match node {
-            Node::Leaf(leaf) if is_shared || Arc::strong_count(leaf) > 1 => leaf.len(),
-            _ => 0,
-        }
+    /// Returns the number of levels above the leaves.
+    pub(crate) fn height(&self) -> u8 {
+        self.root.height()
     }
 
-    /// Calls `each` with the pages of its leaves.
-    pub(crate) fn for_each_page(&self, each: &mut dyn FnMut(PageId)) {
-        self.root.for_each_leaf(&mut |child| {
-            if let Node::Page(page) = &child.node {
-                each(page.id);
-            }
-        });
+    /// Appends the largest subtrees that are entirely on disk.
+    pub(crate) fn collect_subtrees(&self, out: &mut Vec<Subtree>) {
+        self.root.collect_subtrees(out);
     }
 
-    /// Counts the bytes of memory with all leaves loaded. One call reads a bounded number of the leaves whose size is not
-    /// known yet, and estimates the others. It begins with those that have the fewest elements, which can have any size.
-    pub(crate) fn loaded_bytes(&self) -> usize {
-        const READS_MAX: usize = 256;
-        let Some(pages) = &self.pages else {
-            return self.heap_bytes();
-        };
-        let (mut bytes, mut unknown) = (self.heap_bytes(), Vec::new());
-        self.root.for_each_leaf(&mut |child| {
-            if let Node::Page(page) = &child.node {
-                match page.known_bytes() {
-                    Some(known) => bytes += known,
-                    None => unknown.push((child.len, page)),
-                }
-            }
-        });
-        unknown.sort_by_key(|(elements, _)| *elements);
-        let size = |(_, page): &(usize, &Page)| page.peek(pages).map_or(0, |leaf| leaf.len());
-        let mut sizes: Vec<usize> = unknown.iter().take(READS_MAX).map(size).collect();
-        sizes.sort_unstable();
-        let median = sizes.get(sizes.len() / 2).copied().unwrap_or(0);
-        bytes + sizes.iter().sum::<usize>() + median * (unknown.len() - sizes.len())
-    }
-
-    /// Appends the list of leaves. `write` allocates a page for each leaf that is not on disk yet.
-    pub(crate) fn encode_leaves(
-        &self,
-        out: &mut Vec<u8>,
-        write: &mut dyn FnMut(&Arc<[u8]>) -> PageId,
-    ) {
-        let (mut count, mut list, mut before) = (0, Vec::new(), 0);
-        self.root.for_each_leaf(&mut |child| {
-            let page = match &child.node {
-                Node::Leaf(leaf) => write(leaf),
-                Node::Page(page) => page.id,
-                Node::Empty | Node::Inner(_) => return,
-            };
-            count += 1;
-            put_varint(&mut list, child.low.wrapping_sub(before));
-            before = child.low;
-            match &child.low_name {
-                Some(name) => {
-                    put_varint(&mut list, name.len() as u64 + 1);
-                    list.extend_from_slice(name);
-                }
-                None => list.push(0),
-            }
-            put_varint(&mut list, child.len as u64);
-            put_varint(&mut list, page.get());
-        });
-        put_varint(out, count);
-        if count == 0 {
+    /// Appends the root. `write` allocates a page for each other node that is not on disk yet, children first.
+    pub(crate) fn encode_root(&self, out: &mut Vec<u8>, write: &mut dyn FnMut(NewNode) -> PageId) {
+        out.push(0);
+        if let Node::Inner(children) = &self.root {
+            put_prefixed(out, &write_children(children, write).encode());
+        } else {
             let leaf = Leaf::new(self.root.bytes(None));
             put_prefixed(out, leaf.without_slots().as_deref().unwrap_or(leaf.used()));
         }
-        out.append(&mut list);
     }
 
-    /// Reads what [`encode_leaves`](Self::encode_leaves) wrote.
-    pub(crate) fn decode_leaves(
+    /// Reads what [`encode_root`](Self::encode_root) wrote, or a flat list.
+    pub(crate) fn decode_root(
         reader: &mut Reader<'_>,
         pages: &Arc<Pages>,
     ) -> Result<Self, DecodeError> {
-        let count = reader.varint("leaf count")?;
-        if count == 0 {
-            let leaf = reader.prefixed("leaf")?;
-            return match leaf {
-                [] => Ok(Self::default()),
-                leaf if Leaf::is_sound(leaf) => Ok(Child::leaf(leaf.into()).into()),
-                _ => Err(reader.error("leaf of a known form")),
-            };
-        }
-        let (mut leaves, mut low) = (Vec::new(), 0_u64);
-        for _ in 0..count {
-            low = low.wrapping_add(reader.varint("low key")?);
-            let name = reader.varint("low name")?;
-            let low_name = match name.checked_sub(1) {
-                Some(length) => Some(reader.bytes(length as usize, "low name")?.into()),
-                None => None,
-            };
-            let len = reader.varint32("element count")? as usize;
-            let page = PageId::new(reader.varint("page")?);
-            let page = page.ok_or(reader.error("page above zero"))?;
-            leaves.push(Child {
-                low,
-                low_name,
-                len,
-                bytes: 0,
-                node: Node::Page(Page::cold(page)),
-            });
-        }
+        let listing = match reader.varint("leaf count")? {
+            0 => match reader.prefixed("root")? {
+                [] => return Ok(Self::default()),
+                root @ [INNER, ..] => Listing::decode(root)?,
+                leaf if Leaf::is_sound(leaf) => return Ok(Child::leaf(leaf.into()).into()),
+                _ => return Err(reader.error("leaf of a known form")),
+            },
+            count => Listing::decode_flat(reader, count)?,
+        };
         Ok(Self {
             pages: Some(Arc::clone(pages)),
-            ..build_root(leaves).into()
+            ..build_root(cold_children(listing, pages)).into()
         })
     }
 
-    /// Marks a leaf as written to a page, unless it has changed since. `target` locates its first element.
+    /// Marks a node as written to a page, unless it has changed since. Its children must have been marked before.
     pub(crate) fn note_written(
         &mut self,
-        target: &Target<'_>,
-        leaf: &Arc<[u8]>,
+        new: &NewNode,
         page: PageId,
+        order: Order<'_>,
         pages: &Arc<Pages>,
     ) {
-        let settled = self.root.note_written(target, &mut |node| match node {
-            Node::Leaf(own) if Arc::ptr_eq(own, leaf) => {
-                *node = Node::Page(Page::written(page, leaf, pages));
-                super::SHARED_BYTES + leaf.len()
-            }
-            _ => 0,
-        });
-        if settled > 0 {
-            self.bytes -= settled;
-            self.pages.get_or_insert_with(|| Arc::clone(pages));
+        let growth = match new {
+            NewNode::Leaf { leaf, .. } => self.root.note_leaf(leaf, page, order, pages),
+            NewNode::Inner(listing) => self.root.note_inner(listing, page, order, pages),
+        };
+        if let Some(growth) = growth {
+            self.bytes = self.bytes.wrapping_add_signed(growth);
+            self.pages = Some(Arc::clone(pages));
         }
-    }
-
-    /// Unloads leaves with elements of this range that are on disk, unless they were used since the last call.
-    /// Returns the bytes that this frees.
-    pub(crate) fn cool(&mut self, range: Range<usize>) -> usize {
-        self.root.cool(range)
     }
 }
 
-impl Node {
-    /// Calls `each` with all leaves below an inner node.
-    fn for_each_leaf<'n>(&'n self, each: &mut dyn FnMut(&'n Child)) {
-        if let Self::Inner(children) = self {
-            for child in &**children {
-                match &child.node {
-                    below @ Self::Inner(_) => below.for_each_leaf(each),
-                    _ => each(child),
-                }
-            }
-        }
-    }
-
-    /// Calls `change` on the target's leaf. Returns the number of bytes by which the subtree's heap usage has shrunk.
-    fn note_written(
-        &mut self,
-        target: &Target<'_>,
-        change: &mut dyn FnMut(&mut Self) -> usize,
-    ) -> usize {
-        let Self::Inner(children) = self else {
-            return 0;
+/// Passes the nodes that are not on disk yet to `write`, and returns the listing of their parent.
+fn write_children(children: &[Child], write: &mut dyn FnMut(NewNode) -> PageId) -> Listing {
+    let mut entries = Vec::with_capacity(children.len());
+    for child in children {
+        let entry = |page, leaf_bytes| Entry {
+            low: child.low,
+            low_name: child.low_name.clone(),
+            len: child.len,
+            page,
+            leaf_bytes,
         };
-        let at = pick(children, target);
-        let child = &mut Arc::make_mut(children)[at];
-        let settled = match &mut child.node {
-            below @ Self::Inner(_) => below.note_written(target, change),
-            leaf => change(leaf),
-        };
-        child.bytes -= settled;
-        settled
-    }
-
-    fn cool(&mut self, range: Range<usize>) -> usize {
-        let Self::Inner(children) = self else {
-            return 0;
-        };
-        // Unloading from a node that is shared with a copy would free nothing.
-        let Some(children) = Arc::get_mut(children) else {
-            return 0;
-        };
-        let (mut first, mut freed) = (0, 0);
-        for child in children {
-            let end = first + child.len;
-            if first < range.end && range.start < end {
-                freed += match &mut child.node {
-                    Self::Page(page) => page.cool(),
-                    below => below.cool(range.start.saturating_sub(first)..range.end - first),
+        entries.push(match &child.node {
+            Node::Empty => continue,
+            Node::Page(page) => entry(page.id, page.known_bytes()),
+            Node::Branch(branch) => entry(branch.id, branch.leaf_bytes),
+            Node::Leaf(leaf) => {
+                let new = NewNode::Leaf {
+                    leaf: Arc::clone(leaf),
+                    converted: Leaf::new(leaf).without_slots(),
                 };
+                let bytes = new.bytes().len();
+                entry(write(new), Some(bytes))
             }
-            first = end;
+            Node::Inner(below) => {
+                let listing = write_children(below, write);
+                let page = write(NewNode::Inner(listing.encode().into()));
+                entry(page, listing.leaf_bytes())
+            }
+        });
+    }
+    Listing {
+        height: children[0].node.height() + 1,
+        entries,
+    }
+}
+
+/// Whether a listing has exactly these children, with the same bounds.
+fn is_listed(children: &[Child], listing: &Listing) -> bool {
+    let is_same = |(child, entry): (&Child, &Entry)| {
+        child.node.page() == Some(entry.page)
+            && child.low == entry.low
+            && child.low_name == entry.low_name
+    };
+    children.len() == listing.entries.len() && children.iter().zip(&listing.entries).all(is_same)
+}
+
+/// Returns the index of the child whose range contains the lower bound of an entry.
+fn pick_bound(children: &[Child], entry: &Entry, order: Order<'_>) -> usize {
+    let key = entry.low;
+    if let Some(name) = &entry.low_name {
+        return pick(children, &Target { order, key, name });
+    }
+    let begins_before =
+        |child: &Child| child.low < key || (child.low == key && child.low_name.is_none());
+    children.partition_point(begins_before).max(1) - 1
+}
+
+impl Node {
+    fn page(&self) -> Option<PageId> {
+        match self {
+            Self::Page(page) => Some(page.id),
+            Self::Branch(branch) => Some(branch.id),
+            Self::Empty | Self::Leaf(_) | Self::Inner(_) => None,
         }
-        freed
+    }
+
+    fn note_leaf(
+        &mut self,
+        leaf: &Arc<[u8]>,
+        page: PageId,
+        order: Order<'_>,
+        pages: &Arc<Pages>,
+    ) -> Option<isize> {
+        let first = Leaf::new(leaf).row(0);
+        let target = Target::new(order, first.name, first.value);
+        let stored = |node: &Self| match node {
+            Self::Leaf(own) if Arc::ptr_eq(own, leaf) => {
+                Some(Self::Page(Page::written(page, leaf, pages)))
+            }
+            _ => None,
+        };
+        self.replace_on_path(&|children| pick(children, &target), &stored, 0)
+    }
+
+    fn note_inner(
+        &mut self,
+        listing: &[u8],
+        page: PageId,
+        order: Order<'_>,
+        pages: &Arc<Pages>,
+    ) -> Option<isize> {
+        let listing = Listing::decode(listing).ok()?;
+        let choose = |children: &[Child]| pick_bound(children, &listing.entries[0], order);
+        let stored = |node: &Self| match node {
+            Self::Inner(children) if is_listed(children, &listing) => {
+                let branch = Branch::written(page, &listing, children, pages);
+                Some(Self::Branch(Arc::new(branch)))
+            }
+            _ => None,
+        };
+        self.replace_on_path(&choose, &stored, BRANCH_BYTES)
+    }
+
+    /// Follows `choose` through the nodes that are not on disk, until `stored` returns a replacement, whose heap usage
+    /// is `bytes`. Returns the growth of the subtree's heap usage, or `None` if nothing was replaced.
+    fn replace_on_path(
+        &mut self,
+        choose: &dyn Fn(&[Child]) -> usize,
+        stored: &dyn Fn(&Self) -> Option<Self>,
+        bytes: usize,
+    ) -> Option<isize> {
+        let Self::Inner(children) = self else {
+            return None;
+        };
+        let at = choose(children);
+        let child = &mut Arc::make_mut(children)[at];
+        let growth = match stored(&child.node) {
+            Some(node) => {
+                child.node = node;
+                bytes.cast_signed() - child.bytes.cast_signed()
+            }
+            None => child.node.replace_on_path(choose, stored, bytes)?,
+        };
+        child.bytes = child.bytes.wrapping_add_signed(growth);
+        Some(growth)
     }
 }

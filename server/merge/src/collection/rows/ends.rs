@@ -17,7 +17,7 @@ impl Rows {
             Side::Right => len - 1,
         };
         let mut node = &self.root;
-        while let Node::Inner(children) = node {
+        while let Some(children) = node.children() {
             node = &children[outermost(children.len())].node;
         }
         let leaf = self.leaf(node);
@@ -57,7 +57,7 @@ fn change_end(
             change_end(&mut child.node, sizes, side, target, new)?
         }
         Node::Leaf(leaf) => change_leaf(leaf, side, target, new)?,
-        Node::Empty | Node::Page(_) => return None,
+        Node::Empty | Node::Page(_) | Node::Branch(_) => return None,
     };
     *len = if new.is_some() { *len + 1 } else { *len - 1 };
     *bytes = bytes.wrapping_add_signed(growth);

@@ -81,7 +81,7 @@ impl Rows {
         } else {
             mirrored
         };
-        let (node, first) = self.leaf_at(index);
+        let (node, first) = self.leaf_at(index, Node::held_children);
         let leaf = Leaf::new(node.held());
         LeafSpan { leaf, first }
             .find(index)
@@ -89,7 +89,7 @@ impl Rows {
     }
 
     /// Calls `each` with a range of elements, starting from one side, until it returns false. Returns whether it always
-    /// returned true. Unlike an iterator, this does not cache the pages that it reads.
+    /// returned true. Unlike an iterator, this does not cache the leaves that it reads.
     pub(crate) fn visit(
         &self,
         range: Range<usize>,
@@ -106,7 +106,7 @@ impl Rows {
         };
         let mut wanted = next();
         while let Some(index) = wanted {
-            let (node, first) = self.leaf_at(index);
+            let (node, first) = self.leaf_at(index, Node::children);
             let peeked = match (node, &self.pages) {
                 (Node::Page(page), Some(pages)) => page.peek(pages),
                 _ => None,
@@ -129,16 +129,20 @@ impl Rows {
 
     /// Returns the leaf that contains an index.
     fn span(&self, index: usize) -> LeafSpan<'_> {
-        let (node, first) = self.leaf_at(index);
+        let (node, first) = self.leaf_at(index, Node::children);
         let leaf = self.leaf(node);
         LeafSpan { leaf, first }
     }
 
     /// Returns the node of the leaf that holds an index, and the index of its first element.
     #[inline]
-    fn leaf_at(&self, index: usize) -> (&Node, usize) {
+    fn leaf_at(
+        &self,
+        index: usize,
+        children_of: impl Fn(&Node) -> Option<&[Child]>,
+    ) -> (&Node, usize) {
         let (mut node, mut first, mut end) = (&self.root, 0, self.len);
-        while let Node::Inner(children) = node {
+        while let Some(children) = children_of(node) {
             let at;
             (at, first) = child_at(children, index, first, end);
             end = first + children[at].len;

@@ -1,5 +1,7 @@
 //! Compares the tree with a `BTreeMap` under random changes.
 
+mod stored;
+
 use super::{Node, Rows, RowsBuilder};
 use crate::codec::{put_varint, zigzag};
 use crate::collection::leaf::{Content, LeafRow};
@@ -65,6 +67,7 @@ fn measured(node: &Node) -> usize {
     match node {
         Node::Leaf(leaf) => 16 + leaf.len(),
         Node::Empty | Node::Page(_) => 0,
+        Node::Branch(branch) => 16 + size_of_val(&**branch),
         Node::Inner(children) => {
             let below = children
                 .iter()
@@ -162,8 +165,8 @@ fn elements_that_come_in_order_fill_their_leaves() {
     }
 }
 
-/// Checks that each inner node has the lower bound of its first child. Only the bounds of leaves are stored, so a
-/// reloaded tree would otherwise miss elements that were inserted between the two bounds.
+/// Checks that each inner node has the lower bound of its first child. A merge with its left neighbour would
+/// otherwise hide the elements that were inserted between the two bounds.
 fn check_lower_bounds(node: &Node) {
     let Node::Inner(children) = node else { return };
     for child in &**children {

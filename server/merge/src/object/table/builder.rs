@@ -20,8 +20,8 @@ impl TableBuilder {
     pub(crate) fn new(kind: Kind) -> Self {
         Self {
             table: Table::new(kind),
-            shown: RowsBuilder::default(),
-            unseen: RowsBuilder::default(),
+            shown: RowsBuilder::of(kind),
+            unseen: RowsBuilder::of(kind),
             latest: Latest::default(),
         }
     }

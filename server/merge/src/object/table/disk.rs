@@ -1,12 +1,12 @@
-//! A large collection on disk: its summary, and the leaves of its trees.
+//! A large collection on disk: its summary, and the roots of its trees.
 
 use super::part::shown_value;
 use super::{CounterCounts, Latest, Table, TableBuilder, is_before};
 use crate::codec::{DecodeError, Reader, put_varint};
-use crate::collection::leaf::{Leaf, LeafRow};
-use crate::collection::order::{Order, Target};
+use crate::collection::leaf::LeafRow;
+use crate::collection::order::Order;
 use crate::collection::pages::{PageId, Pages};
-use crate::collection::rows::{Redot, Rows};
+use crate::collection::rows::{NewNode, Redot, Rows, Subtree};
 use crate::context::Context;
 use crate::effect::Kind;
 use crate::origin::{OriginSet, Origins};
@@ -47,18 +47,18 @@ impl Table {
         self.trees().map(Rows::loaded_bytes).sum()
     }
 
-    /// Calls `each` with the pages of its leaves.
-    pub(crate) fn for_each_page(&self, each: &mut dyn FnMut(PageId)) {
+    /// Appends the largest subtrees that are entirely on disk.
+    pub(crate) fn collect_subtrees(&self, out: &mut Vec<Subtree>) {
         for rows in self.trees() {
-            rows.for_each_page(each);
+            rows.collect_subtrees(out);
         }
     }
 
-    /// Appends the summary and the lists of leaves. `write` allocates a page for each leaf that is not on disk yet.
-    pub(crate) fn encode_leaves(
+    /// Appends the summary and the roots. `write` allocates a page for each other node that is not on disk yet.
+    pub(crate) fn encode_roots(
         &self,
         out: &mut Vec<u8>,
-        write: &mut dyn FnMut(Tree, &Arc<[u8]>) -> PageId,
+        write: &mut dyn FnMut(Tree, NewNode) -> PageId,
     ) {
         let found = (!self.shown.is_tree()).then(|| Latest::of(&self.shown));
         let (redot, latest) = (
@@ -79,7 +79,7 @@ impl Table {
         put_varint(out, self.newest);
         put_varint(out, self.contributors.0);
         let mut list = |rows: &Rows, tree| {
-            rows.encode_leaves(out, &mut |leaf| write(tree, leaf));
+            rows.encode_root(out, &mut |node| write(tree, node));
         };
         list(&self.shown, Tree::Shown);
         match &self.unseen {
@@ -91,8 +91,8 @@ impl Table {
         }
     }
 
-    /// Reads what [`encode_leaves`](Self::encode_leaves) wrote.
-    pub(crate) fn decode_leaves(
+    /// Reads what [`encode_roots`](Self::encode_roots) wrote.
+    pub(crate) fn decode_roots(
         reader: &mut Reader<'_>,
         pages: &Arc<Pages>,
     ) -> Result<Self, DecodeError> {
@@ -108,11 +108,11 @@ impl Table {
         };
         let newest = reader.varint("newest stamp")?;
         let contributors = OriginSet(reader.varint("contributors")?);
-        let mut shown = Rows::decode_leaves(reader, pages)?;
+        let mut shown = Rows::decode_root(reader, pages)?;
         if let Some(redot) = redot {
             shown.set_redot(redot);
         }
-        let unseen = Rows::decode_leaves(reader, pages)?;
+        let unseen = Rows::decode_root(reader, pages)?;
         let mut table = Self {
             shown,
             unseen: (!unseen.is_empty()).then(|| Box::new(unseen)),
@@ -123,7 +123,7 @@ impl Table {
             ..Self::new(kind)
         };
         if kind == Kind::Zset {
-            table.by_score = Box::new(Rows::decode_leaves(reader, pages)?).into();
+            table.by_score = Box::new(Rows::decode_root(reader, pages)?).into();
         }
         Ok(table)
     }
@@ -197,21 +197,21 @@ impl Table {
         }
     }
 
-    /// Notes that a leaf was written to a page, unless it has changed since.
+    /// Notes that a node was written to a page, unless it has changed since.
     pub(crate) fn note_written(
         &mut self,
-        (tree, leaf): (Tree, &Arc<[u8]>),
+        tree: Tree,
+        node: &NewNode,
         page: PageId,
         pages: &Arc<Pages>,
         origins: &Origins,
     ) {
-        let first = Leaf::new(leaf).row(0);
-        let target = match tree {
-            Tree::Scores => Target::new(Order::Score, first.name, first.value),
-            Tree::Shown | Tree::Unseen => self.target(first.name, origins),
+        let order = match tree {
+            Tree::Scores => Order::Score,
+            Tree::Shown | Tree::Unseen => Order::of(self.kind, origins),
         };
         if let Some(rows) = self.tree(tree) {
-            rows.note_written(&target, leaf, page, pages);
+            rows.note_written(node, page, order, pages);
         }
     }
 

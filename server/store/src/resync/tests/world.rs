@@ -343,7 +343,8 @@ pub(crate) fn listed_pages(database: &Database) -> Vec<u64> {
         let stored = stored.expect("reads");
         let object = ReadScope::run(|scope| tree.load(scope, stored.key(), stored.state()));
         let object = object.expect("reads").expect("loads");
-        listed.extend(object.pages().into_iter().map(u64::from));
+        let pages = ReadScope::run(|_| object.pages()).expect("reads");
+        listed.extend(pages.into_iter().map(u64::from));
     }
     listed.sort_unstable();
     listed
