@@ -31,6 +31,7 @@ pub(crate) mod hand_over;
 mod hotkeys;
 mod keyspace;
 mod latency;
+mod long_read;
 mod memory;
 mod migrate;
 mod pause;
@@ -525,6 +526,9 @@ fn run_non_data(
         Id::PSync | Id::Sync => Ok(feed::follow(server, session, args, reply)),
         Id::Cluster if let Some(flow) = hand_over::relay(server, args, session.protocol) => {
             Ok(flow)
+        }
+        Id::Cluster if cluster::reads_keys(args) && server.speaks_cluster() => {
+            cluster::KEYS_IN_SLOT.run(server, session, args, reply, turn)
         }
         Id::Tandem => Ok(tandem::run(server, session, args, reply)),
         Id::SlaveOf | Id::ReplicaOf | Id::Role | Id::Failover | Id::Dup => {

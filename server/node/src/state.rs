@@ -13,6 +13,7 @@ mod partitions;
 pub mod pause;
 pub(crate) mod pause_guard;
 pub(crate) mod rate_limits;
+pub(crate) mod read_slots;
 pub mod scripts;
 pub mod server;
 pub mod session;

@@ -13,24 +13,27 @@ mod replace;
 mod run;
 mod snapshots;
 mod unload;
+mod visit;
 mod write;
 
 pub(crate) use guards::Guards;
 pub(crate) use key::KeyGuard;
 pub use read_ahead::ReadAhead;
 pub(crate) use replace::is_replacement;
+pub use visit::GoesOn;
+pub(crate) use visit::Visit;
 
 use crate::background::yield_core;
 use crate::counts::{Counts, TreeContents};
 use crate::error::StoreError;
-use crate::hash::{SLICES, STRIPES, SliceId, hash_key, slice_of, stripe_of};
+use crate::hash::{STRIPES, SliceId, hash_key, slice_of, stripe_of};
 use crate::listener::Listener;
 use crate::observer::Observer;
 use crate::prefetch::TableHint;
 use crate::readers::Readers;
 use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, ColdDue, Stripe, WARMED};
-use crate::tree::{ReadScope, Stored, Tree};
+use crate::tree::{ReadScope, Tree};
 use crate::usage::{Snapshot, Usage};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -370,98 +373,6 @@ impl Cells {
         applied
     }
 
-    /// Locks a slice and calls `each` with its objects from hash `from` on, in order of (hash, key), until `each`
-    /// returns false. Returns false if it stopped early. After an error, `each` may have seen incomplete objects.
-    pub(crate) fn visit_slice(
-        &self,
-        id: SliceId,
-        from: u64,
-        each: impl FnMut(u64, &Object) -> bool,
-    ) -> Result<bool, StoreError> {
-        let stripe = self.stripes[id.stripe].lock();
-        ReadScope::try_run(|scope| self.visit_locked(scope, &stripe, id, from, each))
-    }
-
-    /// Like [`visit_slice`](Self::visit_slice), for a stripe that is already locked.
-    pub(crate) fn visit_locked(
-        &self,
-        scope: &ReadScope,
-        stripe: &Stripe,
-        id: SliceId,
-        from: u64,
-        mut each: impl FnMut(u64, &Object) -> bool,
-    ) -> Result<bool, StoreError> {
-        let mut resident: Vec<(u64, &Object)> = stripe
-            .slice(scope, id.slice)
-            .map(|object| (hash_key(object.key()), object))
-            .filter(|(hash, _)| *hash >= from)
-            .collect();
-        resident.sort_unstable_by(|a, b| (a.0, a.1.key()).cmp(&(b.0, b.1.key())));
-        let tree = self.tree();
-        let mut stored: Box<dyn Iterator<Item = _>> =
-            if tree.is_empty() || stripe.is_whole(id.slice) {
-                Box::new(std::iter::empty())
-            } else {
-                Box::new(tree.scan(id.first().max(from), id.last()))
-            };
-        let mut resident = resident.into_iter().peekable();
-        let mut cold: Option<Stored> = stored.next().transpose()?;
-        loop {
-            let order = match (resident.peek(), &cold) {
-                (None, None) => return Ok(true),
-                (Some(_), None) => std::cmp::Ordering::Less,
-                (None, Some(_)) => std::cmp::Ordering::Greater,
-                (Some((hash, object)), Some(cold)) => {
-                    (*hash, object.key()).cmp(&(cold.hash, cold.key()))
-                }
-            };
-            let goes_on = if order.is_le() {
-                if order.is_eq() {
-                    cold = stored.next().transpose()?;
-                }
-                resident
-                    .next()
-                    .is_none_or(|(hash, object)| object.is_void() || each(hash, object))
-            } else if let Some(stored_now) = cold.take() {
-                cold = stored.next().transpose()?;
-                let object = tree.load(scope, stored_now.key(), stored_now.state())?;
-                each(stored_now.hash, &object)
-            } else {
-                true
-            };
-            if !goes_on {
-                return Ok(false);
-            }
-        }
-    }
-
-    /// Calls `each` with the objects in memory, starting at the slice with index `from` and wrapping around. Stops
-    /// after a slice in which `each` returned true.
-    pub(crate) fn visit_resident(
-        &self,
-        from: usize,
-        mut each: impl FnMut(&Object) -> bool,
-    ) -> Result<(), StoreError> {
-        let count = STRIPES * SLICES;
-        for id in SliceId::nth(from % count)
-            .onwards()
-            .chain(SliceId::all())
-            .take(count)
-        {
-            let stripe = self.stripes[id.stripe].lock();
-            let found = ReadScope::run(|scope| {
-                stripe
-                    .slice(scope, id.slice)
-                    .filter(|object| each(object))
-                    .count()
-            });
-            if found? > 0 {
-                break;
-            }
-        }
-        Ok(())
-    }
-
     /// Adds a part to an object that has none of its elements yet.
     pub(crate) fn absorb(&self, hash: u64, part: Object) -> Result<(), StoreError> {
         if part.has_contributions() {
@@ -471,17 +382,6 @@ impl Cells {
         let mut stripe = self.stripes[stripe_of(hash)].lock();
         self.load(&mut stripe, hash, part.key())?;
         ReadScope::run(|scope| stripe.join(scope, hash, part, Object::absorb))?;
-        Ok(())
-    }
-
-    /// Calls `each` with every object, slice by slice, until it returns false. After an error, `each` may have seen
-    /// incomplete objects.
-    pub fn visit_all(&self, mut each: impl FnMut(u64, &Object) -> bool) -> Result<(), StoreError> {
-        for id in SliceId::all() {
-            if !self.visit_slice(id, 0, &mut each)? {
-                break;
-            }
-        }
         Ok(())
     }
 

@@ -27,6 +27,9 @@ pub enum StoreError {
     /// The database is a partition that this shard does not serve.
     #[error("partition {0} has moved")]
     Moved(u32),
+    /// The caller has ended a long read early.
+    #[error("the read was interrupted")]
+    Interrupted,
     /// A record exceeds the size limit of receivers. Nothing was written.
     #[error("{}", TooLarge { bytes: *bytes })]
     TooLarge {

@@ -173,7 +173,7 @@ pub struct Stored {
 }
 
 impl Stored {
-    fn new(pair: (Slice, Slice)) -> Self {
+    pub(crate) fn new(pair: (Slice, Slice)) -> Self {
         let hash = pair.0.first_chunk::<HASH_BYTES>();
         Self {
             hash: hash.map_or(0, |bytes| u64::from_be_bytes(*bytes)),

@@ -2,7 +2,9 @@
 
 use super::data;
 use super::flow::Flow;
+use super::long_read::{Attempt, LongRead};
 use crate::report::info;
+use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
 use crate::state::sharing::{Edit, SHARED_SETTINGS};
@@ -197,6 +199,18 @@ const DEBUG_HELP: [&str; 9] = [
     "SLEEP seconds: delays the reply.",
 ];
 
+/// `DEBUG DIGEST`
+fn digest(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let mut sum = 0u128;
+    for database in attempt.server.instance.store.opened() {
+        let (digest, _) = database.digest_while(attempt.now, attempt.goes_on)?;
+        let number = attempt.session.numbering.number_of(database.number);
+        sum = sum.wrapping_add(digest.rotate_left(number % 128));
+    }
+    reply.simple(&format!("{sum:032x}"));
+    Ok(())
+}
+
 /// `DEBUG` subcommands that tools and tests of Redis use.
 fn debug(
     server: &Arc<Server>,
@@ -207,13 +221,11 @@ fn debug(
 ) -> Result<Flow, StoreError> {
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"digest", []) => {
-            let mut sum = 0u128;
-            for database in server.instance.store.opened() {
-                let (digest, _) = database.digest(turn.now)?;
-                let number = session.numbering.number_of(database.number);
-                sum = sum.wrapping_add(digest.rotate_left(number % 128));
-            }
-            reply.simple(&format!("{sum:032x}"));
+            let read = LongRead {
+                extent: Extent::Whole,
+                answer: digest,
+            };
+            return read.run(server, session, args, reply, turn);
         }
         (b"checkpoint", []) => {
             for database in server.instance.store.opened() {

@@ -1,8 +1,10 @@
 //! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`.
 
 use super::keyspace::FoundKeys;
+use super::long_read::{Attempt, LongRead};
 use super::slots::NO_MAP;
 use crate::report::topology::Topology;
+use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use tandem_merge::Stamp;
@@ -11,6 +13,12 @@ use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_proto::shards::{SLOTS, slot_of};
 use tandem_store::StoreError;
+
+/// `COUNTKEYSINSLOT` and `GETKEYSINSLOT` outside of a transaction.
+pub(super) const KEYS_IN_SLOT: LongRead = LongRead {
+    extent: Extent::Whole,
+    answer: keys_in_slot,
+};
 
 pub(super) fn run(
     server: &Server,
@@ -24,7 +32,16 @@ pub(super) fn run(
         _ if !server.speaks_cluster() => {
             reply.error("ERR This instance has cluster support disabled");
         }
-        CommandId::Cluster if reads_keys(args) => return keys_in_slot(server, args, reply, now),
+        CommandId::Cluster if reads_keys(args) => {
+            let attempt = Attempt {
+                server,
+                session,
+                args,
+                now,
+                goes_on: &|| true,
+            };
+            return keys_in_slot(attempt, reply);
+        }
         CommandId::Cluster if args[1].eq_ignore_ascii_case(b"keyslot") => {
             reply.integer(slot_of(args[2]).into());
         }
@@ -83,12 +100,8 @@ fn describe(topology: &Topology, args: &[&[u8]], reply: &mut Reply<'_>) {
 }
 
 /// Runs `COUNTKEYSINSLOT` or `GETKEYSINSLOT`. There is no index by slot, so both read the partition.
-fn keys_in_slot(
-    server: &Server,
-    args: &[&[u8]],
-    reply: &mut Reply<'_>,
-    now: Stamp,
-) -> Result<(), StoreError> {
+fn keys_in_slot(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let Attempt { server, args, .. } = attempt;
     let Ok((slot, wanted)) = parse_slot(args).inspect_err(|refusal| reply.error(refusal)) else {
         return Ok(());
     };
@@ -99,12 +112,11 @@ fn keys_in_slot(
     if let Some(database) =
         database.filter(|_| server.instance.shards.shows(partition) && wanted != Some(0))
     {
-        let origins = database.commit().history.origins.clone();
-        database.cells.visit_all(|_, object| {
-            if slot_of(object.key()) == slot && object.kind(now, &origins).is_some() {
+        database.visit_keys(attempt.now, attempt.goes_on, |key| {
+            if slot_of(key) == slot {
                 count += 1;
                 if wanted.is_some() {
-                    found.push(object.key());
+                    found.push(key);
                 }
             }
             Some(count) != wanted && !found.is_full()

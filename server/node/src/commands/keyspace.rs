@@ -9,11 +9,13 @@ pub(super) use scanning::{FoundKeys, scan};
 
 use super::data::database;
 use super::flow::Flow;
+use super::long_read::{Attempt, LongRead};
 use super::slots::check_flush;
+use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
-use scanning::scan_step;
+use scanning::{extent_of, scan_step};
 use std::sync::Arc;
 use tandem_merge::Kind;
 use tandem_proto::command::CommandId;
@@ -29,50 +31,80 @@ pub(super) fn run(
     reply: &mut Reply<'_>,
     turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    let (now, parts) = (turn.now, server.parts_of(session.database));
-    let parts = parts.map(|number| database(server, number).map(|it| &**it));
-    let parts: Vec<&Database> = parts.collect::<Result<_, _>>()?;
-    match id {
-        CommandId::Scan => {
-            let step = |part: &Database, cursor, count, each: &mut dyn FnMut(&[u8], Kind)| {
-                scan_step(part, now, cursor, count, each)
-            };
-            // Passing over an empty partition takes thousands of lookups.
-            let is_single = parts.len() == 1;
-            let parts = parts
-                .into_iter()
-                .filter(|it| is_single || it.cells.keys() > 0);
-            scan(server, args, parts.map(|it| (it.number, it)), step, reply)?;
+    let parts = open_parts(server, session)?;
+    let read = match id {
+        CommandId::Scan => LongRead {
+            extent: extent_of(args),
+            answer: answer_scan,
+        },
+        CommandId::ClusterScan => LongRead {
+            extent: extent_of(args),
+            answer: cluster_scan::run,
+        },
+        CommandId::Keys => LongRead {
+            extent: Extent::Whole,
+            answer: answer_keys,
+        },
+        CommandId::RandomKey => LongRead {
+            extent: Extent::Partial,
+            answer: answer_random_key,
+        },
+        CommandId::DbSize => {
+            reply.integer(parts.iter().map(|it| it.cells.keys()).sum());
+            return Ok(Flow::Next);
         }
-        CommandId::ClusterScan => cluster_scan::run(server, args, now, reply)?,
-        CommandId::Keys => {
-            let mut found = FoundKeys::for_reply(reply);
-            for part in parts {
-                let origins = part.commit().history.origins.clone();
-                part.cells.visit_all(|_, object| {
-                    if object.kind(now, &origins).is_some() && glob::matches(args[1], object.key())
-                    {
-                        found.push(object.key());
-                    }
-                    !found.is_full()
-                })?;
-            }
-            found.answer(reply);
-        }
-        CommandId::RandomKey => {
-            let first = turn.random.u64(..);
-            let mut draw = || turn.random.u64(..);
-            random_key(&parts, first, |part| part.random_key(now, &mut draw), reply)?;
-        }
-        CommandId::DbSize => reply.integer(parts.iter().map(|it| it.cells.keys()).sum()),
         CommandId::SwapDb => return Ok(swap::run(server, session, args, reply)),
-        _ if refuse_flush(server, args, reply) => {}
+        _ if refuse_flush(server, args, reply) => return Ok(Flow::Next),
         _ => {
             let numbers = flushed_by(server, id, session.database);
             return flush::run(server, session, &numbers, reply, turn);
         }
+    };
+    read.run(server, session, args, reply, turn)
+}
+
+/// Opens the stored databases that the client sees as one.
+fn open_parts<'s>(server: &'s Server, session: &Session) -> Result<Vec<&'s Database>, StoreError> {
+    let numbers = server.parts_of(session.database);
+    numbers
+        .map(|number| database(server, number).map(|it| &**it))
+        .collect()
+}
+
+fn answer_scan(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let parts = open_parts(attempt.server, attempt.session)?;
+    let step = |part: &Database, cursor, count, each: &mut dyn FnMut(&[u8], Kind)| {
+        scan_step(part, attempt, cursor, count, each)
+    };
+    // Passing over an empty partition takes thousands of lookups.
+    let is_single = parts.len() == 1;
+    let parts = parts
+        .into_iter()
+        .filter(|it| is_single || it.cells.keys() > 0);
+    let numbered = parts.map(|it| (it.number, it));
+    scan(attempt.server, attempt.args, numbered, step, reply)
+}
+
+fn answer_keys(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let mut found = FoundKeys::for_reply(reply);
+    for part in open_parts(attempt.server, attempt.session)? {
+        part.visit_keys(attempt.now, attempt.goes_on, |key| {
+            if glob::matches(attempt.args[1], key) {
+                found.push(key);
+            }
+            !found.is_full()
+        })?;
     }
-    Ok(Flow::Next)
+    found.answer(reply);
+    Ok(())
+}
+
+fn answer_random_key(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let parts = open_parts(attempt.server, attempt.session)?;
+    let mut draw = || fastrand::u64(..);
+    let first = draw();
+    let pick = |part: &&Database| part.random_key(attempt.now, attempt.goes_on, &mut draw);
+    random_key(&parts, first, pick, reply)
 }
 
 /// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.

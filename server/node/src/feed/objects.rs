@@ -18,7 +18,7 @@ pub(crate) type Copies = Vec<(u32, Object)>;
 /// Runs one step of a scan. Also returns the next cursor, which is 0 at the end.
 pub(crate) fn copy_objects(database: &Database, cursor: u64) -> Result<(Copies, u64), StoreError> {
     let (mut objects, mut bytes) = (Vec::new(), 0);
-    let next = database.scan(cursor, 1, |object| {
+    let next = database.scan(cursor, 1, &|| true, |object, _| {
         bytes += copy_bytes(object);
         objects.push((database.number, object.clone()));
         bytes >= STEP_BYTES

@@ -27,6 +27,7 @@ use crate::notify::relay::Relay;
 use crate::notify::tracking::Tracker;
 use crate::replication::{Links, heartbeats};
 use crate::state::eviction::EvictionState;
+use crate::state::read_slots::ReadSlots;
 use crate::stats::Stats;
 use crate::stats::command_log::CommandLogs;
 use crate::stats::latency::{Latency, LatencyEvent};
@@ -73,6 +74,7 @@ pub struct Server {
     pub(crate) feed: Arc<Feed>,
     pub(crate) arrivals: Arrivals,
     pub(crate) loads: Loads,
+    pub(crate) read_slots: ReadSlots,
     pub(crate) sharing: Sharing,
     pub(crate) hand_over: tandem_lock::Mutex<Option<HandOverPause>>,
     pub(crate) relay: Relay,
@@ -105,6 +107,7 @@ impl Server {
         let names = instance.config.read().command_names.clone();
         let server = Arc::new(Self {
             feed: Arc::new(Feed::new(&instance)),
+            read_slots: ReadSlots::default(),
             loads: Loads::new(instance.store.count()),
             instance,
             frontend,

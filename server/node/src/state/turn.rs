@@ -89,6 +89,8 @@ pub struct Timing {
     pub clock: Instant,
     /// Set by commands that are known to be quick.
     pub is_quick: bool,
+    /// Time that reads of many keys have taken in this turn.
+    pub long_reads: Duration,
 }
 
 /// State of a turn, including the databases whose log has to be written at its end.
@@ -113,7 +115,7 @@ pub struct Turn {
     pub style: tandem_execute::Style,
     /// Result of the lookup of the current command.
     pub lookup: Lookup,
-    /// Random generator for commands such as `RANDOMKEY`. Not for secrets.
+    /// Random generator for commands such as `SPOP`. Not for secrets.
     pub random: fastrand::Rng,
     /// The Lua interpreter, created on first use.
     pub interpreter: Option<Interpreter>,
@@ -133,6 +135,7 @@ impl Turn {
                 quick_nanos: 0,
                 clock: Instant::now(),
                 is_quick: false,
+                long_reads: Duration::ZERO,
             },
             touched: SmallVec::new(),
             touched_at: [0; 256],

@@ -3,7 +3,7 @@
 use super::server::Server;
 use super::turn::Turn;
 use crate::base::machine::uptime_ms;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// Reads the time that the next commands see.
 #[inline]
@@ -17,6 +17,7 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     read_clocks(server, turn);
     turn.writer_tag = server.instance.writer_tag();
     turn.timing.clock = Instant::now();
+    turn.timing.long_reads = Duration::ZERO;
     // Read before anything that depends on the role, so that a later change voids the replies of the turn.
     turn.quorum.generation = server.instance.quorum.generation();
     turn.quorum.gate = server.instance.gate();

@@ -1,6 +1,7 @@
 //! Operations on all keys of a database: `SCAN`, `RANDOMKEY`, digests, and loading the counters for a flush.
 
 use super::{Database, Locked};
+use crate::cells::{GoesOn, Visit};
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::tree::ReadScope;
@@ -10,6 +11,8 @@ use tandem_merge::{Cursors, Kind, Object, Origins, Stamp};
 
 /// Maximum number of invisible objects that one step of a scan skips.
 const UNSEEN_MAX: usize = 1_000;
+/// Number of deleted keys that one step of a scan may pass for each key that it is asked for.
+const TOMBSTONES_PER_KEY: usize = 1_000;
 /// Number of candidates for a random key. `DRAWS` is the number of random cursors that are tried.
 const DRAWN: usize = 16;
 const DRAWS: usize = 8;
@@ -22,19 +25,28 @@ impl Database {
         &self,
         cursor: u64,
         count: usize,
-        mut each: impl FnMut(&Object) -> bool,
+        goes_on: GoesOn<'_>,
+        mut each: impl FnMut(&Object, &Origins) -> bool,
     ) -> Result<u64, StoreError> {
-        let from = Cursors::KEYS.first_hash(cursor);
-
-        let (mut seen, mut unseen, mut last, mut next) = (0, 0, 0u64, None);
-        for id in SliceId::of(from).onwards() {
-            self.cells.visit_slice(id, from, |hash, object| {
+        let mut visit = Visit::new(&self.cells, Cursors::KEYS.first_hash(cursor));
+        let mut seen = 0;
+        let mut unseen = 0;
+        let mut last = 0;
+        let mut next = 0;
+        while let Some(position) = visit.position() {
+            if visit.tombstones > count.saturating_mul(TOMBSTONES_PER_KEY) {
+                return Ok(Cursors::KEYS.of(position));
+            }
+            if !goes_on() {
+                return Err(StoreError::Interrupted);
+            }
+            visit.step(|hash, object, origins| {
                 let here = Cursors::KEYS.of(hash);
                 if (seen >= count || unseen >= UNSEEN_MAX) && here != last {
-                    next = Some(here);
+                    next = here;
                     return false;
                 }
-                if each(object) {
+                if each(object, origins) {
                     seen += 1;
                 } else {
                     unseen += 1;
@@ -42,26 +54,35 @@ impl Database {
                 last = here;
                 true
             })?;
-            if let Some(next) = next {
-                return Ok(next);
-            }
         }
-        Ok(0)
+        Ok(next)
+    }
+
+    /// Calls `each` with the keys that are visible at `now`, until it returns false.
+    pub fn visit_keys(
+        &self,
+        now: Stamp,
+        goes_on: GoesOn<'_>,
+        mut each: impl FnMut(&[u8]) -> bool,
+    ) -> Result<(), StoreError> {
+        Visit::new(&self.cells, 0).finish(goes_on, |_, object, origins| {
+            object.kind(now, origins).is_none() || each(object.key())
+        })
     }
 
     /// Returns a random visible key. `draw` supplies 64 random bits.
     pub fn random_key(
         &self,
         now: Stamp,
+        goes_on: GoesOn<'_>,
         draw: &mut dyn FnMut() -> u64,
     ) -> Result<Option<Vec<u8>>, StoreError> {
         if self.cells.keys() == 0 {
             return Ok(None);
         }
-        let origins = self.commit().history.origins.clone();
         let mut found = Vec::new();
-        let take = |object: &Object, found: &mut Vec<Vec<u8>>| {
-            let is_seen = object.kind(now, &origins).is_some();
+        let take = |object: &Object, origins: &Origins, found: &mut Vec<Vec<u8>>| {
+            let is_seen = object.kind(now, origins).is_some();
             if is_seen {
                 found.push(object.key().to_vec());
             }
@@ -70,18 +91,24 @@ impl Database {
         for _ in 0..DRAWS {
             if found.is_empty() {
                 let from = Cursors::KEYS.of(draw());
-                self.scan(from, DRAWN, |object| take(object, &mut found))?;
+                self.scan(from, DRAWN, goes_on, |object, origins| {
+                    take(object, origins, &mut found)
+                })?;
             }
         }
         if found.is_empty() {
             // Nearly all keys have expired. The live ones are probably in memory.
             let from = draw() as usize;
             self.cells
-                .visit_resident(from, |object| take(object, &mut found))?;
+                .visit_resident(from, goes_on, |object, origins| {
+                    take(object, origins, &mut found)
+                })?;
         }
         let mut cursor = 0;
         while found.is_empty() {
-            cursor = self.scan(cursor, DRAWN, |object| take(object, &mut found))?;
+            cursor = self.scan(cursor, DRAWN, goes_on, |object, origins| {
+                take(object, origins, &mut found)
+            })?;
             if cursor == 0 {
                 break;
             }
@@ -93,10 +120,14 @@ impl Database {
     /// Returns a digest of all keys that are visible at `now`, and their number. Barring a 128-bit collision, two
     /// digests are equal exactly if the types, elements, values and deadlines of all keys are.
     pub fn digest(&self, now: Stamp) -> Result<(u128, u64), StoreError> {
-        let origins = self.commit().history.origins.clone();
+        self.digest_while(now, &|| true)
+    }
+
+    /// Like [`digest`](Self::digest), for a caller that may interrupt it.
+    pub fn digest_while(&self, now: Stamp, goes_on: GoesOn<'_>) -> Result<(u128, u64), StoreError> {
         let (mut sum, mut keys) = (0u128, 0);
-        self.cells.visit_all(|_, object| {
-            if let Some(one) = digest_object(object, now, &origins) {
+        Visit::new(&self.cells, 0).finish(goes_on, |_, object, origins| {
+            if let Some(one) = digest_object(object, now, origins) {
                 sum = sum.wrapping_add(one);
                 keys += 1;
             }
@@ -112,14 +143,16 @@ impl Database {
         now: Stamp,
         mut each: impl FnMut(&[u8], u128),
     ) -> Result<(), StoreError> {
-        let origins = self.commit().history.origins.clone();
-        let visit = |_, object: &Object| {
-            if let Some(digest) = digest_object(object, now, &origins) {
-                each(object.key(), digest);
-            }
-            true
-        };
-        self.cells.visit_slice(SliceId::nth(slice), 0, visit)?;
+        let id = SliceId::nth(slice);
+        let mut visit = Visit::new(&self.cells, id.first());
+        while visit.position().is_some_and(|hash| hash <= id.last()) {
+            visit.step(|_, object, origins| {
+                if let Some(digest) = digest_object(object, now, origins) {
+                    each(object.key(), digest);
+                }
+                true
+            })?;
+        }
         Ok(())
     }
 }

@@ -2,8 +2,7 @@
 //! means the same in every copy of that partition, so no move or failover makes the scan miss a key.
 
 use super::scanning::{FoundKeys, ScanRequest, scan_step};
-use crate::state::server::Server;
-use tandem_merge::Stamp;
+use crate::commands::long_read::Attempt;
 use tandem_proto::number::{parse_cursor, parse_i64};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{SLOTS, slot_of, slots_of, tag_for, tag_of};
@@ -61,12 +60,8 @@ impl<'a> Request<'a> {
     }
 }
 
-pub(super) fn run(
-    server: &Server,
-    args: &[&[u8]],
-    now: Stamp,
-    reply: &mut Reply<'_>,
-) -> Result<(), StoreError> {
+pub(super) fn run(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
+    let Attempt { server, args, .. } = attempt;
     let (store, shards) = (&server.instance.store, &server.instance.shards);
     let request = if shards.is_enabled() {
         Request::parse(args)
@@ -88,11 +83,17 @@ pub(super) fn run(
             let mut rest = 0;
             // Passing over an empty partition takes thousands of lookups.
             if database.cells.keys() > 0 {
-                rest = scan_step(database, now, scan.cursor, scan.count, &mut |key, kind| {
-                    if scan.wants(key, kind) && slot.is_none_or(|slot| slot == slot_of(key)) {
-                        found.push(key);
-                    }
-                })?;
+                rest = scan_step(
+                    database,
+                    attempt,
+                    scan.cursor,
+                    scan.count,
+                    &mut |key, kind| {
+                        if scan.wants(key, kind) && slot.is_none_or(|slot| slot == slot_of(key)) {
+                            found.push(key);
+                        }
+                    },
+                )?;
             }
             if !shards.serves(partition) || server.stay_of(partition) != stay {
                 return Err(StoreError::Moved(partition));

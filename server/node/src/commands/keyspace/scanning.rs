@@ -1,7 +1,9 @@
 //! `SCAN`, and the parts that other listings of keys share with it.
 
+use crate::commands::long_read::Attempt;
+use crate::state::read_slots::Extent;
 use crate::state::server::Server;
-use tandem_merge::{Kind, Stamp};
+use tandem_merge::Kind;
 use tandem_proto::glob;
 use tandem_proto::number::{parse_cursor, parse_i64};
 use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX};
@@ -9,18 +11,32 @@ use tandem_store::{Database, StoreError};
 
 /// In a shard, the bits of a cursor from this one on are the partition. The cursors of a database are shorter.
 const PARTITION_SHIFT: u32 = 32;
+/// Largest `COUNT` of a scan that is treated as a partial read.
+const PARTIAL_COUNT_MAX: i64 = 10_000;
+
+/// Returns the extent of a `SCAN` or `CLUSTERSCAN`.
+pub(super) fn extent_of(args: &[&[u8]]) -> Extent {
+    let (options, _) = args[2..].as_chunks::<2>();
+    let is_large = options.iter().any(|[name, value]| {
+        name.eq_ignore_ascii_case(b"count") && parse_i64(value) > Some(PARTIAL_COUNT_MAX)
+    });
+    if is_large {
+        Extent::Whole
+    } else {
+        Extent::Partial
+    }
+}
 
 /// Visits about `count` visible keys from a cursor on, and returns the next cursor.
 pub(super) fn scan_step(
     database: &Database,
-    now: Stamp,
+    attempt: Attempt<'_>,
     cursor: u64,
     count: usize,
     each: &mut dyn FnMut(&[u8], Kind),
 ) -> Result<u64, StoreError> {
-    let origins = database.commit().history.origins.clone();
-    database.scan(cursor, count, |object| {
-        let kind = object.kind(now, &origins);
+    database.scan(cursor, count, attempt.goes_on, |object, origins| {
+        let kind = object.kind(attempt.now, origins);
         kind.map(|kind| each(object.key(), kind)).is_some()
     })
 }
