@@ -1,6 +1,7 @@
 //! Building blocks that do not depend on the instance: clocks, memory limits, certificates, and the inbox of an I/O
 //! thread.
 
+pub(crate) mod allowance;
 pub mod inbox;
 pub mod listener;
 pub(crate) mod live;
@@ -11,5 +12,6 @@ pub mod publication;
 pub mod random;
 pub(crate) mod tasks;
 pub mod tls;
+pub(crate) mod token_bucket;
 pub(crate) mod version;
 pub mod writes;

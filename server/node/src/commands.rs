@@ -105,16 +105,14 @@ pub fn run(
     turn.timing.is_quick = false;
     let is_tracking = session.caching.tracking.is_some();
     let flow = match admit(server, session, spec, &args, &mut reply, turn) {
-        Admission::Postponed => {
-            session.postpone_command();
-            return Flow::RetryAfterPause;
-        }
+        Admission::Postponed => return postpone(session, Flow::RetryAfterPause),
+        Admission::Throttled => return postpone(session, Flow::Throttled),
         Admission::Delayed(wait) => {
-            session.postpone_command();
-            return Flow::RetryAfter(Box::pin(async move {
+            let delay = Box::pin(async move {
                 tokio::time::sleep(wait).await;
                 Vec::new()
-            }));
+            });
+            return postpone(session, Flow::RetryAfter(delay));
         }
         Admission::Refused => {
             migrate::abandon(session, &mut reply, before);
@@ -181,6 +179,11 @@ pub fn run(
     flow
 }
 
+fn postpone(session: &mut Session, retry: Flow) -> Flow {
+    session.postpone_command();
+    retry
+}
+
 /// Counts a rejected command, and spoils its transaction.
 #[cold]
 fn note_refusal(session: &mut Session, spec: Option<&CommandSpec>, turn: &Turn) {
@@ -202,6 +205,8 @@ enum Admission {
     Refused,
     /// To be repeated after the end of a pause.
     Postponed,
+    /// To be repeated when the write rate allows it.
+    Throttled,
     /// To be repeated after this time.
     Delayed(Duration),
     /// Rejected with this error. The connection is closed.
@@ -243,17 +248,8 @@ fn admit(
     {
         return wait_for_users(session, turn);
     }
-    let is_limited = server.rate_limits.is_active() || session.activity.penalty.is_some();
-    // The second run of `MIGRATE` was counted with the first.
-    if is_limited && session.user.login.is_valid() && session.migration.is_none() {
-        match throttling::check(server, session, spec, args, turn) {
-            Ok(None) => {}
-            Ok(Some(wait)) => return Admission::Delayed(wait),
-            Err(reason) => {
-                reply.error(reason);
-                return Admission::Refused;
-            }
-        }
+    if let Some(admission) = limit_rate(server, session, spec, args, reply, turn) {
+        return admission;
     }
     if server.scripts.is_busy() && !scripting::runs_while_busy(spec.id, args) {
         let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
@@ -299,6 +295,37 @@ fn admit(
         return Admission::Refused;
     }
     admit_now(server, session, named, args, reply, turn)
+}
+
+/// Applies the write rate and the configured limits. Returns `None` if the command may go on.
+#[inline]
+fn limit_rate(
+    server: &Server,
+    session: &mut Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+    turn: &mut Turn,
+) -> Option<Admission> {
+    // The second run of `MIGRATE` was counted with the first.
+    if !session.user.login.is_valid() || session.migration.is_some() {
+        return None;
+    }
+    if !turn.allowance.admits(&server.instance.pressure)
+        && throttling::needs_allowance(server, session, spec, args, turn)
+    {
+        return Some(Admission::Throttled);
+    }
+    if !server.rate_limits.is_active() && session.activity.penalty.is_none() {
+        return None;
+    }
+    match throttling::check(server, session, spec, args, turn) {
+        Ok(wait) => wait.map(Admission::Delayed),
+        Err(reason) => {
+            reply.error(reason);
+            Some(Admission::Refused)
+        }
+    }
 }
 
 /// Delays a command until a majority has a change of users, or the client has waited for too long.

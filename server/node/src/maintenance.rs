@@ -5,10 +5,12 @@ mod cache;
 pub(crate) mod compaction;
 mod indexer;
 pub mod log_space;
+mod pacing;
 pub(crate) mod role_check;
 pub(crate) mod schedule;
 pub(crate) mod scrub;
 mod sweep;
+mod throttle;
 pub(crate) mod unload;
 pub mod upkeep;
 

@@ -172,6 +172,8 @@ pub struct Receipt {
     pub lsn: u64,
     /// Timestamp of the record.
     pub stamp: Stamp,
+    /// Size of the record.
+    pub bytes: u64,
 }
 
 impl Receipt {
@@ -532,6 +534,7 @@ impl Database {
             },
             lsn,
             stamp,
+            bytes: (commit.header.len() + effects.len()) as u64,
         })
     }
 }

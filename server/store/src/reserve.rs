@@ -55,6 +55,11 @@ impl Reserve {
         (Arc::clone(&reserve), Arc::new(Guarded(disk, reserve)))
     }
 
+    /// Returns the size of the reserve of a volume.
+    pub fn bytes_for(space: Space) -> u64 {
+        (space.total_bytes / 32).clamp(2 << 20, 64 << 20)
+    }
+
     /// Whether the volume is as good as full.
     #[inline]
     pub fn is_short(&self) -> bool {
@@ -73,7 +78,7 @@ impl Reserve {
         let Ok(space) = self.disk.space(&self.directory) else {
             return;
         };
-        let size = (space.total_bytes / 32).clamp(2 << 20, 64 << 20);
+        let size = Self::bytes_for(space);
         let missing = size.saturating_sub(self.held_bytes());
         if space.free_bytes >= missing + size {
             if missing > 0 && space.free_bytes < PLENTY_BYTES {

@@ -170,6 +170,27 @@ fn a_volume_that_the_data_has_filled_is_freed_by_a_flush() -> Result<()> {
     })
 }
 
+#[test]
+#[ignore = "needs a mount namespace"]
+fn a_fast_writer_on_a_nearly_full_volume_is_slowed_and_never_refused() -> Result<()> {
+    let _story = Story::begin();
+    let mut server = Server::prepare(ports::free()?, &[])?;
+    on_small_disk(&mut server)?;
+    server.start_again()?;
+    let taken_bytes = (DISK_MEGABYTES << 20) * 80 / 100;
+    std::fs::write(ballast(&server), vec![7; taken_bytes as usize])?;
+    let mut batch = redis::pipe();
+    for key in 0..250 {
+        batch.cmd("SET").arg(key).arg(noise(4_000));
+    }
+    let mut connection = server.instance().connect()?;
+    // This is twice the free space, and a fifth of a log segment.
+    for _ in 0..20 {
+        batch.exec(&mut connection)?;
+    }
+    Ok(())
+}
+
 /// Counts the syncs of a server during `run`.
 fn count_syncs(server: &Server, run: impl FnOnce() -> Result<()>) -> Result<usize> {
     let directory = ScratchDirectory::new(None)?;

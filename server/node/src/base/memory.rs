@@ -3,7 +3,7 @@
 mod cgroup;
 mod pressure;
 
-pub(crate) use pressure::Pressure;
+pub(crate) use pressure::{Debt, Pressure};
 
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;

@@ -59,6 +59,8 @@ pub enum Flow {
     Abort,
     /// Repeats the command after the end of a pause. It had no effect so far.
     RetryAfterPause,
+    /// Repeats the command when the write rate allows it. It had no effect so far.
+    Throttled,
     /// Repeats the command after a job, whose reply is empty. The command has changed no data so far.
     RetryAfter(Job),
 }
@@ -74,6 +76,7 @@ impl std::fmt::Debug for Flow {
             Self::Blocked(_) => "Blocked",
             Self::Abort => "Abort",
             Self::RetryAfterPause => "RetryAfterPause",
+            Self::Throttled => "Throttled",
             Self::RetryAfter(_) => "RetryAfter",
         })
     }

@@ -27,16 +27,48 @@ pub(super) fn check(
             Ok(None)
         };
     }
-    let is_script = matches!(
-        spec.id,
-        CommandId::Eval | CommandId::EvalSha | CommandId::FCall
-    );
     let (limits, second) = (&server.rate_limits, uptime_ms() / 1000);
-    if spec.is_write() || (is_script && pause::writes(server, spec, args, turn)) {
+    if may_write(server, spec, args, turn) {
         session.activity.penalty =
             limits.count_write(args.iter().map(|word| word.len() as u64).sum(), second);
-    } else if is_script || spec.flags.contains(Flags::READONLY) {
+    } else if is_script(spec) || spec.flags.contains(Flags::READONLY) {
         session.activity.penalty = limits.count_read(second);
     }
     Ok(session.activity.penalty.map(|one| one.wait))
+}
+
+/// Whether a command waits while writers are throttled. A write that will be refused gets its error at once.
+#[cold]
+pub(super) fn needs_allowance(
+    server: &Server,
+    session: &Session,
+    spec: &'static CommandSpec,
+    args: &[&[u8]],
+    turn: &mut Turn,
+) -> bool {
+    let instance = &server.instance;
+    let lacks_space = instance.is_short_of_space() && spec.flags.contains(Flags::DENYOOM);
+    if lacks_space || !instance.is_writable() || server.scripts.is_busy() {
+        return false;
+    }
+    match &session.transaction {
+        None => may_write(server, spec, args, turn),
+        Some(transaction) if spec.id == CommandId::Exec => {
+            let words = transaction.queue.words();
+            let mut commands = transaction.queue.commands(&words);
+            commands.any(|(spec, args)| may_write(server, spec, args, turn))
+        }
+        Some(_) => false,
+    }
+}
+
+fn may_write(server: &Server, spec: &'static CommandSpec, args: &[&[u8]], turn: &mut Turn) -> bool {
+    spec.is_write() || (is_script(spec) && pause::writes(server, spec, args, turn))
+}
+
+fn is_script(spec: &CommandSpec) -> bool {
+    matches!(
+        spec.id,
+        CommandId::Eval | CommandId::EvalSha | CommandId::FCall
+    )
 }

@@ -7,6 +7,37 @@
 
 use crate::instance::Instance;
 
+/// Fraction of the volume below which the limit never falls, unless a segment is smaller.
+const KEPT_PART: u64 = 32;
+/// Fraction of the free space from which logs are large enough to need early checkpoints and purges.
+pub(super) const LARGE_PART: u64 = 8;
+/// Fraction of the volume that must be free for large logs to keep segments that nothing needs.
+const ROOMY_PART: u64 = 4;
+
+/// The weight of the logs on their volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Footprint {
+    Small,
+    /// They are large compared with the free space.
+    Large,
+    /// The volume is also nearly full.
+    Crowding,
+}
+
+pub(super) fn footprint(instance: &Instance) -> Footprint {
+    let Ok(space) = instance.store.space() else {
+        return Footprint::Small;
+    };
+    let bytes: u64 = instance.store.opened().map(|it| it.log.bytes()).sum();
+    if bytes <= space.free_bytes / LARGE_PART {
+        Footprint::Small
+    } else if space.free_bytes >= space.total_bytes / ROOMY_PART {
+        Footprint::Large
+    } else {
+        Footprint::Crowding
+    }
+}
+
 /// Returns the largest size of the log of each database, in bytes; 0 for no limit.
 pub fn log_bytes_max(instance: &Instance) -> u64 {
     let (stated, percent, segment_bytes) = {
@@ -17,15 +48,16 @@ pub fn log_bytes_max(instance: &Instance) -> u64 {
             config.binlog_file_size,
         )
     };
-    let free = match instance.store.space() {
-        Ok(space) if percent < 100 => space.free_bytes,
+    let space = match instance.store.space() {
+        Ok(space) if percent < 100 => space,
         // The free space is unknown.
         _ => return stated,
     };
     let opened = instance.store.opened();
     let lengths = opened.map(|database| database.log.bytes()).collect();
-    // The current segment cannot be purged.
-    let share = share_of_each(lengths, free, percent).max(segment_bytes);
+    // Receivers that are only a little behind keep their log even on a full volume.
+    let least = segment_bytes.min(space.total_bytes / KEPT_PART);
+    let share = share_of_each(lengths, space.free_bytes, percent).max(least);
     if stated == 0 {
         share
     } else {

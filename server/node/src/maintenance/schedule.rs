@@ -1,5 +1,6 @@
 //! The maintenance thread: tasks of each round and of each second.
 
+use super::log_space::Footprint;
 use super::{SweepResult, Sweeper, log_space, upkeep};
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::{StoredRole, Target};
@@ -49,6 +50,10 @@ pub(crate) fn run(server: &Arc<Server>) {
         if scheduler.second.elapsed() >= SECOND {
             scheduler.second = Instant::now();
             scheduler.each_second();
+        } else if !server.instance.is_short_of_space()
+            && log_space::footprint(&server.instance) != Footprint::Small
+        {
+            tend_logs(server);
         }
     }
 }
@@ -128,8 +133,7 @@ impl Scheduler<'_> {
             tracing::debug!(error, "failed to store reservations");
         }
         server.upkeep.archived.review(instance);
-        let keep = retention(server);
-        upkeep::tend_logs(instance, &|database| horizon(server, database), keep);
+        tend_logs(server);
         if let Err(error) = instance.persist_state() {
             // A full disk is reported elsewhere.
             tracing::debug!(
@@ -170,12 +174,22 @@ pub(crate) fn horizon(server: &Server, database: &Database) -> u64 {
     archived.map_or(needed, |archived| archived.min(needed))
 }
 
+fn tend_logs(server: &Server) {
+    let keep = retention(server);
+    upkeep::tend_logs(
+        &server.instance,
+        &|database| horizon(server, database),
+        keep,
+    );
+}
+
 fn retention(server: &Server) -> Retention {
+    let is_crowding = log_space::footprint(&server.instance) == Footprint::Crowding;
     let bytes_max = log_space::log_bytes_max(&server.instance);
     let config = server.instance.config.read();
     let age_max = DAY * config.expire_logs_days;
     Retention {
-        segments_min: if server.instance.is_short_of_space() {
+        segments_min: if is_crowding || server.instance.is_short_of_space() {
             0
         } else {
             config.expire_logs_nums as usize

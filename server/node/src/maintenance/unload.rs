@@ -7,6 +7,7 @@
 //! ```
 
 use super::cache::Cache;
+use super::throttle::{Findings, Throttle};
 use super::upkeep::{Checkpoints, checkpoint, is_checkpoint_safe};
 use crate::base::memory;
 use crate::instance::Instance;
@@ -14,6 +15,7 @@ use crate::state::server::Server;
 use crate::stats::Stats;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tandem_store::disk::Space;
 use tandem_store::hash::{SLICES, STRIPES};
 
 /// Fraction of the budget above which dirty objects are written.
@@ -26,6 +28,16 @@ const PERIOD: Duration = Duration::from_millis(100);
 const PERIOD_OVER: Duration = Duration::from_millis(10);
 /// Interval between measurements of the memory limit and of the usage.
 const PERIOD_MEASURE: Duration = Duration::from_secs(1);
+/// Free space below which checks become no more frequent.
+const ROOM_BYTES_MIN: u64 = 2 << 20;
+
+/// The objects of all databases.
+struct Objects {
+    held_bytes: usize,
+    unsaved_bytes: usize,
+    /// Whether a checkpoint is in progress.
+    is_writing: bool,
+}
 
 /// Runs until stopped.
 pub(crate) fn run(server: &Server) {
@@ -33,6 +45,7 @@ pub(crate) fn run(server: &Server) {
     let mut cache = Cache::new(server);
     let (mut hand, mut period) = (0, Duration::ZERO);
     let mut small = Checkpoints::default();
+    let mut throttle = Throttle::new();
     let mut measure_at = Instant::now();
     while instance.pressure.rest(period) {
         let round = cache.round();
@@ -44,16 +57,28 @@ pub(crate) fn run(server: &Server) {
         let total = memory::total_bytes(instance.config.read().maxmemory);
         let budget = memory::object_bytes(total);
         let target = memory::unload_target(total, memory::resident_bytes());
-        let (held, writing) = write_dirty(instance, budget as usize, &mut small);
-        let held = held + round.index_bytes as usize;
-        instance.pressure.begin_check(held as u64, budget);
+        let objects = write_dirty(instance, budget as usize, &mut small);
+        let writing = if objects.is_writing {
+            objects.unsaved_bytes
+        } else {
+            0
+        };
+        let held = objects.held_bytes + round.index_bytes as usize;
+        let space = instance.store.space().unwrap_or(Space::UNBOUNDED);
+        let room = budget.min(space.free_bytes.max(ROOM_BYTES_MIN));
+        instance.pressure.begin_check(held as u64, room);
         let held = unload(instance, stats, held, target as usize, &mut hand);
         // While the process is too large, objects that wait for a checkpoint get less room, too.
         let budget = budget - (budget - target).min(writing as u64 / 3 * 2);
-        let databases = instance.store.opened();
-        let rate_max = databases.filter_map(|one| one.write_rate_max()).min();
-        instance.pressure.found(held as u64, budget, rate_max);
-        instance.pressure.await_eviction(round.lag);
+        let found = Findings {
+            held_bytes: held as u64,
+            unsaved_bytes: objects.unsaved_bytes as u64,
+            budget_bytes: budget,
+            is_checkpointing: objects.is_writing,
+            space,
+            eviction_lag: round.lag,
+        };
+        throttle.adjust(instance, found);
         period = if round.has_work {
             // The check of the memory takes at most half of the time.
             begun.elapsed()
@@ -80,9 +105,8 @@ fn measure(instance: &Instance, stats: &Stats) {
 }
 
 /// Starts a checkpoint of the database with the most dirty objects if there are many in total. If even that one has
-/// few, all databases with at least half as many get one. Returns the size of all objects in bytes, and while a
-/// checkpoint is in progress, of the unsaved ones.
-fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (usize, usize) {
+/// few, all databases with at least half as many get one.
+fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> Objects {
     let (mut held, mut dirty, mut flushing) = (0, 0, 0);
     let (mut worthy, mut is_writing) = (Vec::new(), small.is_running());
     for database in instance.store.opened() {
@@ -114,7 +138,11 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> (
         }
         is_writing |= !worthy.is_empty();
     }
-    (held, if is_writing { dirty + flushing } else { 0 })
+    Objects {
+        held_bytes: held,
+        unsaved_bytes: dirty + flushing,
+        is_writing,
+    }
 }
 
 /// Unloads clean and unused objects until `held` has dropped to the target or none are left. `hand`

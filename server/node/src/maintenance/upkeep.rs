@@ -1,5 +1,6 @@
 //! Maintenance tasks: checkpoints, purging of logs and supervision of clocks.
 
+use super::log_space::LARGE_PART;
 use crate::base::machine::wall_ms;
 use crate::instance::Instance;
 use crate::instance::identity::StoredRole;
@@ -13,6 +14,11 @@ use tandem_merge::stamp::ms_of;
 use tandem_store::Database;
 use tandem_store::background::lower_priority;
 use tandem_store::database::Retention;
+
+/// Length of log below which it is not worth ending segments early.
+const SEGMENT_BYTES_MIN: u64 = 256 << 10;
+/// The same for each of many logs.
+const SHARE_BYTES_MIN: u64 = 16 << 10;
 
 impl Upkeep {
     /// Logs when another group's clock is further ahead than allowed, and when it no longer is
@@ -118,12 +124,7 @@ fn write_checkpoint(database: &Database) {
 /// Updates the free space and purges the logs up to `horizon`, the LSN from which receivers need
 /// them.
 pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep: Retention) {
-    // The checkpoint must come while the volume still has room for it.
-    let unsaved: u64 = instance.store.opened().map(|it| it.unsaved_log()).sum();
-    let is_tight = instance
-        .store
-        .space()
-        .is_ok_and(|it| unsaved > (it.free_bytes / 3).max(1 << 20));
+    shorten_logs(instance);
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
             tracing::info!(
@@ -133,7 +134,7 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep:
         }
         // Log that is needed for recovery cannot be purged, so a short limit requires frequent
         // checkpoints.
-        if is_tight || (keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2) {
+        if keep.bytes_max > 0 && database.unsaved_log() > keep.bytes_max / 2 {
             checkpoint(database);
         }
         if instance.is_short_of_space() {
@@ -153,10 +154,43 @@ pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep:
     }
 }
 
+/// Ends the segments of the longest logs and starts their checkpoints, while the volume still has room for that.
+fn shorten_logs(instance: &Instance) {
+    let Ok(space) = instance.store.space() else {
+        return;
+    };
+    let databases = instance.store.opened();
+    let logs: Vec<_> = databases.map(|it| (it, unpurgeable_bytes(it))).collect();
+    let total: u64 = logs.iter().map(|(_, bytes)| bytes).sum();
+    if total <= SEGMENT_BYTES_MIN.max(space.free_bytes / LARGE_PART) {
+        return;
+    }
+    let is_urgent = total > space.free_bytes / 3;
+    let least = SHARE_BYTES_MIN.max(total / logs.len() as u64);
+    for (database, bytes) in logs {
+        let may_begin = is_urgent || is_checkpoint_safe(instance, database);
+        if bytes < least || !may_begin || !database.is_ready_for_checkpoint() {
+            continue;
+        }
+        if segment_bytes(database) >= SHARE_BYTES_MIN && !database.log.is_full() {
+            database.begin_segment();
+        }
+        checkpoint(database);
+    }
+}
+
+/// Returns the length of the log that stays until the segment has ended and a checkpoint has followed.
+fn unpurgeable_bytes(database: &Database) -> u64 {
+    database.unsaved_log().max(segment_bytes(database))
+}
+
+fn segment_bytes(database: &Database) -> u64 {
+    database.commit().position().offset
+}
+
 /// Makes a log purgeable, for a full volume: ends its segment, and writes a checkpoint after it.
 fn free_log(database: &Arc<Database>) {
-    const SEGMENT_BYTES_MIN: u64 = 256 << 10;
-    if database.commit().position().offset >= SEGMENT_BYTES_MIN && !database.log.is_full() {
+    if segment_bytes(database) >= SEGMENT_BYTES_MIN && !database.log.is_full() {
         database.begin_segment();
         drop(database.sync());
     }

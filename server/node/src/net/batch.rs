@@ -104,6 +104,12 @@ impl Batch {
                 connection.hold = Hold::Paused;
                 return false;
             }
+            if matches!(flow, Flow::Throttled) {
+                connection.hold = Hold::Throttled;
+                // The command runs before the next read, whose failure would discard it.
+                connection.loaded = connection.loaded.max(1);
+                return false;
+            }
             if let Flow::RetryAfter(job) = flow {
                 connection.hold = Hold::AwaitingReply;
                 server.spawn_job(job, ticket, Arc::clone(inbox));
@@ -111,7 +117,7 @@ impl Batch {
             }
             connection.consume(command.length);
             match flow {
-                Flow::Next | Flow::RetryAfterPause | Flow::RetryAfter(_) => {}
+                Flow::Next | Flow::Throttled | Flow::RetryAfterPause | Flow::RetryAfter(_) => {}
                 Flow::Abort => {
                     connection.log_output_overflow();
                     connection.abort();

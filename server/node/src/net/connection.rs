@@ -39,6 +39,8 @@ pub(crate) enum Hold {
     Paused,
     /// The next commands wait for their keys to be read from the disk.
     Loading,
+    /// The next command is a write that waits for its share of the write rate.
+    Throttled,
 }
 
 /// Input buffer, with `consumed` ≤ `filled` ≤ length. Each worker has a buffer that its connections
@@ -258,7 +260,7 @@ impl Connection {
     pub(crate) fn is_abandoned(&self, server: &Server, after: Duration) -> bool {
         self.is_held()
             && self.closed_at.is_some_and(|at| at.elapsed() >= after)
-            && self.hold != Hold::Loading
+            && !matches!(self.hold, Hold::Loading | Hold::Throttled)
             && !self.awaits_verdict(server)
     }
 

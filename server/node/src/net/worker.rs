@@ -2,6 +2,7 @@
 
 mod buffers;
 mod messages;
+mod throttled;
 mod waiting;
 
 use super::batch::Batch;
@@ -17,7 +18,7 @@ use crate::state::turn::Turn;
 use crate::state::turn_boundary::{begin_turn, read_clocks, write_logs};
 use mio::{Events, Poll};
 use slab::Slab;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,6 +42,8 @@ pub struct Worker {
     sending: Vec<usize>,
     /// Connections that wait for the log or for the end of a pause.
     parked: Vec<usize>,
+    /// Connections whose next write waits for the write rate, with the start of the wait, oldest first.
+    throttled: VecDeque<(Ticket, Instant)>,
     /// Times at which blocked clients time out or try again.
     deadlines: BTreeSet<(Instant, Ticket)>,
     /// Waits that have ended but are still in the queues of their keys.
@@ -79,6 +82,7 @@ impl Worker {
             again: Vec::new(),
             sending: Vec::new(),
             parked: Vec::new(),
+            throttled: VecDeque::new(),
             deadlines: BTreeSet::new(),
             forgotten: Vec::new(),
             input: Input::default(),
@@ -102,6 +106,9 @@ impl Worker {
             };
             let pause = self.server.pause.present();
             let timeout = pause.map_or(timeout, |(_, left)| timeout.min(left));
+            let timeout = self
+                .throttle_wait()
+                .map_or(timeout, |wait| timeout.min(wait));
             match self.poll.poll(&mut events, Some(timeout)) {
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => {
@@ -148,6 +155,7 @@ impl Worker {
             for index in std::mem::take(&mut self.again) {
                 self.serve(index);
             }
+            self.resume_writers();
             self.end_turn();
             if self.housekept.elapsed() >= HOUSEKEEPING {
                 self.housekept = Instant::now();
@@ -285,6 +293,11 @@ impl Worker {
                 &mut self.turn,
                 &self.limits,
             );
+            if connection.hold == Hold::Throttled {
+                self.throttled
+                    .push_back((connection.session.ticket(), self.turn.timing.clock));
+                self.turn.allowance.has_queue = true;
+            }
             if !goes_on {
                 break;
             }
@@ -320,7 +333,7 @@ impl Worker {
 
     /// Writes the log once for all commands, then sends the replies.
     fn end_turn(&mut self) {
-        let written = write_logs(&self.server, &mut self.turn);
+        write_logs(&self.server, &mut self.turn);
         if !self.forgotten.is_empty() && !self.server.scripts.is_busy() {
             for wait in std::mem::take(&mut self.forgotten) {
                 end_wait(&self.server, &wait);
@@ -331,9 +344,6 @@ impl Worker {
         self.unpark();
         for index in std::mem::take(&mut self.sending) {
             self.send(index);
-        }
-        if written > 0 {
-            self.server.instance.pressure.wrote(written);
         }
     }
 
@@ -388,7 +398,9 @@ impl Worker {
                 connection.closing = true;
             }
         }
-        if connection.hold == Hold::Loading && !connection.closing {
+        let keeps_replies = connection.hold == Hold::Loading
+            || (connection.hold == Hold::Throttled && connection.has_closed());
+        if keeps_replies && !connection.closing {
             // The client may have left. A failed send would discard the commands that wait for the disk.
             return;
         }

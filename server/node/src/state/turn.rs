@@ -2,6 +2,7 @@
 
 use super::interpreter::Interpreter;
 use super::lookup::Lookup;
+use crate::base::allowance::Allowance;
 use crate::instance::patience::{Patience, Replacement, Stake};
 use crate::notify::unblock::Answer;
 use crate::stats::commands::CommandCounts;
@@ -119,6 +120,7 @@ pub struct Turn {
     pub random: fastrand::Rng,
     /// The Lua interpreter, created on first use.
     pub interpreter: Option<Interpreter>,
+    pub(crate) allowance: Allowance,
     pub traffic: Traffic,
     pub quorum: QuorumView,
     pub limits: Limits,
@@ -144,6 +146,7 @@ impl Turn {
             wall_ms: 0,
             writer_tag: 0,
             effects: EffectWriter::default(),
+            allowance: Allowance::default(),
             traffic: Traffic::default(),
             stalls_at: Instant::now(),
             quorum: QuorumView {
@@ -199,6 +202,7 @@ impl Turn {
     /// Notes a write, so that the log is written up to it at the end of the turn.
     #[inline]
     pub fn wrote(&mut self, database: u32, receipt: &Receipt) {
+        self.allowance.spend(receipt.bytes);
         let at = &mut self.touched_at[usize::from(database as u8)];
         match self.touched.get_mut(usize::from(*at)) {
             Some((number, lsn)) if *number == database => *lsn = (*lsn).max(receipt.lsn),

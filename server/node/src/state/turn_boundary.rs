@@ -33,25 +33,23 @@ pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     turn.limits.request_bytes_max = server.request_bytes_max();
 }
 
-/// Flushes the logs once for all writes of the turn, then answers the blocked clients that these writes served. Returns
-/// the number of bytes written.
-pub(crate) fn write_logs(server: &Server, turn: &mut Turn) -> u64 {
-    let mut written = 0;
+/// Flushes the logs once for all writes of the turn, then answers the blocked clients that these writes served.
+pub(crate) fn write_logs(server: &Server, turn: &mut Turn) {
+    let has_written = !turn.touched.is_empty();
     for (number, lsn) in turn.touched.drain(..) {
         let Some(database) = server.instance.store.get(number) else {
             continue;
         };
-        written += lsn.saturating_sub(database.log.written()).max(1);
         if let Err(error) = database.flush(lsn) {
             tracing::warn!(error = &error as &dyn std::error::Error, "log not written");
         }
     }
-    if written > 0 {
+    if has_written {
+        turn.allowance.charge(&server.instance.pressure);
         server.log_grew();
     }
     for answer in turn.answers.drain(..) {
         answer.log(&server.command_logs);
         answer.send();
     }
-    written
 }

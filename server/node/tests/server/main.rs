@@ -14,6 +14,7 @@ mod commands;
 mod encrypted;
 mod eviction;
 mod failover;
+mod fairness;
 mod features;
 mod feed;
 mod files;

@@ -350,7 +350,7 @@ mod tests {
                 break;
             }
             let removed = keys.pop().unwrap();
-            site.command(|draft| _ = draft.sweep(&removed));
+            site.command(|draft| draft.sweep(&removed));
             for key in keys.iter().skip(seen.len() - 1).take(2) {
                 site.command(|draft| draft.set(key, &vec![b'w'; VALUE_BYTES], NEVER));
             }
@@ -372,7 +372,7 @@ mod tests {
         let rows: Rows = Box::new(reader.rows.inspect(move |_| {
             if let Some(key) = doomed.take() {
                 assert!(!site.database.cells.stripes[0].is_locked());
-                site.command(|draft| _ = draft.sweep(&key));
+                site.command(|draft| draft.sweep(&key));
                 checkpoint(&site.database);
             }
         }));

@@ -1,29 +1,43 @@
-//! Throttles writers while the objects exceed their memory budget, or while compactions fall
-//! behind, which would soon exceed it too.
+//! Connects writers with the thread that checks the memory: they report what they write, and it sets their rate.
 
-use crate::base::log_limiter::LogLimiter;
+use crate::base::token_bucket::{Position, TokenBucket};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tandem_lock::{Condvar, Mutex};
 
-/// Largest excess as a fraction of the budget. Writers are almost stopped there.
-const EXCESS_PART: u64 = 4;
 /// Fraction of the budget that, once written, triggers an immediate memory check.
 const CHECK_PART: u64 = 16;
 /// Fraction of the budget that, once written, makes writers wait for the check. On a busy machine they could otherwise
 /// write a whole budget before the checking thread runs.
 const WAIT_PART: u64 = 8;
 
-/// Write rate in bytes per millisecond at half of the largest excess.
-const HALFWAY_RATE: u64 = 64 << 10;
-/// Write rate below which a warning is logged.
-const NOTED_RATE: u64 = 2 * HALFWAY_RATE;
-/// Write rate below which longer pauses are allowed.
-const LOW_RATE: u64 = 1 << 10;
-/// Lowest write rate in bytes per millisecond.
-const RATE_MIN: u64 = 64;
-/// Longest pause of a client thread: usually, and below `LOW_RATE`.
-const PAUSE_MAX: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(1));
+/// Longest wait for a check, and the interval at which a writer looks whether it has run.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(100);
+const CHECK_POLL_PERIOD: Duration = Duration::from_millis(1);
+/// Interval at which a waiting writer looks whether the rate has risen.
+const RATE_POLL_PERIOD: Duration = Duration::from_millis(10);
+
+/// Lowest write rate in bytes per second, so that a removal gets through.
+const RATE_MIN: u64 = 64_000;
+/// Longest pause that one write causes.
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// The same for a link, whose acknowledgements wait too, unless the rate is below `LOW_RATE`.
+const LINK_PAUSE_MAX: Duration = Duration::from_millis(100);
+const LOW_RATE: u64 = 1 << 20;
+
+/// Writes after which their thread may have to wait.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Debt {
+    position: Position,
+    since: Instant,
+}
+
+/// The time during which at least one writer has waited.
+#[derive(Debug, Default)]
+struct Waits {
+    total: Duration,
+    counted_until: Option<Instant>,
+}
 
 /// Memory usage of the objects, and the resulting write rate.
 #[derive(Debug)]
@@ -35,17 +49,17 @@ pub(crate) struct Pressure {
     pub(crate) startup_bytes: u64,
     /// Whether writers are throttled noticeably.
     is_short: AtomicBool,
-    /// Allowed write rate in bytes per millisecond; `u64::MAX` for no limit.
+    /// Allowed write rate in bytes per second; `u64::MAX` for no limit.
     rate: AtomicU64,
     /// Bytes written since the last check, and the number that triggers the next one.
     written: AtomicU64,
     look_after: AtomicU64,
     /// Number of written bytes at which writers wait for the next check.
     wait_after: AtomicU64,
-    looked: Condvar,
+    bucket: Mutex<TokenBucket>,
     state: Mutex<CheckState>,
     signal: Condvar,
-    lines: LogLimiter,
+    waits: Mutex<Waits>,
 }
 
 #[derive(Debug, Default)]
@@ -65,21 +79,12 @@ impl Default for Pressure {
             written: AtomicU64::new(0),
             look_after: AtomicU64::new(1 << 20),
             wait_after: AtomicU64::new(u64::MAX),
-            looked: Condvar::new(),
+            bucket: Mutex::new(TokenBucket::new(u64::MAX, Instant::now())),
             state: Mutex::default(),
             signal: Condvar::new(),
-            lines: LogLimiter::new(),
+            waits: Mutex::default(),
         }
     }
-}
-
-/// Returns the write rate for an excess, given the largest excess.
-fn rate(excess: u64, most: u64) -> u64 {
-    if excess == 0 {
-        return u64::MAX;
-    }
-    let left = most.saturating_sub(excess) as f64 / excess as f64;
-    ((HALFWAY_RATE as f64 * left * left) as u64).max(RATE_MIN)
 }
 
 impl Pressure {
@@ -98,30 +103,64 @@ impl Pressure {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Records a write. Pauses the calling thread if writers are throttled.
-    #[inline]
+    /// Returns the total time during which at least one writer has waited.
+    pub(crate) fn throttled(&self) -> Duration {
+        self.waits.lock().total
+    }
+
+    /// Records that a writer has waited between two times.
+    pub(crate) fn note_wait(&self, from: Instant, until: Instant) {
+        let mut waits = self.waits.lock();
+        let from = waits
+            .counted_until
+            .map_or(from, |counted| counted.max(from));
+        waits.total += until.saturating_duration_since(from);
+        waits.counted_until = Some(until.max(from));
+    }
+
+    /// Records writes of clients. Never waits.
+    pub(crate) fn charge(&self, bytes: u64) -> Option<Debt> {
+        self.charge_up_to(bytes, PAUSE_MAX)
+    }
+
+    /// Records a write, and pauses the calling thread if writers are throttled. Not for I/O threads.
     pub(crate) fn wrote(&self, bytes: u64) {
+        let is_low = self.rate.load(Ordering::Relaxed) < LOW_RATE;
+        let pause_max = if is_low { PAUSE_MAX } else { LINK_PAUSE_MAX };
+        let Some(debt) = self.charge_up_to(bytes, pause_max) else {
+            return;
+        };
+        while let Some(wait) = self.wait_for(debt)
+            && debt.since.elapsed() < pause_max
+        {
+            std::thread::sleep(wait);
+            self.note_wait(debt.since, Instant::now());
+        }
+    }
+
+    fn charge_up_to(&self, bytes: u64, pause_max: Duration) -> Option<Debt> {
         let written = self.written.fetch_add(bytes, Ordering::Relaxed) + bytes;
         let look_after = self.look_after.load(Ordering::Relaxed);
         if written >= look_after && written - bytes < look_after {
             self.state.lock().is_due = true;
             self.signal.notify_one();
         }
-        if self.is_unchecked() {
-            let waits = |state: &mut CheckState| !state.is_stopped && self.is_unchecked();
-            let mut state = self.state.lock();
-            self.looked.wait_while_for(&mut state, waits, PAUSE_MAX.0);
+        if self.rate.load(Ordering::Relaxed) == u64::MAX && !self.is_unchecked() {
+            return None;
         }
-        let rate = self.rate.load(Ordering::Relaxed);
-        if rate != u64::MAX {
-            let pause = Duration::from_micros(bytes.saturating_mul(1_000) / rate);
-            let pause_max = if rate < LOW_RATE {
-                PAUSE_MAX.1
-            } else {
-                PAUSE_MAX.0
-            };
-            std::thread::sleep(pause.min(pause_max));
+        let since = Instant::now();
+        let position = self.bucket.lock().charge(bytes, pause_max, since);
+        Some(Debt { position, since })
+    }
+
+    /// Returns the time after which a writer should ask again, or `None` if it may continue.
+    pub(crate) fn wait_for(&self, debt: Debt) -> Option<Duration> {
+        let now = Instant::now();
+        if self.is_unchecked() && now < debt.since + CHECK_TIMEOUT {
+            return Some(CHECK_POLL_PERIOD);
         }
+        let wait = self.bucket.lock().wait_for(debt.position, now)?;
+        Some(wait.min(RATE_POLL_PERIOD))
     }
 
     /// Whether too much was written since the last check.
@@ -146,43 +185,24 @@ impl Pressure {
         !state.is_stopped
     }
 
-    /// Starts a check, with the size of the objects before any is unloaded.
+    /// Starts a check, with the size of the objects before any is unloaded. `budget` is the room for writes, in
+    /// memory or on the volume.
     pub(crate) fn begin_check(&self, held: u64, budget: u64) {
         self.peak.fetch_max(held, Ordering::Relaxed);
-        self.written.store(0, Ordering::Relaxed);
         let look_after = (budget / CHECK_PART).max(1);
         self.look_after.store(look_after, Ordering::Relaxed);
         let wait_after = (budget / WAIT_PART).max(1);
         self.wait_after.store(wait_after, Ordering::Relaxed);
-        // Notify under the lock, so that no writer misses the wake-up.
-        let _state = self.state.lock();
-        self.looked.notify_all();
+        self.written.store(0, Ordering::Relaxed);
     }
 
-    /// Lowers the write rate after a check, if the eviction of keys is behind by `lag`, from 0 to 1. Writers never
-    /// stop, because a lowered bound can take long to reach.
-    pub(crate) fn await_eviction(&self, lag: f64) {
-        let rate = rate((lag * 875.0) as u64, 1_000);
-        self.rate.fetch_min(rate, Ordering::Relaxed);
-    }
-
-    /// Ends a check and sets the write rate. Compaction can follow `rate_max` bytes per second.
-    pub(crate) fn found(&self, held: u64, budget: u64, rate_max: Option<u64>) {
-        self.held.store(held, Ordering::Relaxed);
-        let for_memory = rate(held.saturating_sub(budget), budget / EXCESS_PART);
-        let rate = for_memory.min(rate_max.map_or(u64::MAX, |rate| RATE_MIN.max(rate / 1_000)));
+    /// Ends a check, and sets the write rate in bytes per second.
+    pub(crate) fn end_check(&self, held: u64, rate: Option<u64>, is_short: bool) {
+        let rate = rate.map_or(u64::MAX, |rate| rate.max(RATE_MIN));
+        self.bucket.lock().set_rate(rate, Instant::now());
         self.rate.store(rate, Ordering::Relaxed);
-        let is_short = rate < NOTED_RATE;
+        self.held.store(held, Ordering::Relaxed);
         self.is_short.store(is_short, Ordering::Relaxed);
-        if is_short && let Some(omitted) = self.lines.admit() {
-            tracing::warn!(
-                memory_bytes = held,
-                budget_bytes = budget,
-                rate_max,
-                omitted,
-                "throttling writers, because the disk is too slow"
-            );
-        }
     }
 }
 
@@ -190,30 +210,15 @@ impl Pressure {
 mod tests {
     use super::*;
 
-    const MIB: u64 = 1 << 20;
-
     #[test]
-    fn the_write_rate_falls_as_the_excess_grows() {
-        let budget = 400 * MIB;
+    fn waits_that_overlap_count_once() {
         let pressure = Pressure::default();
-        let rates = [300, 400, 401, 425, 450, 475, 499, 600].map(|held| {
-            pressure.found(held * MIB, budget, None);
-            pressure.rate.load(Ordering::Relaxed)
-        });
-        assert_eq!(rates[..2], [u64::MAX; 2]);
-        assert!(rates.is_sorted_by(|a, b| a >= b), "{rates:?}");
-        assert_eq!(rates[4], HALFWAY_RATE);
-        assert_eq!(rates[7], RATE_MIN, "a removal gets through");
-        pressure.found(1, 0, None);
-        assert_eq!(pressure.rate.load(Ordering::Relaxed), RATE_MIN);
-    }
-
-    #[test]
-    fn writers_slow_down_when_compactions_do_not_keep_up() {
-        let pressure = Pressure::default();
-        pressure.found(MIB, 400 * MIB, Some(HALFWAY_RATE * 1_000));
-        assert_eq!(pressure.rate.load(Ordering::Relaxed), HALFWAY_RATE);
-        assert!(pressure.is_short());
+        let begun = Instant::now();
+        let at = |seconds| begun + Duration::from_secs(seconds);
+        for (from, until) in [(0, 3), (1, 2), (2, 4), (9, 10)] {
+            pressure.note_wait(at(from), at(until));
+        }
+        assert_eq!(pressure.throttled(), Duration::from_secs(5));
     }
 
     #[test]
@@ -222,9 +227,9 @@ mod tests {
         pressure.begin_check(0, budget);
         pressure.wrote(budget / WAIT_PART - 1);
         assert!(!pressure.is_unchecked());
-        let begun = std::time::Instant::now();
+        let begun = Instant::now();
         pressure.wrote(1);
-        assert!(begun.elapsed() >= PAUSE_MAX.0, "no check has run");
+        assert!(begun.elapsed() >= CHECK_TIMEOUT, "no check has run");
         pressure.begin_check(0, budget);
         assert!(!pressure.is_unchecked());
     }

@@ -1,0 +1,216 @@
+//! Computes the rates, in bytes of log per second, that memory and volume allow writers.
+//!
+//! Both get their room back only when a checkpoint ends. Writers at full speed would use it up and then stand still, so
+//! they get the room that is left, divided by a little more than the duration of a checkpoint:
+//!
+//! ```text
+//! unpaced   ███▁▁▁▁▁███▁▁▁▁▁███▁▁▁▁▁
+//! paced     ▄▄▄▃▃▃▃▃▄▄▄▃▃▃▃▃▄▄▄▃▃▃▃▃
+//! ```
+
+use std::time::Duration;
+use tandem_store::disk::Space;
+use tandem_store::reserve::Reserve;
+
+/// Largest excess as a fraction of the budget. Writers are almost stopped there.
+const EXCESS_PART: u64 = 4;
+/// Write rate at half of the largest excess.
+const HALFWAY_RATE: f64 = (64 << 20) as f64;
+/// Write rate that no writer reaches, and that therefore needs no limit.
+const RATE_MAX: f64 = (4u64 << 30) as f64;
+/// Number of checkpoints over which the room is spread. The rate then falls by half during one of them.
+const HORIZON_CHECKPOINTS: f64 = 1.5;
+/// Longest duration that a checkpoint is expected to take, so that a stall of the disk is soon forgotten.
+const EXPECTED_MAX: Duration = Duration::from_mins(1);
+/// Shortest time in which a checkpoint and a purge return the space of the log.
+const PURGE_TIME_MIN: Duration = Duration::from_millis(500);
+/// Fraction of the volume that writers leave to a compaction in progress, which needs room for a table of each run.
+const STEP_ROOM_PART: u64 = 20;
+const STEP_ROOM_BYTES_MAX: u64 = 2 << 30;
+/// Fraction of their rate that writers keep if less than that is free.
+const TRICKLE_PART: u64 = 64;
+/// Largest assumed growth of memory per byte of log. The first change of a large object must not stop all writers.
+const GROWTH_MAX: f64 = 16.0;
+
+/// The state of all databases at one check.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Sample {
+    /// Time since the first check.
+    pub(super) time: Duration,
+    /// Size of the objects that only a checkpoint can free.
+    pub(super) unsaved_bytes: u64,
+    /// Sum of the ends of the logs.
+    pub(super) logged: u64,
+    /// Sum of the positions of the last checkpoints.
+    pub(super) saved: u64,
+    pub(super) is_checkpointing: bool,
+}
+
+/// Learns how long checkpoints take, and how much memory writes need.
+#[derive(Debug, Default)]
+pub(super) struct Pacer {
+    last: Sample,
+    /// Duration of the current checkpoint so far, and the average of the recent ones.
+    elapsed: Duration,
+    expected: Duration,
+    /// Growth of the unsaved objects and of the logs, in about the last second.
+    grown_bytes: f64,
+    logged_bytes: f64,
+}
+
+impl Pacer {
+    pub(super) fn observe(&mut self, sample: Sample) {
+        let last = std::mem::replace(&mut self.last, sample);
+        let passed = sample.time.saturating_sub(last.time);
+        if !last.is_checkpointing {
+            self.elapsed = Duration::ZERO;
+        } else if sample.saved == last.saved {
+            self.elapsed += passed;
+        } else {
+            let took = std::mem::take(&mut self.elapsed) + passed;
+            self.expected = EXPECTED_MAX.min((self.expected + took) / 2);
+        }
+        if sample.saved == last.saved && sample.unsaved_bytes >= last.unsaved_bytes {
+            let kept = (-passed.as_secs_f64()).exp();
+            let grown = sample.unsaved_bytes - last.unsaved_bytes;
+            let logged = sample.logged.saturating_sub(last.logged);
+            self.grown_bytes = self.grown_bytes * kept + grown as f64;
+            self.logged_bytes = self.logged_bytes * kept + logged as f64;
+        }
+    }
+
+    /// Returns the time for which the room has to last.
+    fn horizon(&self) -> Duration {
+        let planned = self.expected.mul_f64(HORIZON_CHECKPOINTS);
+        planned.max(self.elapsed.min(EXPECTED_MAX))
+    }
+
+    /// Returns the rate at which the memory outlasts the current checkpoint.
+    pub(super) fn rate_for_checkpoint(&self, budget: u64) -> Option<u64> {
+        if !self.last.is_checkpointing {
+            return None;
+        }
+        let room = (budget + budget / EXCESS_PART).saturating_sub(self.last.unsaved_bytes);
+        let growth = GROWTH_MAX.min(self.grown_bytes / self.logged_bytes.max(1.0));
+        limit(room as f64 / growth / self.horizon().as_secs_f64())
+    }
+
+    /// Returns the rate at which the free space outlasts the next checkpoint and purge.
+    pub(super) fn rate_for_space(&self, space: Space, is_compacting: bool) -> Option<u64> {
+        // Writes are refused below half a reserve, and on a volume that is really full they must get there soon.
+        let kept_free = Reserve::bytes_for(space) / 4;
+        let unsaved_log = self.last.logged.saturating_sub(self.last.saved);
+        let next_run = unsaved_log.min(self.last.unsaved_bytes);
+        let mut room = space.free_bytes.saturating_sub(kept_free + next_run);
+        if is_compacting {
+            let for_steps = STEP_ROOM_BYTES_MAX.min(space.total_bytes / STEP_ROOM_PART);
+            room = room.saturating_sub(for_steps).max(room / TRICKLE_PART);
+        }
+        // A write takes space in the log and in the tree.
+        limit(room as f64 / 2.0 / self.horizon().max(PURGE_TIME_MIN).as_secs_f64())
+    }
+}
+
+/// Returns the rate for objects that exceed their budget although all clean ones were unloaded.
+pub(super) fn rate_for_excess(held: u64, budget: u64) -> Option<u64> {
+    let excess_max = (budget / EXCESS_PART).max(1);
+    rate_at(held.saturating_sub(budget) as f64 / excess_max as f64)
+}
+
+/// Returns the rate while the eviction of keys is behind by `lag`, from 0 to 1. Writers never stop, because a lowered
+/// bound can take long to reach.
+pub(super) fn rate_for_eviction(lag: f64) -> Option<u64> {
+    rate_at(lag * 0.875)
+}
+
+/// Returns the rate at a share of the largest excess.
+fn rate_at(share: f64) -> Option<u64> {
+    let left = (1.0 - share).max(0.0) / share;
+    limit(HALFWAY_RATE * left * left)
+}
+
+/// Converts a rate. A division by zero means that there is no limit.
+fn limit(rate: f64) -> Option<u64> {
+    (rate < RATE_MAX).then_some(rate as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+    const BUDGET: u64 = 200 * MIB;
+    const DISK_RATE: u64 = 20 * MIB;
+
+    /// Simulates a writer whose objects take `growth` times their log. Returns the bytes of each second, once the
+    /// first checkpoints have ended.
+    fn simulate(offered_rate: u64, growth: u64) -> Vec<u64> {
+        let mut pacer = Pacer::default();
+        let mut sample = Sample::default();
+        let mut at_start = sample;
+        let mut unwritten = 0u64;
+        let mut seconds = vec![0; 90];
+        for tick in 0..100 * seconds.len() {
+            unwritten = unwritten.saturating_sub(DISK_RATE / 100);
+            if sample.is_checkpointing && unwritten == 0 {
+                sample.unsaved_bytes -= at_start.unsaved_bytes;
+                sample.saved = at_start.logged;
+                sample.is_checkpointing = false;
+            }
+            if !sample.is_checkpointing && sample.unsaved_bytes > BUDGET / 4 {
+                at_start = sample;
+                unwritten = sample.unsaved_bytes;
+                sample.is_checkpointing = true;
+            }
+            pacer.observe(sample);
+            let limits = [
+                pacer.rate_for_checkpoint(BUDGET),
+                rate_for_excess(sample.unsaved_bytes, BUDGET),
+            ];
+            let written = limits.into_iter().flatten().fold(offered_rate, u64::min) / 100;
+            sample.time += Duration::from_millis(10);
+            sample.logged += written;
+            sample.unsaved_bytes += written * growth;
+            assert!(sample.unsaved_bytes <= BUDGET + BUDGET / EXCESS_PART);
+            seconds[tick / 100] += written;
+        }
+        seconds.split_off(30)
+    }
+
+    #[test]
+    fn a_fast_writer_keeps_the_disk_busy_and_never_falls_to_half_its_mean() {
+        for growth in [1, 4] {
+            let seconds = simulate(10 * DISK_RATE, growth);
+            let mean = seconds.iter().sum::<u64>() / seconds.len() as u64;
+            assert!(mean * growth > DISK_RATE * 9 / 10, "{seconds:?}");
+            assert!(seconds.iter().all(|bytes| *bytes > mean / 2), "{seconds:?}");
+        }
+    }
+
+    #[test]
+    fn a_writer_that_the_disk_can_follow_is_not_slowed() {
+        assert_eq!(simulate(18_000_000, 1), [18_000_000; 60]);
+    }
+
+    #[test]
+    fn the_write_rate_falls_as_the_excess_grows() {
+        let rates = [300, 400, 425, 450, 600].map(|held| rate_for_excess(held * MIB, 400 * MIB));
+        assert_eq!(
+            rates,
+            [None, None, Some(576 * MIB), Some(64 * MIB), Some(0)]
+        );
+        assert_eq!(rate_for_excess(1, 0), Some(0));
+    }
+
+    #[test]
+    fn writers_reach_a_full_volume_unless_compaction_may_free_space() {
+        let space = Space {
+            free_bytes: MIB,
+            total_bytes: 64 * MIB,
+        };
+        let pacer = Pacer::default();
+        assert_eq!(pacer.rate_for_space(space, false), Some(MIB / 2));
+        assert_eq!(pacer.rate_for_space(space, true), Some(MIB / 128));
+        assert_eq!(pacer.rate_for_space(Space::UNBOUNDED, true), None);
+    }
+}

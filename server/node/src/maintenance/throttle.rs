@@ -1,0 +1,111 @@
+//! Sets the write rate after each check of the memory: the lowest that memory, volume, compaction and eviction allow.
+
+use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess};
+use crate::base::log_limiter::LogLimiter;
+use crate::instance::Instance;
+use std::time::{Duration, Instant};
+use tandem_store::disk::Space;
+
+/// Write rate in bytes per second below which throttling is reported.
+const NOTED_RATE: u64 = 128 << 20;
+/// Time for which it is reported after a writer has waited.
+const NOTED_TIME: Duration = Duration::from_secs(1);
+
+/// The results of one check.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Findings {
+    /// Size of all objects after unloading, and of those that only a checkpoint can free.
+    pub(super) held_bytes: u64,
+    pub(super) unsaved_bytes: u64,
+    pub(super) budget_bytes: u64,
+    pub(super) is_checkpointing: bool,
+    pub(super) space: Space,
+    /// How far the eviction of keys is behind, from 0 to 1.
+    pub(super) eviction_lag: f64,
+}
+
+#[derive(Debug)]
+pub(super) struct Throttle {
+    pacer: Pacer,
+    begun: Instant,
+    /// The total wait of writers at the last check, and when it last grew.
+    waited: Duration,
+    waited_at: Option<Instant>,
+    lines: LogLimiter,
+}
+
+impl Throttle {
+    pub(super) fn new() -> Self {
+        Self {
+            pacer: Pacer::default(),
+            begun: Instant::now(),
+            waited: Duration::ZERO,
+            waited_at: None,
+            lines: LogLimiter::new(),
+        }
+    }
+
+    pub(super) fn adjust(&mut self, instance: &Instance, found: Findings) {
+        let databases = || instance.store.opened();
+        self.pacer.observe(Sample {
+            time: self.begun.elapsed(),
+            // An object that is changed during its checkpoint counts as unsaved twice.
+            unsaved_bytes: found.unsaved_bytes.min(found.held_bytes),
+            logged: databases().map(|it| it.log.written()).sum(),
+            saved: databases().map(|it| it.replay_from()).sum(),
+            is_checkpointing: found.is_checkpointing,
+        });
+        let for_memory = rate_for_excess(found.held_bytes, found.budget_bytes);
+        let for_checkpoint = self.pacer.rate_for_checkpoint(found.budget_bytes);
+        let for_compaction = databases().filter_map(|it| it.write_rate_max()).min();
+        let for_space = self.rate_for_space(instance, found.space);
+        let for_disk = lowest([for_memory, for_checkpoint, for_compaction, for_space]);
+
+        let is_low = |rate: Option<u64>| rate.is_some_and(|rate| rate < NOTED_RATE);
+        let has_waited = self.review_waits(instance.pressure.throttled());
+        let is_short = is_low(for_memory) || (has_waited && is_low(for_disk));
+        let rate = lowest([for_disk, rate_for_eviction(found.eviction_lag)]);
+        instance
+            .pressure
+            .end_check(found.held_bytes, rate, is_short);
+        if is_short && let Some(omitted) = self.lines.admit() {
+            tracing::warn!(
+                memory_bytes = found.held_bytes,
+                budget_bytes = found.budget_bytes,
+                rate_for_memory = lowest([for_memory, for_checkpoint]),
+                rate_for_compaction = for_compaction,
+                rate_for_space = for_space,
+                omitted,
+                "throttling writers, because the disk is too slow or nearly full"
+            );
+        }
+    }
+
+    /// Returns no limit for a full volume, which accepts only the writes that free space.
+    fn rate_for_space(&self, instance: &Instance, space: Space) -> Option<u64> {
+        if instance.is_short_of_space() {
+            return None;
+        }
+        let while_compacting = self.pacer.rate_for_space(space, true)?;
+        let mut databases = instance.store.opened();
+        if databases
+            .any(|it| it.compaction_report().pending_bytes > 0 && it.compaction_stall().is_none())
+        {
+            return Some(while_compacting);
+        }
+        self.pacer.rate_for_space(space, false)
+    }
+
+    /// Takes the total wait of writers, and returns whether it has grown recently.
+    fn review_waits(&mut self, waited: Duration) -> bool {
+        if waited > self.waited {
+            self.waited = waited;
+            self.waited_at = Some(Instant::now());
+        }
+        self.waited_at.is_some_and(|at| at.elapsed() < NOTED_TIME)
+    }
+}
+
+fn lowest<const N: usize>(rates: [Option<u64>; N]) -> Option<u64> {
+    rates.into_iter().flatten().min()
+}
