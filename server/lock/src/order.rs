@@ -56,6 +56,8 @@ order! {
     Checkpoint,
     /// Held while all stripes of a database get its origins, or its last sent record.
     StripeUpdate,
+    /// The sweeper's place in the index by time.
+    Passes,
     /// The measured loads of the partitions.
     Load,
     /// The keys of a stripe. A thread may hold many, and takes them by database and then by stripe. Commands and

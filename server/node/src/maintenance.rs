@@ -11,6 +11,7 @@ pub(crate) mod schedule;
 pub(crate) mod scrub;
 mod sweep;
 mod throttle;
+pub(crate) mod time_index;
 pub(crate) mod unload;
 pub mod upkeep;
 

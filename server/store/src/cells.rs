@@ -29,10 +29,11 @@ use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key, slice_of, stripe_of};
 use crate::listener::Listener;
 use crate::observer::Observer;
+use crate::passes::SweepProgress;
 use crate::prefetch::TableHint;
 use crate::readers::Readers;
 use crate::record_info::RecordInfo;
-use crate::stripe::{Bucket, ColdDue, Stripe, WARMED};
+use crate::stripe::{Bucket, Changes, Stripe, WARMED};
 use crate::tree::{ReadScope, Tree};
 use crate::usage::{Snapshot, Usage};
 use smallvec::SmallVec;
@@ -40,9 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, MutexGuard, RwLock, order};
-use tandem_merge::{
-    Effect, EffectReader, NEVER, Object, OriginIndex, OriginSet, Origins, VersionVector,
-};
+use tandem_merge::{Effect, EffectReader, Object, OriginIndex, OriginSet, Origins, VersionVector};
 
 /// Stripes over a tree.
 #[derive(Debug)]
@@ -70,6 +69,9 @@ pub struct Cells {
     /// The counts of the last report.
     reported: Mutex<Counts>,
     copies: Mutex<run::Copies>,
+    /// The changes that runs have taken, until their objects are settled.
+    taken: Mutex<Vec<(SliceId, Changes)>>,
+    pub(crate) sweep: SweepProgress,
     /// Size and use of the keys, for a cache or a quota.
     pub usage: Usage,
 }
@@ -82,12 +84,11 @@ impl Cells {
     pub(crate) fn new(
         tree: Arc<Tree>,
         origins: &Arc<Origins>,
-        TreeContents {
-            counts,
-            has_counters,
-        }: TreeContents,
+        contents: TreeContents,
         large_bytes: usize,
     ) -> Self {
+        tree.load_index(contents);
+        let has_counters = contents.has_counters;
         let whole = tree.is_empty();
         let usage = Usage::new(large_bytes);
         if let Some(snapshot) = tree.directory().and_then(Snapshot::load) {
@@ -111,18 +112,11 @@ impl Cells {
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
+            taken: Mutex::default(),
+            sweep: SweepProgress::default(),
             usage,
         };
-        // The counts of the tree are not known per slice, so each slice is walked once if there may be any garbage.
-        let due = if counts.expires > 0 || has_counters {
-            0
-        } else {
-            NEVER
-        };
-        for stripe in &cells.stripes {
-            stripe.lock().cold_due = ColdDue::All(due);
-        }
-        cells.stripes[0].lock().counts = counts;
+        cells.stripes[0].lock().counts = contents.counts;
         cells
     }
 
@@ -137,7 +131,9 @@ impl Cells {
             listener.replaced();
         }
         self.usage.reset();
-        std::mem::replace(&mut *self.tree.write(), tree)
+        let old = std::mem::replace(&mut *self.tree.write(), tree);
+        self.sweep.is_outdated.store(true, Ordering::Release);
+        old
     }
 
     /// Whether there may be counters.

@@ -1,6 +1,7 @@
 //! Snapshots of objects, taken while their stripe is locked. Keys and encoded states are appended to an arena. A large
 //! object is cloned instead, which takes constant time.
 
+use crate::due::Due;
 use lsm_tree::Slice;
 use tandem_merge::Object;
 
@@ -11,6 +12,8 @@ pub(crate) struct Span {
     state: usize,
     end: usize,
     is_void: bool,
+    /// When a small object is due. For a large one, that may take a page.
+    pub(crate) due: Due,
     pub(crate) large: Option<Object>,
     /// Whether its state in the tree may list leaves.
     pub(crate) was_paged: bool,
@@ -29,7 +32,9 @@ impl Span {
         let state = arena.len();
         let is_void = object.is_void();
         let large = object.is_large(large_bytes).then(|| object.clone());
+        let mut due = Due::NEVER;
         if !is_void && large.is_none() {
+            due = Due::of(object.summary());
             if object.heap_bytes() > large_bytes {
                 arena.reserve_exact(object.heap_bytes());
             }
@@ -41,6 +46,7 @@ impl Span {
             state,
             end: arena.len(),
             is_void,
+            due,
             large,
             was_paged: false,
         }

@@ -3,16 +3,20 @@
 //! A stripe is both memtable and cache. An object stays in it from its first use until it is unloaded. A dirty object
 //! differs from the tree. A void object stays as a tombstone while the tree has an older version.
 
+mod changes;
+mod dirty;
 mod header;
 mod large;
 mod slices;
 mod sweep;
+mod unload;
 
+pub(crate) use changes::Changes;
 pub(crate) use header::Header;
-pub(crate) use slices::ColdDue;
 
 use crate::background::free;
 use crate::counts::Counts;
+use crate::due::{Due, Missed};
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
 use crate::interests::{Interests, may_end_wait};
@@ -42,8 +46,8 @@ pub(crate) struct Stripe {
     pub(crate) origins: Arc<Origins>,
     /// Key counts of memory and tree together.
     pub(crate) counts: Counts,
-    /// When each slice needs its next walk through the tree; [`NEVER`] if it needs none.
-    pub(crate) cold_due: ColdDue,
+    /// Keys that have left memory although they were due.
+    pub(crate) missed: Missed,
     /// Hashes of keys that were found expired but are not removed yet. Clients do not count them.
     ended: HashSet<u64>,
     /// Hashes of keys whose garbage must stay until other members have confirmed it.
@@ -115,6 +119,11 @@ fn next_look_at(object: &Object) -> Stamp {
     ReadScope::run(|_| next_look(object.summary())).unwrap_or(0)
 }
 
+/// Returns when an object is due; `None` if that takes an unreadable page.
+fn due_of(object: &Object) -> Option<Due> {
+    ReadScope::run(|_| Due::of(object.summary())).ok()
+}
+
 /// Like [`next_look`], after an effect with this stamp. Returns [`NEVER`] if the agenda entry for the `former` expiry
 /// is still pending and early enough.
 #[inline]
@@ -183,7 +192,7 @@ impl Stripe {
             slices: Slices::default(),
             origins,
             counts: Counts::default(),
-            cold_due: ColdDue::All(NEVER),
+            missed: Missed::default(),
             ended: HashSet::new(),
             interests: Interests::default(),
             leftovers: Vec::new(),
@@ -344,6 +353,9 @@ impl Stripe {
             if is_gone {
                 return Ok(None);
             }
+            if flags & flags::DIRTY == 0 {
+                self.slices.note_change(hash, Due::of(had));
+            }
             self.enter(next, hash);
             return Ok(Some(bucket));
         }
@@ -358,6 +370,7 @@ impl Stripe {
         self.unsaved.change(0, 0, bytes);
         let next = next_look_after(has, effect, 0, stamp);
         let bucket = insert_new(self.slices.table_for(at), hash, object);
+        self.slices.note_change(hash, Due::NEVER);
         self.enter(next, hash);
         Ok(Some(bucket))
     }
@@ -407,6 +420,7 @@ impl Stripe {
         };
         let object = slot.get_mut();
         let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
+        let former = Due::of(object.summary());
         if !object.drop_dead(gone) {
             return false;
         }
@@ -425,6 +439,8 @@ impl Stripe {
             self.unsaved.drop_dirty(after);
             slot.remove();
             self.ended.remove(&hash);
+        } else if flags & flags::DIRTY == 0 {
+            self.slices.note_change(hash, former);
         }
         true
     }
@@ -437,6 +453,7 @@ impl Stripe {
         self.bytes += bytes;
         self.unsaved.change(0, 0, bytes);
         self.add(hash, object);
+        self.slices.note_change(hash, Due::NEVER);
     }
 
     /// Caches an object from the tree whose key is not in memory. The counts already include it.
@@ -488,7 +505,7 @@ impl Stripe {
         objects.len() == count
     }
 
-    /// Returns the heap size of the tables, agendas and postponed keys, without the objects.
+    /// Returns the heap size of the tables, agendas, changes and postponed keys, without the objects.
     pub(crate) fn table_bytes(&self) -> usize {
         self.slices.heap_bytes()
             + (self.leftovers.capacity() + 2 * self.ended.len()) * size_of::<u64>()
@@ -516,52 +533,10 @@ impl Stripe {
         _: &'s ReadScope,
         slice: usize,
     ) -> impl Iterator<Item = &'s mut Object> {
-        self.objects_mut(slice)
-    }
-
-    fn objects_mut(&mut self, slice: usize) -> impl Iterator<Item = &mut Object> {
         self.slices
             .get_mut(slice)
             .into_iter()
             .flat_map(|one| &mut one.table)
-    }
-
-    /// Iterates over the headers of the objects of one slice.
-    pub(crate) fn headers(&mut self, slice: usize) -> impl Iterator<Item = Header<'_>> {
-        self.objects_mut(slice).map(Header::new)
-    }
-
-    /// Unloads the objects of a slice for which `keep` returns false. They must not be dirty.
-    pub(crate) fn unload(&mut self, slice: usize, mut keep: impl FnMut(Header<'_>) -> bool) {
-        let Some(Slice { table, .. }) = self.slices.get_mut(slice) else {
-            return;
-        };
-        let (bytes, mut is_whole, mut due) = (&mut self.bytes, true, NEVER);
-        table.retain(|object| {
-            let kept = keep(Header::new(object));
-            if !kept {
-                assert!(
-                    object.flags() & flags::DIRTY == 0,
-                    "a dirty object is never unloaded"
-                );
-                is_whole &= object.is_void();
-                due = due.min(next_look_at(object));
-                let size = object.heap_bytes();
-                *bytes -= size;
-                if size > FREED_INLINE_MAX || object.has_many_pages() {
-                    free(std::mem::take(object));
-                }
-            }
-            kept
-        });
-        if table.num_buckets() > 64 && table.len() * 4 < table.num_buckets() {
-            table.shrink_to_fit(rehash);
-        }
-        self.slices.release(slice);
-        self.cold_due.lower(slice, due);
-        if !is_whole {
-            self.whole &= !(1 << slice);
-        }
     }
 
     /// Empties the stripe for a flush, which also replaces the tree. Moves the tables to `emptied`, for the caller to
@@ -571,7 +546,7 @@ impl Stripe {
         self.interests.flushed();
         emptied.extend(std::mem::take(&mut self.slices).into_tables());
         self.counts = Counts::default();
-        self.cold_due = ColdDue::All(NEVER);
+        self.missed = Missed::default();
         self.ended = HashSet::new();
         self.leftovers = Vec::new();
         self.paged.clear();

@@ -6,15 +6,18 @@
 //! 2^64 - 1            | 0                  summary of the last checkpoint
 //! 2^64 - 1            | 0 | 1 u8 | key     stub of a long string
 //! 2^64 - 1            | 0 | 2 to 4 u8 | …  index by time
-//! 2^64 - 1            | number of a page   node of a large collection
+//! 2^64 - 1            | number of a page   leaf of a large collection
 //! ```
 
+mod build_index;
 mod compaction;
 mod error;
 mod fetched;
 mod files;
 mod guide;
 mod health;
+mod index_cursor;
+mod index_state;
 mod list;
 mod memory;
 mod newest_rows;
@@ -29,17 +32,20 @@ mod scrub;
 mod sink;
 mod stubs;
 mod summary;
+mod time_index;
 mod version;
 mod writeback;
 
 pub use compaction::CompactionReport;
 pub use error::TreeError;
+pub(crate) use index_cursor::IndexCursor;
 pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
 pub use scrub::Pace;
 pub(crate) use sink::Sink;
 pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
+pub(crate) use time_index::{IndexEdits, IndexKey, IndexRow, read_due};
 
 use crate::disk::{Disk, Space};
 use crate::readers::Readers;
@@ -57,7 +63,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use tandem_lock::Mutex;
+use tandem_lock::{Mutex, order};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
 
 /// Resources that all trees of a process share: block cache, open files and reading threads.
@@ -131,6 +137,7 @@ pub struct Tree {
     has_stubs: AtomicBool,
     /// False if an earlier build has written to a tree with stubs. They are then neither used nor written.
     keeps_stubs: AtomicBool,
+    index: Mutex<index_state::IndexState, order::Innermost>,
     /// Number of ingested runs.
     version: AtomicU64,
     health: Arc<Health>,
@@ -233,6 +240,7 @@ impl Tree {
             empty: AtomicBool::new(true),
             has_stubs: AtomicBool::new(false),
             keeps_stubs: AtomicBool::new(true),
+            index: Mutex::default(),
             version: AtomicU64::new(0),
             creating: Mutex::default(),
             compaction: Scheduler::default(),

@@ -17,7 +17,7 @@ use tandem_store::database::Retention;
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_hours(24);
-/// Fraction of a round's period that expiry may use.
+/// Fraction of a round's period that expiry may use in memory, and again on disk.
 const SWEEP_PART: u32 = 5;
 /// Largest number of keys that a round evicts from the tracking table.
 const EVICTED_PER_ROUND: usize = 10_000;
@@ -35,6 +35,7 @@ pub(crate) fn run(server: &Arc<Server>) {
         server,
         sweeper: Sweeper::default(),
         awaited: SweepResult::default(),
+        is_expiry_behind: false,
         second: Instant::now(),
         checkpointed: Instant::now(),
         periods: 0,
@@ -43,7 +44,12 @@ pub(crate) fn run(server: &Arc<Server>) {
     loop {
         let hz = server.instance.config.read().hz.max(1);
         let period = SECOND / hz;
-        if !server.upkeep.rest(period) {
+        let pause = if std::mem::take(&mut scheduler.is_expiry_behind) {
+            period / SWEEP_PART
+        } else {
+            period
+        };
+        if !server.upkeep.rest(pause) {
             return;
         }
         scheduler.round(period);
@@ -63,6 +69,8 @@ struct Scheduler<'s> {
     sweeper: Sweeper,
     /// The databases that have needed a heartbeat for expiry since heartbeats were last written.
     awaited: SweepResult,
+    /// Whether the last round has left expired keys on disk, so that the next one follows sooner.
+    is_expiry_behind: bool,
     second: Instant,
     /// When periodic checkpoints were last due.
     checkpointed: Instant,
@@ -115,6 +123,7 @@ impl Scheduler<'_> {
             if swept.wrote {
                 server.log_grew();
             }
+            self.is_expiry_behind = swept.is_behind;
             self.awaited.awaited.extend(swept.awaited);
         }
     }

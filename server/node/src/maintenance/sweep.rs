@@ -4,6 +4,7 @@
 //! keys but never remove them.
 
 use super::upkeep::checkpoint;
+use crate::base::memory;
 use crate::instance::Instance;
 use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
@@ -14,9 +15,9 @@ use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
-use tandem_store::database::{Commit, Ended, Found};
-use tandem_store::hash::STRIPES;
-use tandem_store::{Database, StoreError};
+use tandem_store::database::{Commit, Ended, Found, Garbage};
+use tandem_store::hash::{STRIPES, hash_key};
+use tandem_store::{Access, Database, StoreError};
 
 /// Number of keys that one record removes.
 const BATCH_KEYS: usize = 64;
@@ -41,12 +42,14 @@ pub struct SweepResult {
     pub awaited: BTreeSet<u32>,
     /// Whether any log was written.
     pub wrote: bool,
+    /// Whether the time did not suffice for the keys on disk.
+    pub is_behind: bool,
 }
 
 /// Removes expired keys, one database at a time.
 #[derive(Debug, Default)]
 pub struct Sweeper {
-    /// Stripe at which the next round begins, so that no stripe starves.
+    /// Stripe and database at which the next round begins, so that none starves.
     hand: usize,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
@@ -55,14 +58,17 @@ pub struct Sweeper {
 }
 
 impl Sweeper {
-    /// Runs a round of about `budget`.
+    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk.
     pub fn round(
         &mut self,
         instance: &Instance,
         notifier: &Notifier,
         budget: Duration,
     ) -> SweepResult {
-        let end = Instant::now() + budget;
+        let mut end = Instant::now() + budget;
+        let mut disk_budget = budget;
+        let maxmemory = instance.config.read().maxmemory;
+        let dirty_bytes_max = memory::object_bytes(memory::total_bytes(maxmemory)) as usize;
         let meta = instance.meta();
         let (absence, is_hub) = {
             let config = instance.config.read();
@@ -70,7 +76,10 @@ impl Sweeper {
         };
         let mut swept = SweepResult::default();
         self.hand = self.hand.wrapping_add(1);
-        for database in instance.store.opened() {
+        let mut databases: Vec<_> = instance.store.opened().collect();
+        let first = self.hand % databases.len().max(1);
+        databases.rotate_left(first);
+        for database in databases {
             let members = instance.members_of(database.number);
             self.recall(database, &members, absence);
             let unsettled = self.unsettled.get(&database.number).into_iter().flatten();
@@ -83,18 +92,24 @@ impl Sweeper {
                 overdue: overdue.map(|(origin, _)| *origin).collect(),
                 now: instance.clock.now(),
                 absence_ms: absence.as_millis() as u64,
+                dirty_bytes_max,
                 is_writer: instance.is_writable(),
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();
-            let done = pass.sweep(self.hand, end, &mut expired);
+            let in_memory = pass.sweep_memory(self.hand, end, &mut expired);
+            let begun = Instant::now();
+            let on_disk = pass.sweep_disk(begun + disk_budget, &mut expired);
+            let spent = begun.elapsed();
+            disk_budget = disk_budget.saturating_sub(spent);
+            end += spent;
             // Writes all records with one system call.
             let flushed = if expired.wrote {
                 database.flush_all()
             } else {
                 Ok(())
             };
-            if let Err(error) = done.and(flushed) {
+            if let Err(error) = in_memory.and(on_disk).and(flushed) {
                 // A full disk is reported once, elsewhere.
                 if !database.log.is_full() {
                     tracing::warn!(
@@ -107,6 +122,7 @@ impl Sweeper {
             swept.expired += expired.expired;
             swept.awaited.extend(expired.awaited);
             swept.wrote |= expired.wrote;
+            swept.is_behind |= expired.is_behind;
         }
         swept
     }
@@ -152,6 +168,8 @@ struct ExpiryPass<'a> {
     overdue: Vec<Origin>,
     now: Stamp,
     absence_ms: u64,
+    /// Size of the loaded and changed objects above which no more keys are loaded until a checkpoint has succeeded.
+    dirty_bytes_max: usize,
     is_writer: bool,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
@@ -159,8 +177,13 @@ struct ExpiryPass<'a> {
 }
 
 impl ExpiryPass<'_> {
-    /// Handles expired keys in memory, starting with stripe `hand`, then those on disk.
-    fn sweep(&self, hand: usize, end: Instant, swept: &mut SweepResult) -> Result<(), StoreError> {
+    /// Handles expired keys in memory, starting with stripe `hand`.
+    fn sweep_memory(
+        &self,
+        hand: usize,
+        end: Instant,
+        swept: &mut SweepResult,
+    ) -> Result<(), StoreError> {
         for step in 0..STRIPES {
             loop {
                 let found = self.database.look((hand + step) % STRIPES, self.now);
@@ -169,23 +192,35 @@ impl ExpiryPass<'_> {
                 }
                 self.try_remove(&found, swept)?;
                 if Instant::now() >= end {
+                    self.database.note_round(self.now, false);
                     return Ok(());
                 }
             }
         }
-        if !self.is_writer && !self.database.cells.counted() {
-            return Ok(());
-        }
-        let mut due = self.database.cold_due(self.now);
-        let begin = hand % due.len().max(1);
-        due.rotate_left(begin);
-        for slice in due {
-            if Instant::now() >= end {
-                break;
+        self.database.note_round(self.now, true);
+        Ok(())
+    }
+
+    /// Handles expired keys that are only on disk.
+    fn sweep_disk(&self, end: Instant, swept: &mut SweepResult) -> Result<(), StoreError> {
+        if !self.database.expiry_lag(self.now).is_zero() {
+            let (_, unsaved) = self.database.memory();
+            if unsaved.dirty.min(unsaved.read) > self.dirty_bytes_max {
+                return Ok(());
             }
-            let found = self.database.walk(slice, self.now)?;
+        }
+        let garbage = if self.is_writer {
+            Garbage::All
+        } else {
+            Garbage::Leftovers
+        };
+        while Instant::now() < end {
+            let Some(found) = self.database.look_on_disk(self.now, garbage) else {
+                return Ok(());
+            };
             self.try_remove(&found, swept)?;
         }
+        swept.is_behind = true;
         Ok(())
     }
 
@@ -201,6 +236,9 @@ impl ExpiryPass<'_> {
 
     fn remove_found(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
         let mut keys: Vec<&[u8]> = Vec::new();
+        let mut unread = Vec::new();
+        // A key that fails does not hold up the others.
+        let mut result = Ok(());
         if self.is_writer {
             let mut stays = Vec::new();
             {
@@ -208,39 +246,75 @@ impl ExpiryPass<'_> {
                 let sweep = self.sweep_of(&commit);
                 for ended in &found.ended {
                     if self.may_remove(&commit, &sweep, ended, swept) && !self.is_passive {
-                        keys.push(&ended.key);
+                        if ended.is_unread {
+                            unread.push(ended);
+                        } else {
+                            keys.push(&ended.key);
+                        }
                     } else if self.passed_ms(ended) > AWAY_MS {
                         stays.push(&ended.key);
                     }
                 }
             }
             for key in stays {
-                self.database.unload_expired(key, self.now);
+                self.database.unload_expired(key);
             }
         }
         if self.is_writer && !self.is_passive {
             keys.extend(found.hollow.iter().map(Vec::as_slice));
             for key in &found.fields {
-                self.remove_fields(key, swept)?;
+                result = result.and(self.remove_fields(key, swept));
             }
         } else {
             let left = found.hollow.iter().chain(&found.fields);
             self.database.keep(left.map(Vec::as_slice));
         }
         for batch in keys.chunks(BATCH_KEYS) {
-            match self.remove(batch, swept) {
-                Err(StoreError::TooLarge { .. }) => self.remove_in_parts(batch, swept)?,
-                done => done?,
-            }
+            result = result.and(self.remove_batch(batch, swept));
+        }
+        for ended in unread {
+            result = result.and(self.remove_unread(ended, swept));
         }
         for key in &found.dead {
-            let dropped = self.database.drop_dead(key, &self.members)?;
-            if dropped.is_left {
-                self.database.keep(std::iter::once(key.as_slice()));
+            result = result.and(self.drop_dead(key, swept));
+        }
+        result
+    }
+
+    /// Removes keys with one record if possible, and otherwise one by one.
+    fn remove_batch(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+        match self.remove(keys, swept) {
+            Err(StoreError::TooLarge { .. }) => self.remove_in_parts(keys, swept),
+            Err(StoreError::Tree(_)) if keys.len() > 1 => {
+                let mut result = Ok(());
+                for key in keys {
+                    result = result.and(self.remove_batch(&[key], swept));
+                }
+                result
             }
-            if dropped.is_awaited && self.is_writer {
-                swept.awaited.insert(self.database.number);
-            }
+            done => done,
+        }
+    }
+
+    /// Removes a long string without reading it. If a client has loaded it meanwhile, it is found again in memory.
+    fn remove_unread(&self, ended: &Ended, swept: &mut SweepResult) -> Result<(), StoreError> {
+        let key = ended.key.as_slice();
+        let mut locked = self
+            .database
+            .lock_key(hash_key(key), key, Access::Replace, self.now)?;
+        if locked.expire_unread(ended.end)? {
+            self.report_expired(&[key], swept);
+        }
+        Ok(())
+    }
+
+    fn drop_dead(&self, key: &[u8], swept: &mut SweepResult) -> Result<(), StoreError> {
+        let dropped = self.database.drop_dead(key, &self.members)?;
+        if dropped.is_left {
+            self.database.keep(std::iter::once(key));
+        }
+        if dropped.is_awaited && self.is_writer {
+            swept.awaited.insert(self.database.number);
         }
         Ok(())
     }
@@ -348,15 +422,19 @@ impl ExpiryPass<'_> {
             }
         })?;
         if locked.commit(&effects)?.is_some() {
-            swept.wrote = true;
-            swept.expired += expired.len() as u64;
-            self.notifier
-                .publish(expired.into_iter().map(|key| KeyEvent {
-                    database: self.database.number,
-                    event: Event::EXPIRED,
-                    key,
-                }));
+            self.report_expired(&expired, swept);
         }
         Ok(())
+    }
+
+    /// Counts a record that has removed these keys, and publishes their events.
+    fn report_expired(&self, keys: &[&[u8]], swept: &mut SweepResult) {
+        swept.wrote = true;
+        swept.expired += keys.len() as u64;
+        self.notifier.publish(keys.iter().map(|key| KeyEvent {
+            database: self.database.number,
+            event: Event::EXPIRED,
+            key,
+        }));
     }
 }

@@ -9,7 +9,7 @@ use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, damage};
-use crate::maintenance::{compaction, scrub};
+use crate::maintenance::{compaction, scrub, time_index};
 use crate::maintenance::{role_check, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
@@ -59,7 +59,7 @@ pub struct Running {
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
-    keeping: [JoinHandle<()>; 3],
+    keeping: [JoinHandle<()>; 4],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
@@ -342,17 +342,17 @@ fn serve(
             .syncer
             .run(&instance.store, |took| synced.synced(took));
     })?;
-    let (scheduler, scrubber) = (Arc::clone(&server), Arc::clone(&server));
-    let compactor = Arc::clone(&server);
+    let spawn_task = |name, run: fn(&Arc<Server>)| {
+        let server = Arc::clone(&server);
+        spawn(name, move || run(&server))
+    };
     let keeping = [
-        spawn("tandem-upkeep", move || schedule::run(&scheduler))?,
-        spawn("tandem-scrub", move || scrub::run(&scrubber))?,
-        spawn("tandem-compact", move || compaction::run(&compactor))?,
+        spawn_task("tandem-upkeep", schedule::run)?,
+        spawn_task("tandem-scrub", |server| scrub::run(server))?,
+        spawn_task("tandem-compact", |server| compaction::run(server))?,
+        spawn_task("tandem-by-time", |server| time_index::run(server))?,
     ];
-    let unloader = Arc::clone(&server);
-    let unloading = spawn("tandem-memory", move || {
-        unload::run(&unloader);
-    })?;
+    let unloading = spawn_task("tandem-memory", |server| unload::run(server))?;
     let taker = Arc::clone(&server);
     let take = move |socket, listener_kind| forward::accept(&taker, socket, listener_kind);
     serving.push(spawn("tandem-accept", move || acceptor.run(take))?);

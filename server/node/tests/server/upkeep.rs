@@ -45,12 +45,17 @@ fn expired_keys_that_are_only_on_disk_are_swept_too() {
     let mut client = site.client();
     client.ok(&["DEBUG", "SET-ACTIVE-EXPIRE", "0"]);
     for n in 0..50 {
-        client.ok(&["SET", &format!("k{n}"), "v", "PX", "1"]);
+        // The longer values are removed through their stubs.
+        client.ok(&["SET", &format!("k{n}"), &"v".repeat(20 * n), "PX", "1"]);
     }
     client.ok(&["DEBUG", "CHECKPOINT"]);
     site.restart();
-    until("all are swept", || keyspace(&site).is_none());
+    until("all are swept", || {
+        site.number("stats", "expired_keys") == 50
+    });
+    assert_eq!(keyspace(&site), None);
     assert!(is_forgotten(&site, "k7"));
+    assert!(is_forgotten(&site, "k49"));
 }
 
 #[test]

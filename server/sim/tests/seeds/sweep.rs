@@ -10,6 +10,7 @@ use tandem_merge::history::Sweep;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
+use tandem_store::database::Garbage;
 use tandem_store::hash::STRIPES;
 
 impl World {
@@ -20,9 +21,10 @@ impl World {
         let mut found: Vec<_> = (0..STRIPES)
             .map(|stripe| database.look(stripe, now))
             .collect();
-        for slice in database.cold_due(now) {
-            found.push(database.walk(slice, now)?);
-        }
+        while database.index_step()? {}
+        found.extend(std::iter::from_fn(|| {
+            database.look_on_disk(now, Garbage::All)
+        }));
         for key in found.iter().flat_map(|one| &one.dead) {
             database.drop_dead(key, &identity.members)?;
         }

@@ -1,7 +1,7 @@
-//! Replaces a string that is not in memory, without reading its value.
+//! Replaces or expires a string that is not in memory, without reading its value.
 //!
 //! The key is locked with only its stub, and appears absent. The stand-in for the string enters the stripe directly
-//! before the `SET` is applied to it, so nothing else ever sees the stand-in.
+//! before the effect is applied to it, so nothing else ever sees the stand-in.
 
 use super::{Cells, KeyGuard};
 use crate::error::StoreError;
@@ -40,7 +40,7 @@ impl Cells {
     ) -> Option<Slice> {
         let tree = Some(self.tree()).filter(|tree| tree.may_have_stub(key))?;
         let version = tree.version();
-        let (_, stub) = MutexGuard::unlocked(stripe, || tree.stub(key)).ok()??;
+        let stub = MutexGuard::unlocked(stripe, || tree.stub(key)).ok()??;
         let is_current = Arc::ptr_eq(&tree, &self.tree()) && tree.version() == version;
         (is_current && stripe.bucket(hash, key).is_none()).then_some(stub)
     }
@@ -57,7 +57,14 @@ impl Cells {
         effect: &Effect<'_>,
         context: Context<'_>,
     ) -> Result<Option<Bucket>, StoreError> {
-        if is_replacement(effect)
+        let removes_all = match effect {
+            Effect::Expire { end, .. } => {
+                Object::expiry_of_stub(stub).is_some_and(|(deadline, _)| deadline <= *end)
+            }
+            _ => true,
+        };
+        if removes_all
+            && is_replacement(effect)
             && let Some(stand_in) = Object::from_stub(key, stub, context)
         {
             return Ok(Some(stripe.admit_as(hash, stand_in, 0)));
@@ -70,7 +77,8 @@ impl Cells {
 /// Whether the stub of a string can be enough to apply an effect to it.
 #[inline]
 pub(crate) fn is_replacement(effect: &Effect<'_>) -> bool {
-    matches!(effect, Effect::SetString { watermarks, .. } if watermarks.is_empty())
+    matches!(effect, Effect::SetString { .. } | Effect::Expire { .. })
+        && effect.watermarks().is_empty()
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! stripe locked   encode small objects, clone large ones in constant time
-//! no lock        write the run: keys and states, stubs, tombstones of replaced pages, new pages
+//! no lock        write the run: keys and states, stubs, index by time, tombstones of replaced pages, new pages
 //! stripe locked   mark the new leaves as unloadable, unless they have changed meanwhile
 //! ```
 //!
@@ -10,13 +10,14 @@
 
 use super::Cells;
 use super::leaves::Leaves;
+use crate::background::yield_core;
 use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
-use crate::hash::{SLICES, STRIPES, SliceId, hash_key};
+use crate::hash::{SliceId, hash_key};
 use crate::span::Span;
-use crate::stripe::{LARGE_BYTES, Stripe, begin_flush};
-use crate::tree::{ReadScope, Stubs, Summary, Tree};
+use crate::stripe::{Changes, LARGE_BYTES, Stripe, begin_flush};
+use crate::tree::{IndexEdits, ReadScope, Stubs, Summary, Tree, read_due};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_merge::Origins;
@@ -40,13 +41,23 @@ impl Cells {
         let mut leaves = Leaves::default();
         tree.pages().reset_changed();
         let copies = self.begin_run();
+        let mut index_state = None;
         let result = tree.ingest(|scope, sink| {
             let mut stubs = Stubs::new(tree, self.large_bytes / STUB_DIVISOR);
+            let mut index = IndexEdits::new(tree);
             let mut arena = Vec::new();
             let mut spans: Vec<Span> = Vec::new();
             for id in SliceId::all() {
-                self.warm(id);
-                *counts += self.take_dirty(scope, id, &mut arena, &mut spans);
+                let (grown, changes) = self.take_dirty(scope, id, &mut arena, &mut spans);
+                *counts += grown;
+                for span in &spans {
+                    for former in changes.former_of(span.hash) {
+                        index.remove(span.hash, span.key(&arena), former);
+                    }
+                }
+                if !changes.is_empty() {
+                    self.taken.lock().push((id, changes));
+                }
                 spans
                     .sort_unstable_by(|a, b| (a.hash, a.key(&arena)).cmp(&(b.hash, b.key(&arena))));
                 let run: Vec<_> = spans.drain(..).map(|span| span.detach(&arena)).collect();
@@ -63,6 +74,13 @@ impl Cells {
                         state = Some(leaves.encode(tree, span.hash, &key, object));
                     }
                     stubs.note(&key, state.as_deref());
+                    let due = span.large.as_ref().map_or(Ok(span.due), read_due)?;
+                    index.add(
+                        span.hash,
+                        &key,
+                        due,
+                        state.as_deref().map_or(0, <[u8]>::len),
+                    );
                     sink.put(span.hash, &key, state)?;
                 }
             }
@@ -82,42 +100,51 @@ impl Cells {
                 knows_rosters: true,
             })?;
             stubs.write(sink)?;
+            index_state = Some(index.write(sink)?);
             leaves.write(sink, &self.snapshots)?;
             seal()
         });
         self.snapshots.release();
         if result.is_ok() {
+            if let Some(state) = index_state {
+                tree.set_index(state);
+            }
             self.settle_leaves(tree, &leaves);
         } else {
             *counts += self.end_run();
-            self.settle(|flags| flags | flags::DIRTY);
+            self.redirty(0);
         }
         result
     }
 
-    /// Takes snapshots of the dirty objects in a slice. Returns the change of the tree's counts.
+    /// Takes snapshots of the dirty objects in a slice. Returns the change of the tree's counts, and the changed keys.
     fn take_dirty(
         &self,
         scope: &ReadScope,
         id: SliceId,
         arena: &mut Vec<u8>,
         spans: &mut Vec<Span>,
-    ) -> Counts {
+    ) -> (Counts, Changes) {
+        yield_core();
+        let has_many = self.lock_stripe(id.stripe).has_many_changes(id.slice);
+        if has_many {
+            self.warm(id);
+        }
         let mut guard = self.stripes[id.stripe].lock();
         let stripe: &mut Stripe = &mut guard;
         let (mut grown, mut cleaned) = (Counts::default(), 0);
         let early = self.pass(id);
-        for object in stripe.slice_mut(scope, id.slice) {
-            if object.flags() & flags::DIRTY == 0 || early.iter().any(|one| one.key == object.key())
-            {
-                continue;
+        let changes = stripe.take_changes(scope, id.slice, |object| {
+            if early.iter().any(|one| one.key == object.key()) {
+                return;
             }
             grown += begin_flush(object);
             cleaned += object.heap_bytes();
             let hash = hash_key(object.key());
             spans.push(Span::copy(hash, object, self.large_bytes, arena));
-        }
+        });
         for one in early {
+            stripe.keep_change(one.hash, &changes);
             let copy = |object| Span::copy(one.hash, object, self.large_bytes, arena);
             spans.extend(one.object.as_ref().map(copy));
         }
@@ -133,47 +160,45 @@ impl Cells {
         }
         stripe.unsaved.drop_dirty(cleaned);
         stripe.unsaved.flushing += cleaned;
-        grown
+        (grown, changes)
     }
 
     /// Completes [`Cells::ingest_dirty`], after which its objects can be unloaded.
     pub(crate) fn flushed(&self) {
-        self.settle(|flags| flags);
+        let taken = std::mem::take(&mut *self.taken.lock());
+        for (id, changes) in taken {
+            yield_core();
+            if changes.is_all() {
+                self.warm(id);
+            }
+            self.lock_stripe(id.stripe).settle(id.slice, &changes);
+        }
+        self.end_flushing();
     }
 
     /// Marks the objects of a run as dirty again, because a flush has replaced its tree with an empty one.
     pub(crate) fn redirty_flushed(&self) {
-        let in_tree = flags::IN_TREE | flags::TREE_PRESENT | flags::TREE_EXPIRES;
-        self.settle(|flags| (flags & !in_tree) | flags::DIRTY);
+        self.redirty(flags::IN_TREE | flags::TREE_PRESENT | flags::TREE_EXPIRES);
     }
 
-    /// Clears [`flags::FLUSHING`] on all objects that have it, and applies `change` to their flags.
-    fn settle(&self, change: impl Fn(u8) -> u8) {
-        for at in 0..STRIPES {
-            for slice in 0..SLICES {
-                self.warm(SliceId { stripe: at, slice });
-                let mut stripe = self.stripes[at].lock();
-                let (mut void, mut again) = (false, 0);
-                for mut object in stripe.headers(slice) {
-                    let flags = object.flags();
-                    if flags & flags::FLUSHING != 0 {
-                        let changed = change(flags & !flags::FLUSHING);
-                        if changed & !flags & flags::DIRTY != 0 {
-                            again += object.heap_bytes();
-                        }
-                        object.set_flags(changed);
-                        void |= object.is_void();
-                    }
-                }
-                stripe.unsaved.redirty(again);
-                if void {
-                    stripe.unload(slice, |object| {
-                        !object.is_void() || object.flags() & flags::DIRTY != 0
-                    });
-                }
-            }
-            let unsaved = &mut self.stripes[at].lock().unsaved;
-            (unsaved.flushing, unsaved.copied) = (0, 0);
+    /// Makes all objects with [`flags::FLUSHING`] dirty again, and clears the flags `lost` on them.
+    fn redirty(&self, lost: u8) {
+        let taken = std::mem::take(&mut *self.taken.lock());
+        for (id, changes) in taken {
+            self.lock_stripe(id.stripe).restore_changes(changes);
+        }
+        for id in SliceId::all() {
+            self.warm(id);
+            self.lock_stripe(id.stripe).redirty(id.slice, lost);
+        }
+        self.end_flushing();
+    }
+
+    fn end_flushing(&self) {
+        for stripe in &self.stripes {
+            let unsaved = &mut stripe.lock().unsaved;
+            unsaved.flushing = 0;
+            unsaved.copied = 0;
         }
     }
 }

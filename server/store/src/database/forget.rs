@@ -1,8 +1,7 @@
 //! Finds garbage: expired keys, keys without content, and dead contributions to counters (merge-model.md, rules 9 to
 //! 11). The caller decides whether to remove it.
 //!
-//! A key in memory is found through the agenda of its slice. A key that is only in the tree is found by an occasional
-//! walk through its slice.
+//! A key in memory is found through the agenda of its slice. For the others, see `due_on_disk.rs`.
 
 use super::Database;
 use crate::cells::Cells;
@@ -19,9 +18,6 @@ use tandem_merge::{Dot, NEVER, Object, Stamp};
 
 /// Maximum number of agenda entries that are processed under one lock of a stripe.
 const CHECKED_MAX: usize = 1_000;
-/// Minimum interval between walks through a slice, per key that is only in the tree. This limits walks to a small share
-/// of a core for any number of keys.
-const WALK_MS: u64 = 50;
 /// Delay before a postponed key is checked again.
 const RETRY_MS: u64 = 60_000;
 
@@ -38,6 +34,8 @@ pub struct Ended {
     pub is_only_here: bool,
     /// Whether the key is visible again, because a master that did not know of the expiry wrote to it afterwards.
     pub is_shown: bool,
+    /// Whether it is a long string on disk, of which only the stub was read.
+    pub is_unread: bool,
 }
 
 impl Ended {
@@ -73,6 +71,13 @@ impl Found {
             && self.fields.is_empty()
     }
 
+    pub(super) fn append(&mut self, other: Self) {
+        self.ended.extend(other.ended);
+        self.hollow.extend(other.hollow);
+        self.dead.extend(other.dead);
+        self.fields.extend(other.fields);
+    }
+
     /// Classifies one object. Also returns the time at which it is due again.
     fn of(object: &Object, now: Stamp, is_only_here: bool) -> (Self, Stamp) {
         let mut found = Self::default();
@@ -85,10 +90,7 @@ impl Found {
     fn add(&mut self, examined: Result<(Self, Stamp), TreeError>, now: Stamp) -> Stamp {
         match examined {
             Ok((one, next)) => {
-                self.ended.extend(one.ended);
-                self.hollow.extend(one.hollow);
-                self.dead.extend(one.dead);
-                self.fields.extend(one.fields);
+                self.append(one);
                 next
             }
             Err(error) => {
@@ -100,7 +102,7 @@ impl Found {
     }
 
     /// Lists an object if it needs cleaning up. Returns its next expiry in the future, or [`NEVER`].
-    fn examine(&mut self, object: &Object, now: Stamp, is_only_here: bool) -> Stamp {
+    pub(super) fn examine(&mut self, object: &Object, now: Stamp, is_only_here: bool) -> Stamp {
         let end = match object.deadline() {
             0 => NEVER,
             end => end,
@@ -118,6 +120,7 @@ impl Found {
                 by: object.ttl_dots().collect(),
                 is_only_here,
                 is_shown: object.shows_after(object.hidden_upto(now)),
+                is_unread: false,
             });
         } else if object.has_dead() {
             self.dead.push(key());
@@ -131,7 +134,7 @@ impl Found {
     }
 
     /// Reports the expired keys to the listener, and excludes them from the counts.
-    fn note(&self, stripe: &mut Stripe, cells: &Cells) {
+    pub(super) fn note(&self, stripe: &mut Stripe, cells: &Cells) {
         for ended in &self.ended {
             let hash = hash_key(&ended.key);
             if let Some(listener) = cells.listener.get()
@@ -184,52 +187,14 @@ impl Database {
         found
     }
 
-    /// Returns the slices that are due for a [`walk`](Self::walk).
-    pub fn cold_due(&self, now: Stamp) -> Vec<SliceId> {
-        let mut due = Vec::new();
-        for at in 0..STRIPES {
-            let stripe = self.cells.lock_stripe(at);
-            due.extend(
-                stripe
-                    .cold_due
-                    .before(now)
-                    .map(|slice| SliceId { stripe: at, slice }),
-            );
+    /// Notes whether the round that began at `now` has checked all resident keys that were due.
+    pub fn note_round(&self, now: Stamp, is_complete: bool) {
+        let late = &self.cells.sweep.late_in_memory;
+        if is_complete {
+            late.store(NEVER, Ordering::Relaxed);
+        } else {
+            late.fetch_min(now, Ordering::Relaxed);
         }
-        due
-    }
-
-    /// Checks the keys of a slice that are only in the tree.
-    pub fn walk(&self, id: SliceId, now: Stamp) -> Result<Found, StoreError> {
-        let (mut found, mut next, mut count) = (Found::default(), NEVER, 0);
-        let mut stripe = self.cells.lock_stripe(id.stripe);
-        if !stripe.is_whole(id.slice) {
-            let tree = self.cells.tree();
-            for stored in tree.scan(id.first(), id.last()) {
-                let stored = stored?;
-                if stripe.bucket(stored.hash, stored.key()).is_none() {
-                    let examined = ReadScope::run(|scope| {
-                        let object = tree.load(scope, stored.key(), stored.state());
-                        object.map(|object| Found::of(&object, now, false))
-                    });
-                    let examined = match examined {
-                        Ok(decoded) => Ok(decoded?),
-                        Err(error) => Err(error),
-                    };
-                    next = next.min(found.add(examined, now));
-                    count += 1;
-                }
-            }
-        }
-        if !found.is_empty() {
-            next = next.min(now + stamp_of_ms(RETRY_MS));
-        }
-        if next != NEVER {
-            next = next.max(now + stamp_of_ms(WALK_MS * count));
-        }
-        stripe.cold_due.set(id.slice, next);
-        found.note(&mut stripe, &self.cells);
-        Ok(found)
     }
 
     /// Postpones keys whose garbage must stay until other members have confirmed it.
@@ -241,10 +206,10 @@ impl Database {
     }
 
     /// Unloads an expired key that cannot be removed yet, if it is clean.
-    pub fn unload_expired(&self, key: &[u8], now: Stamp) {
+    pub fn unload_expired(&self, key: &[u8]) {
         let hash = hash_key(key);
         let mut stripe = self.cells.lock_stripe(stripe_of(hash));
-        stripe.unload_expired(hash, key, now + stamp_of_ms(RETRY_MS));
+        stripe.unload_expired(hash, key);
     }
 
     /// Makes all postponed keys due again, and returns their number.

@@ -7,7 +7,9 @@ use crate::error::StoreError;
 use crate::hash::hash_key;
 use crate::stripe::Stripe;
 use crate::tree::ReadScope;
-use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
+use tandem_merge::{
+    Draft, Effect, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp, Watermarks,
+};
 
 /// One key locked for one command. Its object is only accessible within [`read`](Self::read).
 #[derive(Debug)]
@@ -36,7 +38,7 @@ pub struct KeyView<'v> {
 pub enum Access {
     /// The command may read the old value.
     Any,
-    /// The command overwrites the key with a string. See [`LockedKey::is_unread`].
+    /// The command overwrites the key with a string, or expires it. See [`LockedKey::is_unread`].
     Replace,
 }
 
@@ -88,6 +90,21 @@ impl<'d> LockedKey<'d, '_> {
     #[inline]
     pub fn is_unread(&self) -> bool {
         self.guard.stub.is_some()
+    }
+
+    /// Removes an unread string if its stub shows that all of it has expired at `end`. Returns whether it did.
+    pub fn expire_unread(&mut self, end: Stamp) -> Result<bool, StoreError> {
+        let expiry = self.guard.stub.as_deref().and_then(Object::expiry_of_stub);
+        if end >= self.now || expiry.is_none_or(|(deadline, _)| deadline != end) {
+            return Ok(false);
+        }
+        let mut effects = EffectWriter::default();
+        effects.push(&Effect::Expire {
+            key: self.key,
+            end,
+            watermarks: Watermarks::default(),
+        });
+        Ok(self.commit(&effects)?.is_some())
     }
 
     /// Whether locking had to wait for another thread or to read the tree.

@@ -1,8 +1,8 @@
 //! Missing and damaged pages. Every way in which data leaves a database reports them, and no other operation fails.
 
-use super::Database;
+use super::{Database, Garbage};
 use crate::error::StoreError;
-use crate::hash::{STRIPES, SliceId, hash_key};
+use crate::hash::{STRIPES, hash_key};
 use crate::log::LogError;
 use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, try_open, unload_all};
 use crate::resync::{Mode, Source};
@@ -249,8 +249,8 @@ fn the_sweeper_and_the_unloader_skip_a_key_whose_expiries_are_unreadable() {
         ended.map(|one| one.key).collect::<Vec<_>>()
     };
     let database = std::sync::Arc::clone(&site.database);
-    let walks = SliceId::all().map(|id| database.walk(id, late).expect("walks"));
-    assert_eq!(expired(walks.collect()), [b"expired"]);
+    let on_disk = |now| std::iter::from_fn(|| database.look_on_disk(now, Garbage::All)).collect();
+    assert_eq!(expired(on_disk(late)), [b"expired"]);
     assert_other_keys_work(&mut site);
 
     drop(
@@ -261,9 +261,6 @@ fn the_sweeper_and_the_unloader_skip_a_key_whose_expiries_are_unreadable() {
     let looks = (0..STRIPES).map(|stripe| database.look(stripe, late));
     assert_eq!(expired(looks.collect()), [b"expired"]);
     unload_all(&database);
-    assert!(
-        database.cold_due(1).contains(&SliceId::of(hash_key(KEY))),
-        "the key is checked again"
-    );
+    assert_eq!(expired(on_disk(late + stamp_of_ms(60_000))), [b"expired"]);
     assert_other_keys_work(&mut site);
 }

@@ -13,7 +13,7 @@ use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{hash_key, stripe_of};
 use crate::scan_step::ScanStep;
-use crate::tree::{Sink, Tree};
+use crate::tree::{IndexEdits, Sink, Tree};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -125,6 +125,7 @@ struct Merging<'d> {
     counted: bool,
     state: Vec<u8>,
     large: Vec<Postponed>,
+    index: IndexEdits<'d>,
 }
 
 fn run(
@@ -141,6 +142,7 @@ fn run(
         counted: mode == Mode::Merge && database.cells.counted(),
         state: Vec::new(),
         large: Vec::new(),
+        index: IndexEdits::new(tree),
     };
     let early = || StoreError::from(ResyncError::EndedEarly);
     tree.ingest(|_, sink| {
@@ -153,6 +155,8 @@ fn run(
                 Ok(Job::End) | Err(_) => return Err(early()),
             }
         }
+        // The side reads the state of the index from the tree.
+        merging.index.write(sink)?;
         Ok(())
     })?;
     let contents = TreeContents {
@@ -308,7 +312,9 @@ impl Merging<'_> {
             self.state.clear();
             object.encode(&mut self.state);
         }
-        sink.put(hash, object.key(), Some(state.unwrap_or(&self.state)))?;
+        let state = state.unwrap_or(&self.state);
+        sink.put(hash, object.key(), Some(state))?;
+        self.index.add_if_room(hash, object, state.len());
         self.counts += Counts::of(object);
         self.counted |= object.has_contributions();
         Ok(())

@@ -1,5 +1,6 @@
 //! Full resyncs between databases that keep writing, compared with a database that applied every record.
 
+pub(crate) mod index;
 mod large;
 mod refill;
 pub(crate) mod world;

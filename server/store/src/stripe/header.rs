@@ -29,8 +29,4 @@ impl<'o> Header<'o> {
     pub(crate) fn has_many_pages(&self) -> bool {
         self.0.has_many_pages()
     }
-
-    pub(crate) fn is_void(&self) -> bool {
-        self.0.is_void()
-    }
 }

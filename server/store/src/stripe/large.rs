@@ -2,6 +2,7 @@
 
 use super::{Stripe, begin_flush};
 use crate::counts::Counts;
+use crate::due::Due;
 use crate::flags;
 use crate::hash::{hash_key, slice_of, table_hash};
 use crate::tree::ReadScope;
@@ -88,6 +89,7 @@ impl Stripe {
             return;
         };
         let (had, before, flags) = (Counts::of(object), object.heap_bytes(), object.flags());
+        let former = (flags & flags::DIRTY == 0).then(|| Due::of(object.summary()));
         join(object, part, &origins);
         object.set_flags((flags & !flags::LOADED) | flags::DIRTY | flags::TOUCHED);
         let (has, after) = (Counts::of(object), object.heap_bytes());
@@ -95,5 +97,10 @@ impl Stripe {
         self.counts -= had;
         self.bytes = self.bytes + after - before;
         self.unsaved.change(flags, before, after);
+        if let Some(former) = former {
+            self.slices.note_change(hash, former);
+        }
+        // The part may bring expiries or dead contributions.
+        self.enter(0, hash);
     }
 }

@@ -1,11 +1,13 @@
 //! The slices of a stripe. Only those that hold objects take memory, so that a database with few keys
 //! is small.
 
+use super::changes::Changes;
 use crate::agenda::Agenda;
-use crate::hash::{SLICES, SliceId};
+use crate::due::Due;
+use crate::hash::{SLICES, SliceId, slice_of};
 use hashbrown::HashTable;
 use std::cell::Cell;
-use tandem_merge::{NEVER, Object, Stamp};
+use tandem_merge::{Object, Stamp};
 
 /// Index of a slice that is not allocated.
 const ABSENT: u8 = u8::MAX;
@@ -19,6 +21,7 @@ pub(super) struct Slice {
     pub(super) table: HashTable<Object>,
     /// The times at which its keys expire or need cleaning up.
     pub(super) agenda: Agenda,
+    pub(super) changes: Changes,
 }
 
 /// The slices of one stripe.
@@ -58,8 +61,22 @@ impl Slices {
     /// Returns a slice in order to add to its agenda.
     pub(super) fn schedule(&mut self, number: usize) -> Option<&mut Slice> {
         self.scheduled |= 1 << number;
+        self.resize(number)
+    }
+
+    /// Returns a slice for a change that may allocate or free memory.
+    #[inline]
+    pub(super) fn resize(&mut self, number: usize) -> Option<&mut Slice> {
         self.measured.take();
         self.get_mut(number)
+    }
+
+    /// Must be called when an object becomes dirty. `former` describes it as it was before.
+    #[inline]
+    pub(super) fn note_change(&mut self, hash: u64, former: Due) {
+        if let Some(slice) = self.resize(slice_of(hash)) {
+            slice.changes.note(hash, former, slice.table.len());
+        }
     }
 
     /// Returns the slices whose agendas may have entries, one bit each.
@@ -96,6 +113,7 @@ impl Slices {
             number,
             table: HashTable::new(),
             agenda: Agenda::default(),
+            changes: Changes::default(),
         });
     }
 
@@ -124,59 +142,16 @@ impl Slices {
     /// Returns the heap size without the objects.
     pub(super) fn heap_bytes(&self) -> usize {
         let bytes = |slice: &Slice| {
-            size_of::<Slice>() + slice.table.allocation_size() + slice.agenda.heap_bytes()
+            size_of::<Slice>()
+                + slice.table.allocation_size()
+                + slice.agenda.heap_bytes()
+                + slice.changes.heap_bytes()
         };
         let sum = || self.held.iter().map(bytes).sum();
         let total = self.measured.get().unwrap_or_else(sum);
         debug_assert_eq!(total, sum(), "no allocation changes unnoticed");
         self.measured.set(Some(total));
         total
-    }
-}
-
-/// For each slice, the earliest time at which a key that is only in the tree may need sweeping. Needs no allocation
-/// while all slices have the same time.
-#[derive(Debug)]
-pub(crate) enum ColdDue {
-    All(Stamp),
-    Each(Box<[Stamp; SLICES]>),
-}
-
-impl ColdDue {
-    pub(crate) fn get(&self, slice: usize) -> Stamp {
-        match self {
-            Self::All(due) => *due,
-            Self::Each(each) => each[slice],
-        }
-    }
-
-    pub(crate) fn set(&mut self, slice: usize, due: Stamp) {
-        if due == self.get(slice) {
-            return;
-        }
-        if let Self::All(all) = *self {
-            *self = Self::Each(Box::new([all; SLICES]));
-        }
-        if let Self::Each(each) = self {
-            each[slice] = due;
-            if each.iter().all(|one| *one == NEVER) {
-                *self = Self::All(NEVER);
-            }
-        }
-    }
-
-    /// Sets the time of a slice to `due`, unless it is already earlier.
-    pub(crate) fn lower(&mut self, slice: usize, due: Stamp) {
-        self.set(slice, due.min(self.get(slice)));
-    }
-
-    /// Iterates over the slices that are due.
-    pub(crate) fn before(&self, now: Stamp) -> impl Iterator<Item = usize> {
-        let count = match self {
-            Self::All(due) if *due >= now => 0,
-            _ => SLICES,
-        };
-        (0..count).filter(move |slice| self.get(*slice) < now)
     }
 }
 

@@ -3,7 +3,6 @@
 use super::slices::Slice;
 use super::{Stripe, next_look_at};
 use crate::agenda::Agenda;
-use crate::flags;
 use crate::hash::{SliceId, hash_key, slice_of, table_hash};
 use crate::tree::{ReadScope, TreeError};
 use tandem_merge::{NEVER, Object, Stamp};
@@ -91,25 +90,5 @@ impl Stripe {
             }
         }
         stayed.len()
-    }
-
-    /// Unloads a clean key, and schedules a walk through its slice no later than `by`.
-    pub(crate) fn unload_expired(&mut self, hash: u64, key: &[u8], by: Stamp) {
-        let at = slice_of(hash);
-        let Some(slice) = self.slices.get_mut(at) else {
-            return;
-        };
-        let found = slice
-            .table
-            .find_entry(table_hash(hash), |object| object.key() == key);
-        let Ok(slot) = found else { return };
-        let flags = slot.get().flags();
-        if flags & (flags::IN_TREE | flags::DIRTY | flags::FLUSHING) != flags::IN_TREE {
-            return;
-        }
-        let (object, _) = slot.remove();
-        self.bytes -= object.heap_bytes();
-        self.whole &= !(1 << at);
-        self.cold_due.lower(at, by);
     }
 }

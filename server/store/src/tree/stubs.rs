@@ -1,4 +1,4 @@
-//! Stubs of long strings, which let `SET` replace one without reading it.
+//! Stubs of long strings, which let `SET` and the sweeper remove one without reading it.
 //!
 //! A stub takes a few bytes beside its key. The stubs are stored together and in the order of the keys, so they stay in
 //! the page cache when the values do not. A string need not have a stub, but a stub always describes the newest state
@@ -40,15 +40,13 @@ impl Tree {
         self.has_stubs.load(Ordering::Acquire) && key.len() <= STUB_KEY_BYTES_MAX
     }
 
-    /// Returns the size of the state of a key, and its stub.
-    pub(crate) fn stub(&self, key: &[u8]) -> Result<Option<(usize, Slice)>, TreeError> {
+    /// Returns the stub of a key.
+    pub(crate) fn stub(&self, key: &[u8]) -> Result<Option<Slice>, TreeError> {
         if !self.may_have_stub(key) {
             return Ok(None);
         }
-        Ok(self.row(&RowKey::of_stub(key))?.and_then(|row| {
-            let size = u32::from_le_bytes(*row.first_chunk()?);
-            Some((size as usize, row[SIZE_BYTES..].into()))
-        }))
+        let row = self.row(&RowKey::of_stub(key))?;
+        Ok(row.and_then(|row| row.get(SIZE_BYTES..).map(Slice::from)))
     }
 }
 
@@ -87,7 +85,7 @@ impl<'t> Stubs<'t> {
         }
     }
 
-    /// Writes the stubs. Must follow the summary and precede all pages.
+    /// Writes the stubs. Must follow the summary and precede the index by time.
     pub(crate) fn write(mut self, sink: &mut Sink<'_>) -> Result<(), TreeError> {
         if self.changed.is_empty() || !self.tree.keeps_stubs() {
             return Ok(());

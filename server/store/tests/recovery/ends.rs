@@ -4,6 +4,7 @@ use crate::site::Site;
 use tandem_merge::Kind;
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_sim::disk::Crash;
+use tandem_store::database::Garbage;
 use tandem_store::hash::STRIPES;
 
 /// Returns the keys that the sweeper finds expired at this time.
@@ -65,7 +66,7 @@ fn each_key_is_found_once_after_it_has_expired() {
 }
 
 #[test]
-fn keys_that_are_only_on_disk_are_found_by_a_walk() {
+fn keys_that_are_only_on_disk_are_found_through_the_index() {
     let mut site = Site::new(u64::MAX).write_as(1);
     for n in 0..500 {
         set_until(&mut site, &format!("k{n}"), 100_000);
@@ -76,12 +77,13 @@ fn keys_that_are_only_on_disk_are_found_by_a_walk() {
     let site = site.crash(Crash::Power);
     assert!(ended(&site, 200_000).is_empty(), "memory holds nothing");
     let now = stamp_of_ms(200_000);
-    let due = site.database.cold_due(now);
-    let found = due.iter().map(|slice| site.database.walk(*slice, now));
-    let count: usize = found.map(|found| found.unwrap().ended.len()).sum();
+    let look = || site.database.look_on_disk(now, Garbage::All);
+    let count: usize = std::iter::from_fn(look)
+        .map(|found| found.ended.len())
+        .sum();
     assert_eq!(count, 500);
     assert_eq!(site.database.cells.keys(), 500);
-    assert!(site.database.cold_due(now).is_empty(), "not again at once");
+    assert!(look().is_none(), "not again at once");
 }
 
 #[test]

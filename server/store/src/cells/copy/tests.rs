@@ -5,6 +5,7 @@ use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
 use crate::resync::Mode;
+use crate::resync::tests::index::assert_index_is_exact;
 use crate::resync::tests::world::{
     LATE_MS, Link, Resync, Site, assert_no_page_is_lost_or_leaked, copy_of, digest, name, open,
     unload_all,
@@ -61,6 +62,7 @@ fn change_elements(random: &mut Rng, draft: &mut Draft<'_>, key: &[u8]) {
 fn checkpoint(database: &Database) {
     assert!(database.checkpoint().expect("checkpoints"));
     assert_no_page_is_lost_or_leaked(database);
+    assert_index_is_exact(database);
 }
 
 /// Asserts that recovery from a copy of this directory gives the data of `site`.
@@ -172,6 +174,9 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
             assert!(Instant::now() < deadline, "no run was stopped half way");
             fill(&mut site, from, b"new");
             fill(&mut site, to, b"old");
+            for (key, end_ms) in [(from, 2 * LATE_MS), (to, 3 * LATE_MS)] {
+                site.command(|draft| assert!(draft.expire(key.as_bytes(), stamp_of_ms(end_ms))));
+            }
             checkpoint(&database);
             on_keys(&site, [from, to], |draft| {
                 draft.put(from.as_bytes(), Kind::Hash, b"f", b"v")
