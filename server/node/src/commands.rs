@@ -18,6 +18,7 @@ mod caching;
 mod client;
 mod cluster;
 mod command_log;
+mod compact;
 mod compile;
 mod connection;
 mod data;

@@ -5,6 +5,7 @@ mod cache;
 pub(crate) mod compaction;
 mod indexer;
 pub mod log_space;
+mod manual_compaction;
 mod pacing;
 pub(crate) mod role_check;
 pub(crate) mod schedule;

@@ -3,6 +3,7 @@
 pub mod accept_health;
 pub(crate) mod arrivals;
 pub mod clients;
+pub(crate) mod compact_requests;
 pub(crate) mod eviction;
 pub mod failover;
 pub mod functions;

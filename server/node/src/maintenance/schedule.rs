@@ -1,6 +1,7 @@
 //! The maintenance thread: tasks of each round and of each second.
 
 use super::log_space::Footprint;
+use super::manual_compaction::ManualCompaction;
 use super::{SweepResult, Sweeper, log_space, upkeep};
 use crate::base::machine::uptime_ms;
 use crate::instance::identity::{StoredRole, Target};
@@ -41,6 +42,7 @@ pub(crate) fn run(server: &Arc<Server>) {
         periods: 0,
         commands: 0,
     };
+    let mut compaction = ManualCompaction::default();
     loop {
         let hz = server.instance.config.read().hz.max(1);
         let period = SECOND / hz;
@@ -50,8 +52,10 @@ pub(crate) fn run(server: &Arc<Server>) {
             period
         };
         if !server.upkeep.rest(pause) {
+            compaction.finish(server);
             return;
         }
+        compaction.review(server);
         scheduler.round(period);
         if scheduler.second.elapsed() >= SECOND {
             scheduler.second = Instant::now();

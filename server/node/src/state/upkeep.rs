@@ -1,5 +1,6 @@
 //! Controls the maintenance thread, and holds its measurements.
 
+use super::compact_requests::CompactRequests;
 use crate::replication::archive::Archived;
 use crate::replication::heartbeats::HeartbeatCounts;
 use std::sync::atomic::{AtomicI64, AtomicU64};
@@ -20,6 +21,7 @@ pub struct Upkeep {
     pub counts: HeartbeatCounts,
     /// The last report of the archiver.
     pub(crate) archived: Archived,
+    pub(crate) compact_requests: CompactRequests,
 }
 
 impl Upkeep {

@@ -1,0 +1,61 @@
+//! `COMPACT [databases] [type]`, as in Pika. It only queues the request, and is not replicated.
+
+use tandem_proto::reply::Reply;
+use tandem_store::Store;
+
+use crate::state::server::Server;
+
+/// The types that Pika compacts separately. Here they share their files, so each stands for all.
+const TYPES: [&str; 6] = ["all", "string", "hash", "set", "zset", "list"];
+
+pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
+    match choose(&server.instance.store, &args[1..]) {
+        Ok(databases) => {
+            for database in databases {
+                server.upkeep.compact_requests.add(database);
+            }
+            reply.ok();
+        }
+        Err(text) => reply.error(text),
+    }
+}
+
+/// Returns the stored numbers of the databases to compact.
+fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<u32>, &'static str> {
+    match args {
+        [] => Ok(all(store)),
+        [kind] if is_type(kind) => Ok(all(store)),
+        [names] => named(store, names),
+        [names, kind] if is_type(kind) => named(store, names),
+        [_, _] => Err("ERR invalid DB type; use all, string, hash, set, zset or list"),
+        _ => Err("ERR wrong number of arguments for 'compact' command"),
+    }
+}
+
+fn is_type(word: &[u8]) -> bool {
+    TYPES
+        .iter()
+        .any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
+}
+
+fn all(store: &Store) -> Vec<u32> {
+    store.opened().map(|database| database.number).collect()
+}
+
+/// Resolves a list such as `db0,db3`. The only database of a shard consists of all its partitions.
+fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, &'static str> {
+    let is_shard = store.is_partitioned();
+    let count = if is_shard { 1 } else { store.count() };
+    let numbering = store.numberings().current();
+    let mut stored = Vec::new();
+    for name in String::from_utf8_lossy(names)
+        .to_ascii_lowercase()
+        .split(',')
+    {
+        match name.strip_prefix("db").map(str::parse::<u32>) {
+            Some(Ok(number)) if number < count => stored.push(numbering.stored(number)),
+            _ => return Err("ERR invalid DB; name existing databases, as in COMPACT db0,db1"),
+        }
+    }
+    Ok(if is_shard { all(store) } else { stored })
+}
