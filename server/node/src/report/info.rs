@@ -5,6 +5,7 @@ mod import;
 mod pair;
 mod peers;
 mod replication;
+mod storage;
 mod text;
 
 pub use replication::offset;
@@ -62,6 +63,10 @@ pub fn render(server: &Server, wanted: &[String]) -> String {
                 text.push_str("\r\n");
             }
             one(server, section, &mut text);
+            if section == "stats" && !default && !asks(&["persistence"]) {
+                // Tools for Pika look for this field here.
+                storage::about_requests(server, &mut text);
+            }
         }
     }
     text
@@ -220,6 +225,7 @@ fn about_persistence(server: &Server, out: &mut String) {
     let written: u64 = opened.iter().map(|database| database.log.written()).sum();
     field(out, "aof_current_size", written);
     field(out, "last_sync_age_ms", server.instance.syncer.age_ms());
+    storage::about(server, out);
     for database in opened {
         let position = database.commit().position();
         let name = format!("db{}_log", database.number);

@@ -11,6 +11,7 @@ mod client_expectations;
 mod client_filters;
 mod clocks;
 mod commands;
+mod compact;
 mod encrypted;
 mod eviction;
 mod failover;

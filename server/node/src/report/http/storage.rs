@@ -9,6 +9,8 @@ use tandem_store::log::{BOUNDS_US, GROUPS};
 
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
     databases(server, page)?;
+    compaction(server, page)?;
+    delays(server, page)?;
     syncs(server, page)
 }
 
@@ -131,6 +133,62 @@ fn databases(server: &Server, page: &mut Page<'_>) -> Result {
         page.counters(name, help, each(value))?;
     }
     Ok(())
+}
+
+fn compaction(server: &Server, page: &mut Page<'_>) -> Result {
+    let databases = server.instance.store.opened();
+    let reports: Vec<_> = databases
+        .map(|it| ([("database", it.number)], it.compaction_report()))
+        .collect();
+    page.gauges(
+        "tandem_tables",
+        "Number of data files.",
+        reports.iter().map(|(labels, it)| (*labels, it.tables)),
+    )?;
+    page.gauges(
+        "tandem_garbage_bytes",
+        "Estimated bytes of the data files that hold deleted or overwritten values.",
+        reports
+            .iter()
+            .map(|(labels, it)| (*labels, it.garbage_bytes)),
+    )?;
+    page.gauges(
+        "tandem_compaction_pending_bytes",
+        "Bytes of the data files that are due for compaction.",
+        reports
+            .iter()
+            .map(|(labels, it)| (*labels, it.pending_bytes)),
+    )?;
+    page.gauges(
+        "tandem_compaction_step_max_seconds",
+        "Duration of the longest step of compaction.",
+        reports
+            .iter()
+            .map(|(labels, it)| (*labels, it.longest_step.as_secs_f64())),
+    )?;
+    page.counters(
+        "tandem_compaction_written_bytes",
+        "Bytes written by compaction.",
+        reports
+            .iter()
+            .map(|(labels, it)| (*labels, it.written_bytes)),
+    )
+}
+
+fn delays(server: &Server, page: &mut Page<'_>) -> Result {
+    let instance = &server.instance;
+    page.counter(
+        "tandem_throttled_seconds",
+        "Time during which at least one writer was throttled.",
+        instance.pressure.throttled().as_secs_f64(),
+    )?;
+    let now = instance.clock.now();
+    let databases = instance.store.opened();
+    page.gauges(
+        "tandem_expiry_lag_seconds",
+        "How far the removal of expired keys is behind.",
+        databases.map(|it| ([("database", it.number)], it.expiry_lag(now).as_secs_f64())),
+    )
 }
 
 fn syncs(server: &Server, page: &mut Page<'_>) -> Result {

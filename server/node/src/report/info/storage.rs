@@ -1,0 +1,42 @@
+//! The fields of `INFO persistence` about tables, compaction, throttling and expiry, over all databases.
+
+use super::text::field;
+use crate::state::server::Server;
+
+pub(super) fn about(server: &Server, out: &mut String) {
+    let instance = &server.instance;
+    let databases = || instance.store.opened();
+    about_requests(server, out);
+    let reports: Vec<_> = databases().map(|it| it.compaction_report()).collect();
+
+    let tables = databases().map(|it| it.cells.tree().disk_bytes());
+    field(out, "table_bytes", tables.sum::<u64>());
+    let runs = reports.iter().map(|it| it.runs).max();
+    field(out, "table_runs", runs.unwrap_or(0));
+    let garbage = reports.iter().map(|it| it.garbage_bytes);
+    field(out, "garbage_bytes", garbage.sum::<u64>());
+    let pending = reports.iter().map(|it| it.pending_bytes);
+    field(out, "compaction_pending_bytes", pending.sum::<u64>());
+    let written = reports.iter().map(|it| it.written_bytes);
+    field(out, "compaction_written_bytes", written.sum::<u64>());
+    let step = reports.iter().map(|it| it.longest_step.as_millis()).max();
+    field(out, "compaction_step_max_ms", step.unwrap_or(0));
+
+    field(
+        out,
+        "throttled_ms",
+        instance.pressure.throttled().as_millis(),
+    );
+    let now = instance.clock.now();
+    let lag = databases().map(|it| it.expiry_lag(now).as_millis()).max();
+    field(out, "expiry_lag_ms", lag.unwrap_or(0));
+}
+
+/// Writes whether a `COMPACT` is unfinished.
+pub(super) fn about_requests(server: &Server, out: &mut String) {
+    // A request moves from the queue to its tree, so the queue is read first.
+    let is_queued = server.upkeep.compact_requests.first().is_some();
+    let mut databases = server.instance.store.opened();
+    let is_compacting = is_queued || databases.any(|it| it.compaction_report().is_requested);
+    field(out, "is_compact", if is_compacting { "Yes" } else { "No" });
+}
