@@ -49,5 +49,5 @@ pub struct Change<'a> {
 /// A leaf could not be read, for example because a checkpoint has removed it since the copy was taken. The caller must
 /// discard all output of `read`.
 pub fn read_copies<T>(read: impl FnOnce() -> T) -> Result<T, StoreError> {
-    Ok(ReadScope::run(|_| read())?)
+    Ok(ReadScope::run_unlocked(|_| read())?)
 }

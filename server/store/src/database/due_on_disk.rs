@@ -204,11 +204,11 @@ fn read(
     let Some(state) = tree.get(hash, key)? else {
         return Ok((found, None));
     };
-    ReadScope::try_run(|scope| {
+    ReadScope::run_unlocked(|scope| {
         let object = tree.load(scope, key, &state)?;
         found.examine(&object, now, false);
         Ok((found, Some(object)))
-    })
+    })?
 }
 
 #[cfg(test)]

@@ -105,7 +105,7 @@ impl Survey {
         for stored in self.tree.scan(0, u64::MAX) {
             let stored = stored?;
             if Object::may_be_counted(stored.state()) {
-                let done = ReadScope::run(|scope| {
+                let done = ReadScope::run_unlocked(|scope| {
                     let object = self.tree.load(scope, stored.key(), stored.state());
                     object.map(|object| take(&object))
                 })??;

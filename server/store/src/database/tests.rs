@@ -264,3 +264,15 @@ fn the_sweeper_and_the_unloader_skip_a_key_whose_expiries_are_unreadable() {
     assert_eq!(expired(on_disk(late + stamp_of_ms(60_000))), [b"expired"]);
     assert_other_keys_work(&mut site);
 }
+
+#[test]
+fn a_copy_that_a_checkpoint_has_outdated_is_no_sign_of_damage() {
+    let mut site = master();
+    assert!(site.database.checkpoint().unwrap());
+    let copy = ReadScope::run(|scope| site.database.cells.read(scope, hash_key(KEY), KEY));
+    let copy = copy.unwrap().unwrap().unwrap();
+    put_fields(&mut site, b"new");
+    assert!(site.database.checkpoint().unwrap());
+    assert!(crate::read_copies(|| copy.encode(&mut Vec::new())).is_err());
+    assert_eq!(site.database.damage(), None);
+}

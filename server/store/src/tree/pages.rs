@@ -3,7 +3,8 @@
 use super::health::Health;
 use super::row_key::{PAGE_HASH, RowKey};
 use super::rows::{Purpose, Result, Rows};
-use super::scope::report;
+use super::scope::{is_unlocked, report};
+use rustix::io::Errno;
 use std::io;
 use std::sync::{Arc, OnceLock};
 use tandem_merge::{PageCheck, PageId, Pages};
@@ -26,6 +27,7 @@ fn read(rows: &OnceLock<Rows>, page: PageId, is_valid: PageCheck<'_>) -> Result<
         .flatten();
     match stored {
         Some(node) if is_valid(&node) => Ok(Arc::from(&*node)),
+        None if is_unlocked() => Err(io::Error::from(Errno::AGAIN).into()),
         stored => {
             let what = stored.map_or("missing", |_| "damaged");
             let text = format!("page {page} is {what}");

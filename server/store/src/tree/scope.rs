@@ -22,6 +22,8 @@ thread_local! {
     static HAS_FAILED: Cell<bool> = const { Cell::new(false) };
     /// The first failure in the innermost scope.
     static FAILURE: Cell<Option<Box<TreeError>>> = const { Cell::new(None) };
+    /// Whether the objects are read without their stripe's lock.
+    static IS_UNLOCKED: Cell<bool> = const { Cell::new(false) };
     /// Number of open scopes. Only debug builds count them.
     static DEPTH: Cell<u32> = const { Cell::new(0) };
 }
@@ -50,6 +52,15 @@ impl ReadScope {
         failure.map_or(Ok(result), |error| Err(*error))
     }
 
+    /// Like [`run`](Self::run), for objects whose stripe is not locked. A checkpoint may have removed their pages, so a
+    /// missing one fails the read, but is no sign of damage.
+    pub(crate) fn run_unlocked<T>(read: impl FnOnce(&Self) -> T) -> Result<T, TreeError> {
+        let outer = IS_UNLOCKED.replace(true);
+        let result = Self::run(read);
+        IS_UNLOCKED.set(outer);
+        result
+    }
+
     /// Like [`run`](Self::run), for a function that can fail. A failed page read takes precedence, because it may
     /// have caused the other error.
     #[inline]
@@ -58,6 +69,11 @@ impl ReadScope {
     ) -> Result<T, E> {
         Self::run(read)?
     }
+}
+
+/// Whether this thread is within [`ReadScope::run_unlocked`].
+pub(super) fn is_unlocked() -> bool {
+    IS_UNLOCKED.get()
 }
 
 /// Hands the error of a page read to the innermost scope, and returns the page otherwise.
