@@ -46,6 +46,11 @@ impl Space {
         free_bytes: u64::MAX,
         total_bytes: u64::MAX,
     };
+
+    /// Returns the space that garbage and fast writers leave to compaction: about one table for each run.
+    pub fn compaction_bytes(self) -> u64 {
+        (self.total_bytes / 20).min(2 << 30)
+    }
 }
 
 /// A file system.

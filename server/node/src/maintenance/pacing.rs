@@ -24,10 +24,7 @@ const HORIZON_CHECKPOINTS: f64 = 1.5;
 const EXPECTED_MAX: Duration = Duration::from_mins(1);
 /// Shortest time in which a checkpoint and a purge return the space of the log.
 const PURGE_TIME_MIN: Duration = Duration::from_millis(500);
-/// Fraction of the volume that writers leave to a compaction in progress, which needs room for a table of each run.
-const STEP_ROOM_PART: u64 = 20;
-const STEP_ROOM_BYTES_MAX: u64 = 2 << 30;
-/// Fraction of their rate that writers keep if less than that is free.
+/// Fraction of their rate that writers keep if less is free than a compaction in progress needs.
 const TRICKLE_PART: u64 = 64;
 /// Largest assumed growth of memory per byte of log. The first change of a large object must not stop all writers.
 const GROWTH_MAX: f64 = 16.0;
@@ -103,7 +100,7 @@ impl Pacer {
         let next_run = unsaved_log.min(self.last.unsaved_bytes);
         let mut room = space.free_bytes.saturating_sub(kept_free + next_run);
         if is_compacting {
-            let for_steps = STEP_ROOM_BYTES_MAX.min(space.total_bytes / STEP_ROOM_PART);
+            let for_steps = space.compaction_bytes();
             room = room.saturating_sub(for_steps).max(room / TRICKLE_PART);
         }
         // A write takes space in the log and in the tree.

@@ -33,7 +33,7 @@ use super::list::Cursor;
 use super::version::{Run, Version};
 use crate::disk::Space;
 use garbage::Samples;
-use job::{Failure, Job};
+use job::{Failure, Job, Task};
 use pace::{Backlog, Pace};
 use plan::{Obstacle, Situation};
 
@@ -205,6 +205,9 @@ impl Scheduler {
             elapsed_ms = took.as_millis(),
             "compaction step"
         );
+        if job.task == Task::Rewrite {
+            progress.samples.note_rewrite();
+        }
         progress.pace.note(work.read_bytes, took);
         let report = &mut self.published.lock().report;
         report.steps += 1;

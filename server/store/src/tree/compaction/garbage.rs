@@ -18,6 +18,8 @@ const SAMPLES: u64 = 1024;
 const SPACING_MIN: u64 = if cfg!(test) { 2 << 10 } else { 64 << 10 };
 /// The density of garbage is compared among windows of this fraction of the samples.
 const WINDOW_PART: usize = 16;
+/// Number of rewrites after which all samples are drawn again.
+const REWRITES_MAX: u32 = 16;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fate {
@@ -78,6 +80,7 @@ pub(super) struct Samples {
     sampled: BTreeSet<TableId>,
     /// The newest run with which the samples were compared.
     compared: Option<RunId>,
+    rewrites: u32,
     random: fastrand::Rng,
 }
 
@@ -89,6 +92,7 @@ impl Default for Samples {
             gap: SPACING_MIN / 2,
             sampled: BTreeSet::new(),
             compared: None,
+            rewrites: 0,
             random: fastrand::Rng::with_seed(0),
         }
     }
@@ -98,9 +102,13 @@ impl Samples {
     /// Catches up with a version. Must precede each step, which can move new rows into a run that was already compared.
     pub(super) fn update(&mut self, version: &Version) {
         let spacing = SPACING_MIN.max(version.bytes() / SAMPLES);
-        if !(self.spacing / 2..self.spacing * 2).contains(&spacing) {
-            *self = Self::default();
-            self.spacing = spacing;
+        let has_similar_size = (self.spacing / 2..self.spacing * 2).contains(&spacing);
+        if !has_similar_size || self.rewrites >= REWRITES_MAX {
+            *self = Self {
+                spacing,
+                random: self.random.fork(),
+                ..Self::default()
+            };
         }
         self.rows.retain(|sample| sample.is_in(version));
         let count = version
@@ -149,6 +157,12 @@ impl Samples {
             yield_core();
         }
         self.gap = offset - piece.offsets.end;
+    }
+
+    /// Notes that a table was chosen for its few samples. That removes the garbage which they show, and leaves the rest
+    /// underestimated.
+    pub(super) fn note_rewrite(&mut self) {
+        self.rewrites += 1;
     }
 
     pub(super) fn spacing(&self) -> u64 {

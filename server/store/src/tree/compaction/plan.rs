@@ -59,9 +59,10 @@ impl<'s> Situation<'s> {
         space: Space,
     ) -> Self {
         let amounts = samples.amounts(version);
-        // The garbage of all trees together must not take more than is left free.
+        // The garbage of all trees together must not take more than is left for writers.
         let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
-        let affordable = (space.free_bytes as f64 * share) as u64;
+        let for_writers = space.free_bytes.saturating_sub(space.compaction_bytes());
+        let affordable = (for_writers as f64 * share) as u64;
         let allowed = affordable.clamp(
             amounts.live / GARBAGE_PART_TIGHT,
             amounts.live / GARBAGE_PART,
@@ -207,10 +208,9 @@ impl<'s> Situation<'s> {
         match self.collect() {
             Ok(job) => Ok(job),
             Err(Obstacle::Damage) => self.rewrite_worst_table().ok_or(Obstacle::Damage),
-            // With fewer runs or smaller tables, a collection needs less room.
+            // With smaller tables, a collection needs less room.
             Err(Obstacle::Room) => (self.rewrite_worst_table())
                 .or_else(|| self.split_large_table())
-                .or_else(|| self.begin_merge())
                 .ok_or(Obstacle::Room),
         }
     }
@@ -230,11 +230,12 @@ impl<'s> Situation<'s> {
         } else {
             cursor.key.clone()
         };
-        // Each of these tables keeps its space until the cursor has passed its end.
+        // Each of these tables keeps its space until the cursor has passed its end, so there must remain room to
+        // rewrite any of them.
         let next_pieces = runs
             .iter()
             .filter_map(|run| run.pieces_from(&start).first());
-        let needed_bytes = next_pieces.map(Piece::bytes).sum::<u64>() + self.step_bytes;
+        let needed_bytes = next_pieces.map(Piece::bytes).max().unwrap_or(0) + self.step_bytes;
         if runs.len() > INPUTS_MAX || needed_bytes >= self.room_bytes {
             return Err(Obstacle::Room);
         }
