@@ -306,6 +306,11 @@ pub(super) struct AtomicRun<'r, 'q, 'l, 'd> {
 }
 
 impl AtomicRun<'_, '_, '_, '_> {
+    /// Whether any key or database is locked.
+    pub(super) fn has_locks(&self) -> bool {
+        self.needs.used().next().is_some()
+    }
+
     fn run_all(
         &mut self,
         steps: &[Step<'_>],

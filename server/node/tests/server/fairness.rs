@@ -95,3 +95,14 @@ fn other_clients_are_served_during_a_read_of_all_keys() {
     reader.ask_line("KEYS *");
     assert_eq!(reader.next_reply(), None, "the reply exceeds its limit");
 }
+
+#[test]
+fn a_script_does_not_wait_for_its_own_locks_to_count_the_keys_of_a_slot() {
+    let site = with_many_keys();
+    let mut client = site.client();
+    let script = "return redis.call('CLUSTER', 'COUNTKEYSINSLOT', 1)";
+    let count = client.integer(&["CLUSTER", "COUNTKEYSINSLOT", "1"]);
+    assert_eq!(client.integer(&["EVAL", script, "0"]), count);
+    client.ask(&["EVAL", script, "1", "key"]);
+    assert!(client.next_line().contains("not allowed"));
+}

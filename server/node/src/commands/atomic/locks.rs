@@ -82,11 +82,14 @@ impl<'k> Needs<'k> {
 
     /// Returns a partition whose keys are needed, and which is not served.
     pub(super) fn departed(&self, server: &Server) -> Option<u32> {
-        let mut used = self
-            .0
-            .iter()
-            .filter(|(_, need)| need.whole || !need.keys.is_empty());
-        used.find_map(|(number, _)| (!server.instance.shards.shows(number)).then_some(number))
+        self.used()
+            .find(|number| !server.instance.shards.shows(*number))
+    }
+
+    /// Iterates over the databases in which any key is needed.
+    pub(super) fn used(&self) -> impl Iterator<Item = u32> {
+        let needs = self.0.iter();
+        needs.filter_map(|(number, need)| (need.whole || !need.keys.is_empty()).then_some(number))
     }
 
     /// Whether these locks include all of `others`.

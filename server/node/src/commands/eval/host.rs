@@ -51,9 +51,10 @@ impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
         let (server, spec) = (self.running.server, named.spec);
         let is_sharded = server.instance.shards.is_enabled();
         // Reading the keys of a slot would wait for the script's own locks.
+        let may_deadlock = || is_sharded || (self.running.has_locks() && server.speaks_cluster());
         let is_barred = spec.id == CommandId::Cluster
             && (args[1].eq_ignore_ascii_case(b"reset")
-                || (is_sharded && cluster::reads_keys(args)));
+                || (cluster::reads_keys(args) && may_deadlock()));
         if spec.flags.contains(Flags::NOSCRIPT) || is_barred || mode_of(spec.id).is_none() {
             return Some("ERR This Redis command is not allowed from script".to_owned());
         }
