@@ -10,7 +10,7 @@ const KEYS: usize = 1000;
 const VALUE_BYTES: usize = 5000;
 
 fn cold_server() -> Result<(Server, Load)> {
-    let mut server = Server::start(&[])?;
+    let mut server = Server::start(&[("scrub-rate", "0")])?;
     let load = Load::new("k", 0..KEYS).with_value_bytes(VALUE_BYTES);
     load.write(server.instance(), 4)?;
     server.instance().ask::<()>(&["SAVE"])?;
