@@ -64,6 +64,8 @@ impl Drop for Guide {
 struct Parts {
     ends: Vec<u64>,
     blocks: Vec<BlockHandle>,
+    /// The last keys of the final blocks, which end with a stub or a page, and so all have the same hash.
+    final_keys: Vec<Slice>,
 }
 
 fn hash_in(key: &[u8]) -> u64 {
@@ -77,17 +79,33 @@ impl Parts {
         let entries = index
             .iter()
             .map(|entry| entry.materialize(index.as_slice()));
-        let (ends, blocks) = entries
-            .map(|entry| (hash_in(entry.end_key()), entry.into_inner()))
-            .unzip();
-        Ok(Self { ends, blocks })
+        let mut parts = Self {
+            ends: Vec::with_capacity(index.len()),
+            blocks: Vec::with_capacity(index.len()),
+            final_keys: Vec::new(),
+        };
+        for entry in entries {
+            let hash = hash_in(entry.end_key());
+            if hash == PAGE_HASH {
+                parts.final_keys.push(entry.end_key()[HASH_BYTES..].into());
+            }
+            parts.ends.push(hash);
+            parts.blocks.push(entry.into_inner());
+        }
+        Ok(parts)
     }
 
-    /// Returns the block for a hash, unless the hash alone cannot tell.
-    fn find(&self, hash: u64) -> Option<BlockHandle> {
-        self.blocks
-            .get(self.ends.binary_search(&hash).err()?)
-            .copied()
+    /// Returns the block for a key, unless the key is beyond the last one, or its hash alone cannot tell.
+    fn find(&self, key: &[u8]) -> Option<BlockHandle> {
+        let (hash, rest) = key.split_first_chunk::<HASH_BYTES>()?;
+        let index = match u64::from_be_bytes(*hash) {
+            PAGE_HASH => {
+                let passed = self.final_keys.partition_point(|end| **end < *rest);
+                self.blocks.len() - self.final_keys.len() + passed
+            }
+            hash => self.ends.binary_search(&hash).err()?,
+        };
+        self.blocks.get(index).copied()
     }
 }
 
@@ -219,9 +237,7 @@ impl Guide {
     /// Returns the block that may have a key, unless the filter rules that out.
     fn candidate(&self, key: &[u8], filter_hash: u64) -> Result<Option<KeyedBlockHandle>> {
         let regions = &self.table.regions;
-        let by_hash = self
-            .parts()?
-            .and_then(|[filters, _]| filters.find(hash_in(key)));
+        let by_hash = self.parts()?.and_then(|[filters, _]| filters.find(key));
         let filter = match (by_hash, regions.filter_tli) {
             (Some(part), _) => Some(part),
             (None, Some(top)) => self.seek(top, key)?.map(KeyedBlockHandle::into_inner),
@@ -239,9 +255,7 @@ impl Guide {
     /// Returns the first block with this key or a higher one.
     fn block_of(&self, key: &[u8]) -> Result<Option<KeyedBlockHandle>> {
         let regions = &self.table.regions;
-        let by_hash = self
-            .parts()?
-            .and_then(|[_, indexes]| indexes.find(hash_in(key)));
+        let by_hash = self.parts()?.and_then(|[_, indexes]| indexes.find(key));
         let index = match (by_hash, regions.index) {
             (Some(part), _) => Some(part),
             (None, Some(_)) => self
@@ -339,13 +353,19 @@ mod tests {
     use crate::tree::{Engine, Tree, TreeError};
     use std::collections::BTreeMap;
 
-    /// Many keys share a hash here, so that the ends of filters, indexes and blocks fall among them.
+    /// Many keys share a hash here, so that the ends of filters, indexes and blocks fall among them. The last ones
+    /// have the hash of pages.
     #[test]
     fn lookups_find_the_newest_row_of_each_key() -> Result<(), TreeError> {
         let directory = tempfile::tempdir().unwrap();
         let tree = Tree::create(&Engine::new(64 << 10, 2), directory.path())?;
         let (mut random, mut model) = (fastrand::Rng::with_seed(1), BTreeMap::new());
-        let place = |number: u32| (u64::from(number / 3) << 40, number.to_be_bytes());
+        let place = |number: u32| {
+            (
+                u64::from(number / 3).saturating_mul(1 << 51),
+                number.to_be_bytes(),
+            )
+        };
         for round in 0..6u8 {
             tree.ingest(|_, sink| {
                 for number in 0..40_000 {
