@@ -22,6 +22,8 @@ pub(super) const SPARE_BYTES: u64 = 1 << 20;
 /// Largest row. lsm-tree stores the size of a block in 32 bits, and computes a wrong checksum for a block that takes
 /// more than one system call, which Linux limits to 2 GiB.
 const ROW_BYTES_MAX: u64 = 2_000_000_000;
+/// Size at which a block ends.
+const BLOCK_BYTES: u32 = 4 << 10;
 const TABLE_BYTES_MIN: u64 = if cfg!(test) { 16 << 10 } else { 128 << 10 };
 const TABLE_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 /// A merge needs room for one table of each run, so a table is a small part of its volume.
@@ -53,6 +55,8 @@ pub(super) enum Kind {
 /// A table that is being written.
 struct Unfinished {
     writer: Writer,
+    /// A small row that waits for the next one, which decides whether it ends its block.
+    held: Option<InternalValue>,
     file: Temporary,
     /// Size of the rows since the length of the file was measured.
     unmeasured_bytes: u64,
@@ -124,11 +128,20 @@ impl<'f> RunWriter<'f> {
         if self.rows.is_multiple_of(ROWS_PER_PAUSE) {
             yield_core();
         }
+        let is_large = bytes >= u64::from(BLOCK_BYTES);
+        if is_large && let Some(table) = self.unfinished.take() {
+            // Otherwise a lookup of any other row in the block would read this one.
+            self.unfinished = Some(table.end_block()?);
+        }
         let table = match &mut self.unfinished {
             Some(table) => table,
             none => none.insert(begin(self.files, self.kind)?),
         };
-        table.writer.write(row)?;
+        table.write_held()?;
+        table.held = Some(row);
+        if is_large {
+            table.write_held()?;
+        }
         table.unmeasured_bytes += bytes;
         if table.unmeasured_bytes >= SPARE_BYTES.min(self.table_bytes / 8)
             && table.measure(&mut self.writeback)? >= self.table_bytes
@@ -155,6 +168,7 @@ impl<'f> RunWriter<'f> {
         let Some(mut table) = self.unfinished.take() else {
             return Ok(());
         };
+        table.write_held()?;
         let Some((id, checksum)) = table.writer.finish()? else {
             return Ok(());
         };
@@ -184,12 +198,14 @@ fn begin(files: &Files, kind: Kind) -> Result<Unfinished> {
     // An index in one part would pin every block that a merge has read, because it refers to the last key of each. A
     // filter in one part would evict everything else from a small cache.
     let writer = Writer::new(path.clone(), id, 0)?
+        .use_data_block_size(BLOCK_BYTES)
         .use_partitioned_index()
         .use_partitioned_filter()
         .use_data_block_compression(compression)
         .use_bloom_policy(BloomConstructionPolicy::BitsPerKey(filter_bits));
     Ok(Unfinished {
         writer,
+        held: None,
         file: Temporary(Some(path)),
         unmeasured_bytes: 0,
         synced_bytes: 0,
@@ -197,6 +213,20 @@ fn begin(files: &Files, kind: Kind) -> Result<Unfinished> {
 }
 
 impl Unfinished {
+    fn write_held(&mut self) -> Result<()> {
+        self.held
+            .take()
+            .map_or(Ok(()), |row| self.writer.write(row))
+    }
+
+    /// lsm-tree ends a block only when a row fills it.
+    fn end_block(mut self) -> Result<Self> {
+        self.writer = self.writer.use_data_block_size(0);
+        self.write_held()?;
+        self.writer = self.writer.use_data_block_size(BLOCK_BYTES);
+        Ok(self)
+    }
+
     /// Returns the length of the file, and has it synced if it has grown by a step.
     fn measure(&mut self, writeback: &mut Writeback) -> io::Result<u64> {
         let path = self.file.0.as_ref().expect("is taken when the table ends");

@@ -412,3 +412,17 @@ fn random_overwrites_cost_bounded_space_and_writes() {
     assert!(rewritten < 5, "each new byte caused {rewritten} more");
     subject.assert_whole();
 }
+
+#[test]
+fn a_small_row_is_read_without_the_large_one_after_it() {
+    let mut subject = Subject::new(64 << 20);
+    let mut changes = subject.draw(0..3, 0);
+    changes.insert(3, Some(vec![1; 50_000]));
+    subject.ingest(&changes);
+    let path = subject.directory.path().join("tables/0");
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[25_000] ^= 1;
+    fs::write(&path, bytes).unwrap();
+    assert!(subject.tree.get(hash_of(2), b"k").unwrap().is_some());
+    assert!(subject.tree.get(hash_of(3), b"k").is_err());
+}
