@@ -29,8 +29,8 @@ const TABLE_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 /// A merge needs room for one table of each run, so a table is a small part of its volume.
 const TABLES_PER_VOLUME: u64 = 512;
 /// Each run can have a trimmed table, so a table is also a small part of its tree, but not less than this for that.
-const SMALL_TREE_TABLE_BYTES: u64 = 8 << 20;
-const TABLES_PER_TREE: u64 = 128;
+const SMALL_TREE_TABLE_BYTES: u64 = 4 << 20;
+const TABLES_PER_TREE: u64 = 256;
 
 /// Returns the size at which a table ends.
 pub(super) fn table_bytes(space: Space, tree_bytes: u64) -> u64 {

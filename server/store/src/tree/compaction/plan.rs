@@ -20,7 +20,7 @@ use crate::tree::version::{Run, Version, key_range};
 
 const STEP_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 /// Fraction of the live data that may be garbage if the volume has room for it.
-const GARBAGE_PART: u64 = 4;
+const GARBAGE_PART: u64 = 5;
 /// Fraction of the live data that may be garbage even on a full volume.
 const GARBAGE_PART_TIGHT: u64 = 128;
 /// Least garbage that is worth a step.
