@@ -55,7 +55,7 @@ pub(super) struct Amounts {
     pub(super) live: u64,
     /// Tombstones and hidden rows.
     pub(super) obsolete: u64,
-    /// The parts of tables that are in no piece, without those that a merge in progress is about to free.
+    /// The parts of tables that are in no piece.
     pub(super) trimmed: u64,
 }
 
@@ -170,14 +170,12 @@ impl Samples {
     }
 
     pub(super) fn amounts(&self, version: &Version) -> Amounts {
-        let groups = version.runs.split_inclusive(|run| !run.is_draining);
-        let outside_merges = groups.filter(|group| group.len() == 1).flatten();
         let in_pieces: u64 = version.runs.iter().map(Run::bytes).sum();
         let obsolete = in_pieces * self.garbage_count() as u64 / self.rows.len().max(1) as u64;
         Amounts {
             live: in_pieces - obsolete,
             obsolete,
-            trimmed: outside_merges.map(Run::trimmed_bytes).sum(),
+            trimmed: version.runs.iter().map(Run::trimmed_bytes).sum(),
         }
     }
 

@@ -23,7 +23,7 @@ const STEP_BYTES_MAX: u64 = if cfg!(test) { 64 << 10 } else { 64 << 20 };
 const GARBAGE_PART: u64 = 5;
 /// Fraction of the live data that may be garbage even on a full volume.
 const GARBAGE_PART_TIGHT: u64 = 128;
-/// Least garbage that is worth a step.
+/// Least garbage that is worth a step, if the volume has room for it.
 const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 512 << 10 };
 /// Fraction of a table that its rewrite must free.
 const REWRITE_PART: u64 = 16;
@@ -44,6 +44,8 @@ pub(super) struct Situation<'s> {
     first_new_table: TableId,
     pub(super) amounts: Amounts,
     pub(super) garbage_bytes_max: u64,
+    /// Whether the garbage exceeds this tree's share of the free space.
+    is_tight: bool,
     /// Space that compaction may use.
     room_bytes: u64,
     table_bytes: u64,
@@ -58,15 +60,26 @@ impl<'s> Situation<'s> {
         damaged: &'s BTreeSet<TableId>,
         space: Space,
     ) -> Self {
-        let amounts = samples.amounts(version);
+        let mut amounts = samples.amounts(version);
         // The garbage of all trees together must not take more than is left for writers.
         let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
-        let for_writers = space.free_bytes.saturating_sub(space.compaction_bytes());
+        let for_writers = space
+            .free_bytes
+            .saturating_sub(space.compaction_bytes().max(SPARE_BYTES));
         let affordable = (for_writers as f64 * share) as u64;
         let allowed = affordable.clamp(
             amounts.live / GARBAGE_PART_TIGHT,
             amounts.live / GARBAGE_PART,
         );
+        let is_tight = affordable < amounts.garbage();
+        if !is_tight {
+            // A merge frees these tables by itself.
+            let merging = merges(version)
+                .into_iter()
+                .flat_map(|runs| &version.runs[runs]);
+            amounts.trimmed -= merging.map(Run::trimmed_bytes).sum::<u64>();
+        }
+        let least = affordable.clamp(GARBAGE_BYTES_MIN / 8, GARBAGE_BYTES_MIN);
         // The log keeps growing during a step.
         let spare_bytes = SPARE_BYTES.max(space.free_bytes / 3);
         let room_bytes = space.free_bytes.saturating_sub(spare_bytes);
@@ -77,20 +90,29 @@ impl<'s> Situation<'s> {
             damaged,
             first_new_table: files.first_new_table,
             amounts,
-            garbage_bytes_max: allowed.max(GARBAGE_BYTES_MIN),
+            garbage_bytes_max: allowed.max(least),
+            is_tight,
             room_bytes,
             table_bytes,
-            step_bytes: (room_bytes / 4).min(STEP_BYTES_MAX).max(table_bytes),
+            step_bytes: ((room_bytes as f64 * share) as u64 / 4)
+                .min(STEP_BYTES_MAX)
+                .max(table_bytes),
         }
     }
 
     /// Returns the next step of each piece of work that is due, or what prevents it.
     pub(super) fn plan(&self) -> Vec<Result<Job, Obstacle>> {
+        // Any other step would trim more tables, and the merges of several trees could fill the volume together.
+        if self.is_tight
+            && let Some(job) = self.free_trimmed_table()
+        {
+            return vec![Ok(job)];
+        }
         let mut due = Vec::new();
         if self.tiers().has_too_many_runs() {
             due.push(self.begin_merge().ok_or(Obstacle::Room));
         }
-        for runs in self.merges() {
+        for runs in merges(self.version) {
             due.push(self.continue_merge(runs));
         }
         if self.version.cursor.is_requested || self.excess_bytes() > 0 {
@@ -136,21 +158,8 @@ impl<'s> Situation<'s> {
         run.pieces.iter().any(|piece| self.is_damaged(piece))
     }
 
-    /// Returns the positions of the runs of each merge in progress.
-    fn merges(&self) -> Vec<Range<usize>> {
-        let mut merges = Vec::new();
-        let mut start = 0;
-        for group in self.version.runs.split_inclusive(|run| !run.is_draining) {
-            if group.len() > 1 {
-                merges.push(start..start + group.len());
-            }
-            start += group.len();
-        }
-        merges
-    }
-
     fn tiers(&self) -> Tiers {
-        let merges = self.merges();
+        let merges = merges(self.version);
         let size_of = |(index, run): (usize, &Run)| RunSize {
             bytes: run.bytes(),
             largest_piece_bytes: run.pieces.iter().map(Piece::bytes).max().unwrap_or(0),
@@ -199,10 +208,16 @@ impl<'s> Situation<'s> {
         self.job(Task::Merge, runs, start..end)
     }
 
+    /// Returns a rewrite if there is too much garbage, and most of it is in trimmed tables.
+    fn free_trimmed_table(&self) -> Option<Job> {
+        if self.excess_bytes() == 0 || self.amounts.trimmed <= self.amounts.obsolete {
+            return None;
+        }
+        self.rewrite_worst_table()
+    }
+
     fn remove_garbage(&self) -> Result<Job, Obstacle> {
-        let is_mostly_trimmed =
-            self.excess_bytes() > 0 && self.amounts.trimmed > self.amounts.obsolete;
-        if is_mostly_trimmed && let Some(job) = self.rewrite_worst_table() {
+        if let Some(job) = self.free_trimmed_table() {
             return Ok(job);
         }
         match self.collect() {
@@ -287,4 +302,17 @@ impl<'s> Situation<'s> {
 fn start_of_piece(run: &Run, key: &Slice) -> Slice {
     let piece = run.piece_at(key);
     piece.map_or(key, |piece| &piece.keys.start).clone()
+}
+
+/// Returns the positions of the runs of each merge in progress.
+fn merges(version: &Version) -> Vec<Range<usize>> {
+    let mut merges = Vec::new();
+    let mut start = 0;
+    for group in version.runs.split_inclusive(|run| !run.is_draining) {
+        if group.len() > 1 {
+            merges.push(start..start + group.len());
+        }
+        start += group.len();
+    }
+    merges
 }

@@ -426,3 +426,33 @@ fn a_small_row_is_read_without_the_large_one_after_it() {
     assert!(subject.tree.get(hash_of(2), b"k").unwrap().is_some());
     assert!(subject.tree.get(hash_of(3), b"k").is_err());
 }
+
+#[test]
+fn the_merges_of_several_trees_do_not_fill_their_volume_together() {
+    let engine = Engine::new(1 << 20, 64);
+    let mut subjects = [(); 4].map(|()| Subject::new(0));
+    for subject in &mut subjects {
+        subject.tree = Tree::create(&engine, subject.directory.path()).unwrap();
+        for run in 0..17 {
+            subject.write((run..1_700).step_by(17), 0);
+        }
+    }
+    let used_bytes = || subjects.iter().map(Subject::used_bytes).sum::<u64>();
+    // One merge has room to trim all its tables.
+    let total_bytes = used_bytes() * 13 / 10 + SPARE_BYTES;
+    let space = || Space {
+        free_bytes: total_bytes - used_bytes(),
+        total_bytes,
+    };
+    let mut has_stepped = true;
+    while std::mem::take(&mut has_stepped) {
+        for subject in &subjects {
+            has_stepped |= subject.tree.compact_step(space).unwrap();
+        }
+    }
+    for subject in &subjects {
+        assert_eq!(subject.tree.compaction_stall(), None);
+        assert!(subject.tree.run_count() <= RUNS_MAX);
+        subject.assert_whole();
+    }
+}
