@@ -66,8 +66,8 @@ impl Reserve {
         self.is_short.load(Ordering::Relaxed)
     }
 
-    /// Looks at the free space, and fills the reserve if it can. `is_needed` says that a checkpoint lacks room, which
-    /// then gets most of the reserve. Must be called regularly.
+    /// Looks at the free space, and fills the reserve if it can. `is_needed` says that a checkpoint or a compaction
+    /// lacks room, which then gets most of the reserve. Must be called regularly.
     pub fn review(&self, is_needed: bool) {
         if is_needed {
             self.release(self.held_bytes().saturating_sub(FLOOR_BYTES));

@@ -90,3 +90,38 @@ fn runs_merge_on_a_tight_volume_and_a_stall_is_reported() -> Result<()> {
     ensure!(instance.keys()? == KEYS as u64 + 270 - deleted);
     Ok(())
 }
+
+#[test]
+#[ignore = "needs a mount namespace"]
+fn deletes_free_a_volume_on_which_only_the_reserve_has_room_for_a_step() -> Result<()> {
+    let _story = Story::begin();
+    let mut server = Server::prepare(ports::free()?, &[("binlog-file-size", "1mb")])?;
+    on_small_disk(&mut server)?;
+    server.start_again()?;
+    let instance = server.instance();
+    let keys: Vec<String> = (0..300).map(|key| format!("large:{key}")).collect();
+    for key in &keys {
+        instance.ask::<()>(&["SET", key, &noise(VALUE_BYTES)])?;
+    }
+    instance.ask::<()>(&["SAVE"])?;
+    let mut file = File::create(ballast(&server))?;
+    let log = ballast(&server).with_file_name("db0").join("log");
+    wait_for("a full volume without old log", TIMEOUT, || {
+        let mut log_bytes = 0;
+        for segment in std::fs::read_dir(&log)? {
+            log_bytes += segment?.metadata()?.len();
+        }
+        let is_purged = log_bytes < 300 << 10;
+        take_free_space(&mut file)?;
+        let is_full = instance.ask::<()>(&["SET", "small", "v"]).is_err();
+        Ok((is_purged && is_full).then_some(()))
+    })?;
+    for key in &keys[100..] {
+        instance.ask::<()>(&["DEL", key])?;
+    }
+    wait_for("room for a write", TIMEOUT, || {
+        instance.ask::<()>(&["SET", "small", "v"]).map(Some)
+    })?;
+    ensure!(instance.keys()? == 101);
+    Ok(())
+}

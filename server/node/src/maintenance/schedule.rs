@@ -99,7 +99,10 @@ impl Scheduler<'_> {
             self.periods += 1;
         }
         if let Some(reserve) = instance.reserve.get() {
-            reserve.review(instance.store.opened().any(|it| it.lacks_room()));
+            let needs_it = |database: &Arc<Database>| {
+                database.lacks_room() || (reserve.is_short() && database.has_stuck_garbage())
+            };
+            reserve.review(instance.store.opened().any(needs_it));
         }
         for database in instance.store.opened() {
             let is_due = is_due && upkeep::is_checkpoint_safe(instance, database);

@@ -3,7 +3,11 @@
 use super::Database;
 use crate::disk::Space;
 use crate::error::StoreError;
+use crate::reserve::Reserve;
 use crate::tree::{CompactionReport, Tree};
+
+/// Garbage for which a stalled compaction gets the reserve of a full volume.
+const RESERVE_GARBAGE_BYTES_MIN: u64 = 128 << 10;
 
 impl Database {
     /// Runs the next step of compaction, and returns whether there was one. Blocks; for a background thread.
@@ -30,6 +34,15 @@ impl Database {
     /// Returns the reason if compaction is due but cannot run.
     pub fn compaction_stall(&self) -> Option<String> {
         self.cells.tree().compaction_stall()
+    }
+
+    /// Whether compaction could free space on a full volume if it had the reserve.
+    pub fn has_stuck_garbage(&self) -> bool {
+        let is_full = |space: Space| space.free_bytes < Reserve::bytes_for(space);
+        self.compaction_stall().is_some()
+            && self.damage().is_none()
+            && self.compaction_report().garbage_bytes >= RESERVE_GARBAGE_BYTES_MIN
+            && self.disk.space(&self.directory).is_ok_and(is_full)
     }
 
     /// Returns the bytes per second that compaction can follow, if it has fallen behind.
