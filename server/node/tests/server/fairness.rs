@@ -21,10 +21,6 @@ fn throttled_writers_share_one_rate_and_readers_go_on() {
     let mut writers: Vec<Client> = (0..WRITERS).map(|_| site.client()).collect();
     for (number, writer) in writers.iter_mut().enumerate() {
         writer.ask(&["SET", &format!("key:{number}"), &value]);
-        writer
-            .socket()
-            .shutdown(Shutdown::Write)
-            .expect("closes its end");
     }
     let mut written = 0;
     until("each writer has written or waits", || {
@@ -34,6 +30,17 @@ fn throttled_writers_share_one_rate_and_readers_go_on() {
     });
     let reads = ["PING", "PUBLISH news 1", "MULTI", "GET small", "EXEC"];
     let replies = reads.map(|line| reader.line(line));
+
+    // This client is last in the queue, and gives up.
+    let mut impatient = site.client();
+    impatient.ask(&["SET", "small", "late"]);
+    impatient
+        .socket()
+        .shutdown(Shutdown::Write)
+        .expect("closes its end");
+    let throttled_ms = || site.number("persistence", "throttled_ms");
+    let before = throttled_ms();
+    until("it has waited", || throttled_ms() > before + 3_000);
     gate.open(None);
     assert_eq!(replies, ["PONG", "0", "OK", "QUEUED", "[v]"]);
     assert!(written < WRITERS / 2, "{written} have written");
@@ -42,6 +49,8 @@ fn throttled_writers_share_one_rate_and_readers_go_on() {
     for writer in &mut writers {
         assert_eq!(writer.next_line(), "OK");
     }
+    assert_eq!(impatient.next_reply(), None);
+    assert_eq!(reader.line("GET small"), "v");
 }
 
 /// Starts a server on which a read of all keys takes far longer than an I/O thread allows.

@@ -1,7 +1,7 @@
 //! Lets throttled connections write in turn. The thread serves its other connections meanwhile.
 
 use super::Worker;
-use crate::net::connection::Hold;
+use crate::net::connection::{CLOSED_TIMEOUT, Hold};
 use std::time::{Duration, Instant};
 
 impl Worker {
@@ -28,7 +28,7 @@ impl Worker {
             if self.turn.allowance.wait(pressure).is_some() {
                 break;
             }
-            let Some((ticket, _)) = self.throttled.pop_front() else {
+            let Some((ticket, since)) = self.throttled.pop_front() else {
                 break;
             };
             if let Some(connection) = self.connections.get_mut(ticket.index)
@@ -36,6 +36,12 @@ impl Worker {
                 && connection.hold == Hold::Throttled
             {
                 connection.hold = Hold::Open;
+                if connection.has_closed() && since.elapsed() >= CLOSED_TIMEOUT {
+                    // The client has given up. Its write could undo a later one on another connection.
+                    connection.closing = true;
+                    self.sending.push(ticket.index);
+                    continue;
+                }
                 self.turn.allowance.has_queue = false;
                 self.serve(ticket.index);
             }
