@@ -5,11 +5,14 @@ use crate::base::log_limiter::LogLimiter;
 use crate::instance::Instance;
 use std::time::{Duration, Instant};
 use tandem_store::disk::Space;
+use tandem_store::reserve::Reserve;
 
 /// Write rate in bytes per second below which throttling is reported.
 const NOTED_RATE: u64 = 128 << 20;
 /// Time for which it is reported after a writer has waited.
 const NOTED_TIME: Duration = Duration::from_secs(1);
+/// Fraction of the reserve that removals may log in a second on a full volume.
+const REMOVALS_PART: u64 = 32;
 
 /// The results of one check.
 #[derive(Debug, Clone, Copy)]
@@ -81,10 +84,11 @@ impl Throttle {
         }
     }
 
-    /// Returns no limit for a full volume, which accepts only the writes that free space.
     fn rate_for_space(&self, instance: &Instance, space: Space) -> Option<u64> {
         if instance.is_short_of_space() {
-            return None;
+            // Only removals are accepted. They free nothing until a checkpoint has found room for all of them.
+            let rate = Reserve::bytes_for(space) / REMOVALS_PART;
+            return instance.is_writable().then_some(rate);
         }
         let while_compacting = self.pacer.rate_for_space(space, true)?;
         let mut databases = instance.store.opened();
