@@ -163,7 +163,9 @@ impl Database {
             upkeep.tree_changed = true;
             upkeep.retired.extend(retired);
         }
-        if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced {
+        // Dead contributions are dropped without a record, so objects can be dirty although the log has not grown.
+        let is_clean = || self.cells.memory().1.dirty == 0;
+        if replay_from == upkeep.replay_from && !upkeep.tree_changed && !is_forced && is_clean() {
             return Ok(true);
         }
         self.check_complete()?;
