@@ -6,7 +6,7 @@
 //! 2^64 - 1            | 0                  summary of the last checkpoint
 //! 2^64 - 1            | 0 | 1 u8 | key     stub of a long string
 //! 2^64 - 1            | 0 | 2 to 4 u8 | …  index by time
-//! 2^64 - 1            | number of a page   leaf of a large collection
+//! 2^64 - 1            | number of a page   node of a large collection
 //! ```
 
 mod build_index;
