@@ -31,7 +31,7 @@ fn checkpoints(instance: Instance, count: usize) -> Result<()> {
 /// Leaves less than a compaction leaves to the log, but enough for small checkpoints.
 fn take_free_space(ballast: &mut File) -> Result<()> {
     let volume = rustix::fs::fstatvfs(&*ballast)?;
-    let excess = (volume.f_bavail * volume.f_frsize).saturating_sub(900 << 10);
+    let excess = (volume.f_bavail * volume.f_frsize).saturating_sub(400 << 10);
     Ok(ballast.write_all(&vec![7; excess as usize])?)
 }
 

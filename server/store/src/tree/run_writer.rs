@@ -18,7 +18,7 @@ use crate::disk::{Disk, RealDisk, SYNC_STEP_BYTES, Space};
 /// Number of rows between two calls of [`yield_core`].
 const ROWS_PER_PAUSE: u64 = 32;
 /// The writer asks for the free space whenever it has written this much, and leaves as much to the log.
-pub(super) const SPARE_BYTES: u64 = 1 << 20;
+pub(super) const SPARE_BYTES: u64 = 512 << 10;
 /// Largest row. lsm-tree stores the size of a block in 32 bits, and computes a wrong checksum for a block that takes
 /// more than one system call, which Linux limits to 2 GiB.
 const ROW_BYTES_MAX: u64 = 2_000_000_000;
