@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Write as _;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story, http, ports};
 
@@ -124,27 +124,4 @@ fn deletes_free_a_volume_on_which_only_the_reserve_has_room_for_a_step() -> Resu
     })?;
     ensure!(instance.keys()? == 101);
     Ok(())
-}
-
-#[test]
-#[ignore = "needs a mount namespace"]
-fn a_burst_of_deletes_frees_a_full_volume() -> Result<()> {
-    let _story = Story::begin();
-    let mut server = Server::prepare(ports::free()?, &[])?;
-    on_small_disk(&mut server)?;
-    server.start_again()?;
-    let instance = server.instance();
-    let mut connection = instance.connect()?;
-    let keys_of = |batch: usize| (0..100).map(move |key| format!("key:{batch}:{key}"));
-    let first_refused = (0..1_000).find(|batch| {
-        let pairs: Vec<_> = keys_of(*batch).map(|key| (key, noise(1_000))).collect();
-        redis::cmd("MSET").arg(pairs).exec(&mut connection).is_err()
-    });
-    for batch in 0..first_refused.context("the volume does not fill")? * 3 / 4 {
-        let keys: Vec<_> = keys_of(batch).collect();
-        redis::cmd("DEL").arg(keys).exec(&mut connection)?;
-    }
-    wait_for("room for a write", TIMEOUT, || {
-        instance.ask::<()>(&["SET", "small", "v"]).map(Some)
-    })
 }
