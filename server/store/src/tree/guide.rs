@@ -297,10 +297,10 @@ impl Guide {
         let rows = Block::from_file(&*self.file()?, handle, compression)?;
         let row = DataBlock::new(rows.clone()).point_read(key, SeqNo::MAX);
         // A long row that was read ahead reaches its command through the cache.
-        if row
-            .as_ref()
-            .is_some_and(|row| key.len() + row.value.len() > ROW_BYTES_MAX)
-        {
+        let is_long = |row: &InternalValue| key.len() + row.value.len() > ROW_BYTES_MAX;
+        // Stubs and pages are often used together with their neighbours.
+        let is_clustered = hash_in(key) == PAGE_HASH;
+        if is_clustered || row.as_ref().is_some_and(is_long) {
             self.table
                 .cache
                 .insert_block(self.id, handle.offset(), rows);
