@@ -258,10 +258,11 @@ fn large_tables_of_an_earlier_release_are_merged_on_a_tight_volume() {
 
 #[test]
 fn a_stall_is_reported_until_there_is_room_and_the_tree_still_opens() {
-    let mut subject = Subject::new(SPARE_BYTES);
+    let mut subject = Subject::new(0);
     for round in 0..260 {
         subject.write([0, round], 0);
     }
+    subject.volume_bytes = subject.used_bytes() + SPARE_BYTES;
     subject.compact();
     let stall = subject.tree.compaction_stall();
     assert_eq!(stall.unwrap(), "the volume has too little free space");
