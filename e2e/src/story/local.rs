@@ -164,6 +164,13 @@ impl Report {
             || (self.groups.len() == 1 && member.writable && member.role == "primary")
     }
 
+    /// Whether `-rw` leads to a master. It gets its target after the promotion.
+    fn is_rw_at_master(&self) -> bool {
+        let is_master = |name: &String| self.member(name).is_ok_and(|it| self.is_master(it));
+        self.service("rw")
+            .is_ok_and(|rw| rw.targets.iter().any(is_master))
+    }
+
     /// Returns the primary of a slot.
     pub fn master(&self, slot: &str) -> Result<&Member> {
         self.members
@@ -361,7 +368,8 @@ impl Local {
         })
     }
 
-    /// Waits until all instances have their roles and all links are streaming.
+    /// Waits until exactly the desired instances run, answer and have their roles, all links are streaming, and `-rw`
+    /// leads to a master.
     pub fn wait_until_ready(&self) -> Result<Report> {
         self.wait_until("a ready resource", READY_TIMEOUT, |report| {
             let streams = |member: &Member| member.links.iter().all(|l| l.state == "streaming");
@@ -371,8 +379,11 @@ impl Local {
             };
             // Each master that clients write to has a Service, unless it is the only one.
             let masters = report.services.iter().filter(is_of_group).count().max(1);
+            // `Ready` is the runtime's last view, and holds during a removal. `Progressing` is computed anew.
             report.running
                 && report.is("Ready")
+                && !report.is("Progressing")
+                && report.is_rw_at_master()
                 && report
                     .members
                     .iter()
@@ -494,6 +505,17 @@ pub fn send(id: u32, signal: Signal) -> Result<()> {
             .filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
         let runs = |status: String| status.contains("State:\tR") || status.contains("State:\tS");
         Ok((!states.any(runs)).then_some(()))
+    })
+}
+
+/// Waits until all threads of a process have ended. It holds its ports until then, even without a command line.
+pub fn wait_for_exit(id: u32) -> Result<()> {
+    wait_for("the end of a process", END_TIMEOUT, || {
+        let Ok(status) = std::fs::read_to_string(format!("/proc/{id}/status")) else {
+            return Ok(Some(()));
+        };
+        // An orphan may never be reaped.
+        Ok((status.contains("State:\tZ") && status.contains("Threads:\t1\n")).then_some(()))
     })
 }
 

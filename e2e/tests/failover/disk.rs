@@ -48,7 +48,10 @@ fn a_primary_whose_disk_becomes_read_only_is_replaced() {
 fn a_slow_disk_of_the_hub_costs_no_write_and_no_failover() {
     let story = Story::begin();
     let local = Local::start("hub-cluster.yaml", TIMEOUT_FACTOR).unwrap();
-    let (writers, report) = (light_load(&local, &["bj", "tj"]), local.report().unwrap());
+    let (writers, report) = (
+        light_load(&local, &["bj", "tj"]),
+        local.wait_until_ready().unwrap(),
+    );
     let hub = report.primary("hub").unwrap();
     let _tracer = inject(&local, hub, "delay_enter=500ms");
     writers.wait_for_more(4000).unwrap();
@@ -56,7 +59,12 @@ fn a_slow_disk_of_the_hub_costs_no_write_and_no_failover() {
     nothing_is_lost(&story, &local, &ledger);
     assert_eq!(ledger.unanswered(), 0);
     assert_eq!(
-        local.report().unwrap().primary("hub").unwrap().epoch,
+        local
+            .wait_until_ready()
+            .unwrap()
+            .primary("hub")
+            .unwrap()
+            .epoch,
         hub.epoch
     );
 }

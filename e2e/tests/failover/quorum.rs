@@ -43,8 +43,22 @@ impl Resource {
                 && report.members.iter().all(has_mode)
                 && status_json(&self.local)["syncMode"] == mode
         };
-        wait_for_report(&self.local, mode, is_done)
+        wait_for_report(&self.local, mode, is_done);
+        // That report was taken before the mode was checked.
+        self.local.wait_until_ready().unwrap()
     }
+}
+
+/// Waits until a primary has three voters. A replica that has never caught up cannot stand in for a lost one.
+fn wait_for_all_voters(primary: Instance) {
+    let are_in_sync = || {
+        Ok(primary
+            .status()?
+            .leader()
+            .filter(|it| it.in_sync.len() == 3)
+            .map(drop))
+    };
+    wait_for("all voters", HEAL_TIMEOUT, are_in_sync).unwrap();
 }
 
 #[test]
@@ -55,6 +69,7 @@ fn a_pair_enters_and_leaves_quorum_mode_under_load_and_loses_nothing_with_a_disk
     let writers = light_load(&pair.local, &["rw"]);
     let old = pair.change(spec, "Quorum").primary("a").unwrap().clone();
     writers.wait_for_more(200).unwrap();
+    wait_for_all_voters(old.instance().unwrap());
     lose_disk(&pair.local, &old);
     wait_until_restored(&pair.local, "a", old.epoch);
     writers.wait_for_more(200).unwrap();
@@ -105,15 +120,7 @@ fn a_restore_is_complete_when_a_majority_has_it() {
     let single = Resource::start("SingleMaster", "replicas: 2");
     let old = single.change("", "Quorum").primary("a").unwrap().clone();
     let rw = single.local.service("rw").unwrap();
-    // A replica that has never caught up cannot stand in for a lost disk.
-    let are_in_sync = || {
-        Ok(rw
-            .status()?
-            .leader()
-            .filter(|it| it.in_sync.len() == 3)
-            .map(drop))
-    };
-    wait_for("all voters", HEAL_TIMEOUT, are_in_sync).unwrap();
+    wait_for_all_voters(rw);
     for (verb, server) in [("backup", source.instance()), ("restore", rw)] {
         let output = tandem(
             &[verb, "--server", &server.address().to_string()],
@@ -131,9 +138,10 @@ fn a_group_serves_while_its_operator_is_down_and_a_replica_fails() {
     let _story = Story::begin();
     let mut single = Resource::start("SingleMaster", "replicas: 2");
     let report = single.change("", "Quorum");
+    let primary = report.primary("a").unwrap().instance().unwrap();
+    wait_for_all_voters(primary);
     single.local.kill_runtime();
     send(report.replica().unwrap().pid.unwrap(), Signal::KILL).unwrap();
-    let primary = report.primary("a").unwrap().instance().unwrap();
     let is_alone_with_one =
         || Ok((primary.status()?.leader().unwrap().in_sync.len() == 2).then_some(()));
     wait_for("the loss of a voter", HEAL_TIMEOUT, is_alone_with_one).unwrap();

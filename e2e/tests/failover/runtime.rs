@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::ledger::Pace;
-use tandem_e2e::story::local::send;
+use tandem_e2e::story::local::{send, wait_for_exit};
 use tandem_e2e::story::{Local, Story, Writers};
 
 use super::support::{
@@ -61,6 +61,7 @@ fn instances_that_failed_while_the_runtime_was_down_are_replaced() {
     local.kill_runtime();
     send(killed.pid.unwrap(), Signal::KILL).unwrap();
     send(hung.pid.unwrap(), Signal::STOP).unwrap();
+    wait_for_exit(killed.pid.unwrap()).unwrap();
     local.start_runtime(false).unwrap();
     let after = local.wait_until_ready().unwrap();
     for old in [killed, hung] {

@@ -144,8 +144,7 @@ pub(crate) fn new_master(local: &Local, old: &Member) -> Member {
 
 /// Checks that all instances have the same data, including every acknowledged write.
 pub(crate) fn nothing_is_lost(story: &Story, local: &Local, ledger: &Ledger) {
-    local.wait_until_ready().unwrap();
-    let instances = local.instances().unwrap();
+    let instances = local.wait_until_ready().unwrap().instances().unwrap();
     story.says(check_nothing_is_lost(ledger, &instances, HEAL_TIMEOUT).unwrap());
 }
 

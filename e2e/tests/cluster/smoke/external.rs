@@ -14,13 +14,14 @@ use crate::sharded::{password, resize, template};
 
 const KEYS: u32 = 30;
 
-/// Returns the instances of the first shard, when all have an external address.
+/// Returns the instances of the first shard, when it has a master and all have an external address.
 fn members(stage: &Stage) -> Result<Vec<(MemberStatus, InstanceAddress)>> {
     wait_until("external addresses", HEAL_LIMIT, || {
         let status = stage
             .get::<SingleMaster>("sc-0")?
             .status
             .context("no status")?;
+        ensure!(status.members.iter().any(|it| it.writable), "no master");
         let with_address = |it: MemberStatus| Some((it.clone(), it.external_address?));
         let all: Option<Vec<_>> = status.members.into_iter().map(with_address).collect();
         all.context("an address is missing")

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::{Mount, empty_directory, output_of};
 use tandem_e2e::story::instance::command;
-use tandem_e2e::story::local::{Member, copy_directory, send};
+use tandem_e2e::story::local::{Member, copy_directory, send, wait_for_exit};
 
 use super::check::{self, REPORT_LIMIT};
 use super::world::{Kind, Unit, World};
@@ -103,6 +103,7 @@ impl Fault {
                     0 => kill_others()?,
                     1 => {
                         world.local().kill_runtime();
+                        wait_for_exit(victim.pid)?;
                         world.local().start_runtime(false)?;
                     }
                     _ => {}

@@ -148,10 +148,9 @@ fn disturb(story: &Story, load: &Load, bj: &mut Sharded, tj: &mut Sharded) -> Re
     bj.set("shards", 3)?;
     tj.set("shards", 2)?;
     for shard in [0, 1] {
-        let resources = bj.report()?.resources;
-        let Some(pid) = resources[shard].primary("a")?.pid else {
-            bail!("the master of shard {shard} has no process");
-        };
+        let pid = wait_for("the master of a shard", HEAL_TIMEOUT, || {
+            Ok(bj.report()?.resources[shard].primary("a")?.pid)
+        })?;
         send(pid, Signal::KILL)?;
         load.wait_for_more()?;
     }

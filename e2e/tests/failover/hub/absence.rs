@@ -20,7 +20,7 @@ fn survive(hub_instances: u8) {
     let endpoints = ["bj", "tj"].map(|member| local.service(member).unwrap());
     let writers = Writers::start("away", &endpoints, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let away: Vec<&Member> = of_group(&before, "sh");
     signal_all(&away, Signal::STOP);
     let load = Load::new("spooled", 0..scaled(300_000)).with_value_bytes(1000);

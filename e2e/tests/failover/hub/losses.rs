@@ -17,7 +17,7 @@ fn killed_primaries_of_the_hub_and_of_a_member_are_replaced() {
     let local = cluster();
     let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let (hub, member) = (
         before.primary("hub").unwrap(),
         before.primary("bj").unwrap(),
@@ -53,7 +53,7 @@ fn one_of_three_hub_instances_is_enough() {
     let local = cluster();
     let writers = writers(&local, "load");
     writers.wait_for_more(500).unwrap();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let hub = before.primary("hub").unwrap();
     let mut others = of_group(&before, "hub").into_iter();
     let other = others.find(|member| member.name != hub.name).unwrap();
@@ -76,7 +76,7 @@ fn members_keep_writing_without_a_hub() {
     let local = cluster();
     let writers = writers(&local, "load");
     writers.wait_for_more(500).unwrap();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let hub = of_group(&before, "hub");
     signal_all(&hub, Signal::STOP);
     writers.wait_for_more(3000).unwrap();
@@ -93,7 +93,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
     let local = cluster();
     let writers = writers(&local, "load");
     writers.wait_for_more(1000).unwrap();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let masters = MEMBERS.map(|name| before.primary(name).unwrap().instance().unwrap());
     let resyncs = masters.map(|master| master.resyncs().unwrap());
     let hub = before.primary("hub").unwrap();
@@ -113,7 +113,7 @@ fn a_hub_instance_without_its_data_is_rebuilt_and_no_member_notices() {
 fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
     let story = Story::begin();
     let local = cluster();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let hub = before.primary("hub").unwrap();
     let mut replicas = of_group(&before, "hub");
     replicas.retain(|member| member.name != hub.name);
@@ -133,7 +133,7 @@ fn a_hub_primary_without_its_data_loses_nothing_that_members_have() {
 fn a_restarted_primary_of_the_hub_resumes_without_an_operator() {
     let story = Story::begin();
     let mut local = cluster();
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     let masters = MEMBERS.map(|name| before.primary(name).unwrap().instance().unwrap());
     let writers = Writers::start("load", &masters, 1, Pace::default());
     writers.wait_for_more(500).unwrap();
@@ -174,7 +174,7 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
     first.wait_for_more(1000).unwrap();
     let mut ledger = first.finish().unwrap();
     nothing_is_lost(&story, &local, &ledger);
-    let before = local.report().unwrap();
+    let before = local.wait_until_ready().unwrap();
     lose_disk(&local, before.primary("bj").unwrap());
     wait_until_restored(&local, "bj", before.primary("bj").unwrap().epoch);
     signal_all(&of_group(&before, "hub"), Signal::KILL);
@@ -196,7 +196,10 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
 fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
     let story = Story::begin();
     let local = cluster();
-    let (writers, report) = (writers(&local, "together"), local.report().unwrap());
+    let (writers, report) = (
+        writers(&local, "together"),
+        local.wait_until_ready().unwrap(),
+    );
     writers.wait_for_more(500).unwrap();
     let mut lost = of_group(&report, "hub");
     lost.sort_by_key(|instance| instance.role == "replica");

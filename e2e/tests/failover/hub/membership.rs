@@ -1,5 +1,6 @@
 //! Members that come and go.
 
+use anyhow::ensure;
 use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
@@ -12,7 +13,7 @@ use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, set_cut, wai
 
 /// Writers that do not notice the restart of the runtime: they connect to the masters themselves.
 fn writers(local: &Local, name: &str, members: &[&str]) -> Writers {
-    let report = local.report().unwrap();
+    let report = local.wait_until_ready().unwrap();
     let masters = members
         .iter()
         .map(|member| report.primary(member).unwrap().instance().unwrap());
@@ -78,8 +79,13 @@ fn a_removed_member_hands_its_writes_over() {
     assert_eq!(after.groups.len(), 3);
     nothing_is_lost(&story, &local, &ledger);
     for instance in local.instances().unwrap() {
-        let members = instance.status().unwrap().members;
-        assert!(!members.contains(&id), "{members:?}");
+        // The other instances are told after the master of the hub.
+        wait_for("a list without the member", HEAL_TIMEOUT, || {
+            let members = instance.status()?.members;
+            ensure!(!members.contains(&id), "{instance} lists {members:?}");
+            Ok(Some(()))
+        })
+        .unwrap();
     }
 
     // Adding the member again reuses its old data.
@@ -120,17 +126,18 @@ fn the_hub_grows_and_shrinks_while_members_write() {
 fn a_member_is_replaced_while_another_is_cut_off() {
     let story = Story::begin();
     let (mut local, directory) = (cluster(), ScratchDirectory::new(None).unwrap());
+    let before = local.wait_until_ready().unwrap();
     let writers = writers(&local, "cut", &MEMBERS);
     writers.wait_for_more(500).unwrap();
-    let away = local.report().unwrap().primary("tj").unwrap().clone();
-    set_cut(&away, true);
+    let away = before.primary("tj").unwrap();
+    set_cut(away, true);
     set_members(&mut local, &directory, &["bj", "tj", "gz"]);
     let is_done = |report: &Report| {
         of_group(report, "sh").is_empty()
             && report.group("gz").is_ok_and(|new| new.state == "Active")
     };
     wait_for_report(&local, "gz in place of sh", is_done);
-    set_cut(&away, false);
+    set_cut(away, false);
     nothing_is_lost(&story, &local, &writers.finish().unwrap());
 }
 
@@ -158,10 +165,9 @@ fn a_changed_member_list_applies_without_a_restart() {
     let gz = local.service("gz").unwrap();
     gz.ask::<()>(&["SET", "new", "2"]).unwrap();
     save(&["tj", "bj"]);
-    wait_for("the end of its servers", HEAL_TIMEOUT, || {
-        Ok((local.server_processes().len() == 5).then_some(()))
-    })
-    .unwrap();
+    wait_for_report(&local, "the end of its servers", |report| {
+        report.group("gz").is_err() && local.server_processes().len() == 5
+    });
     assert!(gz.keys().is_err(), "its Service is closed");
     nothing_is_lost(&story, &local, &Ledger::default());
     let read = redis::cmd("GET").arg("new").query::<u8>(&mut client);
