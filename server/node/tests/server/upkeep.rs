@@ -49,9 +49,11 @@ fn expired_keys_that_are_only_on_disk_are_swept_too() {
         client.ok(&["SET", &format!("k{n}"), &"v".repeat(20 * n), "PX", "1"]);
     }
     client.ok(&["DEBUG", "CHECKPOINT"]);
+    // A round that had already begun may have removed the first keys.
+    let left = 50 - site.number("stats", "expired_keys");
     site.restart();
     until("all are swept", || {
-        site.number("stats", "expired_keys") == 50
+        site.number("stats", "expired_keys") == left
     });
     assert_eq!(keyspace(&site), None);
     assert!(is_forgotten(&site, "k7"));

@@ -77,9 +77,8 @@ fn no_instance_is_ready_until_the_snapshot_is_loaded() {
     group.primary.end();
     group.replica.restart();
     // Discards the connections of the ended process.
-    let address = group.source.local_addr().unwrap();
-    group.source = TcpListener::bind("127.0.0.1:0").unwrap();
-    group.source = TcpListener::bind(address).unwrap();
+    group.source.set_nonblocking(true).unwrap();
+    while group.source.accept().is_ok() {}
     group.primary.begin();
     group.wait_for(503, "is incomplete");
 
