@@ -39,16 +39,10 @@ pub(super) struct Tiers {
 
 impl Tiers {
     pub(super) fn has_too_many_runs(&self) -> bool {
-        let runs_max = match self.count(Availability::Merging) {
-            0 => RUNS_MAX,
-            _ => RUNS_BESIDE_MERGE_MAX,
-        };
-        self.count(Availability::Free) > runs_max
-    }
-
-    fn count(&self, availability: Availability) -> usize {
-        let runs = self.runs.iter();
-        runs.filter(|run| run.availability == availability).count()
+        let is_merging = |run: &RunSize| run.availability == Availability::Merging;
+        let arrived = self.runs.iter().position(is_merging).unwrap_or(0);
+        count_free(&self.runs) > RUNS_MAX
+            || count_free(&self.runs[..arrived]) > RUNS_BESIDE_MERGE_MAX
     }
 
     /// Returns the possible merge whose result is largest in proportion to its largest input.
@@ -75,5 +69,34 @@ impl Tiers {
         inputs.len() <= INPUTS_MAX
             && (inputs.iter()).all(|run| run.availability == Availability::Free)
             && copy.min(trimmed + self.step_bytes) < self.room_bytes
+    }
+}
+
+fn count_free(runs: &[RunSize]) -> usize {
+    runs.iter()
+        .filter(|run| run.availability == Availability::Free)
+        .count()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_merge_of_new_runs_does_not_make_the_old_ones_due() {
+        let run = |availability| RunSize {
+            bytes: 1,
+            largest_piece_bytes: 1,
+            availability,
+        };
+        let mut tiers = Tiers {
+            runs: vec![run(Availability::Merging); 5],
+            room_bytes: 100,
+            step_bytes: 1,
+        };
+        tiers.runs.extend([run(Availability::Free); 12]);
+        assert!(!tiers.has_too_many_runs());
+        tiers.runs.reverse();
+        assert!(tiers.has_too_many_runs());
     }
 }
