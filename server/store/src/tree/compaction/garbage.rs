@@ -179,8 +179,16 @@ impl Samples {
         }
     }
 
+    /// Iterates over the keys of the samples that are garbage, in order.
+    pub(super) fn garbage_keys(&self) -> impl Iterator<Item = &Slice> {
+        self.rows
+            .iter()
+            .filter(|it| it.is_garbage())
+            .map(|it| &it.key)
+    }
+
     fn garbage_count(&self) -> usize {
-        self.rows.iter().filter(|it| it.is_garbage()).count()
+        self.garbage_keys().count()
     }
 
     /// Returns the estimated size of the hidden rows in each table that has any.

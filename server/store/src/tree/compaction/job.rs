@@ -17,10 +17,12 @@ use crate::tree::list::Cursor;
 use crate::tree::newest_rows::NewestRows;
 use crate::tree::piece::Piece;
 use crate::tree::run_writer::{Kind, RunWriter};
-use crate::tree::version::{Run, Unreadable, Version, is_hidden_by};
+use crate::tree::version::{Run, Unreadable, Version, is_hidden_by, key_range};
 
 /// A step ends when it has read this many times its size, even if it has written little.
 const READ_FACTOR: u64 = 3;
+/// It also ends after this many keys, because a small row takes almost as long as a large one.
+const KEYS_MAX: u64 = 1 << 20;
 /// Number of dropped rows between two calls of [`yield_core`].
 const DROPPED_PER_PAUSE: u64 = 32;
 
@@ -91,7 +93,7 @@ impl Job {
             read_bytes: output.read_bytes,
             written_bytes: output.pieces.iter().map(|it| it.guide.file_bytes()).sum(),
         };
-        let cursor = self.cursor_after(&version.cursor, &output.keys.end);
+        let cursor = self.cursor_after(version, &output.keys.end);
         let runs = self.runs_after(version, output)?;
         let committed = files.commit(|current| {
             let count = current.runs.len() - version.runs.len();
@@ -121,6 +123,7 @@ impl Job {
         let mut rows = NewestRows::new(&version.runs[self.runs.clone()], self.keys.clone());
         let mut keys = self.keys.clone();
         let mut dropped = 0u64;
+        let mut passed = 0;
         while let Some(row) = rows.next().transpose()? {
             let is_garbage = (has_oldest && row.is_tombstone())
                 || (is_rewrite && is_hidden_by(newer, &row.key.user_key));
@@ -132,7 +135,9 @@ impl Job {
             } else {
                 writer.write(row)?;
             }
-            let is_full = writer.finished_bytes() >= tables_max * self.table_bytes
+            passed += 1;
+            let is_full = passed >= KEYS_MAX
+                || writer.finished_bytes() >= tables_max * self.table_bytes
                 || rows.read_bytes() >= READ_FACTOR * self.step_bytes;
             if is_full
                 && !is_rewrite
@@ -162,10 +167,12 @@ impl Job {
         Ok(runs)
     }
 
-    fn cursor_after(&self, before: &Cursor, end: &Slice) -> Cursor {
+    fn cursor_after(&self, version: &Version, end: &Slice) -> Cursor {
+        let before = &version.cursor;
+        let is_at_end = key_range(&version.runs).is_none_or(|all| *end >= all.end);
         match self.task {
             Task::Merge | Task::Rewrite => before.clone(),
-            Task::Collect if *end == self.keys.end => Cursor::default(),
+            Task::Collect if is_at_end => Cursor::default(),
             Task::Collect => Cursor {
                 key: end.clone(),
                 is_requested: before.is_requested,

@@ -25,6 +25,10 @@ const GARBAGE_PART: u64 = 5;
 const GARBAGE_PART_TIGHT: u64 = 128;
 /// Least garbage that is worth a step, if the volume has room for it.
 const GARBAGE_BYTES_MIN: u64 = if cfg!(test) { 32 << 10 } else { 512 << 10 };
+/// Free space that is enough for the log and the run of a checkpoint of the least size.
+const WRITERS_BYTES: u64 = 128 << 20;
+/// Number of runs up to which no merge begins during a collection, which empties the newer runs anyway.
+const RUNS_COLLECTING_MAX: usize = 28;
 /// Fraction of a table that its rewrite must free.
 const REWRITE_PART: u64 = 16;
 
@@ -61,12 +65,13 @@ impl<'s> Situation<'s> {
         space: Space,
     ) -> Self {
         let mut amounts = samples.amounts(version);
-        // The garbage of all trees together must not take more than is left for writers.
         let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
         let for_writers = space
             .free_bytes
             .saturating_sub(space.compaction_bytes().max(SPARE_BYTES));
-        let affordable = (for_writers as f64 * share) as u64;
+        // The garbage of all trees may take as much as is left for writers, and more once they have enough.
+        let surplus = for_writers.saturating_sub(WRITERS_BYTES);
+        let affordable = ((for_writers as f64 + 2.0 * surplus as f64) * share) as u64;
         let allowed = affordable.clamp(
             amounts.live / GARBAGE_PART_TIGHT,
             amounts.live / GARBAGE_PART,
@@ -109,15 +114,18 @@ impl<'s> Situation<'s> {
             return vec![Ok(job)];
         }
         let mut due = Vec::new();
-        if self.tiers().has_too_many_runs() {
+        let has_garbage = self.version.cursor.is_requested || self.excess_bytes() > 0;
+        let removal = has_garbage.then(|| self.remove_garbage());
+        let is_collecting = matches!(&removal, Some(Ok(job)) if job.task == Task::Collect);
+        let may_defer =
+            is_collecting && !self.is_tight && self.version.runs.len() <= RUNS_COLLECTING_MAX;
+        if !may_defer && self.tiers().has_too_many_runs() {
             due.push(self.begin_merge().ok_or(Obstacle::Room));
         }
         for runs in merges(self.version) {
             due.push(self.continue_merge(runs));
         }
-        if self.version.cursor.is_requested || self.excess_bytes() > 0 {
-            due.push(self.remove_garbage());
-        }
+        due.extend(removal);
         due
     }
 
@@ -232,30 +240,77 @@ impl<'s> Situation<'s> {
 
     fn collect(&self) -> Result<Job, Obstacle> {
         let runs = &self.version.runs;
-        if runs.iter().any(|run| self.has_damage(run)) {
-            return Err(Obstacle::Damage);
-        }
-        let oldest = runs.last().expect("nothing is due in an empty tree");
-        let all = key_range(runs).expect("no run is empty");
-        let cursor = &self.version.cursor;
-        let start = if cursor.is_requested || self.samples.is_rich_from(&cursor.key) {
-            cursor.key.clone()
-        } else if let Some(richest) = self.samples.richest() {
-            start_of_piece(oldest, richest)
-        } else {
-            cursor.key.clone()
-        };
+        let keys = self.range_to_collect()?;
         // Each of these tables keeps its space until the cursor has passed its end, so there must remain room to
         // rewrite any of them.
         let next_pieces = runs
             .iter()
-            .filter_map(|run| run.pieces_from(&start).first());
+            .filter_map(|run| run.pieces_from(&keys.start).first());
         let needed_bytes = next_pieces.map(Piece::bytes).max().unwrap_or(0) + self.step_bytes;
         if runs.len() > INPUTS_MAX || needed_bytes >= self.room_bytes {
             return Err(Obstacle::Room);
         }
-        let start = start.min(all.end.clone());
-        Ok(self.job(Task::Collect, 0..runs.len(), start..all.end))
+        Ok(self.job(Task::Collect, 0..runs.len(), keys))
+    }
+
+    fn range_to_collect(&self) -> Result<Range<Slice>, Obstacle> {
+        let cursor = &self.version.cursor;
+        if cursor.is_requested {
+            return Ok(self.intact_range_from(cursor.key.clone()));
+        }
+        let oldest = self
+            .version
+            .runs
+            .last()
+            .expect("nothing is due in an empty tree");
+        let start = if self.version.runs.iter().any(|run| self.has_damage(run)) {
+            self.next_intact_garbage(oldest).ok_or(Obstacle::Damage)?
+        } else if !self.samples.is_rich_from(&cursor.key)
+            && let Some(richest) = self.samples.richest()
+        {
+            start_of_piece(oldest, richest)
+        } else {
+            cursor.key.clone()
+        };
+        Ok(self.intact_range_from(start))
+    }
+
+    fn damaged_ranges(&self) -> Vec<&Range<Slice>> {
+        let pieces = self.version.runs.iter().flat_map(|run| &run.pieces);
+        pieces
+            .filter(|it| self.is_damaged(it))
+            .map(|it| &it.keys)
+            .collect()
+    }
+
+    /// Returns the first range from a key on that overlaps no damaged piece. It is empty at the end of the tree.
+    fn intact_range_from(&self, mut start: Slice) -> Range<Slice> {
+        let damaged = self.damaged_ranges();
+        while let Some(keys) = damaged.iter().find(|keys| keys.contains(&start)) {
+            start = keys.end.clone();
+        }
+        let all = key_range(&self.version.runs).expect("no run is empty");
+        let later = damaged
+            .iter()
+            .map(|keys| &keys.start)
+            .filter(|key| **key > start);
+        let end = later.min().unwrap_or(&all.end).clone();
+        start.min(all.end)..end
+    }
+
+    /// Returns a key before the next garbage outside the damaged ranges, if there is enough of that.
+    fn next_intact_garbage(&self, oldest: &Run) -> Option<Slice> {
+        let damaged = self.damaged_ranges();
+        let is_intact = |key: &&Slice| !damaged.iter().any(|keys| keys.contains(*key));
+        let garbage: Vec<&Slice> = self.samples.garbage_keys().filter(is_intact).collect();
+        if garbage.len() as u64 * self.samples.spacing() <= self.garbage_bytes_max / 2 {
+            return None;
+        }
+        let cursor = &self.version.cursor.key;
+        let next = garbage[garbage.partition_point(|key| *key < cursor) % garbage.len()];
+        let limits = damaged.iter().map(|keys| &keys.end).chain([cursor]);
+        let passed = limits.filter(|key| *key <= next).cloned();
+        Some(passed.fold(start_of_piece(oldest, next), Ord::max))
     }
 
     /// Iterates over the readable pieces, with the positions of their runs.

@@ -113,6 +113,10 @@ impl Subject {
         self.tree = open(self.directory.path());
     }
 
+    fn runs(&self) -> usize {
+        self.tree.compaction_report().runs as usize
+    }
+
     fn used_bytes(&self) -> u64 {
         let files = table_files(self.directory.path());
         files.iter().map(|it| it.metadata().unwrap().len()).sum()
@@ -175,7 +179,7 @@ fn small_runs_merge_without_room_for_a_copy_of_the_large_ones() {
     for round in 0..300 {
         subject.write([10_000 + round, 20_000 + round], 0);
         subject.compact();
-        assert!(subject.tree.run_count() <= RUNS_MAX, "round {round}");
+        assert!(subject.runs() <= RUNS_MAX, "round {round}");
     }
     assert_eq!(subject.tree.compaction_stall(), None);
     subject.restart();
@@ -231,14 +235,14 @@ fn a_tree_that_an_earlier_release_cannot_read_back_opens_whole() {
         assert!(is_refused.unwrap_or(true), "lsm-tree reads {count} runs");
 
         subject.restart();
-        assert_eq!(subject.tree.run_count(), count as usize);
+        assert_eq!(subject.runs(), count as usize);
         subject.assert_whole();
         subject.write([1, 9_999], 0);
         subject.restart();
         subject.assert_whole();
 
         subject.compact();
-        assert!(subject.tree.run_count() <= RUNS_MAX);
+        assert!(subject.runs() <= RUNS_MAX);
         subject.assert_whole();
     }
 }
@@ -273,7 +277,7 @@ fn a_stall_is_reported_until_there_is_room_and_the_tree_still_opens() {
     subject.volume_bytes *= 4;
     subject.compact();
     assert_eq!(subject.tree.compaction_stall(), None);
-    assert!(subject.tree.run_count() <= RUNS_MAX);
+    assert!(subject.runs() <= RUNS_MAX);
 }
 
 #[test]
@@ -296,10 +300,16 @@ fn a_damaged_table_is_kept_and_the_others_are_compacted_without_it() {
         {}
     }
     assert_eq!(failures, 1);
-    assert!(subject.tree.run_count() <= RUNS_MAX + 1);
+    assert!(subject.runs() <= RUNS_MAX + 1);
     assert!(subject.used_bytes() < subject.live_bytes() * 2);
     subject.tree.request_compaction().unwrap();
     subject.compact();
+    assert!(!subject.tree.compaction_report().is_requested);
+
+    // Only the tombstones above the damaged table have to stay.
+    subject.write(0..50_000, 100);
+    subject.compact();
+    assert!(subject.used_bytes() < 2 * whole.len() as u64);
     let stall = subject.tree.compaction_stall();
     assert_eq!(stall.unwrap(), "a data file is damaged");
 
@@ -338,7 +348,7 @@ fn a_merge_continues_after_each_restart() {
         subject.write((run..4_000).step_by(20), 0);
     }
     let written_bytes = subject.compact_with_restarts();
-    assert_eq!(subject.tree.run_count(), 1);
+    assert_eq!(subject.runs(), 1);
     assert!(written_bytes < subject.live_bytes() * 6 / 5);
     subject.assert_whole();
 }
@@ -453,7 +463,7 @@ fn the_merges_of_several_trees_do_not_fill_their_volume_together() {
     }
     for subject in &subjects {
         assert_eq!(subject.tree.compaction_stall(), None);
-        assert!(subject.tree.run_count() <= RUNS_MAX);
+        assert!(subject.runs() <= RUNS_MAX);
         subject.assert_whole();
     }
 }
