@@ -1,10 +1,12 @@
 //! Completes the indexes of a cache or a quota in short steps, and bounds the sample of a quota.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use tandem_store::usage::{Coverage, Usage};
-use tandem_store::{Store, StoreError};
+use tandem_store::{Database, Store, StoreError};
 
 use crate::instance::Instance;
 use crate::state::eviction::totals;
@@ -26,6 +28,14 @@ pub(super) struct Indexer<'i> {
     measured: Instant,
     /// Since when the scan of a database has progress that is not stored.
     unsaved: BTreeMap<u32, Instant>,
+    /// The thread that stores it. Writers wait for the checks of this one, so it must not wait for the disk.
+    saving: Option<JoinHandle<()>>,
+}
+
+impl Drop for Indexer<'_> {
+    fn drop(&mut self) {
+        drop(self.saving.take().map(JoinHandle::join));
+    }
 }
 
 impl<'i> Indexer<'i> {
@@ -35,6 +45,7 @@ impl<'i> Indexer<'i> {
             unmeasured: Vec::new(),
             measured: Instant::now(),
             unsaved: BTreeMap::new(),
+            saving: None,
         }
     }
 
@@ -76,7 +87,7 @@ impl<'i> Indexer<'i> {
             }
             let since = self.unsaved.get(&database.number);
             let is_due = since.is_some_and(|since| !is_late || since.elapsed() >= PERIOD_SAVE);
-            if is_due && database.save_sizes()? {
+            if is_due && self.begin_save(database) {
                 self.unsaved.remove(&database.number);
             }
             if is_late {
@@ -84,6 +95,27 @@ impl<'i> Indexer<'i> {
             }
         }
         Ok(false)
+    }
+
+    /// Returns false if the save has to be tried again.
+    fn begin_save(&mut self, database: &Arc<Database>) -> bool {
+        self.saving.take_if(|thread| thread.is_finished());
+        if self.saving.is_some() {
+            return false;
+        }
+        let database = Arc::clone(database);
+        let thread = std::thread::Builder::new().name("tandem-sizes".to_owned());
+        let started = thread.spawn(move || {
+            if let Err(error) = database.save_sizes() {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(
+                    error,
+                    "failed to store the sizes of keys; a restart scans them again"
+                );
+            }
+        });
+        self.saving = started.ok();
+        self.saving.is_some()
     }
 }
 

@@ -16,16 +16,14 @@ use crate::tree::Tree;
 use crate::usage::Snapshot;
 
 impl Database {
-    /// Stores the sample between checkpoints, for the progress of its scan. Returns false while a checkpoint runs.
-    pub fn save_sizes(&self) -> Result<bool, StoreError> {
-        let Some(_no_checkpoint) = self.upkeep.try_lock() else {
-            return Ok(false);
-        };
+    /// Stores the sample between checkpoints, for the progress of its scan. Blocks; for a background thread.
+    pub fn save_sizes(&self) -> Result<(), StoreError> {
+        let _no_checkpoint = self.upkeep.lock();
         let tree = self.cells.tree();
         if !tree.is_empty() {
             self.store_sizes(&tree)?;
         }
-        Ok(true)
+        Ok(())
     }
 
     /// Stores the sample, or removes an outdated one. The checkpoint lock must be held.
@@ -123,7 +121,7 @@ mod tests {
         for _ in 0..100 {
             assert!(site.database.index_more(0).unwrap());
         }
-        assert!(site.database.save_sizes().unwrap());
+        site.database.save_sizes().unwrap();
         let (_directory, recovered) = site.after_crash();
         assert!(recovered.cells.usage.scan().from > Some(0));
         while recovered.index_more(0).unwrap() {}
