@@ -66,6 +66,9 @@ fn save(server: &Arc<Server>, reply: &mut Reply<'_>) -> Flow {
         let saved = tokio::task::spawn_blocking(move || checkpoint(&server)).await;
         match saved {
             Ok(Ok(())) => b"+OK\r\n".to_vec(),
+            Ok(Err(error)) if error.is_out_of_space() => {
+                format!("-ERR {error}: the volume is full; enlarge it\r\n").into_bytes()
+            }
             Ok(Err(error)) => format!("-ERR {error}\r\n").into_bytes(),
             Err(_) => b"-ERR the save failed\r\n".to_vec(),
         }
