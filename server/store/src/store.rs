@@ -28,7 +28,8 @@ const _: () = assert!(
 pub struct Store {
     root: PathBuf,
     disk: Arc<dyn Disk>,
-    engine: Engine,
+    /// The resources that their trees share.
+    pub engine: Engine,
     options: Options,
     databases: Vec<OnceLock<Arc<Database>>>,
     system: OnceLock<Arc<Database>>,
@@ -249,6 +250,11 @@ impl Store {
     /// Iterates over the open databases in order, with the system database last. Absent ones are left out.
     pub fn opened(&self) -> impl Iterator<Item = &Arc<Database>> {
         self.selectable().chain(self.system.get())
+    }
+
+    /// Returns the size of the tables of all databases.
+    pub fn table_bytes(&self) -> u64 {
+        self.opened().map(|it| it.cells.tree().disk_bytes()).sum()
     }
 
     /// Iterates over the open databases that clients can select, in order.

@@ -10,7 +10,9 @@
 //! ```
 
 mod build_index;
+mod caches;
 mod compaction;
+mod engine;
 mod error;
 mod fetched;
 mod files;
@@ -24,12 +26,14 @@ mod newest_rows;
 mod pages;
 mod piece;
 mod piece_rows;
+mod read_around;
 mod row_key;
 mod rows;
 mod run_writer;
 mod scope;
 mod scrub;
 mod sink;
+mod sorted_keys;
 mod stubs;
 mod summary;
 mod time_index;
@@ -37,6 +41,7 @@ mod version;
 mod writeback;
 
 pub use compaction::CompactionReport;
+pub use engine::Engine;
 pub use error::TreeError;
 pub(crate) use index_cursor::IndexCursor;
 pub(crate) use row_key::RowKey;
@@ -47,15 +52,14 @@ pub(crate) use stubs::Stubs;
 pub(crate) use summary::Summary;
 pub(crate) use time_index::{IndexEdits, IndexKey, IndexRow, read_due};
 
-use crate::disk::{Disk, Space};
+use crate::disk::Space;
 use crate::readers::Readers;
 use compaction::Scheduler;
 use files::Files;
-use guide::Caches;
 use health::Health;
 use list::List;
-use lsm_tree::{Cache, DescriptorTable, Slice};
-use memory::MemoryTrees;
+use lsm_tree::Slice;
+use lsm_tree::table::filter::standard_bloom::Builder;
 use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
 use std::collections::BTreeSet;
@@ -65,65 +69,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, order};
 use tandem_merge::{DecodeError, Object, PageId, Pages};
-
-/// Resources that all trees of a process share: block cache, open files and reading threads.
-#[derive(Clone)]
-pub struct Engine {
-    backend: Backend,
-    readers: Arc<Readers>,
-}
-
-#[derive(Clone)]
-enum Backend {
-    Files(Arc<Caches>),
-    Memory(MemoryTrees),
-}
-
-impl std::fmt::Debug for Engine {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Engine")
-    }
-}
-
-impl Engine {
-    /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
-    pub fn new(cache_bytes: u64, files: usize) -> Self {
-        Self::with(Backend::Files(Arc::new(Caches {
-            blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
-            descriptors: Arc::new(DescriptorTable::new(files)),
-            table_bytes: AtomicU64::new(0),
-        })))
-    }
-
-    /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
-    pub fn memory() -> Self {
-        Self::with(Backend::Memory(MemoryTrees::default()))
-    }
-
-    fn with(backend: Backend) -> Self {
-        let readers = Arc::default();
-        Self { backend, readers }
-    }
-
-    /// Lists the directory of a database, including trees.
-    pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
-        match &self.backend {
-            Backend::Files(_) => disk.list(directory),
-            Backend::Memory(trees) => Ok(trees.list(directory)),
-        }
-    }
-
-    /// Removes a tree that is not open.
-    pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
-        match &self.backend {
-            Backend::Files(_) => std::fs::remove_dir_all(directory),
-            Backend::Memory(trees) => {
-                trees.remove(directory);
-                Ok(())
-            }
-        }
-    }
-}
 
 /// An LSM tree in its own directory, which is created by the first write.
 pub struct Tree {
@@ -202,7 +147,7 @@ impl Stored {
 impl Tree {
     /// Opens an existing tree. Fails if its version files are missing or damaged.
     pub fn open(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
-        if matches!(engine.backend, Backend::Files(_)) {
+        if engine.has_files() {
             List::load(directory).map_err(|source| TreeError {
                 verb: "open",
                 directory: directory.to_path_buf(),
@@ -210,7 +155,7 @@ impl Tree {
             })?;
         }
         let tree = Self::create(engine, directory)?;
-        if matches!(engine.backend, Backend::Files(_)) {
+        if engine.has_files() {
             tree.health.load();
         }
         Ok(tree)
@@ -219,7 +164,7 @@ impl Tree {
     /// Opens the tree in `directory`, creating an empty one if there is none.
     pub fn create(engine: &Engine, directory: &Path) -> Result<Self, TreeError> {
         let tree = Self::fresh(engine, directory);
-        let rows = open_rows(engine, directory)?;
+        let rows = engine.open(directory)?;
         let is_empty = rows.last_key().is_none();
         tree.empty.store(is_empty, Ordering::Release);
         drop(tree.rows.set(rows));
@@ -253,7 +198,7 @@ impl Tree {
         if self.rows.get().is_none() {
             let _one_at_a_time = self.creating.lock();
             if self.rows.get().is_none() {
-                drop(self.rows.set(open_rows(&self.engine, &self.directory)?));
+                drop(self.rows.set(self.engine.open(&self.directory)?));
             }
         }
         Ok(self.rows.get().expect("set above"))
@@ -319,6 +264,17 @@ impl Tree {
         }
         self.health.check_known(key)?;
         self.row(&RowKey::of_key(hash, key))
+    }
+
+    /// Whether a key is certainly not stored. Reads no file, so the answer is false in any doubt.
+    pub(crate) fn is_known_missing(&self, hash: u64, key: &[u8]) -> bool {
+        let RowKey(row) = RowKey::of_key(hash, key);
+        let lacks_it = |files: &Files| {
+            files
+                .version()
+                .is_known_missing(&row, Builder::get_hash(&row))
+        };
+        self.health.check_known(key).is_ok() && self.files().is_some_and(lacks_it)
     }
 
     /// Returns the value of a row.
@@ -456,36 +412,12 @@ impl Tree {
         self.compaction.write_rate_max()
     }
 
-    /// Returns the number of sorted runs that a lookup may have to search.
-    pub fn run_count(&self) -> usize {
-        match self.rows.get() {
-            None => 0,
-            Some(Rows::Files { files, .. }) => files.version().runs.len(),
-            Some(Rows::Memory(_)) => 1,
-        }
-    }
-
     /// Returns the size of all tables in bytes.
     pub fn disk_bytes(&self) -> u64 {
         match self.rows.get() {
             None => 0,
             Some(Rows::Files { files, .. }) => files.version().bytes(),
             Some(Rows::Memory(tree)) => tree.bytes(),
-        }
-    }
-}
-
-fn open_rows(engine: &Engine, directory: &Path) -> Result<Rows, TreeError> {
-    match &engine.backend {
-        Backend::Memory(trees) => Ok(Rows::Memory(trees.open(directory))),
-        Backend::Files(caches) => {
-            let files = Files::open(caches, directory).map_err(|source| TreeError {
-                verb: "open",
-                directory: directory.to_path_buf(),
-                source,
-            })?;
-            let readers = Arc::clone(&engine.readers);
-            Ok(Rows::Files { files, readers })
         }
     }
 }

@@ -111,11 +111,20 @@ pub(crate) fn object_bytes(total: u64) -> u64 {
     total.saturating_sub(cache_bytes(total) + total / 8)
 }
 
-/// Returns the size at which unloading stops. It is lower than [`object_bytes`] while the process
+/// Returns the part of [`object_bytes`] that the filters of the tables may take.
+pub(crate) fn filter_bytes_max(total: u64) -> u64 {
+    object_bytes(total) / 3
+}
+
+/// Returns the part of [`object_bytes`] that filters of this size leave.
+pub(crate) fn beside_filters(total: u64, filter_bytes: u64) -> u64 {
+    object_bytes(total) - filter_bytes.min(filter_bytes_max(total))
+}
+
+/// Returns the size at which unloading stops. It is lower than the `usual` one while the process
 /// exceeds its budget: unloaded objects leave gaps that objects of other sizes cannot use until
 /// neighbouring objects are unloaded, too.
-pub(crate) fn unload_target(total: u64, resident: u64) -> u64 {
-    let usual = object_bytes(total);
+pub(crate) fn unload_target(total: u64, usual: u64, resident: u64) -> u64 {
     let above = |limit: u64| resident.saturating_sub(limit + PROGRAM_BYTES);
     let excess = above(total + total / 16) + 4 * above(total + total / 16 * 3);
     usual - excess.min(usual / 8 * 7)
@@ -167,13 +176,14 @@ mod tests {
     #[test]
     fn more_is_unloaded_the_larger_the_process_is() {
         let total = 800 * MIB;
-        let target = |resident: u64| unload_target(total, resident * MIB) / MIB;
+        let target =
+            |resident: u64| unload_target(total, object_bytes(total), resident * MIB) / MIB;
         assert_eq!(object_bytes(total), 600 * MIB);
         assert_eq!(target(0), 600);
         assert_eq!(target(870), 600);
         assert_eq!(target(970), 500);
         assert_eq!(target(1_020), 250);
         assert_eq!(target(3_000), 75, "never everything");
-        assert_eq!(unload_target(0, 100 * MIB), 0);
+        assert_eq!(unload_target(0, 0, 100 * MIB), 0);
     }
 }

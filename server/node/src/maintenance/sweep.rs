@@ -68,7 +68,9 @@ impl Sweeper {
         let mut end = Instant::now() + budget;
         let mut disk_budget = budget;
         let maxmemory = instance.config.read().maxmemory;
-        let dirty_bytes_max = memory::object_bytes(memory::total_bytes(maxmemory)) as usize;
+        let filter_bytes = instance.store.engine.filter_bytes();
+        let dirty_bytes_max =
+            memory::beside_filters(memory::total_bytes(maxmemory), filter_bytes) as usize;
         let meta = instance.meta();
         let (absence, is_hub) = {
             let config = instance.config.read();

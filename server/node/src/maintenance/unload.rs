@@ -55,8 +55,10 @@ pub(crate) fn run(server: &Server) {
             measure_at = begun + PERIOD_MEASURE;
         }
         let total = memory::total_bytes(instance.config.read().maxmemory);
-        let budget = memory::object_bytes(total);
-        let target = memory::unload_target(total, memory::resident_bytes());
+        let engine = &instance.store.engine;
+        engine.limit_filters(memory::filter_bytes_max(total));
+        let budget = memory::beside_filters(total, engine.filter_bytes());
+        let target = memory::unload_target(total, budget, memory::resident_bytes());
         let objects = write_dirty(instance, budget as usize, &mut small);
         let writing = if objects.is_writing {
             objects.unsaved_bytes

@@ -22,6 +22,9 @@ impl Cells {
     ) -> Result<KeyGuard<'_>, StoreError> {
         let mut guard = self.lock_resident(hash, key);
         if guard.bucket.is_none() && !guard.stripe.is_whole(slice_of(hash)) {
+            if self.is_new_beside_stubs(hash, key) {
+                return Ok(guard);
+            }
             guard.has_waited = true;
             guard.stub = self.read_stub(&mut guard.stripe, hash, key);
             if guard.stub.is_none() {
@@ -29,6 +32,12 @@ impl Cells {
             }
         }
         Ok(guard)
+    }
+
+    /// Whether the filters show that a key is new, which saves the search for its stub.
+    fn is_new_beside_stubs(&self, hash: u64, key: &[u8]) -> bool {
+        let tree = self.tree();
+        tree.may_have_stub(key) && tree.is_known_missing(hash, key)
     }
 
     /// Returns the stub of a key that is not in memory. Releases the lock meanwhile.

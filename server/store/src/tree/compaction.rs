@@ -159,6 +159,7 @@ impl Scheduler {
         if due.iter().all(Result::is_ok) {
             self.note_stall(files, None);
         }
+        files.release(version);
         Ok(true)
     }
 

@@ -14,24 +14,28 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use lsm_tree::{Checksum, Result, Table, TableId, TreeId};
 use tandem_lock::{Mutex, RwLock, order};
 
-use super::guide::{Caches, Guide};
+use super::caches::Caches;
+use super::guide::Guide;
 use super::list::List;
 use super::piece::Piece;
 use super::version::{Run, RunId, Version};
 use crate::disk::{Disk, RealDisk};
 
 const TABLES: &str = "tables";
+/// Longest wait for the lookups in a replaced version. A scan can take longer, and then removes the tables itself.
+const LOOKUP_WAIT_MS: u32 = 20;
 
 /// The tables of one tree.
 pub(super) struct Files {
     pub(super) directory: PathBuf,
     /// Distinguishes the tree's entries in the caches.
     id: TreeId,
-    caches: Arc<Caches>,
+    pub(super) caches: Arc<Caches>,
     /// Lookups never wait for a commit, which holds this only to replace it.
     current: RwLock<Arc<Version>, order::Innermost>,
     /// The number of the last list that was or may have been stored. Held during a commit.
@@ -186,6 +190,22 @@ impl Files {
         // This may remove files, which takes long.
         drop(old);
         Ok(())
+    }
+
+    /// Drops a replaced version after the lookups in its tables, so that no client waits for the removal of their files.
+    pub(super) fn release(&self, replaced: Arc<Version>) {
+        let current = self.version();
+        let unlisted = replaced
+            .tables()
+            .filter(|it| !current.has_table(it.table.id()));
+        let unlisted: Vec<_> = unlisted.cloned().collect();
+        drop(replaced);
+        for _ in 0..LOOKUP_WAIT_MS {
+            if unlisted.iter().all(|table| Arc::strong_count(table) == 1) {
+                break;
+            }
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// Keeps the tables of a failed commit if its list may have become current. The next start decides.

@@ -1,5 +1,8 @@
 //! The keys of a tree's rows.
 
+use std::ops::Range;
+
+use lsm_tree::Slice;
 use tandem_merge::PageId;
 
 /// Length of the hash in front of each key.
@@ -25,4 +28,17 @@ impl RowKey {
     pub(crate) fn of_page(page: PageId) -> Self {
         Self::of_key(PAGE_HASH, &page.get().to_be_bytes())
     }
+}
+
+/// Returns the range of the rows of all stubs.
+pub(super) fn stub_range() -> Range<Slice> {
+    let RowKey(start) = RowKey::of_stub(&[]);
+    let mut end = start.clone();
+    end[start.len() - 1] += 1;
+    start.into()..end.into()
+}
+
+pub(super) fn is_stub(key: &[u8]) -> bool {
+    let rest = key.strip_prefix(&PAGE_HASH.to_be_bytes());
+    rest.is_some_and(|rest| rest.starts_with(&STUB_PREFIX))
 }

@@ -3,12 +3,16 @@
 use super::files::Files;
 use super::memory::MemoryTree;
 use super::newest_rows::NewestRows;
-use super::row_key::RowKey;
+use super::read_around::read_around;
+use super::row_key::{RowKey, is_stub};
 use crate::readers::Readers;
 use lsm_tree::Slice;
 use lsm_tree::table::filter::standard_bloom::Builder;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+/// Duration of a lookup that has probably waited for the disk.
+const DISK_TIME: Duration = Duration::from_micros(200);
 
 /// A result with an error of lsm-tree.
 pub(super) type Result<T> = std::result::Result<T, lsm_tree::Error>;
@@ -45,7 +49,12 @@ impl Rows {
                 let begun = Instant::now();
                 let row = version.search(key, hash)?;
                 // The filters answer for a missing key. If that takes long, the cause is rarely the disk.
-                readers.note(row.as_ref().map_or(Duration::ZERO, |_| begun.elapsed()));
+                let took = row.as_ref().map_or(Duration::ZERO, |_| begun.elapsed());
+                readers.note(took);
+                if took >= DISK_TIME && is_stub(key) {
+                    // This only saves later reads, which report their own errors.
+                    drop(read_around(files, &version, key, hash));
+                }
                 if purpose == Purpose::ReadAhead {
                     version.fetched.put(hash, key, row.as_deref());
                 }

@@ -1,16 +1,22 @@
 //! One version of a tree: its sorted runs, which never change. A reader holds the version that it uses.
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use lsm_tree::table::filter::standard_bloom::Builder;
 use lsm_tree::{Slice, TableId};
+use smallvec::SmallVec;
 
 use super::fetched::Fetched;
-use super::guide::Guide;
+use super::guide::{Guide, Probe};
 use super::list::{Cursor, List, ListedRun};
 use super::piece::Piece;
+use super::sorted_keys::{Needle, SortedKeys};
+
+/// Number of runs whose filters are asked together.
+const PROBES_MAX: usize = 6;
 
 /// Identifies a run while its tree is open. A newer run has a higher id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -67,6 +73,15 @@ impl Run {
         first.filter(|piece| *piece.keys.start <= *key)
     }
 
+    fn bounds(&self) -> SortedKeys {
+        let mut bounds = SortedKeys::default();
+        for piece in &self.pieces {
+            bounds.push(piece.keys.start.clone());
+            bounds.push(piece.keys.end.clone());
+        }
+        bounds
+    }
+
     /// Replaces the rows within a range with these pieces.
     pub(super) fn replace(
         &mut self,
@@ -114,6 +129,10 @@ pub(super) struct Version {
     pub(super) runs: Vec<Run>,
     pub(super) cursor: Cursor,
     pub(super) fetched: Fetched,
+    /// Size of the stubs on disk, once it is needed.
+    pub(super) stub_bytes: OnceLock<u64>,
+    /// For each run, the start and the end of each piece.
+    bounds: Vec<SortedKeys>,
     tables: BTreeMap<TableId, Arc<Guide>>,
     file_bytes: u64,
 }
@@ -137,11 +156,14 @@ impl Version {
         let pieces = runs.iter().flat_map(|run| &run.pieces);
         let by_id = pieces.map(|piece| (piece.guide.table.id(), Arc::clone(&piece.guide)));
         let tables: BTreeMap<_, _> = by_id.collect();
+        let file_bytes = tables.values().map(|table| table.file_bytes()).sum();
         Self {
+            bounds: runs.iter().map(Run::bounds).collect(),
             runs,
             cursor,
-            fetched: Fetched::default(),
-            file_bytes: tables.values().map(|table| table.file_bytes()).sum(),
+            fetched: Fetched::new(file_bytes),
+            stub_bytes: OnceLock::new(),
+            file_bytes,
             tables,
         }
     }
@@ -167,14 +189,48 @@ impl Version {
 
     /// Searches a row by its key, and the hash of that for the filters.
     pub(super) fn search(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<Slice>> {
-        for run in &self.runs {
-            if let Some(piece) = run.piece_at(key)
-                && let Some(row) = piece.guide.get(key, hash)?
-            {
-                return Ok((!row.is_tombstone()).then_some(row.value));
+        let needle = Needle::new(key);
+        for group in 0..self.runs.len().div_ceil(PROBES_MAX) {
+            for probe in &self.probes(group, &needle, hash) {
+                if probe.may_match()?
+                    && let Some(row) = probe.guide.get(key)?
+                {
+                    return Ok((!row.is_tombstone()).then_some(row.value));
+                }
             }
         }
         Ok(None)
+    }
+
+    /// Whether the filters in memory show that no run has a row. The oldest runs are the most likely to have it.
+    pub(super) fn is_known_missing(&self, key: &[u8], hash: u64) -> bool {
+        let needle = Needle::new(key);
+        let mut groups = (0..self.runs.len().div_ceil(PROBES_MAX)).rev();
+        groups.all(|group| {
+            self.probes(group, &needle, hash)
+                .iter()
+                .rev()
+                .all(Probe::is_known_miss)
+        })
+    }
+
+    /// Begins the lookups in a group of adjacent runs.
+    fn probes<'p>(
+        &'p self,
+        group: usize,
+        needle: &'p Needle<'p>,
+        hash: u64,
+    ) -> SmallVec<[Probe<'p>; PROBES_MAX]> {
+        let mut probes = SmallVec::new();
+        let runs = self.runs.iter().zip(&self.bounds);
+        for (run, bounds) in runs.skip(group * PROBES_MAX).take(PROBES_MAX) {
+            let passed = bounds.count(needle, Ordering::is_le);
+            let is_in_piece = passed % 2 == 1;
+            if is_in_piece {
+                probes.push(run.pieces[passed / 2].guide.probe(needle, hash));
+            }
+        }
+        probes
     }
 
     /// Returns the stored form.

@@ -78,7 +78,7 @@ const DATABASE_GAUGES: [(&str, &str, Look); 17] = [
         |d| u64::from(d.damage().is_some()),
     ),
     ("tandem_runs", "Sorted runs of data files.", |d| {
-        d.cells.tree().run_count() as u64
+        d.compaction_report().runs
     }),
     (
         "tandem_compaction_stalled",
@@ -192,7 +192,8 @@ fn delays(server: &Server, page: &mut Page<'_>) -> Result {
 }
 
 fn syncs(server: &Server, page: &mut Page<'_>) -> Result {
-    let (mut counts, mut sum_us) = ([0; GROUPS], 0);
+    let mut counts = [0; GROUPS];
+    let mut sum_us = 0;
     for database in server.instance.store.opened() {
         let (one, us) = database.log.timing().read();
         for (count, more) in counts.iter_mut().zip(one) {

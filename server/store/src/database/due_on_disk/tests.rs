@@ -173,7 +173,7 @@ fn long_strings_expire_unread_on_a_primary_and_its_replica() {
     assert_eq!(
         ended(&site.database, 10).len(),
         10,
-        "these have to stay for now"
+        "these cannot be removed yet"
     );
     let now = stamp_of_ms(LATE_MS + MINUTE_MS);
     let read = bytes_read(|| {

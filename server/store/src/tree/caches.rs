@@ -1,0 +1,28 @@
+//! The memory and the open files that all trees of a process share.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+
+use lsm_tree::{Cache, DescriptorTable};
+
+pub(super) struct Caches {
+    pub(super) blocks: Arc<Cache>,
+    pub(super) descriptors: Arc<DescriptorTable>,
+    /// Size of the files of all open tables.
+    pub(super) table_bytes: AtomicU64,
+    /// Size of the filters that stay in memory for as long as their tables, and the limit for further ones.
+    pub(super) pinned_bytes: AtomicU64,
+    pub(super) pinned_bytes_max: AtomicU64,
+}
+
+impl Caches {
+    pub(super) fn new(cache_bytes: u64, files: usize) -> Self {
+        Self {
+            blocks: Arc::new(Cache::with_capacity_bytes(cache_bytes)),
+            descriptors: Arc::new(DescriptorTable::new(files)),
+            table_bytes: AtomicU64::new(0),
+            pinned_bytes: AtomicU64::new(0),
+            pinned_bytes_max: AtomicU64::new(cache_bytes),
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! Opens and removes the trees of a process, on disk or in memory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::caches::Caches;
+use super::error::TreeError;
+use super::files::Files;
+use super::memory::MemoryTrees;
+use super::rows::Rows;
+use crate::disk::Disk;
+use crate::readers::Readers;
+
+/// Resources that all trees of a process share: block cache, open files and reading threads.
+#[derive(Clone)]
+pub struct Engine {
+    backend: Backend,
+    pub(super) readers: Arc<Readers>,
+}
+
+#[derive(Clone)]
+enum Backend {
+    Files(Arc<Caches>),
+    Memory(MemoryTrees),
+}
+
+impl std::fmt::Debug for Engine {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Engine")
+    }
+}
+
+impl Engine {
+    /// Creates an engine with a block cache of `cache_bytes` and at most `files` open tables.
+    pub fn new(cache_bytes: u64, files: usize) -> Self {
+        Self::with(Backend::Files(Arc::new(Caches::new(cache_bytes, files))))
+    }
+
+    /// Creates an engine for simulations. Its trees are in memory, and live as long as any clone of the engine.
+    pub fn memory() -> Self {
+        Self::with(Backend::Memory(MemoryTrees::default()))
+    }
+
+    fn with(backend: Backend) -> Self {
+        let readers = Arc::default();
+        Self { backend, readers }
+    }
+
+    /// Sets the size up to which filters stay in memory outside the block cache. Those that it has go with their tables.
+    pub fn limit_filters(&self, bytes: u64) {
+        if let Backend::Files(caches) = &self.backend {
+            caches.pinned_bytes_max.store(bytes, Ordering::Relaxed);
+        }
+    }
+
+    /// Returns the size of the filters outside the block cache.
+    pub fn filter_bytes(&self) -> u64 {
+        match &self.backend {
+            Backend::Files(caches) => caches.pinned_bytes.load(Ordering::Relaxed),
+            Backend::Memory(_) => 0,
+        }
+    }
+
+    pub(super) fn has_files(&self) -> bool {
+        matches!(self.backend, Backend::Files(_))
+    }
+
+    pub(super) fn open(&self, directory: &Path) -> Result<Rows, TreeError> {
+        match &self.backend {
+            Backend::Memory(trees) => Ok(Rows::Memory(trees.open(directory))),
+            Backend::Files(caches) => {
+                let files = Files::open(caches, directory).map_err(|source| TreeError {
+                    verb: "open",
+                    directory: directory.to_path_buf(),
+                    source,
+                })?;
+                let readers = Arc::clone(&self.readers);
+                Ok(Rows::Files { files, readers })
+            }
+        }
+    }
+
+    /// Lists the directory of a database, including trees.
+    pub(crate) fn list(&self, disk: &dyn Disk, directory: &Path) -> io::Result<Vec<PathBuf>> {
+        match &self.backend {
+            Backend::Files(_) => disk.list(directory),
+            Backend::Memory(trees) => Ok(trees.list(directory)),
+        }
+    }
+
+    /// Removes a tree that is not open.
+    pub(crate) fn remove(&self, directory: &Path) -> io::Result<()> {
+        match &self.backend {
+            Backend::Files(_) => std::fs::remove_dir_all(directory),
+            Backend::Memory(trees) => {
+                trees.remove(directory);
+                Ok(())
+            }
+        }
+    }
+}
