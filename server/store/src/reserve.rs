@@ -1,7 +1,7 @@
 //! Space that is held back for a full volume, so that deletes, flushes, votes and a start still work.
 //!
-//! The reserve is a file. It shrinks only when a write of the server itself finds no space, and only by what that write
-//! needs, so that another program on the volume cannot take it.
+//! The reserve is a file. It follows the size of the data. Otherwise it shrinks only when a write of the server itself
+//! finds no space, and only by what that write needs, so that another program on the volume cannot take it.
 //!
 //! ```text
 //! ample ─ less than half a reserve is free, or the reserve is drawn on ─▶ short: commands that add data are refused
@@ -12,7 +12,7 @@ use std::fs::OpenOptions;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::SystemTime;
 
 use rustix::fs::{FallocateFlags, fallocate};
@@ -24,6 +24,9 @@ use crate::log::is_out_of_space;
 const FILE: &str = "RESERVE";
 /// Free space above which no file is needed yet.
 const PLENTY_BYTES: u64 = 4 << 30;
+/// Fraction of the tables that the reserve has at least. It holds a step of compaction, and the tombstones that make
+/// one worthwhile.
+pub(crate) const TABLES_PART: u64 = 128;
 /// Space that a write gets besides its own size, for the file system's metadata.
 const SLACK_BYTES: u64 = 64 << 10;
 /// Part of the reserve that a checkpoint does not get.
@@ -34,6 +37,8 @@ pub struct Reserve {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     is_short: AtomicBool,
+    /// Size of all tables at the last review.
+    table_bytes: AtomicU64,
     resizing: Mutex<(), order::Innermost>,
 }
 
@@ -50,14 +55,22 @@ impl Reserve {
             disk: Arc::clone(&disk),
             directory: directory.to_path_buf(),
             is_short: AtomicBool::new(false),
+            table_bytes: AtomicU64::new(0),
             resizing: Mutex::default(),
         });
         (Arc::clone(&reserve), Arc::new(Guarded(disk, reserve)))
     }
 
-    /// Returns the size of the reserve of a volume.
-    pub fn bytes_for(space: Space) -> u64 {
-        (space.total_bytes / 32).clamp(2 << 20, 64 << 20)
+    /// Returns the size of the reserve when it is whole.
+    pub fn bytes(&self, space: Space) -> u64 {
+        let table_bytes = self.table_bytes.load(Ordering::Relaxed);
+        let for_volume = (space.total_bytes / 32).clamp(2 << 20, 64 << 20);
+        for_volume.max(table_bytes / TABLES_PART)
+    }
+
+    /// Returns the space that a checkpoint or a compaction gets if it lacks room.
+    pub fn spare_bytes(&self) -> u64 {
+        self.held_bytes().saturating_sub(FLOOR_BYTES)
     }
 
     /// Whether the volume is as good as full.
@@ -68,9 +81,11 @@ impl Reserve {
 
     /// Looks at the free space, and fills the reserve if it can. `is_needed` says that a checkpoint or a compaction
     /// lacks room, which then gets most of the reserve. Must be called regularly.
-    pub fn review(&self, is_needed: bool) {
+    pub fn review(&self, table_bytes: Option<u64>, is_needed: bool) {
+        self.table_bytes
+            .store(table_bytes.unwrap_or(0), Ordering::Relaxed);
         if is_needed {
-            self.release(self.held_bytes().saturating_sub(FLOOR_BYTES));
+            self.release(self.spare_bytes());
             drop(self.fill(FLOOR_BYTES));
             return self.set_short(true);
         }
@@ -78,10 +93,14 @@ impl Reserve {
         let Ok(space) = self.disk.space(&self.directory) else {
             return;
         };
-        let size = Self::bytes_for(space);
+        let size = self.bytes(space);
+        // The size of the tables is not known during the start.
+        if table_bytes.is_some() && self.held_bytes() > 2 * size {
+            drop(self.truncate(size));
+        }
         let missing = size.saturating_sub(self.held_bytes());
         if space.free_bytes >= missing + size {
-            if missing > 0 && space.free_bytes < PLENTY_BYTES {
+            if missing > 0 && space.free_bytes < PLENTY_BYTES.max(4 * size) {
                 // A file system that cannot allocate space in advance has no reserve.
                 drop(self.fill(size));
             }
@@ -116,15 +135,12 @@ impl Reserve {
     fn release(&self, bytes: u64) -> bool {
         let _resizing = self.resizing.lock();
         let held = self.held_bytes();
-        let open = || {
-            OpenOptions::new()
-                .write(true)
-                .open(self.directory.join(FILE))
-        };
-        held > 0
-            && open()
-                .and_then(|it| it.set_len(held.saturating_sub(bytes)))
-                .is_ok()
+        held > 0 && self.truncate(held.saturating_sub(bytes)).is_ok()
+    }
+
+    fn truncate(&self, size: u64) -> io::Result<()> {
+        let path = self.directory.join(FILE);
+        OpenOptions::new().write(true).open(path)?.set_len(size)
     }
 
     /// Runs a write of this size, and repeats it with space from the reserve while the volume is full.
@@ -218,5 +234,36 @@ impl DiskFile for Guarded<dyn DiskFile> {
 
     fn truncate(&self, length: u64) -> io::Result<()> {
         self.0.truncate(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::RealDisk;
+
+    #[test]
+    fn the_reserve_shrinks_after_the_data_is_gone() -> io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        std::fs::File::create(directory.path().join(FILE))?.set_len(1 << 30)?;
+        let (reserve, _) = Reserve::guard(Arc::new(RealDisk), directory.path());
+        reserve.review(None, false);
+        assert_eq!(reserve.held_bytes(), 1 << 30);
+        reserve.review(Some(0), false);
+        assert!(reserve.held_bytes() <= 64 << 20);
+        Ok(())
+    }
+
+    #[test]
+    fn the_reserve_grows_with_the_tables_and_not_with_a_shared_volume() {
+        let (reserve, _) = Reserve::guard(Arc::new(RealDisk), Path::new("missing"));
+        let space = Space {
+            free_bytes: 0,
+            total_bytes: 512 << 30,
+        };
+        for (table_bytes, expected) in [(1 << 30, 64 << 20), (512 << 30, 4 << 30)] {
+            reserve.review(Some(table_bytes), false);
+            assert_eq!(reserve.bytes(space), expected);
+        }
     }
 }

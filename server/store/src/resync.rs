@@ -36,7 +36,7 @@ mod unreadable;
 pub use digests::digest_keys;
 pub use full_resync::FullResync;
 pub use packed::{KeyState, PackedObjects, pack_object};
-pub use room::SPARE_BYTES;
+pub use room::{SPARE_BYTES, spare_bytes};
 pub use source::{Chunk, Source};
 
 /// Handling of the receiver's existing state.

@@ -10,7 +10,6 @@
 
 use std::time::Duration;
 use tandem_store::disk::Space;
-use tandem_store::reserve::Reserve;
 
 /// Largest excess as a fraction of the budget. Writers are almost stopped there.
 const EXCESS_PART: u64 = 4;
@@ -28,6 +27,12 @@ const PURGE_TIME_MIN: Duration = Duration::from_millis(500);
 const TRICKLE_PART: u64 = 64;
 /// Largest assumed growth of memory per byte of log. The first change of a large object must not stop all writers.
 const GROWTH_MAX: f64 = 16.0;
+/// Size of the tombstones of a key, its stub and its expiry, as a multiple of the log of its removal.
+const TOMBSTONE_GROWTH: u64 = 3;
+/// Time over which removals may log the room that is left on a full volume.
+const REMOVAL_SECONDS: u64 = 16;
+/// They never stop, because only more of them may make a compaction worthwhile.
+const REMOVAL_RATE_MIN: u64 = 16 << 10;
 
 /// The state of all databases at one check.
 #[derive(Debug, Clone, Copy, Default)]
@@ -82,30 +87,48 @@ impl Pacer {
         planned.max(self.elapsed.min(EXPECTED_MAX))
     }
 
-    /// Returns the rate at which the memory outlasts the current checkpoint.
-    pub(super) fn rate_for_checkpoint(&self, budget: u64) -> Option<u64> {
+    /// Returns the rate at which the memory outlasts the current checkpoint. `held` is the size after unloading.
+    pub(super) fn rate_for_checkpoint(&self, held: u64, budget: u64) -> Option<u64> {
         if !self.last.is_checkpointing {
             return None;
         }
-        let room = (budget + budget / EXCESS_PART).saturating_sub(self.last.unsaved_bytes);
+        // Above the budget, nothing more can be unloaded. With small keys, much of that is their hash tables.
+        let taken = if held > budget {
+            held
+        } else {
+            self.last.unsaved_bytes
+        };
+        let room = (budget + budget / EXCESS_PART).saturating_sub(taken);
         let growth = GROWTH_MAX.min(self.grown_bytes / self.logged_bytes.max(1.0));
         limit(room as f64 / growth / self.horizon().as_secs_f64())
     }
 
     /// Returns the rate at which the free space outlasts the next checkpoint and purge.
-    pub(super) fn rate_for_space(&self, space: Space, is_compacting: bool) -> Option<u64> {
+    pub(super) fn rate_for_space(
+        &self,
+        space: Space,
+        reserve_bytes: u64,
+        is_compacting: bool,
+    ) -> Option<u64> {
         // Writes are refused below half a reserve, and on a volume that is really full they must get there soon.
-        let kept_free = Reserve::bytes_for(space) / 4;
+        let kept_free = reserve_bytes / 4;
         let unsaved_log = self.last.logged.saturating_sub(self.last.saved);
         let next_run = unsaved_log.min(self.last.unsaved_bytes);
         let mut room = space.free_bytes.saturating_sub(kept_free + next_run);
         if is_compacting {
-            let for_steps = space.compaction_bytes();
+            let for_steps = space.compaction_bytes().max(reserve_bytes / 2);
             room = room.saturating_sub(for_steps).max(room / TRICKLE_PART);
         }
         // A write takes space in the log and in the tree.
         limit(room as f64 / 2.0 / self.horizon().max(PURGE_TIME_MIN).as_secs_f64())
     }
+}
+
+/// Returns the rate of removals on a full volume. They take space until a checkpoint and a compaction have returned it, so
+/// they must leave room for both. `room` includes the spare part of the reserve.
+pub(super) fn rate_for_removals(room: u64, unsaved_log: u64, reserve_bytes: u64) -> u64 {
+    let needed = unsaved_log * TOMBSTONE_GROWTH + reserve_bytes / 2;
+    (room.saturating_sub(needed) / REMOVAL_SECONDS).max(REMOVAL_RATE_MIN)
 }
 
 /// Returns the rate for objects that exceed their budget although all clean ones were unloaded.
@@ -161,7 +184,7 @@ mod tests {
             }
             pacer.observe(sample);
             let limits = [
-                pacer.rate_for_checkpoint(BUDGET),
+                pacer.rate_for_checkpoint(sample.unsaved_bytes, BUDGET),
                 rate_for_excess(sample.unsaved_bytes, BUDGET),
             ];
             let written = limits.into_iter().flatten().fold(offered_rate, u64::min) / 100;
@@ -200,14 +223,24 @@ mod tests {
     }
 
     #[test]
+    fn removals_leave_room_for_a_checkpoint_that_is_minutes_late() {
+        let reserve_bytes = 64 * MIB;
+        let mut logged = 0;
+        for _second in 0..300 {
+            logged += rate_for_removals(96 * MIB - logged, logged, reserve_bytes);
+        }
+        assert!((15 * MIB..22 * MIB).contains(&logged), "{logged} bytes");
+    }
+
+    #[test]
     fn writers_reach_a_full_volume_unless_compaction_may_free_space() {
         let space = Space {
             free_bytes: MIB,
             total_bytes: 64 * MIB,
         };
         let pacer = Pacer::default();
-        assert_eq!(pacer.rate_for_space(space, false), Some(MIB / 2));
-        assert_eq!(pacer.rate_for_space(space, true), Some(MIB / 128));
-        assert_eq!(pacer.rate_for_space(Space::UNBOUNDED, true), None);
+        assert_eq!(pacer.rate_for_space(space, 2 * MIB, false), Some(MIB / 2));
+        assert_eq!(pacer.rate_for_space(space, 2 * MIB, true), Some(MIB / 128));
+        assert_eq!(pacer.rate_for_space(Space::UNBOUNDED, 2 * MIB, true), None);
     }
 }

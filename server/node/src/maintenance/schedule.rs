@@ -100,9 +100,10 @@ impl Scheduler<'_> {
         }
         if let Some(reserve) = instance.reserve.get() {
             let needs_it = |database: &Arc<Database>| {
-                database.lacks_room() || (reserve.is_short() && database.has_stuck_garbage())
+                database.lacks_room() || (reserve.is_short() && database.has_stuck_garbage(reserve))
             };
-            reserve.review(instance.store.opened().any(needs_it));
+            let table_bytes = instance.store.table_bytes();
+            reserve.review(Some(table_bytes), instance.store.opened().any(needs_it));
         }
         for database in instance.store.opened() {
             let is_due = is_due && upkeep::is_checkpoint_safe(instance, database);

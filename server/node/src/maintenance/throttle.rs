@@ -1,18 +1,17 @@
 //! Sets the write rate after each check of the memory: the lowest that memory, volume, compaction and eviction allow.
 
-use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess};
+use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess, rate_for_removals};
 use crate::base::log_limiter::LogLimiter;
 use crate::instance::Instance;
 use std::time::{Duration, Instant};
 use tandem_store::disk::Space;
-use tandem_store::reserve::Reserve;
 
 /// Write rate in bytes per second below which throttling is reported.
 const NOTED_RATE: u64 = 128 << 20;
 /// Time for which it is reported after a writer has waited.
 const NOTED_TIME: Duration = Duration::from_secs(1);
-/// Fraction of the reserve that removals may log in a second on a full volume.
-const REMOVALS_PART: u64 = 32;
+/// Lowest write rate in bytes per second on a volume that is not full.
+const RATE_MIN: u64 = 64_000;
 
 /// The results of one check.
 #[derive(Debug, Clone, Copy)]
@@ -59,10 +58,14 @@ impl Throttle {
             is_checkpointing: found.is_checkpointing,
         });
         let for_memory = rate_for_excess(found.held_bytes, found.budget_bytes);
-        let for_checkpoint = self.pacer.rate_for_checkpoint(found.budget_bytes);
+        let for_checkpoint = self
+            .pacer
+            .rate_for_checkpoint(found.held_bytes, found.budget_bytes);
         let for_compaction = databases().filter_map(|it| it.write_rate_max()).min();
         let for_space = self.rate_for_space(instance, found.space);
         let for_disk = lowest([for_memory, for_checkpoint, for_compaction, for_space]);
+        let for_removals = rate_on_full_volume(instance, found.space);
+        let for_disk = lowest([for_disk.map(|rate| rate.max(RATE_MIN)), for_removals]);
 
         let is_low = |rate: Option<u64>| rate.is_some_and(|rate| rate < NOTED_RATE);
         let has_waited = self.review_waits(instance.pressure.throttled());
@@ -77,7 +80,7 @@ impl Throttle {
                 budget_bytes = found.budget_bytes,
                 rate_for_memory = lowest([for_memory, for_checkpoint]),
                 rate_for_compaction = for_compaction,
-                rate_for_space = for_space,
+                rate_for_space = for_space.or(for_removals),
                 omitted,
                 "throttling writers, because the disk is too slow or nearly full"
             );
@@ -86,18 +89,17 @@ impl Throttle {
 
     fn rate_for_space(&self, instance: &Instance, space: Space) -> Option<u64> {
         if instance.is_short_of_space() {
-            // Only removals are accepted. They free nothing until a checkpoint has found room for all of them.
-            let rate = Reserve::bytes_for(space) / REMOVALS_PART;
-            return instance.is_writable().then_some(rate);
+            return None;
         }
-        let while_compacting = self.pacer.rate_for_space(space, true)?;
+        let reserve_bytes = instance.reserve.get().map_or(0, |it| it.bytes(space));
+        let while_compacting = self.pacer.rate_for_space(space, reserve_bytes, true)?;
         let mut databases = instance.store.opened();
         if databases
             .any(|it| it.compaction_report().pending_bytes > 0 && it.compaction_stall().is_none())
         {
             return Some(while_compacting);
         }
-        self.pacer.rate_for_space(space, false)
+        self.pacer.rate_for_space(space, reserve_bytes, false)
     }
 
     /// Takes the total wait of writers, and returns whether it has grown recently.
@@ -108,6 +110,17 @@ impl Throttle {
         }
         self.waited_at.is_some_and(|at| at.elapsed() < NOTED_TIME)
     }
+}
+
+/// Returns the rate while only removals are accepted.
+fn rate_on_full_volume(instance: &Instance, space: Space) -> Option<u64> {
+    let reserve = instance.reserve.get()?;
+    if !reserve.is_short() || !instance.is_writable() {
+        return None;
+    }
+    let room = space.free_bytes.saturating_add(reserve.spare_bytes());
+    let unsaved_log = instance.store.opened().map(|it| it.unsaved_log()).sum();
+    Some(rate_for_removals(room, unsaved_log, reserve.bytes(space)))
 }
 
 fn lowest<const N: usize>(rates: [Option<u64>; N]) -> Option<u64> {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tandem_link::shards::Member as _;
 use tandem_proto::Address;
 use tandem_proto::shards::Load;
-use tandem_store::resync::SPARE_BYTES;
+use tandem_store::resync::spare_bytes;
 use tokio::task::block_in_place;
 
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
@@ -36,10 +36,8 @@ pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result
             store.space(),
         )
     });
-    let needed = load
-        .disk_bytes
-        .saturating_sub(copied.unwrap_or(0))
-        .saturating_add(SPARE_BYTES);
+    let missing = load.disk_bytes.saturating_sub(copied.unwrap_or(0));
+    let needed = missing.saturating_add(spare_bytes(missing.saturating_add(store.table_bytes())));
     let mut volumes = vec![("the new shard".to_owned(), space?.free_bytes)];
     for other in shared.group().linked {
         let address = Address {

@@ -120,7 +120,7 @@ impl Running {
         let http_server = HttpServer::start(&config)?;
         let (reserve, disk) = Reserve::guard(machine.disk, &directory);
         machine.disk = disk;
-        reserve.review(false);
+        reserve.review(None, false);
         let found = damage::inspect(&config, &machine.disk, &directory)?;
         let store = open_store(&config, &machine.disk, found.repair, shares.tables)?;
         // Only valid for one start, so `CONFIG REWRITE` must not write it.

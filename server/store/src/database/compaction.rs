@@ -37,8 +37,8 @@ impl Database {
     }
 
     /// Whether compaction could free space on a full volume if it had the reserve.
-    pub fn has_stuck_garbage(&self) -> bool {
-        let is_full = |space: Space| space.free_bytes < Reserve::bytes_for(space);
+    pub fn has_stuck_garbage(&self, reserve: &Reserve) -> bool {
+        let is_full = |space: Space| space.free_bytes < reserve.bytes(space);
         self.compaction_stall().is_some()
             && self.damage().is_none()
             && self.compaction_report().garbage_bytes >= RESERVE_GARBAGE_BYTES_MIN

@@ -17,8 +17,6 @@ const CHECK_POLL_PERIOD: Duration = Duration::from_millis(1);
 /// Interval at which a waiting writer looks whether the rate has risen.
 const RATE_POLL_PERIOD: Duration = Duration::from_millis(10);
 
-/// Lowest write rate in bytes per second, so that a removal gets through.
-const RATE_MIN: u64 = 64_000;
 /// Longest pause that one write causes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// The same for a link, whose acknowledgements wait too, unless the rate is below `LOW_RATE`.
@@ -198,7 +196,8 @@ impl Pressure {
 
     /// Ends a check, and sets the write rate in bytes per second.
     pub(crate) fn end_check(&self, held: u64, rate: Option<u64>, is_short: bool) {
-        let rate = rate.map_or(u64::MAX, |rate| rate.max(RATE_MIN));
+        let rate = rate.unwrap_or(u64::MAX);
+        assert!(rate > 0, "writers never stop");
         self.bucket.lock().set_rate(rate, Instant::now());
         self.rate.store(rate, Ordering::Relaxed);
         self.held.store(held, Ordering::Relaxed);
