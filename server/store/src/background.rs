@@ -15,9 +15,10 @@ const NICEST: i32 = 19;
 /// Lowers the priority of the calling thread permanently, since an unprivileged process cannot raise it again. Errors
 /// are ignored.
 pub fn lower_priority() {
-    // On Linux, `None` refers to the calling thread.
-    if let Ok(now) = rustix::process::getpriority_process(None) {
-        rustix::process::setpriority_process(None, (now + NICER).min(NICEST)).ok();
+    // The main thread is the reference, because a thread inherits the priority of the one that starts it.
+    if let Ok(usual) = rustix::process::getpriority_process(Some(rustix::process::getpid())) {
+        // On Linux, `None` refers to the calling thread.
+        rustix::process::setpriority_process(None, (usual + NICER).min(NICEST)).ok();
     }
 }
 
@@ -66,12 +67,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_calling_thread_loses_priority() {
+    fn only_the_calling_thread_loses_priority_and_its_children_lose_no_more() {
         let nice = || rustix::process::getpriority_process(None).expect("own priority");
         let before = nice();
         let lowered = std::thread::spawn(move || {
             lower_priority();
-            nice()
+            run_at_low_priority(&nice)
         });
         let lowered = lowered.join().expect("the thread ends");
         assert_eq!(lowered, (before + NICER).min(NICEST));

@@ -13,6 +13,10 @@ use tandem_lock::{Condvar, Mutex, MutexGuard};
 
 /// Largest number of concurrent reads.
 const THREADS_MAX: usize = 32;
+/// Largest number of threads that were called and have not got a core yet. Each one calls the next. Threads are thus
+/// added while the others wait for the disk, but not while they wait for a core, which they would take from checkpoints
+/// and compaction.
+const CALLED_MAX: usize = 2;
 /// Time after which a thread without work ends.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -43,7 +47,23 @@ pub(crate) struct Readers {
 struct State {
     /// The tasks that are left of each caller. Callers take turns, so that a long `MGET` delays no other client.
     queue: VecDeque<std::vec::IntoIter<Task>>,
+    /// Number of tasks in the queue.
+    queued: usize,
     threads: usize,
+    /// Number of threads that were woken or started, and have not looked at the queue yet.
+    called: usize,
+}
+
+impl State {
+    fn take_task(&mut self) -> Option<Task> {
+        let mut tasks = self.queue.pop_front()?;
+        let task = tasks.next().expect("no list in the queue is empty");
+        if tasks.len() > 0 {
+            self.queue.push_back(tasks);
+        }
+        self.queued -= 1;
+        Some(task)
+    }
 }
 
 impl std::fmt::Debug for Readers {
@@ -74,37 +94,50 @@ impl Readers {
 
     /// Runs the tasks in parallel. Drops them if no thread can be started.
     pub(crate) fn start(self: &Arc<Self>, tasks: Vec<Task>) {
-        let count = tasks.len().min(THREADS_MAX);
-        let mut state = self.state.lock();
-        state.queue.push_back(tasks.into_iter());
-        for _ in 0..count {
-            if !self.signal.notify_one() && state.threads < THREADS_MAX {
-                let readers = Arc::clone(self);
-                let thread = std::thread::Builder::new().name("tandem-read".to_owned());
-                state.threads += usize::from(thread.spawn(move || readers.work()).is_ok());
-            }
+        if tasks.is_empty() {
+            return;
         }
+        let mut state = self.state.lock();
+        state.queued += tasks.len();
+        state.queue.push_back(tasks.into_iter());
+        self.call_threads(&mut state);
         if state.threads == 0 {
-            state.queue.clear();
+            *state = State::default();
         }
     }
 
-    fn work(&self) {
+    fn call_threads(self: &Arc<Self>, state: &mut State) {
+        while state.called < CALLED_MAX.min(state.queued) {
+            if !self.signal.notify_one() {
+                if state.threads == THREADS_MAX {
+                    return;
+                }
+                let readers = Arc::clone(self);
+                let thread = std::thread::Builder::new().name("tandem-read".to_owned());
+                if thread.spawn(move || readers.work()).is_err() {
+                    return;
+                }
+                state.threads += 1;
+            }
+            state.called += 1;
+        }
+    }
+
+    fn work(self: &Arc<Self>) {
         // Clients whose keys are in memory come first.
         lower_priority();
         // A reader often waits for a core, which must not look like a slow disk for ever.
         REPORTED_MAX.set(Duration::from_micros(20 * CACHED_LOOKUP_US));
         let mut state = self.state.lock();
+        state.called -= 1;
         loop {
-            if let Some(mut tasks) = state.queue.pop_front() {
-                let task = tasks.next();
-                if tasks.len() > 0 {
-                    state.queue.push_back(tasks);
-                }
-                MutexGuard::unlocked(&mut state, || task.map(|task| task()));
-            } else if self.signal.wait_for(&mut state, IDLE_TIMEOUT).timed_out()
-                && state.queue.is_empty()
-            {
+            if let Some(task) = state.take_task() {
+                self.call_threads(&mut state);
+                MutexGuard::unlocked(&mut state, task);
+            } else if !self.signal.wait_for(&mut state, IDLE_TIMEOUT).timed_out() {
+                // This condition variable has no spurious wake-ups.
+                state.called -= 1;
+            } else if state.queued == 0 {
                 state.threads -= 1;
                 return;
             }
