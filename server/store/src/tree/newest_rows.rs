@@ -78,6 +78,7 @@ pub(super) struct NewestRows {
     heads: BinaryHeap<Head>,
     is_started: bool,
     read_bytes: u64,
+    read_rows: u64,
 }
 
 impl NewestRows {
@@ -94,6 +95,7 @@ impl NewestRows {
             heads: BinaryHeap::new(),
             is_started: false,
             read_bytes: 0,
+            read_rows: 0,
         }
     }
 
@@ -105,6 +107,11 @@ impl NewestRows {
     /// Returns the uncompressed size of the rows so far, including hidden ones.
     pub(super) fn read_bytes(&self) -> u64 {
         self.read_bytes
+    }
+
+    /// Returns the number of those rows.
+    pub(super) fn read_rows(&self) -> u64 {
+        self.read_rows
     }
 
     fn start(&mut self) -> Result<(), Unreadable> {
@@ -127,6 +134,7 @@ impl NewestRows {
             None => PeekMut::pop(head).row,
         };
         self.read_bytes += (row.key.user_key.len() + row.value.len()) as u64;
+        self.read_rows += 1;
         Ok(Some(row))
     }
 

@@ -21,8 +21,11 @@ use crate::tree::version::{Run, Unreadable, Version, is_hidden_by, key_range};
 
 /// A step ends when it has read this many times its size, even if it has written little.
 const READ_FACTOR: u64 = 3;
-/// It also ends after this many keys, because a small row takes almost as long as a large one.
-const KEYS_MAX: u64 = 1 << 20;
+/// It also ends after a number of rows within these bounds, because a small row takes almost as long as a large one.
+const ROWS_MIN: u64 = 1 << 18;
+const ROWS_MAX: u64 = 1 << 20;
+/// That number grows with the tree, because each step ends a table, and stores the list of all tables.
+const ROWS_PER_LISTED_TABLE: u64 = 64;
 /// Number of dropped rows between two calls of [`yield_core`].
 const DROPPED_PER_PAUSE: u64 = 32;
 
@@ -119,11 +122,12 @@ impl Job {
         let is_rewrite = self.task == Task::Rewrite;
         let newer = &version.runs[..self.runs.start];
         let tables_max = (self.step_bytes / self.table_bytes).max(1);
+        let listed_tables = version.tables().len() as u64;
+        let rows_max = (listed_tables * ROWS_PER_LISTED_TABLE).clamp(ROWS_MIN, ROWS_MAX);
         let mut writer = RunWriter::new(files, kind, self.table_bytes);
         let mut rows = NewestRows::new(&version.runs[self.runs.clone()], self.keys.clone());
         let mut keys = self.keys.clone();
         let mut dropped = 0u64;
-        let mut passed = 0;
         while let Some(row) = rows.next().transpose()? {
             let is_garbage = (has_oldest && row.is_tombstone())
                 || (is_rewrite && is_hidden_by(newer, &row.key.user_key));
@@ -135,8 +139,7 @@ impl Job {
             } else {
                 writer.write(row)?;
             }
-            passed += 1;
-            let is_full = passed >= KEYS_MAX
+            let is_full = rows.read_rows() >= rows_max
                 || writer.finished_bytes() >= tables_max * self.table_bytes
                 || rows.read_bytes() >= READ_FACTOR * self.step_bytes;
             if is_full
