@@ -36,6 +36,10 @@ impl Cells {
 
     /// Whether the filters show that a key is new, which saves the search for its stub.
     fn is_new_beside_stubs(&self, hash: u64, key: &[u8]) -> bool {
+        if self.readers.is_disk_slow() {
+            // The key has been read ahead, so nothing is left to search.
+            return false;
+        }
         let tree = self.tree();
         tree.may_have_stub(key) && tree.is_known_missing(hash, key)
     }

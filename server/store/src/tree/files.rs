@@ -27,7 +27,7 @@ use super::version::{Run, RunId, Version};
 use crate::disk::{Disk, RealDisk};
 
 const TABLES: &str = "tables";
-/// Longest wait for the lookups in a replaced version. A scan can take longer, and then removes the tables itself.
+/// Longest wait for the lookups in a replaced version. A scan can take longer.
 const LOOKUP_WAIT_MS: u32 = 20;
 
 /// The tables of one tree.
@@ -142,9 +142,10 @@ impl Files {
         self.next_table.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns the size of the tables of all trees of the process.
-    pub(super) fn bytes_of_all_trees(&self) -> u64 {
-        self.caches.table_bytes.load(Ordering::Relaxed)
+    /// Returns the size of a version as a share of the tables of all trees of the process.
+    pub(super) fn share_of(&self, version: &Version) -> f64 {
+        let total_bytes = self.caches.table_bytes.load(Ordering::Relaxed);
+        version.bytes() as f64 / total_bytes.max(1) as f64
     }
 
     pub(super) fn table_path(&self, id: TableId) -> PathBuf {
@@ -192,7 +193,7 @@ impl Files {
         Ok(())
     }
 
-    /// Drops a replaced version after the lookups in its tables, so that no client waits for the removal of their files.
+    /// Drops a replaced version after the lookups in its tables, so that the next step can plan with their space.
     pub(super) fn release(&self, replaced: Arc<Version>) {
         let current = self.version();
         let unlisted = replaced
@@ -206,6 +207,7 @@ impl Files {
             }
             std::thread::sleep(Duration::from_millis(1));
         }
+        unlisted.into_iter().for_each(Guide::release);
     }
 
     /// Keeps the tables of a failed commit if its list may have become current. The next start decides.

@@ -13,6 +13,7 @@ use super::caches::Caches;
 use super::fetched::ROW_BYTES_MAX;
 use super::row_key::PAGE_HASH;
 use super::sorted_keys::Needle;
+use crate::background::free;
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::{Block, BlockHandle, DataBlock, IndexBlock, KeyedBlockHandle};
 use lsm_tree::{CompressionType, GlobalTableId, InternalValue, Result, SeqNo, Slice, Table};
@@ -25,7 +26,8 @@ use std::sync::{Arc, OnceLock};
 /// The parts of a table's filter and index.
 struct Layout {
     filter: Filter,
-    index: Parts,
+    /// Boxed, so that a lookup which ends at the filter touches less memory.
+    index: Box<Parts>,
 }
 
 /// A table, with the places of the parts of its filter and its index.
@@ -37,6 +39,8 @@ pub(crate) struct Guide {
     layout: OnceLock<Option<Layout>>,
     /// Whether the stored list may name the table. If not, dropping this removes the file.
     is_listed: AtomicBool,
+    /// Whether the table is left to its last reader, which may be a thread that serves clients.
+    is_left_to_readers: AtomicBool,
 }
 
 impl Drop for Guide {
@@ -50,9 +54,18 @@ impl Drop for Guide {
             let total = &self.caches.pinned_bytes;
             total.fetch_sub(layout.filter.pinned_bytes(), Ordering::Relaxed);
         }
-        if !*self.is_listed.get_mut() {
-            // The next start tries again.
-            drop(std::fs::remove_file(&*self.table.path));
+        if *self.is_listed.get_mut() {
+            return;
+        }
+        // Most of the work of a removal is done by whoever closes the file last.
+        let open = self
+            .is_left_to_readers
+            .get_mut()
+            .then(|| File::open(&*self.table.path));
+        // The next start tries again.
+        drop(std::fs::remove_file(&*self.table.path));
+        if let Some(Ok(file)) = open {
+            free(file);
         }
     }
 }
@@ -73,6 +86,7 @@ impl Guide {
             caches: Arc::clone(caches),
             layout: OnceLock::new(),
             is_listed: AtomicBool::new(false),
+            is_left_to_readers: AtomicBool::new(false),
         };
         caches
             .table_bytes
@@ -82,6 +96,13 @@ impl Guide {
 
     pub(super) fn set_listed(&self, is_listed: bool) {
         self.is_listed.store(is_listed, Ordering::Relaxed);
+    }
+
+    /// Drops an unlisted table. If a reader still has it, a background thread frees its space afterwards.
+    pub(super) fn release(self: Arc<Self>) {
+        if let Err(shared) = Arc::try_unwrap(self) {
+            shared.is_left_to_readers.store(true, Ordering::Relaxed);
+        }
     }
 
     /// Returns the size of the file, without its short table of contents.
@@ -186,7 +207,7 @@ impl Guide {
             let layout = match regions.filter_tli.zip(regions.index) {
                 Some((filter, _)) => Some(Layout {
                     filter: Filter::new(read(filter)?),
-                    index: read(regions.tli)?,
+                    index: Box::new(read(regions.tli)?),
                 }),
                 None => None,
             };

@@ -10,9 +10,9 @@ use lsm_tree::{Result, Slice};
 use rustix::fs::{Advice, fadvise};
 
 use super::files::Files;
+use super::guide::Guide;
 use super::piece::Piece;
 use super::row_key::stub_range;
-use super::sorted_keys::Needle;
 use super::version::Version;
 
 /// Size of a read that cloud volumes count as one request.
@@ -22,19 +22,19 @@ const WINDOW_BYTES: u64 = 256 << 10;
 const BLOCK_CACHES: u64 = 5;
 
 /// Requests the neighbours of a stub that had to be read from the disk, unless there are too many stubs to keep.
-pub(super) fn read_around(files: &Files, version: &Version, key: &[u8], hash: u64) -> Result<()> {
+pub(super) fn read_around(
+    files: &Files,
+    version: &Version,
+    table: &Guide,
+    key: &[u8],
+) -> Result<()> {
     if !do_stubs_fit(files, version) {
         return Ok(());
     }
-    for piece in version.runs.iter().filter_map(|run| run.piece_at(key)) {
-        if piece.guide.probe(&Needle::new(key), hash).may_match()? {
-            let start = piece.guide.offset_of(key)? / WINDOW_BYTES * WINDOW_BYTES;
-            let length = NonZeroU64::new(WINDOW_BYTES);
-            let advised = fadvise(&*piece.guide.file()?, start, length, Advice::WillNeed);
-            return Ok(advised.map_err(std::io::Error::from)?);
-        }
-    }
-    Ok(())
+    let start = table.offset_of(key)? / WINDOW_BYTES * WINDOW_BYTES;
+    let length = NonZeroU64::new(WINDOW_BYTES);
+    let advised = fadvise(&*table.file()?, start, length, Advice::WillNeed);
+    Ok(advised.map_err(std::io::Error::from)?)
 }
 
 fn do_stubs_fit(files: &Files, version: &Version) -> bool {
@@ -45,7 +45,7 @@ fn do_stubs_fit(files: &Files, version: &Version) -> bool {
             .map(|piece| bytes_within(piece, &keys).unwrap_or(0))
             .sum()
     });
-    let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
+    let share = files.share_of(version);
     bytes as f64 <= (BLOCK_CACHES * files.caches.blocks.capacity()) as f64 * share
 }
 

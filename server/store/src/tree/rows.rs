@@ -47,14 +47,18 @@ impl Rows {
                     return Ok(row);
                 }
                 let begun = Instant::now();
-                let row = version.search(key, hash)?;
+                let found = version.search(key, hash)?;
                 // The filters answer for a missing key. If that takes long, the cause is rarely the disk.
-                let took = row.as_ref().map_or(Duration::ZERO, |_| begun.elapsed());
+                let took = found.as_ref().map_or(Duration::ZERO, |_| begun.elapsed());
                 readers.note(took);
-                if took >= DISK_TIME && is_stub(key) {
+                if let Some(found) = &found
+                    && took >= DISK_TIME
+                    && is_stub(key)
+                {
                     // This only saves later reads, which report their own errors.
-                    drop(read_around(files, &version, key, hash));
+                    drop(read_around(files, &version, found.table, key));
                 }
+                let row = found.map(|found| found.value);
                 if purpose == Purpose::ReadAhead {
                     version.fetched.put(hash, key, row.as_deref());
                 }

@@ -24,10 +24,18 @@ impl<'k> Needle<'k> {
         let head = words.map(u64::from_be_bytes);
         Self { key, head }
     }
+
+    /// Returns the hash with which the key begins.
+    #[inline]
+    pub(super) fn hash(&self) -> u64 {
+        self.head[0]
+    }
 }
 
 #[derive(Default)]
 pub(super) struct SortedKeys {
+    /// The first word of each head. It decides most searches, within few cache lines.
+    hashes: Vec<u64>,
     heads: Vec<Head>,
     keys: Vec<Slice>,
 }
@@ -35,7 +43,9 @@ pub(super) struct SortedKeys {
 impl SortedKeys {
     /// Appends a key that is not lower than the last one.
     pub(super) fn push(&mut self, key: Slice) {
-        self.heads.push(Needle::new(&key).head);
+        let needle = Needle::new(&key);
+        self.hashes.push(needle.hash());
+        self.heads.push(needle.head);
         self.keys.push(key);
     }
 
@@ -46,7 +56,11 @@ impl SortedKeys {
     /// Counts the first keys, whose order relative to the needle is accepted: `is_lt` counts those below it.
     #[inline]
     pub(super) fn count(&self, needle: &Needle<'_>, accepts: fn(Ordering) -> bool) -> usize {
-        let below = self.heads.partition_point(|head| *head < needle.head);
+        let mut below = self.hashes.partition_point(|hash| *hash < needle.hash());
+        if self.hashes.get(below) != Some(&needle.hash()) {
+            return below;
+        }
+        below += self.heads[below..].partition_point(|head| *head < needle.head);
         if self.heads.get(below).is_none_or(|head| *head > needle.head) {
             return below;
         }

@@ -16,7 +16,7 @@ use super::piece::Piece;
 use super::sorted_keys::{Needle, SortedKeys};
 
 /// Number of runs whose filters are asked together.
-const PROBES_MAX: usize = 6;
+const PROBES_MAX: usize = 12;
 
 /// Identifies a run while its tree is open. A newer run has a higher id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -73,15 +73,6 @@ impl Run {
         first.filter(|piece| *piece.keys.start <= *key)
     }
 
-    fn bounds(&self) -> SortedKeys {
-        let mut bounds = SortedKeys::default();
-        for piece in &self.pieces {
-            bounds.push(piece.keys.start.clone());
-            bounds.push(piece.keys.end.clone());
-        }
-        bounds
-    }
-
     /// Replaces the rows within a range with these pieces.
     pub(super) fn replace(
         &mut self,
@@ -122,6 +113,65 @@ pub(super) fn key_range(runs: &[Run]) -> Option<Range<Slice>> {
     Some(start.clone()..end.clone())
 }
 
+/// The pieces of a run, in a form that a lookup can search with few cache misses.
+#[derive(Default)]
+struct Directory {
+    /// The start and the end of each piece.
+    bounds: SortedKeys,
+    tables: Vec<Arc<Guide>>,
+}
+
+impl Directory {
+    fn of(run: &Run) -> Self {
+        let mut directory = Self::default();
+        for piece in &run.pieces {
+            directory.bounds.push(piece.keys.start.clone());
+            directory.bounds.push(piece.keys.end.clone());
+            directory.tables.push(Arc::clone(&piece.guide));
+        }
+        directory
+    }
+
+    /// Returns the table of the piece whose range includes a key.
+    #[inline]
+    fn table_at(&self, needle: &Needle<'_>) -> Option<&Guide> {
+        let passed = self.bounds.count(needle, Ordering::is_le);
+        let is_in_piece = passed % 2 == 1;
+        is_in_piece.then(|| &*self.tables[passed / 2])
+    }
+}
+
+/// Returns the tables of some runs that may have a key. Each stage of a lookup is done for all runs before the next one,
+/// so that their cache misses overlap.
+fn tables_at<'d>(runs: &'d [Directory], needle: &Needle<'_>) -> SmallVec<[&'d Guide; PROBES_MAX]> {
+    let mut tables = SmallVec::<[&Guide; PROBES_MAX]>::new();
+    for table in runs.iter().filter_map(|run| run.table_at(needle)) {
+        table.prefetch_layout();
+        tables.push(table);
+    }
+    for table in &tables {
+        table.prefetch_part(needle);
+    }
+    tables
+}
+
+fn probes<'p>(
+    tables: &[&'p Guide],
+    needle: &'p Needle<'p>,
+    hash: u64,
+) -> SmallVec<[Probe<'p>; PROBES_MAX]> {
+    tables
+        .iter()
+        .map(|table| table.probe(needle, hash))
+        .collect()
+}
+
+/// The value of a row, and the table that has it.
+pub(super) struct Found<'v> {
+    pub(super) value: Slice,
+    pub(super) table: &'v Guide,
+}
+
 /// The rows of a tree at one moment.
 #[derive(Default)]
 pub(super) struct Version {
@@ -131,8 +181,8 @@ pub(super) struct Version {
     pub(super) fetched: Fetched,
     /// Size of the stubs on disk, once it is needed.
     pub(super) stub_bytes: OnceLock<u64>,
-    /// For each run, the start and the end of each piece.
-    bounds: Vec<SortedKeys>,
+    /// One for each run.
+    directories: Vec<Directory>,
     tables: BTreeMap<TableId, Arc<Guide>>,
     file_bytes: u64,
 }
@@ -158,7 +208,7 @@ impl Version {
         let tables: BTreeMap<_, _> = by_id.collect();
         let file_bytes = tables.values().map(|table| table.file_bytes()).sum();
         Self {
-            bounds: runs.iter().map(Run::bounds).collect(),
+            directories: runs.iter().map(Directory::of).collect(),
             runs,
             cursor,
             fetched: Fetched::new(file_bytes),
@@ -188,14 +238,19 @@ impl Version {
     }
 
     /// Searches a row by its key, and the hash of that for the filters.
-    pub(super) fn search(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<Slice>> {
+    pub(super) fn search(&self, key: &[u8], hash: u64) -> lsm_tree::Result<Option<Found<'_>>> {
         let needle = Needle::new(key);
-        for group in 0..self.runs.len().div_ceil(PROBES_MAX) {
-            for probe in &self.probes(group, &needle, hash) {
+        for runs in self.directories.chunks(PROBES_MAX) {
+            let tables = tables_at(runs, &needle);
+            for (probe, &table) in probes(&tables, &needle, hash).iter().zip(&tables) {
                 if probe.may_match()?
-                    && let Some(row) = probe.guide.get(key)?
+                    && let Some(row) = table.get(key)?
                 {
-                    return Ok((!row.is_tombstone()).then_some(row.value));
+                    let exists = !row.is_tombstone();
+                    return Ok(exists.then_some(Found {
+                        value: row.value,
+                        table,
+                    }));
                 }
             }
         }
@@ -205,32 +260,13 @@ impl Version {
     /// Whether the filters in memory show that no run has a row. The oldest runs are the most likely to have it.
     pub(super) fn is_known_missing(&self, key: &[u8], hash: u64) -> bool {
         let needle = Needle::new(key);
-        let mut groups = (0..self.runs.len().div_ceil(PROBES_MAX)).rev();
-        groups.all(|group| {
-            self.probes(group, &needle, hash)
+        self.directories.rchunks(PROBES_MAX).all(|runs| {
+            let tables = tables_at(runs, &needle);
+            probes(&tables, &needle, hash)
                 .iter()
                 .rev()
                 .all(Probe::is_known_miss)
         })
-    }
-
-    /// Begins the lookups in a group of adjacent runs.
-    fn probes<'p>(
-        &'p self,
-        group: usize,
-        needle: &'p Needle<'p>,
-        hash: u64,
-    ) -> SmallVec<[Probe<'p>; PROBES_MAX]> {
-        let mut probes = SmallVec::new();
-        let runs = self.runs.iter().zip(&self.bounds);
-        for (run, bounds) in runs.skip(group * PROBES_MAX).take(PROBES_MAX) {
-            let passed = bounds.count(needle, Ordering::is_le);
-            let is_in_piece = passed % 2 == 1;
-            if is_in_piece {
-                probes.push(run.pieces[passed / 2].guide.probe(needle, hash));
-            }
-        }
-        probes
     }
 
     /// Returns the stored form.

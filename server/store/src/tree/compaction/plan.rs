@@ -65,7 +65,7 @@ impl<'s> Situation<'s> {
         space: Space,
     ) -> Self {
         let mut amounts = samples.amounts(version);
-        let share = version.bytes() as f64 / files.bytes_of_all_trees().max(1) as f64;
+        let share = files.share_of(version);
         let for_writers = space
             .free_bytes
             .saturating_sub(space.compaction_bytes().max(SPARE_BYTES));

@@ -12,7 +12,7 @@ use lsm_tree::table::{Block, BlockHandle, KeyedBlockHandle};
 use lsm_tree::{CompressionType, Result};
 
 use super::Guide;
-use crate::prefetch::prefetch_address;
+use crate::prefetch::{prefetch_address, prefetch_whole};
 use crate::tree::sorted_keys::Needle;
 
 /// Fraction of the budget that is left to the tables of checkpoints. Their runs are small, so each part is used often.
@@ -22,7 +22,7 @@ const HEADER_BYTES: usize = 22;
 
 /// A lookup in one table. It is begun in several tables at once, so that their cache misses overlap.
 pub(crate) struct Probe<'g> {
-    pub(crate) guide: &'g Guide,
+    guide: &'g Guide,
     needle: &'g Needle<'g>,
     hash: u64,
     pinned: Option<&'g [u8]>,
@@ -48,6 +48,20 @@ fn matches(bits: &[u8], hash: u64) -> Result<bool> {
 }
 
 impl Guide {
+    /// The first stage of a lookup: prefetches what [`prefetch_part`](Self::prefetch_part) reads.
+    #[inline]
+    pub(crate) fn prefetch_layout(&self) {
+        prefetch_whole(&self.layout);
+    }
+
+    /// The second stage: prefetches what [`probe`](Self::probe) reads.
+    #[inline]
+    pub(crate) fn prefetch_part(&self, needle: &Needle<'_>) {
+        if let Some(Some(layout)) = self.layout.get() {
+            layout.filter.prefetch(needle.hash());
+        }
+    }
+
     /// Begins a lookup by a key and its hash for the filters. Reads no file.
     pub(crate) fn probe<'g>(&'g self, needle: &'g Needle<'g>, hash: u64) -> Probe<'g> {
         let pinned = self.pinned_part(needle);

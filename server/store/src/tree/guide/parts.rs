@@ -5,18 +5,24 @@
 
 use std::cmp::Ordering;
 use std::fs::File;
+use std::num::NonZeroU64;
 use std::sync::OnceLock;
 
 use lsm_tree::table::block::decoder::ParsedItem as _;
 use lsm_tree::table::{Block, BlockHandle, IndexBlock};
 use lsm_tree::{CompressionType, Result, Slice};
 
+use crate::prefetch::prefetch_whole;
 use crate::tree::row_key::{HASH_BYTES, PAGE_HASH};
 use crate::tree::sorted_keys::{Needle, SortedKeys};
 
 /// Blocks in order, each with the hash of its last key.
 pub(super) struct Parts {
     ends: Vec<u64>,
+    /// The first of those hashes, and the average distance between two. Hashes are spread evenly, so these two predict
+    /// the block of a key.
+    first_end: u64,
+    spacing: NonZeroU64,
     pub(super) blocks: Vec<BlockHandle>,
     /// The last keys of the final blocks, which end with a stub or a page, and so all have the same hash.
     final_keys: SortedKeys,
@@ -39,6 +45,8 @@ impl Parts {
             .map(|entry| entry.materialize(index.as_slice()));
         let mut parts = Self {
             ends: Vec::with_capacity(index.len()),
+            first_end: 0,
+            spacing: NonZeroU64::MAX,
             blocks: Vec::with_capacity(index.len()),
             final_keys: SortedKeys::default(),
         };
@@ -50,7 +58,34 @@ impl Parts {
             parts.ends.push(hash);
             parts.blocks.push(entry.into_inner());
         }
+        // The last block is not full.
+        let full_count = parts
+            .ends
+            .len()
+            .saturating_sub(parts.final_keys.len().max(1));
+        if let [first, .., last] = parts.ends[..full_count] {
+            let spacing = (last - first) / (full_count as u64 - 1);
+            parts.first_end = first;
+            parts.spacing = NonZeroU64::new(spacing).unwrap_or(NonZeroU64::MAX);
+        }
         Ok(parts)
+    }
+
+    /// Returns the position of the block that probably precedes the one for a hash.
+    #[inline]
+    fn predict(&self, hash: u64) -> usize {
+        let position = hash.saturating_sub(self.first_end) / self.spacing;
+        self.ends.len().min(position as usize)
+    }
+
+    /// Counts the blocks that end below a hash. Returns `None` if one ends with it.
+    #[inline]
+    fn count_below(&self, hash: u64) -> Option<usize> {
+        let position = self.predict(hash);
+        match self.ends[position..] {
+            [before, end, ..] if before < hash && hash < end => Some(position + 1),
+            _ => self.ends.binary_search(&hash).err(),
+        }
     }
 
     /// Returns the position of the block for a key, unless the key is beyond the last one, or its hash alone cannot tell.
@@ -62,7 +97,7 @@ impl Parts {
                 let passed = self.final_keys.count(needle, Ordering::is_lt);
                 self.blocks.len() - self.final_keys.len() + passed
             }
-            hash => self.ends.binary_search(&hash).err()?,
+            hash => self.count_below(hash)?,
         };
         (index < self.blocks.len()).then_some(index)
     }
@@ -78,6 +113,16 @@ impl Filter {
     pub(super) fn new(parts: Parts) -> Self {
         let pinned = parts.blocks.iter().map(|_| OnceLock::new()).collect();
         Self { parts, pinned }
+    }
+
+    /// Prefetches the entries of the part that probably covers a hash.
+    #[inline]
+    pub(super) fn prefetch(&self, hash: u64) {
+        let position = self.parts.predict(hash) + 1;
+        if let Some(slot) = self.pinned.get(position) {
+            prefetch_whole(slot);
+            prefetch_whole(&self.parts.ends[position]);
+        }
     }
 
     pub(super) fn pinned_bytes(&self) -> u64 {
