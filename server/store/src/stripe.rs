@@ -341,7 +341,7 @@ impl Stripe {
                 && flags & (flags::IN_TREE | flags::FLUSHING) == 0;
             if is_gone {
                 self.bytes -= after;
-                self.unsaved.drop_dirty(after);
+                self.unsaved.drop_created(after);
                 if let Ok(slot) = slice.get_bucket_entry(bucket.0) {
                     slot.remove();
                 }
@@ -367,7 +367,7 @@ impl Stripe {
         object.set_flags(flags::DIRTY | flags::TOUCHED);
         self.counts += has.into();
         self.bytes += bytes;
-        self.unsaved.change(0, 0, bytes);
+        self.unsaved.create(bytes);
         let next = next_look_after(has, effect, 0, stamp);
         let bucket = insert_new(self.slices.table_for(at), hash, object);
         self.slices.note_change(hash, Due::NEVER);
@@ -436,7 +436,7 @@ impl Stripe {
         }
         if object.is_void() && flags & (flags::IN_TREE | flags::FLUSHING) == 0 {
             self.bytes -= after;
-            self.unsaved.drop_dirty(after);
+            self.unsaved.drop_created(after);
             slot.remove();
             self.ended.remove(&hash);
         } else if flags & flags::DIRTY == 0 {
@@ -451,7 +451,7 @@ impl Stripe {
         object.set_flags(flags::DIRTY | flags::TOUCHED);
         self.counts += Counts::of(&object);
         self.bytes += bytes;
-        self.unsaved.change(0, 0, bytes);
+        self.unsaved.create(bytes);
         self.add(hash, object);
         self.slices.note_change(hash, Due::NEVER);
     }

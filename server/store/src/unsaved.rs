@@ -10,6 +10,8 @@ const WRITTEN_PER_CHANGED: u64 = 8;
 /// Number of objects that may be read from the tree and changed between two checkpoints. A lower limit would make runs
 /// so small that compactions cost more than the writes.
 const LOADED_MAX: usize = 25_000;
+/// The same for new keys. Their replay reads nothing, but asks the filters of all runs.
+const CREATED_MAX: usize = 1 << 20;
 
 /// Heap bytes of objects that cannot be unloaded.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -20,6 +22,10 @@ pub struct Unsaved {
     pub read: usize,
     /// Number of objects in `read`. A replay has to read them again.
     pub loaded: usize,
+    /// Number of keys that were created since the last checkpoint, and still exist.
+    pub created: usize,
+    /// Bytes of the hash tables, which shrink only when objects are unloaded.
+    pub tables: usize,
     /// Bytes of objects that a checkpoint is writing.
     pub flushing: usize,
     /// Bytes of leaves that were copied on write while a checkpoint shared them.
@@ -44,7 +50,28 @@ impl Unsaved {
         }
     }
 
-    /// Subtracts dirty objects that were removed.
+    /// Adds the object of a key that the tree does not have.
+    #[inline]
+    pub(crate) fn create(&mut self, bytes: usize) {
+        self.dirty += bytes;
+        self.created += 1;
+    }
+
+    /// Subtracts such an object, which was removed before a checkpoint took it.
+    #[inline]
+    pub(crate) fn drop_created(&mut self, bytes: usize) {
+        self.drop_dirty(bytes);
+        self.created = self.created.saturating_sub(1);
+    }
+
+    /// Restarts the counts that refer to the last checkpoint.
+    pub(crate) fn begin_checkpoint(&mut self) {
+        self.read = 0;
+        self.loaded = 0;
+        self.created = 0;
+    }
+
+    /// Subtracts objects that are no longer dirty.
     #[inline]
     pub(crate) fn drop_dirty(&mut self, bytes: usize) {
         self.dirty = self.dirty.saturating_sub(bytes);
@@ -56,9 +83,9 @@ impl Unsaved {
         self.read += bytes;
     }
 
-    /// Whether a restart would wait long for the disk, although the `logged` bytes may be few.
+    /// Whether a restart would spend long on lookups, although the `logged` bytes may be few.
     pub fn is_slow_to_replay(&self, logged: u64) -> bool {
-        logged > 0 && self.loaded > LOADED_MAX
+        logged > 0 && (self.loaded > LOADED_MAX || self.created > CREATED_MAX)
     }
 
     /// Whether a checkpoint is worth its cost in order to free memory: more than `max` bytes are dirty, and the write
@@ -75,6 +102,8 @@ impl AddAssign for Unsaved {
         self.dirty += other.dirty;
         self.read += other.read;
         self.loaded += other.loaded;
+        self.created += other.created;
+        self.tables += other.tables;
         self.flushing += other.flushing;
         self.copied += other.copied;
     }
@@ -109,6 +138,17 @@ mod tests {
         let mut unsaved = Unsaved::default();
         unsaved.change(0, 30 * MIB, 60 * MIB);
         assert!(unsaved.is_worth_writing(20 * MIB, 100));
+    }
+
+    #[test]
+    fn many_new_keys_are_slow_to_replay_unless_they_are_removed_again() {
+        let mut unsaved = Unsaved::default();
+        for _ in 0..=CREATED_MAX {
+            unsaved.create(50);
+        }
+        assert!(unsaved.is_slow_to_replay(1));
+        unsaved.drop_created(50);
+        assert!(!unsaved.is_slow_to_replay(1));
     }
 
     #[test]

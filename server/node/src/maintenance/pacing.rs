@@ -1,6 +1,6 @@
-//! Computes the rates, in bytes of log per second, that memory and volume allow writers.
+//! Computes the rates, in bytes of log per second, that memory, volume and the time to restart allow writers.
 //!
-//! Both get their room back only when a checkpoint ends. Writers at full speed would use it up and then stand still, so
+//! All get their room back only when a checkpoint ends. Writers at full speed would use it up and then stand still, so
 //! they get the room that is left, divided by a little more than the duration of a checkpoint:
 //!
 //! ```text
@@ -9,6 +9,7 @@
 //! ```
 
 use std::time::Duration;
+use tandem_store::Unsaved;
 use tandem_store::disk::Space;
 
 /// Largest excess as a fraction of the budget. Writers are almost stopped there.
@@ -27,6 +28,12 @@ const PURGE_TIME_MIN: Duration = Duration::from_millis(500);
 const TRICKLE_PART: u64 = 64;
 /// Largest assumed growth of memory per byte of log. The first change of a large object must not stop all writers.
 const GROWTH_MAX: f64 = 16.0;
+/// Largest cost of replaying the unsaved keys of a database, in new keys.
+const REPLAY_COST_MAX: u64 = 2 << 20;
+/// Cost of a key that the replay has to read.
+const LOADED_COST: u64 = 4;
+/// Fraction of the largest cost that is always left to writers, because exceeding it only delays a restart.
+const REPLAY_ROOM_PART: u64 = 8;
 /// Size of the tombstones of a key, its stub and its expiry, as a multiple of the log of its removal.
 const TOMBSTONE_GROWTH: u64 = 3;
 /// Time over which removals may log the room that is left on a full volume.
@@ -41,11 +48,44 @@ pub(super) struct Sample {
     pub(super) time: Duration,
     /// Size of the objects that only a checkpoint can free.
     pub(super) unsaved_bytes: u64,
+    pub(super) hash_table_bytes: u64,
+    /// The highest [`replay_cost`] of a database.
+    pub(super) replay_cost: u64,
     /// Sum of the ends of the logs.
     pub(super) logged: u64,
     /// Sum of the positions of the last checkpoints.
     pub(super) saved: u64,
     pub(super) is_checkpointing: bool,
+}
+
+/// Estimates the work of a restart. For small keys, the length of the log says little about it.
+pub(super) fn replay_cost(unsaved: Unsaved) -> u64 {
+    unsaved.created as u64 + LOADED_COST * unsaved.loaded as u64
+}
+
+/// How much an amount and the logs have grown in about the last second.
+#[derive(Debug, Default)]
+struct Growth {
+    grown: f64,
+    logged_bytes: f64,
+}
+
+impl Growth {
+    /// Ignores an interval in which a checkpoint has lowered the amount.
+    fn observe(&mut self, last: &Sample, sample: &Sample, amount: fn(&Sample) -> u64) {
+        if sample.saved != last.saved || amount(sample) < amount(last) {
+            return;
+        }
+        let passed = sample.time.saturating_sub(last.time);
+        let kept = (-passed.as_secs_f64()).exp();
+        let logged = sample.logged.saturating_sub(last.logged);
+        self.grown = self.grown * kept + (amount(sample) - amount(last)) as f64;
+        self.logged_bytes = self.logged_bytes * kept + logged as f64;
+    }
+
+    fn per_logged_byte(&self) -> f64 {
+        self.grown / self.logged_bytes.max(1.0)
+    }
 }
 
 /// Learns how long checkpoints take, and how much memory writes need.
@@ -55,9 +95,8 @@ pub(super) struct Pacer {
     /// Duration of the current checkpoint so far, and the average of the recent ones.
     elapsed: Duration,
     expected: Duration,
-    /// Growth of the unsaved objects and of the logs, in about the last second.
-    grown_bytes: f64,
-    logged_bytes: f64,
+    memory: Growth,
+    replay: Growth,
 }
 
 impl Pacer {
@@ -72,13 +111,8 @@ impl Pacer {
             let took = std::mem::take(&mut self.elapsed) + passed;
             self.expected = EXPECTED_MAX.min((self.expected + took) / 2);
         }
-        if sample.saved == last.saved && sample.unsaved_bytes >= last.unsaved_bytes {
-            let kept = (-passed.as_secs_f64()).exp();
-            let grown = sample.unsaved_bytes - last.unsaved_bytes;
-            let logged = sample.logged.saturating_sub(last.logged);
-            self.grown_bytes = self.grown_bytes * kept + grown as f64;
-            self.logged_bytes = self.logged_bytes * kept + logged as f64;
-        }
+        self.memory.observe(&last, &sample, |it| it.unsaved_bytes);
+        self.replay.observe(&last, &sample, |it| it.replay_cost);
     }
 
     /// Returns the time for which the room has to last.
@@ -92,15 +126,27 @@ impl Pacer {
         if !self.last.is_checkpointing {
             return None;
         }
-        // Above the budget, nothing more can be unloaded. With small keys, much of that is their hash tables.
+        // Above the budget, nothing more can be unloaded.
         let taken = if held > budget {
             held
         } else {
-            self.last.unsaved_bytes
+            // Keys are spread evenly, so all hash tables double at about the same time.
+            budget.min(self.last.unsaved_bytes + 2 * self.last.hash_table_bytes)
         };
         let room = (budget + budget / EXCESS_PART).saturating_sub(taken);
-        let growth = GROWTH_MAX.min(self.grown_bytes / self.logged_bytes.max(1.0));
+        let growth = GROWTH_MAX.min(self.memory.per_logged_byte());
         limit(room as f64 / growth / self.horizon().as_secs_f64())
+    }
+
+    /// Returns the rate at which a restart stays short. Writers that outrun a checkpoint make the next one longer still,
+    /// and a restart replays the log of both.
+    pub(super) fn rate_for_replay(&self) -> Option<u64> {
+        if !self.last.is_checkpointing {
+            return None;
+        }
+        let left = REPLAY_COST_MAX.saturating_sub(self.last.replay_cost);
+        let room = left.max(REPLAY_COST_MAX / REPLAY_ROOM_PART);
+        limit(room as f64 / self.replay.per_logged_byte() / self.horizon().as_secs_f64())
     }
 
     /// Returns the rate at which the free space outlasts the next checkpoint and purge.
@@ -210,6 +256,54 @@ mod tests {
     #[test]
     fn a_writer_that_the_disk_can_follow_is_not_slowed() {
         assert_eq!(simulate(18_000_000, 1), [18_000_000; 60]);
+    }
+
+    #[test]
+    fn writers_leave_room_for_the_hash_tables_to_double() {
+        let rate_beside = |hash_table_bytes| {
+            let mut pacer = Pacer::default();
+            for second in 0..=10 {
+                pacer.observe(Sample {
+                    time: Duration::from_secs(second),
+                    unsaved_bytes: 5 * MIB * second,
+                    hash_table_bytes,
+                    logged: 5 * MIB * second,
+                    is_checkpointing: true,
+                    ..Sample::default()
+                });
+            }
+            pacer.rate_for_checkpoint(50 * MIB + hash_table_bytes, BUDGET)
+        };
+        assert_eq!(rate_beside(0), Some(20 * MIB));
+        assert_eq!(rate_beside(50 * MIB), Some(10 * MIB));
+        assert_eq!(rate_beside(140 * MIB), Some(5 * MIB));
+    }
+
+    #[test]
+    fn a_writer_of_small_keys_does_not_outrun_the_checkpoints() {
+        const RECORD_BYTES: u64 = 50;
+        const SAVED_PER_TICK: u64 = 2_000;
+        let mut pacer = Pacer::default();
+        let mut sample = Sample::default();
+        let mut logged_at_start = 0;
+        let mut unwritten = 0u64;
+        for _tick in 0..10_000 {
+            unwritten = unwritten.saturating_sub(SAVED_PER_TICK);
+            if unwritten == 0 {
+                sample.saved = logged_at_start;
+                logged_at_start = sample.logged;
+                unwritten = std::mem::take(&mut sample.replay_cost);
+                sample.is_checkpointing = true;
+            }
+            pacer.observe(sample);
+            let allowed = pacer.rate_for_replay().unwrap_or(u64::MAX) / 100 / RECORD_BYTES;
+            let keys = allowed.min(3 * SAVED_PER_TICK);
+            sample.time += Duration::from_millis(10);
+            sample.logged += keys * RECORD_BYTES;
+            sample.replay_cost += keys;
+            assert!((sample.logged - sample.saved) / RECORD_BYTES < 2 * REPLAY_COST_MAX);
+        }
+        assert!(sample.logged / RECORD_BYTES > 9_000 * SAVED_PER_TICK);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Sets the write rate after each check of the memory: the lowest that memory, volume, compaction and eviction allow.
+//! Sets the write rate after each check of the memory: the lowest that memory, volume, replay, compaction and eviction allow.
 
 use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess, rate_for_removals};
 use crate::base::log_limiter::LogLimiter;
@@ -19,6 +19,8 @@ pub(super) struct Findings {
     /// Size of all objects after unloading, and of those that only a checkpoint can free.
     pub(super) held_bytes: u64,
     pub(super) unsaved_bytes: u64,
+    pub(super) hash_table_bytes: u64,
+    pub(super) replay_cost: u64,
     pub(super) budget_bytes: u64,
     pub(super) is_checkpointing: bool,
     pub(super) space: Space,
@@ -53,6 +55,8 @@ impl Throttle {
             time: self.begun.elapsed(),
             // An object that is changed during its checkpoint counts as unsaved twice.
             unsaved_bytes: found.unsaved_bytes.min(found.held_bytes),
+            hash_table_bytes: found.hash_table_bytes,
+            replay_cost: found.replay_cost,
             logged: databases().map(|it| it.log.written()).sum(),
             saved: databases().map(|it| it.replay_from()).sum(),
             is_checkpointing: found.is_checkpointing,
@@ -61,9 +65,16 @@ impl Throttle {
         let for_checkpoint = self
             .pacer
             .rate_for_checkpoint(found.held_bytes, found.budget_bytes);
+        let for_replay = self.pacer.rate_for_replay();
         let for_compaction = databases().filter_map(|it| it.write_rate_max()).min();
         let for_space = self.rate_for_space(instance, found.space);
-        let for_disk = lowest([for_memory, for_checkpoint, for_compaction, for_space]);
+        let for_disk = lowest([
+            for_memory,
+            for_checkpoint,
+            for_replay,
+            for_compaction,
+            for_space,
+        ]);
         let for_removals = rate_on_full_volume(instance, found.space);
         let for_disk = lowest([for_disk.map(|rate| rate.max(RATE_MIN)), for_removals]);
 
@@ -79,6 +90,7 @@ impl Throttle {
                 memory_bytes = found.held_bytes,
                 budget_bytes = found.budget_bytes,
                 rate_for_memory = lowest([for_memory, for_checkpoint]),
+                rate_for_replay = for_replay,
                 rate_for_compaction = for_compaction,
                 rate_for_space = for_space.or(for_removals),
                 omitted,

@@ -7,6 +7,7 @@
 //! ```
 
 use super::cache::Cache;
+use super::pacing::replay_cost;
 use super::throttle::{Findings, Throttle};
 use super::upkeep::{Checkpoints, checkpoint, is_checkpoint_safe};
 use crate::base::memory;
@@ -15,6 +16,7 @@ use crate::state::server::Server;
 use crate::stats::Stats;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
+use tandem_store::Unsaved;
 use tandem_store::disk::Space;
 use tandem_store::hash::{SLICES, STRIPES};
 
@@ -35,6 +37,9 @@ const ROOM_BYTES_MIN: u64 = 2 << 20;
 struct Objects {
     held_bytes: usize,
     unsaved_bytes: usize,
+    hash_table_bytes: usize,
+    /// The highest one of any database.
+    replay_cost: u64,
     /// Whether a checkpoint is in progress.
     is_writing: bool,
 }
@@ -75,6 +80,8 @@ pub(crate) fn run(server: &Server) {
         let found = Findings {
             held_bytes: held as u64,
             unsaved_bytes: objects.unsaved_bytes as u64,
+            hash_table_bytes: objects.hash_table_bytes as u64,
+            replay_cost: objects.replay_cost,
             budget_bytes: budget,
             is_checkpointing: objects.is_writing,
             space,
@@ -96,11 +103,9 @@ pub(crate) fn run(server: &Server) {
 /// Measures in the background, so that a probe of the operator never waits for the store.
 fn measure(instance: &Instance, stats: &Stats) {
     memory::refresh_available();
-    let sizes = instance
-        .store
-        .opened()
-        .map(|one| one.cells.tree().disk_bytes() + one.log.bytes());
-    stats.disk_bytes.store(sizes.sum(), Ordering::Relaxed);
+    let log_bytes: u64 = instance.store.opened().map(|one| one.log.bytes()).sum();
+    let disk_bytes = instance.store.table_bytes() + log_bytes;
+    stats.disk_bytes.store(disk_bytes, Ordering::Relaxed);
     stats
         .memory_bytes
         .store(memory::resident_bytes(), Ordering::Relaxed);
@@ -109,14 +114,17 @@ fn measure(instance: &Instance, stats: &Stats) {
 /// Starts a checkpoint of the database with the most dirty objects if there are many in total. If even that one has
 /// few, all databases with at least half as many get one.
 fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> Objects {
-    let (mut held, mut dirty, mut flushing) = (0, 0, 0);
-    let (mut worthy, mut is_writing) = (Vec::new(), small.is_running());
+    let mut held = 0;
+    let mut total = Unsaved::default();
+    let mut highest_cost = 0;
+    let mut worthy = Vec::new();
+    let mut is_writing = small.is_running();
     for database in instance.store.opened() {
         let (bytes, unsaved) = database.memory();
         held += bytes;
         is_writing |= database.is_checkpointing();
-        dirty += unsaved.dirty;
-        flushing += unsaved.flushing;
+        total += unsaved;
+        highest_cost = highest_cost.max(replay_cost(unsaved));
         if unsaved.is_slow_to_replay(database.unsaved_log())
             && is_checkpoint_safe(instance, database)
         {
@@ -127,8 +135,8 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> O
         }
     }
     // While the data fits into memory, a checkpoint would only write the same hot objects again and again.
-    let is_short = held > budget - budget / DIRTY_PART || dirty > budget / 2;
-    if is_short && dirty > budget / DIRTY_PART {
+    let is_short = held > budget - budget / DIRTY_PART || total.dirty > budget / 2;
+    if is_short && total.dirty > budget / DIRTY_PART {
         worthy.sort_by_key(|(bytes, _)| std::cmp::Reverse(*bytes));
         match worthy.first() {
             Some((most, database)) if *most >= budget / SMALL_PART => checkpoint(database),
@@ -142,7 +150,9 @@ fn write_dirty(instance: &Instance, budget: usize, small: &mut Checkpoints) -> O
     }
     Objects {
         held_bytes: held,
-        unsaved_bytes: dirty + flushing,
+        unsaved_bytes: total.dirty + total.flushing,
+        hash_table_bytes: total.tables,
+        replay_cost: highest_cost,
         is_writing,
     }
 }

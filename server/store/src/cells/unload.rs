@@ -22,6 +22,7 @@ impl Cells {
             let stripe = stripe.lock();
             bytes += stripe.bytes + stripe.table_bytes();
             unsaved += stripe.unsaved;
+            unsaved.tables += stripe.table_bytes();
         }
         let tree = self.tree();
         unsaved.read += tree.pages().changed_bytes();

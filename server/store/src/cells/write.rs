@@ -156,7 +156,7 @@ impl Cells {
             }
         }
         if id.slice == 0 {
-            (stripe.unsaved.read, stripe.unsaved.loaded) = (0, 0);
+            stripe.unsaved.begin_checkpoint();
         }
         stripe.unsaved.drop_dirty(cleaned);
         stripe.unsaved.flushing += cleaned;
