@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_api::{GroupName, InstanceName};
 
 use super::links::edges;
+use crate::claim::Claim;
 use crate::fleet::{Fleet, GroupKind, GroupSpec, hub_members};
 use crate::observed::{InstanceObservation, Observed};
 use crate::reach::is_out_of_reach;
@@ -56,7 +57,8 @@ fn leaving(
     let members = hub_members(fleet, observed);
     // The hub demotes the primary of a group before it removes the group from its list. A group that still writes is
     // only missing there because the hub was down when it joined.
-    let may_write = claim.is_some_and(|it| is_out_of_reach(&it.instance, observed, &fleet.timing));
+    let active = claim.filter(|claim| !was_demoted(claim, observed));
+    let may_write = active.is_some_and(|it| is_out_of_reach(&it.instance, observed, &fleet.timing));
     let writes = may_write || master.is_some_and(|status| status.role.is_primary());
     let is_removed = members.is_some_and(|members| !members.contains(&server_id)) && !writes;
     // While the hub does not answer, nothing indicates that stopped instances are still needed.
@@ -77,4 +79,12 @@ fn leaving(
         },
         template: fleet.groups.first()?.template.clone(),
     })
+}
+
+/// Whether the holder of a claim last reported that it has given up its role. It cannot write without a new claim,
+/// although it appears out of reach while it stops.
+fn was_demoted(claim: &Claim, observed: &Observed) -> bool {
+    let seen = observed.instances.get(&claim.instance);
+    let status = seen.and_then(InstanceObservation::last_status);
+    status.is_some_and(|status| !status.role.is_primary() && status.epoch >= claim.epoch)
 }

@@ -186,6 +186,25 @@ fn the_hub_takes_over_the_writes_of_a_removed_member_before_it_stops() {
 }
 
 #[test]
+fn a_removed_member_is_not_restarted_while_its_demoted_primary_stops() {
+    let with = |role: &str| {
+        let more = RUNNING.replace("MEMBERS", "[1, 2, 3]")
+            + "  shop-hub-0: {role: double_master, epoch: 1, members: [1, 2, 3], peers: [shop-a-0, shop-b-0]}
+  shop-c-0: {role: ROLE, epoch: 1, missed: 1, refusing: true, placement: {ready: true}}
+  shop-c-1: {absent: true}
+";
+        cluster(AB, &with_claim_of_c(&more.replace("ROLE", role)))
+    };
+    let removed = "group c: lost: it was removed from the specification";
+    let stopping = with("waiting");
+    assert!(stopping.contains(removed), "{stopping}");
+    assert!(!stopping.contains("start shop-c-1"), "{stopping}");
+    // A primary that was not demoted may have writes that the hub lacks.
+    let writing = with("primary");
+    assert!(!writing.contains(removed), "{writing}");
+}
+
+#[test]
 fn a_member_lists_a_removed_one_until_it_has_its_last_writes() {
     let plan = cluster(
         AB,
