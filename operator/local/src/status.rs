@@ -4,11 +4,13 @@
 //! planner, in paused mode, turns their answers into a status.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
 use tandem_api::{Condition, ConditionStatus, FleetStatus, InstanceName};
+use tandem_operator_core::instance_client::{Error as QueryError, Failure};
 use tandem_operator_core::journal::summarize;
 use tandem_operator_core::observe::ask_once;
 use tandem_operator_core::system::clock::unix_ms;
@@ -176,8 +178,11 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     let previous = &published.status.conditions;
     let now_ms = unix_ms();
     let mut status = K::plan(&valid, &observed, previous, now_ms).status;
+    describe_disconnected(&mut status, &published, &observed);
     let is_silent = |one: &InstanceObservation| {
-        matches!(one.process, Process::Running { .. }) && one.answer.is_none()
+        matches!(one.process, Process::Running { .. })
+            && one.answer.is_none()
+            && one.probe_error.is_none()
     };
     let lacks_primary = status.groups.iter().any(|group| {
         let mut instances = observed.instances.iter();
@@ -209,8 +214,32 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     })
 }
 
+/// Describes the instances that have answered the runtime, but now refuse or close connections. The runtime's view of
+/// them is outdated.
+fn describe_disconnected(
+    status: &mut FleetStatus,
+    published: &PublishedStatus,
+    observed: &Observed,
+) {
+    for (name, seen) in &observed.instances {
+        let known = published.status.member(name.as_str());
+        let had_answered = known.is_some_and(|it| it.pid.is_some() && it.silent_ms.is_none());
+        let member = status
+            .members
+            .iter_mut()
+            .find(|it| it.name == name.as_str());
+        if had_answered
+            && let Some(member) = member
+            && let Some(error) = &seen.probe_error
+        {
+            member.role = "unknown".into();
+            member.reason.clone_from(error);
+        }
+    }
+}
+
 /// Adds the information that only the runtime has. `lacks_primary` says that all running instances of a group have
-/// answered, and none is its primary.
+/// answered or disconnected, and none is its primary.
 fn restore(
     status: &mut FleetStatus,
     published: &PublishedStatus,
@@ -326,6 +355,7 @@ async fn observe(
     })
 }
 
+/// Queries one instance. Sets `probe_error` only if it refuses or closes the connection.
 async fn ask(
     name: InstanceName,
     address: Address,
@@ -333,15 +363,14 @@ async fn ask(
     password: Option<String>,
 ) -> (InstanceName, InstanceObservation) {
     let runs = process.is_some_and(ProcessId::is_alive);
-    let answer = if runs {
+    let reply = if runs {
         let asking = ask_once(&address, password.as_deref(), ANSWER_TIMEOUT);
-        tokio::time::timeout(ANSWER_TIMEOUT, asking)
-            .await
-            .ok()
-            .and_then(Result::ok)
+        tokio::time::timeout(ANSWER_TIMEOUT, asking).await.ok()
     } else {
         None
     };
+    let is_disconnected = matches!(&reply, Some(Err(error)) if is_disconnection(error));
+    let answer = reply.and_then(Result::ok);
     let process = match (runs, process) {
         (true, _) => Process::Running { age_ms: u64::MAX },
         (false, Some(_)) => Process::Exited {
@@ -355,7 +384,70 @@ async fn ask(
         process,
         address,
         answer: answer.map(|status| Answer { status, age_ms: 0 }),
+        probe_error: is_disconnected.then(|| "refuses or closes connections".into()),
         ..InstanceObservation::default()
     };
     (name, observation)
+}
+
+/// Whether the instance refused or closed the connection. A slow instance does neither.
+fn is_disconnection(error: &QueryError) -> bool {
+    let kinds = [
+        ErrorKind::ConnectionRefused,
+        ErrorKind::ConnectionReset,
+        ErrorKind::BrokenPipe,
+        ErrorKind::UnexpectedEof,
+    ];
+    matches!(error, QueryError::Command { source: Failure::Io(cause), .. } if kinds.contains(&cause.kind()))
+}
+
+#[cfg(test)]
+mod tests {
+    use tandem_api::instances::MemberStatus;
+    use tokio::net::TcpSocket;
+
+    use super::*;
+
+    fn status_with(role: &str, pid: Option<u32>) -> FleetStatus {
+        let member = MemberStatus {
+            name: "dm-a-0".into(),
+            role: role.into(),
+            pid,
+            ..MemberStatus::default()
+        };
+        FleetStatus {
+            members: vec![member],
+            ..FleetStatus::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_server_that_has_closed_its_port_loses_its_published_role() {
+        // The socket does not listen, so connections are refused.
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let address = Address {
+            host: "127.0.0.1".into(),
+            port: socket.local_addr().unwrap().port(),
+        };
+        let name = InstanceName::parse("dm-a-0").unwrap();
+        let instance = ask(name, address, Some(ProcessId::own()), None).await;
+        let observed = Observed {
+            instances: BTreeMap::from([instance]),
+            ..Observed::default()
+        };
+        for (role, pid, shown) in [
+            ("primary", Some(7), "unknown"),
+            ("starting", None, "starting"),
+        ] {
+            let published = PublishedStatus {
+                status: status_with(role, pid),
+                ..PublishedStatus::default()
+            };
+            let mut status = status_with("starting", None);
+            describe_disconnected(&mut status, &published, &observed);
+            restore(&mut status, &published, true, false, false);
+            assert_eq!(status.members[0].role, shown);
+        }
+    }
 }
