@@ -94,7 +94,7 @@ pub(super) fn report(is_ending: bool, previous: &[Condition], status: &mut Fleet
     }
 }
 
-fn is_restoring(observed: &Observed) -> bool {
+pub(super) fn is_restoring(observed: &Observed) -> bool {
     let mut obstacles = observed.obstacles.iter();
     obstacles.any(|obstacle| obstacle.kind.is_restore())
 }

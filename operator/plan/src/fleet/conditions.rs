@@ -7,6 +7,7 @@ use tandem_api::InstanceName;
 use tandem_api::condition::{Condition, ConditionStatus, rfc3339};
 use tandem_proto::status::InstanceStatus;
 
+use super::archive::is_restoring;
 use super::phrases::{other, pair_or_more};
 use super::redundancy;
 use super::specification::GroupKind;
@@ -28,6 +29,7 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
     let full = full_volumes(input);
     let damaged = damaged_data(input);
     let joining = joining(input);
+    let unrouted = unrouted(input);
     let missing = foreign
         .iter()
         .chain(&full)
@@ -36,6 +38,7 @@ pub(super) fn conditions(input: &StatusInput<'_>, previous: &[Condition]) -> Vec
         .chain([&writable])
         .chain(&paired)
         .chain([&in_sync])
+        .chain(&unrouted)
         .find(|part| part.status != ConditionStatus::True);
     let ready = match missing {
         None => {
@@ -219,6 +222,24 @@ fn hibernation(input: &StatusInput<'_>) -> Condition {
         ("Hibernating", "The instances are being stopped.")
     };
     condition(input, "Ready", ConditionStatus::False, reason, message)
+}
+
+/// Reports that `-rw` has no target. A restore leaves it empty on purpose, and has a reason of its own.
+fn unrouted(input: &StatusInput<'_>) -> Option<Condition> {
+    let rw = input.fleet.name.service(SUFFIX_RW);
+    let targets = input.services.get(&rw)?;
+    if !targets.is_empty() || is_restoring(input.observed) {
+        return None;
+    }
+    let message =
+        format!("{rw} has no target yet: the operator waits for a master to open its rw-port.");
+    Some(condition(
+        input,
+        "Ready",
+        ConditionStatus::False,
+        "NoRwTarget",
+        message,
+    ))
 }
 
 /// Reports members that are not open to clients yet.

@@ -1,7 +1,7 @@
 //! Moves of `-rw` between instances that have a port for its clients.
 
 use super::fixture::plan_of;
-use super::inspect::{state, steps, target};
+use super::inspect::{reason, state, steps, target};
 use super::pair::{FIRST_CLAIMS, HEALTHY_PAIR, SWITCHOVER, pair, world};
 
 const HOLDS: &str = ", rw: {port: 5379, is_open: true, route: {term: 4, holder: dm-a-0}}";
@@ -16,6 +16,18 @@ const REFUSED: &str = ", link: connecting, source_gone: true";
 fn nothing_happens_while_all_know_the_holder() {
     let plan = world("", [HOLDS, FORWARDS, FORWARDS, FORWARDS]);
     assert!(plan.is_idle(), "{plan}");
+}
+
+#[test]
+fn a_resource_is_not_ready_until_rw_has_a_target() {
+    let closed = plan_of(&pair(FIRST_CLAIMS, [FORWARDS; 4]));
+    assert_eq!(target(&closed, "dm-rw"), "");
+    assert_eq!(reason(&closed, "Ready"), "NoRwTarget");
+    assert!(!closed.status.holds("Ready"), "{closed}");
+
+    let open = plan_of(&pair(FIRST_CLAIMS, [HOLDS, FORWARDS, FORWARDS, FORWARDS]));
+    assert_eq!(target(&open, "dm-rw"), "dm-a-0");
+    assert!(open.status.holds("Ready"), "{open}");
 }
 
 #[test]
