@@ -137,6 +137,7 @@ impl FailoverReport {
             has_changed |= self.mark(*phase, now_ms);
         }
         let all = [
+            Phase::RwSwitched,
             Phase::Promoted,
             Phase::SlotSwitched,
             Phase::Repointed,

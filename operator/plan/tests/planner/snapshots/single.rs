@@ -149,6 +149,19 @@ fn the_report_of_a_failover_needs_no_slot_and_no_other_master() {
 }
 
 #[test]
+fn the_report_of_a_failover_stays_open_until_rw_has_switched() {
+    let plan = world([", exited: 5", "", ""]);
+    let start = plan.groups[0].failover.clone().unwrap();
+    let mut report = FailoverReport::open(start, true, 1000);
+    report.is_single = true;
+    report.advance(&[Phase::Promoted, Phase::Repointed, Phase::TailTaken], 1100);
+    assert!(!report.closed);
+    report.advance(&[Phase::RwSwitched], 1200);
+    assert!(report.closed);
+    assert!(report.rw_switch_ms.is_some());
+}
+
+#[test]
 fn a_primary_on_a_drained_node_switches_over_without_waiting_for_its_clients() {
     let plan = world([", placement: {leaving: node n1 is cordoned}", "", ""]);
     assert!(
