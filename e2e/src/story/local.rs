@@ -379,7 +379,7 @@ impl Local {
             };
             // Each master that clients write to has a Service, unless it is the only one.
             let masters = report.services.iter().filter(is_of_group).count().max(1);
-            // `Ready` is the runtime's last view, and holds during a removal. `Progressing` is computed anew.
+            // `Ready` is the runtime's last view, and holds during a removal. `Progressing` comes from fresh answers.
             report.running
                 && report.is("Ready")
                 && !report.is("Progressing")

@@ -48,10 +48,8 @@ fn a_primary_whose_disk_becomes_read_only_is_replaced() {
 fn a_slow_disk_of_the_hub_costs_no_write_and_no_failover() {
     let story = Story::begin();
     let local = Local::start("hub-cluster.yaml", TIMEOUT_FACTOR).unwrap();
-    let (writers, report) = (
-        light_load(&local, &["bj", "tj"]),
-        local.wait_until_ready().unwrap(),
-    );
+    let writers = light_load(&local, &["bj", "tj"]);
+    let report = local.wait_until_ready().unwrap();
     let hub = report.primary("hub").unwrap();
     let _tracer = inject(&local, hub, "delay_enter=500ms");
     writers.wait_for_more(4000).unwrap();

@@ -196,10 +196,8 @@ fn a_member_that_lost_its_primary_continues_from_the_log_after_a_hub_restart() {
 fn most_of_the_hub_loses_its_disks_while_a_member_fails_over() {
     let story = Story::begin();
     let local = cluster();
-    let (writers, report) = (
-        writers(&local, "together"),
-        local.wait_until_ready().unwrap(),
-    );
+    let writers = writers(&local, "together");
+    let report = local.wait_until_ready().unwrap();
     writers.wait_for_more(500).unwrap();
     let mut lost = of_group(&report, "hub");
     lost.sort_by_key(|instance| instance.role == "replica");
