@@ -41,9 +41,35 @@ impl Allowance {
         wait
     }
 
+    /// Pauses until the thread may write. Not for I/O threads.
+    pub(crate) fn sleep(&mut self, pressure: &Pressure) {
+        self.charge(pressure);
+        if let Some(debt) = self.debt.take() {
+            pressure.sleep_off(debt, Duration::MAX);
+        }
+    }
+
     /// Whether the current connection may write.
     #[inline]
     pub(crate) fn admits(&mut self, pressure: &Pressure) -> bool {
         !self.has_queue && self.wait(pressure).is_none()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Instant;
+
+    #[test]
+    fn a_thread_without_connections_sleeps_until_its_writes_are_paid() {
+        let pressure = Pressure::default();
+        let begun = Instant::now();
+        pressure.end_check(0, Some(10 * QUANTUM_BYTES), true);
+        let mut allowance = Allowance::default();
+        allowance.spend(QUANTUM_BYTES);
+        allowance.sleep(&pressure);
+        assert!(begun.elapsed() >= Duration::from_millis(50));
+        assert!(allowance.admits(&pressure));
     }
 }

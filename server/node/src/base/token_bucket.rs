@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 /// Time for which an unused rate is saved up. It covers the late wake-ups of writers.
 const BURST: Duration = Duration::from_millis(20);
-/// Longest time that the debt takes to pay after a change of the rate. The rest is forgiven.
+/// Usual limit of the time that the debt takes to pay after a change of the rate. The rest is forgiven.
 const DEBT_MAX: Duration = Duration::from_secs(2);
 
 /// The sum of all charges up to one of them, in bytes.
@@ -26,6 +26,8 @@ pub(crate) struct TokenBucket {
     charged: f64,
     paid: f64,
     paid_at: Instant,
+    /// Time up to which no charge and no debt is forgiven, whatever the other limits are.
+    pub(crate) strict_time: Duration,
 }
 
 impl TokenBucket {
@@ -35,6 +37,7 @@ impl TokenBucket {
             charged: 0.0,
             paid: 0.0,
             paid_at: now,
+            strict_time: Duration::ZERO,
         }
     }
 
@@ -42,13 +45,15 @@ impl TokenBucket {
     pub(crate) fn set_rate(&mut self, rate: u64, now: Instant) {
         self.pay(now);
         self.rate = rate as f64;
-        self.paid = self.paid.max(self.charged - self.bytes_in(DEBT_MAX));
+        let debt_max = self.bytes_in(DEBT_MAX.max(self.strict_time));
+        self.paid = self.paid.max(self.charged - debt_max);
     }
 
     /// Charges a write, but no more than takes `time_max` to pay.
     pub(crate) fn charge(&mut self, bytes: u64, time_max: Duration, now: Instant) -> Position {
         self.pay(now);
-        self.charged += self.bytes_in(time_max).min(bytes as f64);
+        let charge_max = self.bytes_in(time_max.max(self.strict_time));
+        self.charged += charge_max.min(bytes as f64);
         Position(self.charged)
     }
 
@@ -83,6 +88,16 @@ mod tests {
         let positions = [500, 500, 90_000].map(|bytes| bucket.charge(bytes, SECOND, now));
         let waits = positions.map(|it| bucket.wait_for(it, now + SECOND / 2));
         assert_eq!(waits, [None, Some(SECOND / 2), Some(SECOND * 3 / 2)]);
+    }
+
+    #[test]
+    fn a_strict_bucket_charges_a_large_write_in_full() {
+        let now = Instant::now();
+        let mut bucket = TokenBucket::new(1_000, now);
+        bucket.strict_time = 16 * SECOND;
+        let position = bucket.charge(9_000, SECOND, now);
+        bucket.set_rate(1_000, now);
+        assert_eq!(bucket.wait_for(position, now), Some(9 * SECOND));
     }
 
     #[test]

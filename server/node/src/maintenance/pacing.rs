@@ -37,7 +37,7 @@ const REPLAY_ROOM_PART: u64 = 8;
 /// Size of the tombstones of a key, its stub and its expiry, as a multiple of the log of its removal.
 const TOMBSTONE_GROWTH: u64 = 3;
 /// Time over which removals may log the room that is left on a full volume.
-const REMOVAL_SECONDS: u64 = 16;
+pub(super) const REMOVAL_TIME: Duration = Duration::from_secs(16);
 /// They never stop, because only more of them may make a compaction worthwhile.
 const REMOVAL_RATE_MIN: u64 = 16 << 10;
 
@@ -174,7 +174,7 @@ impl Pacer {
 /// they must leave room for both. `room` includes the spare part of the reserve.
 pub(super) fn rate_for_removals(room: u64, unsaved_log: u64, reserve_bytes: u64) -> u64 {
     let needed = unsaved_log * TOMBSTONE_GROWTH + reserve_bytes / 2;
-    (room.saturating_sub(needed) / REMOVAL_SECONDS).max(REMOVAL_RATE_MIN)
+    (room.saturating_sub(needed) / REMOVAL_TIME.as_secs()).max(REMOVAL_RATE_MIN)
 }
 
 /// Returns the rate for objects that exceed their budget although all clean ones were unloaded.

@@ -1,6 +1,8 @@
 //! Sets the write rate after each check of the memory: the lowest that memory, volume, replay, compaction and eviction allow.
 
-use super::pacing::{Pacer, Sample, rate_for_eviction, rate_for_excess, rate_for_removals};
+use super::pacing::{
+    Pacer, REMOVAL_TIME, Sample, rate_for_eviction, rate_for_excess, rate_for_removals,
+};
 use crate::base::log_limiter::LogLimiter;
 use crate::instance::Instance;
 use std::time::{Duration, Instant};
@@ -85,6 +87,9 @@ impl Throttle {
         instance
             .pressure
             .end_check(found.held_bytes, rate, is_short);
+        // Otherwise a few large removals could use up the reserve.
+        let strict_time = for_removals.map_or(Duration::ZERO, |_| REMOVAL_TIME);
+        instance.pressure.set_strict_time(strict_time);
         if is_short && let Some(omitted) = self.lines.admit() {
             tracing::warn!(
                 memory_bytes = found.held_bytes,

@@ -125,9 +125,13 @@ impl Pressure {
     pub(crate) fn wrote(&self, bytes: u64) {
         let is_low = self.rate.load(Ordering::Relaxed) < LOW_RATE;
         let pause_max = if is_low { PAUSE_MAX } else { LINK_PAUSE_MAX };
-        let Some(debt) = self.charge_up_to(bytes, pause_max) else {
-            return;
-        };
+        if let Some(debt) = self.charge_up_to(bytes, pause_max) {
+            self.sleep_off(debt, pause_max);
+        }
+    }
+
+    /// Pauses the calling thread until a debt is paid, or has reached the age `pause_max`.
+    pub(crate) fn sleep_off(&self, debt: Debt, pause_max: Duration) {
         while let Some(wait) = self.wait_for(debt)
             && debt.since.elapsed() < pause_max
         {
@@ -192,6 +196,11 @@ impl Pressure {
         let wait_after = (budget / WAIT_PART).max(1);
         self.wait_after.store(wait_after, Ordering::Relaxed);
         self.written.store(0, Ordering::Relaxed);
+    }
+
+    /// Charges even large writes in full, if they take at most this long to pay.
+    pub(crate) fn set_strict_time(&self, time: Duration) {
+        self.bucket.lock().strict_time = time;
     }
 
     /// Ends a check, and sets the write rate in bytes per second.

@@ -103,11 +103,7 @@ fn run(
     write_logs(server, turn);
     flush_stats(server, turn);
     server.scripts.set_busy(None);
-    let ended = Instant::now();
-    while let Some(wait) = turn.allowance.wait(&server.instance.pressure) {
-        std::thread::sleep(wait);
-        server.instance.pressure.note_wait(ended, Instant::now());
-    }
+    turn.allowance.sleep(&server.instance.pressure);
     let writes = session.awaited.writes.last().to_vec();
     let message = Message::Reply(session.ticket(), bytes, writes);
     session.inbox.send(message);
