@@ -148,6 +148,20 @@ pub enum Message<'a> {
         /// Encoded history of the source at the start.
         history: &'a [u8],
     },
+    /// Digests of a later slice, for a receiver that [compares](Hello::compares).
+    FullOutline {
+        /// Number of the database.
+        database: u32,
+        /// Encoded by the store.
+        outline: &'a [u8],
+    },
+    /// Answer to the oldest unanswered outline: what the receiver lacks of that slice.
+    FullRequest {
+        /// Number of the database.
+        database: u32,
+        /// Encoded by the store.
+        request: &'a [u8],
+    },
     /// Part of a slice that is too large for one frame. The last part comes as `FullSlice`.
     FullPart {
         /// Number of the database.
@@ -165,7 +179,7 @@ pub enum Message<'a> {
         last: u64,
         /// Version vector of the source at that moment.
         vv: SparseVector,
-        /// Keys and states in the order of their hashes, packed by the store.
+        /// Keys and states in the order of their hashes, packed by the store. After an outline, only the requested ones.
         packed: &'a [u8],
     },
     /// Ends the scan. The log since the start of the scan follows.

@@ -9,6 +9,7 @@ mod checkpoint;
 mod closed;
 mod committed;
 mod compaction;
+mod draft;
 mod due_on_disk;
 mod empty;
 mod evict_keys;
@@ -238,6 +239,7 @@ pub struct Database {
     pub(crate) failed_scan: Mutex<Option<ScanStep>>,
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
+    draft: Mutex<Option<draft::Draft>, order::Innermost>,
     next_tree: Arc<AtomicU64>,
     sharing: Mutex<(), order::StripeUpdate>,
     /// Index of the local origin for drafts, or `u32::MAX` if this is not a writer. The commit checks it again under

@@ -108,11 +108,11 @@ pub enum ResyncError {
     InProgress,
     /// The disk has no room for a second tree.
     #[error(
-        "no room for a full resync: the new state needs about {needed} bytes beside the old one and \
+        "no room for a full resync: the new state needs at least {needed} more bytes beside the old one and \
          {spare} to spare, {free} are free; make room and ask again"
     )]
     NoSpace {
-        /// Estimated size of the new tree in bytes.
+        /// Estimated size of what the new tree lacks, in bytes.
         needed: u64,
         /// Bytes reserved for the log.
         spare: u64,

@@ -26,11 +26,26 @@ const FILE: &str = "RESERVE";
 const PLENTY_BYTES: u64 = 4 << 30;
 /// Fraction of the tables that the reserve has at least. It holds a step of compaction, and the tombstones that make
 /// one worthwhile.
-pub(crate) const TABLES_PART: u64 = 128;
+const TABLES_PART: u64 = 128;
 /// Space that a write gets besides its own size, for the file system's metadata.
 const SLACK_BYTES: u64 = 64 << 10;
 /// Part of the reserve that a checkpoint does not get.
 const FLOOR_BYTES: u64 = 1 << 20;
+
+/// Least space that a copy of a database leaves free for the log and other files.
+pub const SPARE_BYTES: u64 = 64 << 20;
+/// Fraction of a small volume that is enough instead, for a full resync.
+const SPARE_PART: u64 = 8;
+
+/// Returns the space that must stay free beside tables of this size: enough to fill their reserve, and as much again.
+pub fn spare_bytes(table_bytes: u64) -> u64 {
+    SPARE_BYTES.max(table_bytes / TABLES_PART * 2)
+}
+
+/// Returns the space that a full resync leaves free.
+pub(crate) fn resync_spare_bytes(space: Space, table_bytes: u64) -> u64 {
+    spare_bytes(table_bytes).min(space.total_bytes / SPARE_PART)
+}
 
 /// The reserve of one data directory.
 pub struct Reserve {

@@ -14,15 +14,21 @@
 //! parts need not be one snapshot. A crash at any point leaves the manifest's tree, old or new, with the log that
 //! belongs to it.
 //!
+//! Two things save work without changing that result. A chunk travels without the objects that the receiver has
+//! (`outline`), and the new tree begins with existing tables, to which only differences are added (`room`). Both also use
+//! the tree of an interrupted attempt.
+//!
 //! A damaged master cannot read its objects, so it is *refilled*: the floor is H0 alone, and the local log is replayed
 //! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
+mod compare;
 mod digests;
 mod discard;
 mod full_resync;
 mod image;
 mod ingest;
 mod large;
+mod outline;
 mod packed;
 mod part;
 mod room;
@@ -33,10 +39,12 @@ mod switch;
 pub(crate) mod tests;
 mod unreadable;
 
+pub use crate::reserve::{SPARE_BYTES, spare_bytes};
+pub use compare::OUTLINES_MAX;
 pub use digests::digest_keys;
 pub use full_resync::FullResync;
+pub use outline::Offer;
 pub use packed::{KeyState, PackedObjects, pack_object};
-pub use room::{SPARE_BYTES, spare_bytes};
 pub use source::{Chunk, Source};
 
 /// Handling of the receiver's existing state.
@@ -44,7 +52,7 @@ pub use source::{Chunk, Source};
 pub enum Mode {
     /// Merges it with the source's state (rule 6).
     Merge,
-    /// Rebuilds it from the source's state and the local log, without reading the local tree.
+    /// Rebuilds it from the source's state and the local log, without relying on the local tree.
     Refill,
     /// Discards it for the source's state.
     Replace,

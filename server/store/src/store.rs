@@ -252,6 +252,12 @@ impl Store {
         self.selectable().chain(self.system.get())
     }
 
+    /// Calls [`Database::review_draft`] on all databases, including absent ones.
+    pub fn review_drafts(&self) {
+        let now = std::time::Instant::now();
+        self.all().for_each(|database| database.review_draft(now));
+    }
+
     /// Returns the size of the tables of all databases.
     pub fn table_bytes(&self) -> u64 {
         self.opened().map(|it| it.cells.tree().disk_bytes()).sum()

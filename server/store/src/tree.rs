@@ -27,11 +27,13 @@ mod pages;
 mod piece;
 mod piece_rows;
 mod read_around;
+mod revision;
 mod row_key;
 mod rows;
 mod run_writer;
 mod scope;
 mod scrub;
+mod share;
 mod sink;
 mod sorted_keys;
 mod stubs;
@@ -44,6 +46,7 @@ pub use compaction::CompactionReport;
 pub use engine::Engine;
 pub use error::TreeError;
 pub(crate) use index_cursor::IndexCursor;
+pub(crate) use revision::Revision;
 pub(crate) use row_key::RowKey;
 pub(crate) use scope::ReadScope;
 pub use scrub::Pace;
@@ -79,6 +82,8 @@ pub struct Tree {
     engine: Engine,
     directory: PathBuf,
     empty: AtomicBool,
+    /// Whether it began with the tables of another tree, since it was opened.
+    shares_tables: AtomicBool,
     has_stubs: AtomicBool,
     /// False if an earlier build has written to a tree with stubs. They are then neither used nor written.
     keeps_stubs: AtomicBool,
@@ -183,6 +188,7 @@ impl Tree {
             engine: engine.clone(),
             directory: directory.to_path_buf(),
             empty: AtomicBool::new(true),
+            shares_tables: AtomicBool::new(false),
             has_stubs: AtomicBool::new(false),
             keeps_stubs: AtomicBool::new(true),
             index: Mutex::default(),

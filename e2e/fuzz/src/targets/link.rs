@@ -91,6 +91,7 @@ fn handshake() -> [Message<'static>; 5] {
         can_vote: false,
         knows_swaps: false,
         knows_module_types: false,
+        compares: false,
     };
     let welcome = Welcome {
         cluster_id: "c".to_owned(),

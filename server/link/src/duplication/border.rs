@@ -22,6 +22,8 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::Head { database, .. }
         | Message::Held { database, .. }
         | Message::FullBegin { database, .. }
+        | Message::FullOutline { database, .. }
+        | Message::FullRequest { database, .. }
         | Message::FullPart { database, .. }
         | Message::FullSlice { database, .. }
         | Message::FullEnd { database, .. }

@@ -38,6 +38,8 @@ pub(super) mod kind {
     pub(in crate::message) const BEACON: u8 = 22;
     pub(in crate::message) const VOTE: u8 = 23;
     pub(in crate::message) const COMMITTED: u8 = 24;
+    pub(in crate::message) const FULL_OUTLINE: u8 = 25;
+    pub(in crate::message) const FULL_REQUEST: u8 = 26;
 }
 
 impl Message<'_> {
@@ -197,6 +199,14 @@ impl Message<'_> {
                 put_varint(out, *bytes);
                 out.extend_from_slice(history);
             }
+            Self::FullOutline { database, outline } => {
+                start(out, kind::FULL_OUTLINE, *database);
+                out.extend_from_slice(outline);
+            }
+            Self::FullRequest { database, request } => {
+                start(out, kind::FULL_REQUEST, *database);
+                out.extend_from_slice(request);
+            }
             Self::FullPart { database, packed } => {
                 start(out, kind::FULL_PART, *database);
                 out.extend_from_slice(packed);
@@ -335,7 +345,10 @@ fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, Decode
 }
 
 fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
-    if !(kind::FULL_BEGIN..=kind::FULL_DONE).contains(&which) {
+    if !matches!(
+        which,
+        kind::FULL_BEGIN..=kind::FULL_DONE | kind::FULL_OUTLINE | kind::FULL_REQUEST
+    ) {
         return Err(MessageError::Type(which));
     }
     let database = r.varint32("database")?;
@@ -345,6 +358,14 @@ fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageEr
             mode: take_mode(r)?,
             bytes: r.varint("bytes")?,
             history: r.rest(),
+        },
+        kind::FULL_OUTLINE => Message::FullOutline {
+            database,
+            outline: r.rest(),
+        },
+        kind::FULL_REQUEST => Message::FullRequest {
+            database,
+            request: r.rest(),
         },
         kind::FULL_PART => Message::FullPart {
             database,

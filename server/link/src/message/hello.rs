@@ -61,6 +61,8 @@ pub struct Hello {
     pub knows_swaps: bool,
     /// Whether its release can decode JSON documents and Bloom filters.
     pub knows_module_types: bool,
+    /// Whether it wants outlines in a full resync, to compare with its own data. Earlier releases ignore this.
+    pub compares: bool,
     /// Host at which others can reach it; empty to use the address of the connection.
     pub host: String,
     /// Its client port.

@@ -18,7 +18,7 @@ impl Lane {
     pub fn of(payload: &[u8]) -> Self {
         match payload.first() {
             Some(&(kind::PING | kind::PONG | kind::RESERVATIONS | kind::BYE)) => Self::Control,
-            Some(&(kind::FULL_PART | kind::FULL_SLICE)) => Self::State,
+            Some(&(kind::FULL_OUTLINE | kind::FULL_PART | kind::FULL_SLICE)) => Self::State,
             _ => Self::Log,
         }
     }

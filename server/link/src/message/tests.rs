@@ -55,6 +55,7 @@ pub(super) fn hello() -> Hello {
         can_vote: false,
         knows_swaps: false,
         knows_module_types: false,
+        compares: true,
     }
 }
 
@@ -147,6 +148,14 @@ fn all() -> Vec<Message<'static>> {
             mode: FullMode::Replace,
             bytes: 1 << 30,
             history: b"h",
+        },
+        Message::FullOutline {
+            database: 1,
+            outline: b"digests",
+        },
+        Message::FullRequest {
+            database: 1,
+            request: b"bits",
         },
         Message::FullPart {
             database: 0,

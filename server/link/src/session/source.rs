@@ -9,6 +9,7 @@
 
 mod answer;
 mod feed;
+mod offers;
 mod pulse;
 mod receiver;
 mod session;

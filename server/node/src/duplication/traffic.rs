@@ -19,7 +19,10 @@ pub(super) fn sent(
 ) -> u64 {
     match message {
         Message::FullBegin { .. } => all.copies += 1,
-        Message::Records { .. } | Message::FullPart { .. } | Message::FullSlice { .. } => {}
+        Message::Records { .. }
+        | Message::FullOutline { .. }
+        | Message::FullPart { .. }
+        | Message::FullSlice { .. } => {}
         _ => return 0,
     }
     all.read_bytes += read_bytes as u64;

@@ -32,7 +32,9 @@ pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result
     }
     let (copied, space) = block_in_place(|| {
         (
-            store.get(partition).map(|it| it.state_bytes()),
+            store
+                .get(partition)
+                .map(|it| it.state_bytes().max(it.draft_bytes())),
             store.space(),
         )
     });

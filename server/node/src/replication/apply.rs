@@ -253,6 +253,7 @@ impl Applier {
                 database = switched.database,
                 mode = ?switched.mode,
                 bytes = switched.bytes,
+                reused_bytes = switched.reused_bytes,
                 elapsed_ms = switched.elapsed_ms,
                 switch_ms = switched.switch_ms,
                 "full resync complete"

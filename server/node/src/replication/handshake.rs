@@ -7,7 +7,7 @@ use crate::instance::identity::{Meta, Sibling, StoredRole};
 use std::io;
 use tandem_link::handshake::Local;
 use tandem_link::message::{FORMAT_FORMER, Lead};
-use tandem_link::receiver::held_databases;
+use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::answer_databases;
 use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
@@ -43,6 +43,7 @@ pub(crate) fn hello(
         can_vote: true,
         knows_swaps: true,
         knows_module_types: true,
+        compares: has_objects_to_compare(&shared.instance.store),
         host: settings.announce_host.clone(),
         port: settings.announce_port,
         password: password.map_or_else(Vec::new, |secret| secret.expose().into()),

@@ -35,6 +35,7 @@ fn hello(password: &str) -> Hello {
         can_vote: false,
         knows_swaps: false,
         knows_module_types: false,
+        compares: false,
     }
 }
 

@@ -13,7 +13,9 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::handshake::{Held, check_welcome};
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
-use tandem_link::receiver::{ReceiveError, Switched, control, held_databases, reason_to_redial};
+use tandem_link::receiver::{
+    ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
+};
 use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_not_cloned};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
@@ -189,6 +191,9 @@ impl Link {
             can_vote: true,
             knows_swaps: true,
             knows_module_types: true,
+            // Worlds with a sabotage stand for the releases that do not compare.
+            compares: matches!(context.sabotage, Sabotage::None)
+                && has_objects_to_compare(running.store),
         };
         if let Some(number) = partition {
             hello.merges_lost_place = true;

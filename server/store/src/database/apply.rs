@@ -7,6 +7,7 @@ use crate::error::StoreError;
 use crate::hash::hash_key;
 use crate::numbering::is_entry;
 use crate::record_info::RecordInfo;
+use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use tandem_merge::codec::DecodeError;
 use tandem_merge::effect::{has_copies, is_flush};
@@ -48,6 +49,23 @@ impl OriginMap {
     /// Whether the link has announced no origin.
     pub fn is_empty(&self) -> bool {
         self.to.is_empty()
+    }
+
+    /// Whether each origin of the link has the same index here.
+    pub(crate) fn is_identity(&self) -> bool {
+        self.to
+            .iter()
+            .enumerate()
+            .all(|(at, index)| index.at() == at)
+    }
+
+    /// Returns the link's indexes by the local ones.
+    pub(crate) fn inverse(&self) -> BTreeMap<OriginIndex, OriginIndex> {
+        self.to
+            .iter()
+            .copied()
+            .zip((0..).map(OriginIndex))
+            .collect()
     }
 
     /// Translates the origins of a header. Fails for an unannounced origin.

@@ -2,6 +2,7 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
+use super::draft::Draft;
 use super::unknown::UnknownKeys;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
@@ -280,22 +281,33 @@ fn next_number(trees: &[(u64, PathBuf)], current: &str) -> u64 {
     numbers.max().unwrap_or(1) + 1
 }
 
-/// Removes the segments that were set aside, and all trees except the current one. Errors are ignored, because the next
-/// start tries again.
+/// Opens the draft, if there is one. An older tree may be the last copy of lost data, and never counts as a draft.
+fn find_draft(engine: &Engine, trees: &[(u64, PathBuf)], current: &str) -> Option<Draft> {
+    let first_newer = next_number(&[], current);
+    let newer = trees.iter().filter(|(number, _)| *number >= first_newer);
+    Draft::find(engine, newer.map(|(_, path)| path))
+}
+
+/// Removes the segments that were set aside, and all trees except the current one and the draft. Errors are ignored,
+/// because the next start tries again.
 fn remove_others(
     disk: &dyn Disk,
     directory: &Path,
     engine: &Engine,
     trees: &[(u64, PathBuf)],
     current: &str,
+    draft: Option<&Draft>,
 ) {
     for path in disk.list(directory).unwrap_or_default() {
         if path.extension().is_some_and(|it| it == SET_ASIDE_EXTENSION) {
             drop(disk.remove(&path));
         }
     }
-    for (_, path) in trees.iter().filter(|(_, path)| !path.ends_with(current)) {
-        drop(engine.remove(path));
+    for (_, path) in trees {
+        let is_draft = draft.is_some_and(|it| path.ends_with(it.tree.name()));
+        if !path.ends_with(current) && !is_draft {
+            drop(engine.remove(path));
+        }
     }
 }
 
@@ -360,9 +372,11 @@ impl Database {
         let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
+        let draft = find_draft(engine, &trees, &manifest.tree);
         // With holes, those files may have the only copy of the missing data.
         if !replay.history.vv.has_holes() {
-            remove_others(&**disk, directory, engine, &trees, &manifest.tree);
+            let kept = draft.as_ref();
+            remove_others(&**disk, directory, engine, &trees, &manifest.tree, kept);
         }
         let (mut history, serve_from) = (replay.history, manifest.serve_from);
         exclude_unservable(&mut history, &recovered, serve_from);
@@ -418,6 +432,7 @@ impl Database {
             scans: AtomicUsize::new(0),
             failed_scan: Mutex::new(None),
             side_bytes: AtomicUsize::new(0),
+            draft: Mutex::new(draft),
             next_tree,
             sharing: Mutex::new(()),
             closed: AtomicBool::new(false),

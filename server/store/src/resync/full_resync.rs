@@ -1,5 +1,6 @@
 //! The receiver's side of a full resync, from the first chunk to the switch.
 
+use super::compare::Comparison;
 use super::ingest::Ingest;
 use super::side::Side;
 use super::source::Chunk;
@@ -21,7 +22,7 @@ enum Stage {
     Ended,
 }
 
-/// A full resync of one database that is being received. Dropping it before the switch removes the new state.
+/// A full resync of one database that is being received. Dropping it before the switch leaves its tree as a draft.
 pub struct FullResync {
     pub(super) database: Arc<Database>,
     pub(super) mode: Mode,
@@ -29,6 +30,8 @@ pub struct FullResync {
     /// Whether a manifest may name the new tree.
     pub(super) is_named: bool,
     stage: Stage,
+    comparison: Comparison,
+    chunk_bytes: u64,
     /// The join of the version vectors of all chunks.
     scanned: VersionVector,
     /// Reads the local log from the LSN of the floor on.
@@ -49,11 +52,19 @@ impl Drop for FullResync {
     fn drop(&mut self) {
         match std::mem::replace(&mut self.stage, Stage::Ended) {
             Stage::Scan(ingest, _) => ingest.abandon(),
-            Stage::Records(side) if !self.is_named => side.delete_when_unused(),
+            // After a flush, the scanned objects are of no use.
+            Stage::Records(side)
+                if !self.is_named && !Arc::ptr_eq(&side.cells.tree(), &self.tree) =>
+            {
+                side.delete_when_unused()
+            }
             Stage::Records(_) | Stage::Ended => {}
         }
-        if !self.is_named {
-            self.tree.delete_when_unused();
+        if self.is_named {
+            self.tree.unmark_as_draft();
+            drop(self.database.release_draft());
+        } else if !self.tree.is_to_be_deleted() {
+            self.database.keep_draft(Arc::clone(&self.tree));
         }
         self.database.pin.store(u64::MAX, Ordering::Release);
         self.database.side_bytes.store(0, Ordering::Relaxed);
@@ -86,17 +97,11 @@ impl FullResync {
             Mode::Merge if needs_refill(database, theirs) => Mode::Refill,
             mode => mode,
         };
-        let own_bytes = match mode {
-            Mode::Merge => database.cells.tree().disk_bytes(),
-            Mode::Refill | Mode::Replace => 0,
-        };
-        let needed = bytes.saturating_add(own_bytes);
-        room::check(&*database.disk, &database.directory, needed)?;
         if database.resyncing.swap(true, Ordering::AcqRel) {
             return Err(ResyncError::InProgress.into());
         }
         database.pin.store(0, Ordering::Release);
-        let begun = Self::prepare(database, mode, theirs, map);
+        let begun = Self::prepare(database, mode, theirs, map, bytes);
         if begun.is_err() {
             database.pin.store(u64::MAX, Ordering::Release);
             database.resyncing.store(false, Ordering::Release);
@@ -109,6 +114,7 @@ impl FullResync {
         mode: Mode,
         theirs: &History,
         map: &OriginMap,
+        bytes: u64,
     ) -> Result<Self, StoreError> {
         let (floor, head, is_ahead) = {
             let commit = database.commit();
@@ -145,8 +151,9 @@ impl FullResync {
         database.pin.store(lsn, Ordering::Release);
         database.flush(head)?;
         let own = LogReader::open(Arc::clone(&database.log), lsn).map_err(ResyncError::ReadLog)?;
-        let tree = database.fresh_tree();
-        let ingest = Ingest::begin(database, &tree, mode)?;
+        let tree = room::new_tree(database, mode, bytes)?;
+        let ingest =
+            Ingest::begin(database, &tree, mode).inspect_err(|_| tree.delete_when_unused())?;
         Ok(Self {
             database: Arc::clone(database),
             mode,
@@ -154,6 +161,8 @@ impl FullResync {
             is_named: false,
             scanned: VersionVector::new(),
             stage: Stage::Scan(ingest, Box::new(floor)),
+            comparison: Comparison::default(),
+            chunk_bytes: 0,
             own,
             map: Arc::new(map.clone()),
         })
@@ -174,11 +183,27 @@ impl FullResync {
         }
     }
 
-    /// Queues the next chunk, which has the source's origin indexes. Blocks while the queue is full.
-    pub fn chunk(&mut self, chunk: Chunk, packed: Vec<u8>) -> Result<(), StoreError> {
+    /// Takes the outline of a later chunk, and returns the request for [`Offer::answer`](super::Offer::answer).
+    pub fn compare(&mut self, outline: &[u8]) -> Result<Vec<u8>, StoreError> {
+        if !matches!(self.stage, Stage::Scan(..)) {
+            return Err(ResyncError::Protocol("an outline after the scan").into());
+        }
+        self.comparison.compare(&self.database, &self.map, outline)
+    }
+
+    /// Returns the size of the chunks so far, including the objects that were found here.
+    pub fn chunk_bytes(&self) -> u64 {
+        self.chunk_bytes
+    }
+
+    /// Queues the next chunk, which has the source's origin indexes. `received` has its objects, or the answer to a
+    /// request. Blocks while the queue is full.
+    pub fn chunk(&mut self, chunk: Chunk, received: Vec<u8>) -> Result<(), StoreError> {
         let Stage::Scan(ingest, _) = &self.stage else {
             return Err(ResyncError::Protocol("a chunk after the scan").into());
         };
+        let packed = self.comparison.complete(received)?;
+        self.chunk_bytes += packed.len() as u64;
         self.scanned.join(&self.map.vector(chunk.vv.rows())?);
         if ingest.chunk(chunk, packed, Arc::clone(&self.map)) {
             return Ok(());

@@ -200,6 +200,6 @@ fn visit(
 }
 
 /// Returns the encoded state, unless the object is large.
-fn whole(stored: &Stored) -> Option<&[u8]> {
+pub(super) fn whole(stored: &Stored) -> Option<&[u8]> {
     Some(stored.state()).filter(|state| !is_paged(state))
 }

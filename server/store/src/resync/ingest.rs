@@ -1,24 +1,24 @@
-//! The thread that merges chunks with the local objects of the same range, directly into one sorted run of the side
-//! tree. Large objects follow after that run.
+//! The thread that merges chunks with the local objects of the same range, directly into one sorted run that revises the
+//! side tree. Large objects follow after that run.
 
-use super::Mode;
 use super::image::{Buffers, Image};
 use super::large::LargeObjects;
 use super::packed::{PackedObjects, is_later};
 use super::side::Side;
 use super::source::Chunk;
+use super::{Mode, room};
 use crate::background::lower_priority;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{hash_key, stripe_of};
 use crate::scan_step::ScanStep;
-use crate::tree::{IndexEdits, Sink, Tree};
+use crate::tree::{IndexEdits, Revision, Tree};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
-use tandem_merge::{Object, OriginIndex, Origins, VersionVector, is_unordered, merge_objects};
+use tandem_merge::{Object, Origins, VersionVector, is_unordered, merge_objects};
 
 /// Capacity of the thread's queue.
 const WAITING_CHUNKS: usize = 2;
@@ -84,7 +84,7 @@ impl Ingest {
         self.thread.join().map_err(|_| ResyncError::ThreadFailed)?
     }
 
-    /// Stops the thread, waits for it, and discards its result.
+    /// Stops the thread, and waits until it has written what it has received.
     pub(super) fn abandon(self) {
         drop(self.jobs);
         drop(self.thread.join());
@@ -145,20 +145,28 @@ fn run(
         index: IndexEdits::new(tree),
     };
     let early = || StoreError::from(ResyncError::EndedEarly);
+    // Each attempt adds a run. If damage prevents their merge, the revision removes it.
+    drop(room::compact(database, tree));
     tree.ingest(|_, sink| {
+        let mut revision = Revision::new(tree, sink);
         while merging.next.is_some() {
             match waiting.recv() {
                 Ok(Job::Chunk { chunk, packed, map }) => {
-                    merging.chunk(sink, &chunk, &packed, &map)?;
+                    room::check(database, packed.len() as u64, tree.disk_bytes())?;
+                    merging.chunk(&mut revision, &chunk, &packed, &map)?;
                 }
                 Ok(Job::Settle(merged)) => drop(merged.send(())),
-                Ok(Job::End) | Err(_) => return Err(early()),
+                // The run so far is kept for the next attempt.
+                Ok(Job::End) | Err(_) => return Ok(()),
             }
         }
         // The side reads the state of the index from the tree.
         merging.index.write(sink)?;
-        Ok(())
+        Ok::<_, StoreError>(())
     })?;
+    if merging.next.is_some() {
+        return Err(early());
+    }
     let contents = TreeContents {
         counts: merging.counts,
         has_counters: merging.counted,
@@ -173,7 +181,7 @@ fn run(
             Ok(Job::Chunk { chunk, packed, map }) => large.chunk(&chunk, &packed, &map)?,
             Ok(Job::Settle(merged)) => drop(merged.send(())),
             Ok(Job::End) => return large.end(),
-            Err(_) => return Err(early()),
+            Err(_) => return large.save().and(Err(early())),
         }
     }
 }
@@ -181,7 +189,7 @@ fn run(
 impl Merging<'_> {
     fn chunk(
         &mut self,
-        sink: &mut Sink<'_>,
+        revision: &mut Revision<'_, '_>,
         chunk: &Chunk,
         packed: &[u8],
         map: &OriginMap,
@@ -191,10 +199,9 @@ impl Merging<'_> {
             return Err(ResyncError::ChunkOutOfOrder { first, last }.into());
         }
         self.next = last.checked_add(1);
+        revision.begin_range(first, last)?;
         let vv = map.vector(chunk.vv.rows())?;
-        let is_same_table = (0..map.len() as u32)
-            .map(OriginIndex)
-            .all(|index| map.get(index) == Some(index));
+        let is_same_table = map.is_identity();
         // The map was built with this table, so it has the origins of both sides.
         let origins = self.database.commit().history.origins.clone();
         let mut theirs = SourceObjects {
@@ -249,7 +256,7 @@ impl Merging<'_> {
                 if let (Some(other), true) = (&other, is_nothing) {
                     let state =
                         (is_same_table && !is_unordered(other.state)).then_some(other.state);
-                    self.put(sink, other.hash, &other.object, state)?;
+                    self.put(revision, other.hash, &other.object, state)?;
                     continue;
                 }
                 let (mine, other) = (
@@ -257,12 +264,12 @@ impl Merging<'_> {
                     other.map(|other| other.object),
                 );
                 if let Some(object) = merge_objects(mine, &own_vv, other, &vv, &origins) {
-                    self.put(sink, hash_key(object.key()), &object, None)?;
+                    self.put(revision, hash_key(object.key()), &object, None)?;
                 }
             }
             from = end.checked_add(1);
         }
-        Ok(())
+        Ok(revision.end_range()?)
     }
 
     /// Takes a snapshot of the local objects from `first` on. It ends at `last`, or earlier if it gets too large.
@@ -300,7 +307,7 @@ impl Merging<'_> {
     /// Writes an object to the run. Encodes it unless `state` is given.
     fn put(
         &mut self,
-        sink: &mut Sink<'_>,
+        revision: &mut Revision<'_, '_>,
         hash: u64,
         object: &Object,
         state: Option<&[u8]>,
@@ -313,7 +320,7 @@ impl Merging<'_> {
             object.encode(&mut self.state);
         }
         let state = state.unwrap_or(&self.state);
-        sink.put(hash, object.key(), Some(state))?;
+        revision.put(hash, object.key(), state)?;
         self.index.add_if_room(hash, object, state.len());
         self.counts += Counts::of(object);
         self.counted |= object.has_contributions();

@@ -43,6 +43,11 @@ impl<'d> LargeObjects<'d> {
         }
     }
 
+    /// Writes the parts so far, for the next attempt.
+    pub(super) fn save(mut self) -> Result<(), StoreError> {
+        self.side.write_dirty(self.database)
+    }
+
     /// Merges the source's next part.
     pub(super) fn chunk(
         &mut self,

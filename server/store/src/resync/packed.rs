@@ -58,6 +58,15 @@ pub(super) fn part_of(state: &[u8]) -> Result<Reader<'_>, DecodeError> {
     }
 }
 
+/// If a chunk is a part, returns it without its elements.
+pub(super) fn head_of_part(packed: &[u8]) -> Option<Vec<u8>> {
+    let (key, state) = PackedObjects::new(packed).next_object().ok()??;
+    let end = PartEnd::decode(&mut part_of(state).ok()?, &Some).ok()?;
+    let mut head = Vec::new();
+    pack_part(&mut head, key, None, end.as_ref());
+    Some(head)
+}
+
 /// A reader of packed objects, which are in order of (hash, key).
 #[derive(Debug, Clone, Copy)]
 pub struct PackedObjects<'a>(Reader<'a>);
@@ -66,6 +75,10 @@ impl<'a> PackedObjects<'a> {
     /// Reads what [`pack_object`] wrote.
     pub fn new(packed: &'a [u8]) -> Self {
         Self(Reader::new(packed))
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.0.rest().len()
     }
 
     /// Returns the next key and state, or `None` at the end.

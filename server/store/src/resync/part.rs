@@ -7,7 +7,7 @@ use crate::tree::ReadScope;
 use tandem_merge::{Object, PartEnd, VersionVector};
 
 /// A range of elements: start exclusive, end inclusive. `None` is unbounded.
-type PartRange<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
+pub(super) type PartRange<'a> = (Option<&'a PartEnd>, Option<&'a PartEnd>);
 
 /// A snapshot of a range of an object's elements.
 pub(super) struct Part {

@@ -1,5 +1,6 @@
 //! The new state that a full resync builds while the old one serves clients.
 
+use super::room;
 use crate::cells::Cells;
 use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, is_at_writer_state, lock_effects};
@@ -132,9 +133,14 @@ impl Side {
         let max = database.options.side_bytes;
         let (mut bytes, mut unsaved) = self.cells.memory();
         if unsaved.is_worth_writing(max, self.logged) {
+            room::check(
+                database,
+                unsaved.dirty as u64,
+                self.cells.tree().disk_bytes(),
+            )?;
             self.write_dirty(database)?;
             unsaved.dirty = 0;
-            while database.compact_step_of(&self.cells.tree())? {}
+            room::compact(database, &self.cells.tree())?;
         }
         let wanted = bytes.saturating_sub(unsaved.dirty + max);
         if wanted > 0 {

@@ -1,5 +1,6 @@
 //! Full resyncs between databases that keep writing, compared with a database that applied every record.
 
+mod differences;
 pub(crate) mod index;
 mod large;
 mod refill;
@@ -62,6 +63,12 @@ fn assert_equals_merging_the_logs(mode: Mode) {
         let mut random = Rng::with_seed(seed);
         // The link in the other direction keeps streaming.
         let mut to_a = Link::new(&b.database, 0);
+        if seed % 2 == 0 {
+            // This leaves a draft, which both sides then outdate.
+            drop(Resync::scanned(&a, &b, mode));
+            a.act_often(30);
+            b.act_often(30);
+        }
         let mut resync = Resync::begin(&a, &b, mode);
         while resync.scan(&b, 1 + random.u64(..2_000) as usize) {
             if random.u64(..100) == 0 {
@@ -205,6 +212,8 @@ fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
         let c = Site::new(3, seed);
         to_c.apply(&c.database, u64::MAX);
         assert_eq!(b.digest(), c.digest(), "seed {seed}");
+        assert_eq!(digest(&b.after_crash().1), c.digest(), "seed {seed}");
+        drop(b.database.release_draft());
         assert_survives_restart(b, seed);
     }
 }

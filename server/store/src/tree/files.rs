@@ -169,6 +169,21 @@ impl Files {
         Ok(Arc::new(Guide::new(table, id, &self.caches)))
     }
 
+    /// Adds a hard link to a table of another tree, and opens it. The table keeps its id, which is stored in the file.
+    pub(super) fn link_table(&self, theirs: &Guide) -> Result<Arc<Guide>> {
+        let id = theirs.table.id();
+        let path = self.table_path(id);
+        self.next_table.fetch_max(id + 1, Ordering::Relaxed);
+        fs::hard_link(&*theirs.table.path, &path)?;
+        let opened = self.open_table(id, theirs.table.checksum());
+        opened.inspect_err(|_| drop(fs::remove_file(path)))
+    }
+
+    /// Makes those links durable.
+    pub(super) fn sync_table_names(&self) -> io::Result<()> {
+        RealDisk.sync_directory(&self.directory.join(TABLES))
+    }
+
     /// Stores the version that `change` derives from the current one, and then shows it to readers.
     pub(super) fn commit(&self, change: impl FnOnce(&Version) -> Version) -> io::Result<()> {
         let mut stored = self.stored.lock();

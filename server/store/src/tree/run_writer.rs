@@ -78,8 +78,9 @@ impl Drop for Temporary {
 /// The writer of a run, or of a part of one. Its tables are removed unless a version with them is committed.
 pub(super) struct RunWriter<'f> {
     files: &'f Files,
-    kind: Kind,
-    table_bytes: u64,
+    /// The format and the size of the next tables.
+    pub(super) kind: Kind,
+    pub(super) table_bytes: u64,
     unfinished: Option<Unfinished>,
     finished: Vec<Piece>,
     finished_bytes: u64,
@@ -179,7 +180,12 @@ impl<'f> RunWriter<'f> {
         Ok(())
     }
 
-    /// Returns the tables, which are durable.
+    /// Takes the tables that have reached their end.
+    pub(super) fn take_finished(&mut self) -> Vec<Piece> {
+        std::mem::take(&mut self.finished)
+    }
+
+    /// Returns the remaining tables, which are durable.
     pub(super) fn finish(mut self) -> Result<Vec<Piece>> {
         self.finish_table()?;
         Ok(self.finished)

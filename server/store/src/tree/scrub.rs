@@ -114,7 +114,8 @@ impl Tree {
     }
 }
 
-fn verify(table: &Table, pace: &mut Pace<'_>) -> io::Result<ControlFlow<()>> {
+/// Compares the file of a table with its checksum.
+pub(super) fn verify(table: &Table, pace: &mut Pace<'_>) -> io::Result<ControlFlow<()>> {
     let path = &*table.path;
     let mut space = vec![0; STEP_BYTES + ALIGNMENT];
     let start = space.as_ptr().align_offset(ALIGNMENT);

@@ -7,10 +7,11 @@ use super::TreeError;
 use super::files::Files;
 use super::health::Health;
 use super::memory::MemoryTree;
+use super::piece::Piece;
 use super::row_key::PAGE_HASH;
 use super::rows::Rows;
 use super::run_writer::{Kind, RunWriter, table_bytes};
-use super::version::{Run, Version};
+use super::version::{Run, RunId, Version};
 use crate::disk::{Disk, RealDisk, Space};
 
 enum Target<'t> {
@@ -21,7 +22,10 @@ enum Target<'t> {
 /// The writer of a sorted run.
 pub(crate) struct Sink<'t> {
     target: Target<'t>,
+    /// Number of rows, including those that a revision has left as they were.
     pub(super) count: usize,
+    /// Set once a part of the run is committed.
+    run: Option<RunId>,
     /// Reused buffer for the hash and key of a row.
     key: Vec<u8>,
     health: &'t Health,
@@ -39,10 +43,7 @@ impl<'t> Sink<'t> {
     pub(super) fn new(rows: &'t Rows, health: &'t Health) -> Self {
         let target = match rows {
             Rows::Files { files, .. } => {
-                let space = RealDisk.space(&files.directory);
-                let table_bytes =
-                    table_bytes(space.unwrap_or(Space::UNBOUNDED), files.version().bytes());
-                let writer = RunWriter::new(files, Kind::Ingested, table_bytes);
+                let writer = RunWriter::new(files, Kind::Ingested, next_table_bytes(files));
                 Target::Files(files, Box::new(writer))
             }
             Rows::Memory(tree) => Target::Memory(tree, Vec::new()),
@@ -50,8 +51,17 @@ impl<'t> Sink<'t> {
         Self {
             target,
             count: 0,
+            run: None,
             key: Vec::new(),
             health,
+        }
+    }
+
+    /// Compresses the run, which no writer is waiting for.
+    pub(super) fn compress(&mut self) {
+        if let Target::Files(files, writer) = &mut self.target {
+            let is_first = files.version().runs.is_empty();
+            writer.kind = if is_first { Kind::Oldest } else { Kind::Merged };
         }
     }
 
@@ -92,25 +102,55 @@ impl<'t> Sink<'t> {
         written.map_err(|source| self.health.error("write", source))
     }
 
+    /// Commits the beginning of the run. Only for a tree that has no readers yet.
+    pub(super) fn commit_full_tables(&mut self) -> Result<(), TreeError> {
+        let Target::Files(files, writer) = &mut self.target else {
+            return Ok(());
+        };
+        let pieces = writer.take_finished();
+        if !pieces.is_empty() {
+            let committed = extend_run(files, &mut self.run, pieces);
+            committed.map_err(|error| self.health.error("register tables of", error.into()))?;
+            writer.table_bytes = next_table_bytes(files);
+        }
+        Ok(())
+    }
+
     /// Makes the run durable and visible.
-    pub(super) fn commit(self) -> Result<(), TreeError> {
+    pub(super) fn commit(mut self) -> Result<(), TreeError> {
         match self.target {
             Target::Memory(tree, run) => tree.ingest(run),
             Target::Files(files, writer) => {
                 let fail = |source| self.health.error("register tables of", source);
                 let pieces = writer.finish().map_err(fail)?;
-                let committed = files.commit(|version| {
-                    let mut runs = vec![Run {
-                        id: files.new_run(),
-                        pieces,
-                        is_draining: false,
-                    }];
-                    runs.extend_from_slice(&version.runs);
-                    Version::new(runs, version.cursor.clone())
-                });
+                let committed = extend_run(files, &mut self.run, pieces);
                 committed.map_err(|error| fail(error.into()))?;
             }
         }
         Ok(())
     }
+}
+
+fn next_table_bytes(files: &Files) -> u64 {
+    let space = RealDisk.space(&files.directory);
+    table_bytes(space.unwrap_or(Space::UNBOUNDED), files.version().bytes())
+}
+
+/// Commits pieces at the end of a run. Without an id, they begin the newest run.
+fn extend_run(files: &Files, id: &mut Option<RunId>, pieces: Vec<Piece>) -> std::io::Result<()> {
+    files.commit(|version| {
+        let mut runs = version.runs.clone();
+        if let Some(id) = id {
+            assert_eq!(runs[0].id, *id, "no run overtakes an unfinished one");
+            runs[0].pieces.extend(pieces);
+        } else {
+            let run = Run {
+                id: *id.insert(files.new_run()),
+                pieces,
+                is_draining: false,
+            };
+            runs.insert(0, run);
+        }
+        Version::new(runs, version.cursor.clone())
+    })
 }

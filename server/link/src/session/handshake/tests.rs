@@ -22,6 +22,7 @@ fn hello(kind: LinkKind) -> Hello {
         can_vote: false,
         knows_swaps: false,
         knows_module_types: false,
+        compares: false,
     }
 }
 

@@ -5,6 +5,8 @@
 //!           ─▶ switch ─▶ FullDone
 //! ```
 //!
+//! If the hello has asked for it, a `FullOutline` precedes each slice, and is answered with a `FullRequest`.
+//!
 //! The old state remains in use until the switch. If the receiver discards its own state, all databases switch
 //! together, and a primary continues under a new origin (rule 8).
 
@@ -12,7 +14,7 @@ use super::error::ReceiveError;
 use super::incoming::Resync;
 use super::session::ReceiverSession;
 use crate::clock::Now;
-use crate::message::{FullMode, PackedRecords};
+use crate::message::{FullMode, Message, PackedRecords};
 use crate::session::host::Host;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
@@ -89,6 +91,17 @@ impl ReceiverSession {
         Ok(())
     }
 
+    pub(super) fn full_outline(
+        &mut self,
+        database: u32,
+        outline: &[u8],
+        out: &mut Vec<u8>,
+    ) -> Result<(), ReceiveError> {
+        let request = &begun(self.full_resync(database)?)?.compare(outline)?;
+        Message::FullRequest { database, request }.encode(out);
+        Ok(())
+    }
+
     pub(super) fn full_part(&mut self, number: u32, packed: &[u8]) -> Result<(), ReceiveError> {
         let resync = self.full_resync(number)?;
         begun(resync)?;
@@ -108,11 +121,11 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         let mut whole = std::mem::take(&mut resync.part);
         whole.extend_from_slice(packed);
-        let before = resync.bytes / STATUS_INTERVAL_BYTES;
         resync.bytes += whole.len() as u64;
-        let is_news = resync.bytes / STATUS_INTERVAL_BYTES != before;
-        begun(resync)?.chunk(chunk, whole)?;
-        if is_news {
+        let full = begun(resync)?;
+        let before = full.chunk_bytes() / STATUS_INTERVAL_BYTES;
+        full.chunk(chunk, whole)?;
+        if full.chunk_bytes() / STATUS_INTERVAL_BYTES != before {
             self.update_status();
         }
         Ok(())
@@ -260,10 +273,11 @@ impl ReceiverSession {
         let (bytes, expected) = all().fold((0, 0), |(bytes, expected), one| {
             (bytes + one.bytes, expected + one.bytes_expected)
         });
+        let reused: u64 = all().map(Resync::reused_bytes).sum();
         let scanned = all().filter(|one| one.goal.is_some()).count();
         Some(format!(
             "full resync of {count} databases ({scanned} scanned): {bytes} of about {expected} \
-             bytes received"
+             bytes received, and {reused} found here"
         ))
     }
 }

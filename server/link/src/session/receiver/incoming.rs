@@ -81,6 +81,12 @@ impl Resync {
         }
     }
 
+    /// Returns the size of the objects that the receiver had already.
+    pub(super) fn reused_bytes(&self) -> u64 {
+        let all = self.full.as_ref().map_or(0, FullResync::chunk_bytes);
+        all.saturating_sub(self.bytes)
+    }
+
     /// Whether the new state contains everything that the source had at the end of its scan.
     pub(super) fn is_ready(&mut self) -> Result<bool, StoreError> {
         match (&mut self.full, &self.goal) {
@@ -91,11 +97,13 @@ impl Resync {
 
     /// Switches to the new state.
     pub(super) fn switch(self, database: u32, now: Now) -> Result<Switched, StoreError> {
+        let reused_bytes = self.reused_bytes();
         let pause = self.full.map_or(Ok(Duration::ZERO), FullResync::switch)?;
         Ok(Switched {
             database,
             mode: self.mode,
             bytes: self.bytes,
+            reused_bytes,
             elapsed_ms: now.since(self.begun.uptime_ms),
             switch_ms: pause.as_millis() as u64,
         })
@@ -111,6 +119,8 @@ pub struct Switched {
     pub mode: FullMode,
     /// Size of the received objects in bytes.
     pub bytes: u64,
+    /// Size of the objects that did not have to be sent.
+    pub reused_bytes: u64,
     /// Time since the full resync was agreed on.
     pub elapsed_ms: u64,
     /// Duration of the switch.

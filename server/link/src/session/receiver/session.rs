@@ -323,6 +323,7 @@ impl ReceiverSession {
                 bytes,
                 history,
             } => self.full_begin(host, database, mode, (bytes, history)),
+            Message::FullOutline { database, outline } => self.full_outline(database, outline, out),
             Message::FullPart { database, packed } => self.full_part(database, packed),
             Message::FullSlice {
                 database,

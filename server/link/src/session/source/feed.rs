@@ -5,6 +5,7 @@
 //! full resync   Waiting ─ has its permit ─▶ Scan ─ all sent ─▶ Log (unfiltered) ─ switched ─▶ Stream
 //! ```
 
+use super::offers::Offers;
 use super::receiver::Receiver;
 use super::settings::{BatchSizes, BeginScan, Scan, Scanned};
 use super::survivors::Survivors;
@@ -18,7 +19,7 @@ use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader, ReadError};
-use tandem_store::resync::Source;
+use tandem_store::resync::{Chunk, Offer, Source};
 use tandem_store::{Database, StoreError};
 
 /// Size limit of records on a link. Only logs of releases without a record limit contain larger ones.
@@ -67,14 +68,26 @@ enum Stage {
     Waiting(FullMode),
     /// Sends all objects. The permit is released at the end of the scan, not of the full resync,
     /// because a receiver may need the scans of all databases before it can switch any.
-    Scan {
-        scan: Box<dyn Scan>,
-        _permit: Permit,
-    },
+    Scan(Scanning),
     /// Waits until the scanned objects are committed. Has the version vector at the end of the scan.
     Scanned(VersionVector),
     /// Sends all records since the start of the scan.
     Log,
+}
+
+impl Stage {
+    fn scanning(&mut self) -> &mut Scanning {
+        match self {
+            Self::Scan(scanning) => scanning,
+            _ => unreachable!("outlines and slices are sent only during the scan"),
+        }
+    }
+}
+
+struct Scanning {
+    scan: Box<dyn Scan>,
+    offers: Offers,
+    _permit: Permit,
 }
 
 /// The kind of receiver, which decides whether it gets uncommitted records in quorum mode.
@@ -205,12 +218,16 @@ impl Feed {
                     .progress(number, |progress| progress.window.is_open())
                     .unwrap_or(false)
         };
-        match self.stage {
+        match &self.stage {
             Stage::Waiting(_) => {
                 endpoint.full_resyncs.is_free()
                     && (!self.needs_turn() || endpoint.voter_turn.is_free())
             }
-            Stage::Scan { .. } => true,
+            Stage::Scan(Scanning { offers, .. }) => {
+                offers.wants_more()
+                    || receiver.progress(number, |progress| !progress.requests.is_empty())
+                        == Some(true)
+            }
             Stage::Scanned(_) => {
                 self.audience != Audience::Outsider || self.database.committed() >= self.floor
             }
@@ -246,7 +263,7 @@ impl Feed {
                 self.begin_scan((mode, permit), receiver, begin_scan, out)?;
                 count(&endpoint.served.full);
             }
-            Stage::Scan { .. } => self.scan(receiver, out)?,
+            Stage::Scan(_) => self.scan(receiver, out)?,
             Stage::Scanned(vv) => {
                 let vv = vv.into();
                 // Origins are announced before the version vector that refers to them.
@@ -288,35 +305,69 @@ impl Feed {
         }
         .encode(out);
         self.reader = LogReader::open(Arc::clone(&self.database.log), lsn)?;
-        self.stage = Stage::Scan {
+        self.stage = Stage::Scan(Scanning {
             scan,
+            offers: Offers::default(),
             _permit: permit,
-        };
+        });
         Ok(())
     }
 
-    /// Appends the next slice, or the end of the scan.
+    /// Appends the next outline or slice, and notices the end of the scan.
     fn scan(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        let Stage::Scan { scan, .. } = &mut self.stage else {
-            return Ok(());
-        };
-        let found = scan.next()?;
         let number = self.database.number;
-        match found {
-            Scanned::NotYet => {}
-            Scanned::Chunk(chunk, packed) => {
-                self.announce(receiver, out)?;
-                self.sizes.encode_chunk(number, chunk, &packed, out);
-                if let Stage::Scan { scan, .. } = &mut self.stage {
-                    scan.recycle(packed);
+        let Scanning { scan, offers, .. } = self.stage.scanning();
+        let request = receiver.progress(number, |progress| progress.requests.pop_front());
+        // Outlines do not wait for the slices that are due, so that the window stays full.
+        if offers.wants_more() {
+            match scan.next()? {
+                Scanned::NotYet => {}
+                Scanned::Chunk(chunk, packed) if receiver.compares => {
+                    self.send_outline(Offer::new(chunk, packed), receiver, out)?;
                 }
-            }
-            Scanned::End => {
-                let commit = self.database.commit();
-                self.floor = self.database.last_record();
-                self.stage = Stage::Scanned(commit.history.vv.clone());
+                Scanned::Chunk(chunk, packed) => self.send_slice(chunk, packed, receiver, out)?,
+                Scanned::End => offers.end_scan(),
             }
         }
+        if let Some(request) = request.flatten() {
+            let offer = self.stage.scanning().offers.take_first();
+            let (chunk, answer) = offer.expect("each request has an outline").answer(&request);
+            self.send_slice(chunk, answer, receiver, out)?;
+        }
+        if self.stage.scanning().offers.is_done() {
+            let commit = self.database.commit();
+            self.floor = self.database.last_record();
+            self.stage = Stage::Scanned(commit.history.vv.clone());
+        }
+        Ok(())
+    }
+
+    fn send_outline(
+        &mut self,
+        offer: Offer,
+        receiver: &Receiver,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FeedError> {
+        self.announce(receiver, out)?;
+        let database = self.database.number;
+        let outline = &offer.outline();
+        receiver.progress(database, |progress| progress.open_outlines += 1);
+        Message::FullOutline { database, outline }.encode(out);
+        self.stage.scanning().offers.push(offer);
+        Ok(())
+    }
+
+    fn send_slice(
+        &mut self,
+        chunk: Chunk,
+        packed: Vec<u8>,
+        receiver: &Receiver,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FeedError> {
+        self.announce(receiver, out)?;
+        self.sizes
+            .encode_chunk(self.database.number, chunk, &packed, out);
+        self.stage.scanning().scan.recycle(packed);
         Ok(())
     }
 
@@ -418,7 +469,7 @@ impl Feed {
             Stage::Stream | Stage::Waiting(_) => {}
             // If the source has received a full resync since the scan began, neither the log nor the scanned part has
             // that data.
-            Stage::Scan { .. } | Stage::Scanned(_) | Stage::Log => {
+            Stage::Scan(_) | Stage::Scanned(_) | Stage::Log => {
                 if !commit.history.base.reached_by(&self.scanned_from) {
                     return Err(FeedError::Replaced);
                 }

@@ -41,6 +41,10 @@ pub(super) struct DatabaseProgress {
     /// Whether the receiver has switched to the state of a full resync. From then on it gets only
     /// the records that it lacks.
     pub(super) has_switched: bool,
+    /// Its answers to outlines, until their slices are sent.
+    pub(super) requests: VecDeque<Vec<u8>>,
+    /// Number of outlines that it has not answered.
+    pub(super) open_outlines: usize,
     /// Origins by the receiver's indexes.
     numbering: Vec<Origin>,
     applied_lsn: u64,
@@ -69,6 +73,8 @@ impl DatabaseProgress {
             window,
             state: LinkState::Streaming,
             has_switched: false,
+            requests: VecDeque::new(),
+            open_outlines: 0,
             numbering,
             applied_lsn: start_lsn,
             durable_lsn: start_lsn,
@@ -123,6 +129,13 @@ impl DatabaseProgress {
         Ok(())
     }
 
+    fn requested(&mut self, request: &[u8]) -> Result<(), ProtocolViolation> {
+        let left = self.open_outlines.checked_sub(1);
+        self.open_outlines = left.ok_or(ProtocolViolation("a request without an outline"))?;
+        self.requests.push_back(request.to_vec());
+        Ok(())
+    }
+
     /// Notes that the receiver has switched to another state, with this version vector.
     fn switched(&mut self, vv: &SparseVector) -> Result<(), ProtocolViolation> {
         let commit = self.database.commit();
@@ -152,6 +165,8 @@ pub struct Receiver {
     pub own: Option<Origin>,
     /// Owner of the reservation that its reports advance; `None` if there is none.
     pub owner: Option<Owner>,
+    /// See [`Hello::compares`].
+    pub(super) compares: bool,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, DatabaseProgress>, order::Progress>,
@@ -207,6 +222,7 @@ impl Receiver {
             instance_id: hello.instance_id.clone(),
             own: hello.own,
             owner,
+            compares: hello.compares,
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             leftovers: Mutex::default(),
@@ -297,6 +313,11 @@ impl Receiver {
                 self.progress(database, announced)
                     .unwrap_or(Err(NEVER_ANNOUNCED))?;
                 return Ok(outcome);
+            }
+            Message::FullRequest { database, request } => {
+                self.progress(database, |progress| progress.requested(request))
+                    .unwrap_or(Err(NEVER_ANNOUNCED))?;
+                outcome.may_send = true;
             }
             Message::FullDone { database, vv } => {
                 self.progress(database, |progress| progress.switched(&vv))

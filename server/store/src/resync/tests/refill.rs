@@ -4,6 +4,7 @@ use super::world::{Link, Resync, Site, checkpoint, copy_of, open, unload_all};
 use crate::database::{Database, Retention};
 use crate::error::{ResyncError, StoreError};
 use crate::resync::{FullResync, Mode, Source};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use tandem_merge::NEVER;
@@ -28,16 +29,20 @@ fn filled() -> (Site, Site) {
 }
 
 /// Flips a bit in the middle of the largest table of a tree.
-fn flip(tree: &Path) -> PathBuf {
+pub(super) fn flip(tree: &Path) -> PathBuf {
     let tables = std::fs::read_dir(tree.join("tables")).expect("lists");
     let tables = tables.map(|it| it.expect("an entry").path());
     let table = tables.max_by_key(|it| it.metadata().expect("a file").len());
     let table = table.expect("a table");
-    let mut bytes = std::fs::read(&table).expect("reads");
+    flip_middle(&table);
+    table
+}
+
+fn flip_middle(table: &Path) {
+    let mut bytes = std::fs::read(table).expect("reads");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
-    std::fs::write(&table, bytes).expect("writes");
-    table
+    std::fs::write(table, bytes).expect("writes");
 }
 
 fn tree_of(site: &Site) -> PathBuf {
@@ -99,7 +104,19 @@ fn a_new_tree_that_does_not_read_back_replaces_nothing() {
     let (source, receiver) = filled();
     let left = damage(&receiver);
     let resync = Resync::scanned(&source, &receiver, Mode::Merge);
-    flip(&receiver.directory.path().join(resync.receiver.tree.name()));
+    // The other tables are shared with the old tree.
+    let tables = resync
+        .receiver
+        .tree
+        .directory()
+        .expect("files")
+        .join("tables");
+    for table in std::fs::read_dir(tables).expect("lists") {
+        let table = table.expect("an entry");
+        if table.metadata().expect("a file").nlink() == 1 {
+            flip_middle(&table.path());
+        }
+    }
 
     let failed = resync.receiver.switch();
     assert!(matches!(failed, Err(StoreError::Tree(_))), "{failed:?}");

@@ -5,7 +5,7 @@ use crate::disk::{Disk, DiskFile, RealDisk};
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
-use crate::resync::{FullResync, Mode, Source};
+use crate::resync::{FullResync, Mode, Offer, Source};
 use crate::tree::{Engine, ReadScope};
 use fastrand::Rng;
 use std::io;
@@ -441,6 +441,8 @@ pub(crate) struct Resync {
     pub(crate) source: Source,
     pub(crate) link: Link,
     pub(crate) receiver: FullResync,
+    /// Size of the outlines, requests and answers.
+    pub(crate) sent_bytes: usize,
     goal: Option<VersionVector>,
 }
 
@@ -459,6 +461,7 @@ impl Resync {
             source,
             link,
             receiver: full_resync.expect("begins"),
+            sent_bytes: 0,
             goal: None,
         }
     }
@@ -477,7 +480,12 @@ impl Resync {
         self.link.announce(&to.database);
         self.receiver.learn(&self.link.map);
         if let Some(chunk) = chunk {
-            self.receiver.chunk(chunk, packed).expect("takes a chunk");
+            let offer = Offer::new(chunk, packed);
+            let outline = offer.outline();
+            let request = self.receiver.compare(&outline).expect("compares");
+            let (chunk, answer) = offer.answer(&request);
+            self.sent_bytes += outline.len() + request.len() + answer.len();
+            self.receiver.chunk(chunk, answer).expect("takes a chunk");
             return true;
         }
         self.receiver.end_scan().expect("the scan is complete");
