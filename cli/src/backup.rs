@@ -20,6 +20,7 @@ mod create;
 mod late;
 mod location;
 pub(crate) mod log;
+mod masters;
 pub(crate) mod restore;
 mod retry;
 mod sharded;

@@ -15,6 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::archive::{Archive, Manifest};
 use super::chunks::{Header, Log};
 use super::create::SaveOptions;
+use super::masters::Masters;
 use super::source::{Read, Source};
 use super::upkeep::{Upkeep, bases};
 use crate::telemetry;
@@ -129,6 +130,7 @@ impl Archiver<'_> {
             functions: None,
             writer: server.writer,
             shard_writers: Vec::new(),
+            masters: Some(Masters::after(complete_ms)),
             diverged_ms,
             broken_ms: self.upkeep.broken_ms.get(),
         };
@@ -182,6 +184,7 @@ impl Archiver<'_> {
             frames.extend(more);
             header.to = batch.to;
             header.shard_writers = server.shard_writers.values().copied().collect();
+            header.masters = header.masters.take().and_then(|it| it.with(batch.masters));
             header.complete_ms = header.complete_ms.max(batch.complete_ms);
             // After a loss, the functions may be missing too.
             if dump != functions || self.upkeep.broken_ms.get() != header.broken_ms {

@@ -28,6 +28,7 @@ use tandem_merge::stamp::ms_of;
 use tandem_operator_core::system::clock::unix_ms;
 
 use super::archive::{Base, Manifest};
+use super::masters::Masters;
 use super::store::{Damaged, Store, pack};
 
 /// Number of chunks that are fetched at once.
@@ -58,6 +59,9 @@ pub(super) struct Header {
     /// The same for each shard of a cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) shard_writers: Vec<(u32, u64, u64)>,
+    /// All masters of those shards; `None` without shards, or if a shard or the archiver is of an earlier release.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) masters: Option<Masters>,
     /// Time at which the server was last found to lack stored writes, or to have them in another order; 0 if never.
     #[serde(default)]
     pub(super) diverged_ms: u64,

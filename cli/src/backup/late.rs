@@ -132,7 +132,11 @@ impl<'l> Later<'l> {
         let (moment, end) = (&self.moment.header, &self.end.header.to);
         for ((database, writer), high) in rows(end) {
             let found = found.0.get(&(database, writer)).copied().unwrap_or(0);
-            if found < high && is_selected(database) && can_be_late(writer, moment) {
+            if found < high
+                && is_selected(database)
+                && can_be_late(writer, moment)
+                && !self.has_joined_later(writer)
+            {
                 let has_next = |at: &Position| at.frontier(database).high(&writer) > found;
                 let next = self
                     .log
@@ -167,6 +171,14 @@ impl<'l> Later<'l> {
             }
         }
         Ok(())
+    }
+
+    /// Whether a writer belongs to a shard that got its partitions only after the moment.
+    fn has_joined_later(&self, writer: Origin) -> bool {
+        let moment = &self.moment.header;
+        let masters = moment.masters.as_ref();
+        masters.is_some_and(|it| it.excludes(writer.server_id, self.until))
+            && count(&moment.to, writer) == 0
     }
 }
 

@@ -211,6 +211,8 @@ impl Source {
                 all.is_reordered |= batch.is_reordered;
                 all.served.extend(batch.served);
                 all.gaps.extend(batch.gaps);
+                let masters = all.masters.take().zip(batch.masters);
+                all.masters = masters.map(|(known, added)| &known | &added);
                 frames.extend(more);
                 Read(all, functions, frames)
             },

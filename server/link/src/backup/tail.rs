@@ -52,6 +52,9 @@ pub struct Batch {
     /// In a shard, the served partitions whose log begins after the position.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub gaps: BTreeSet<u32>,
+    /// In a shard, the server ids of all masters that can write to the served partitions. Earlier releases omit them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub masters: Option<BTreeSet<u32>>,
 }
 
 /// The state of the logs at one time.
@@ -176,6 +179,7 @@ impl Tail {
             is_reordered: self.is_reordered,
             served: self.complete.served.clone(),
             gaps,
+            masters: None,
         })
     }
 

@@ -6,6 +6,7 @@
 use crate::instance::Instance;
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use std::collections::BTreeSet;
 use tandem_link::Frontier;
 use tandem_link::backup::{BackupError, Batch, Position, Progress, Tail};
 use tandem_lock::{Mutex, order};
@@ -34,7 +35,7 @@ pub(crate) struct Reading {
 /// Result of a read.
 pub(crate) enum Piece {
     /// Frames, with the description of their batch if they end it.
-    Frames(Bytes, Option<Batch>),
+    Frames(Bytes, Option<Box<Batch>>),
     /// Reason why the log does not continue the archive.
     Gap(&'static str),
 }
@@ -76,16 +77,34 @@ impl Reading {
             match stepped {
                 Err(BackupError::Gap(reason)) => return Ok(Piece::Gap(reason)),
                 Err(BackupError::Log(error)) => return Err(error.into()),
-                stepped => (stepped?, frames.into()),
+                stepped => {
+                    let mut batch = stepped?;
+                    batch.masters = masters_of(instance, &batch.served);
+                    (batch, frames.into())
+                }
             }
         };
         if frames.len() <= PIECE_BYTES {
-            return Ok(Piece::Frames(frames, Some(batch)));
+            return Ok(Piece::Frames(frames, Some(Box::new(batch))));
         }
         let piece = frames.split_to(PIECE_BYTES);
         self.unread = Some((batch, frames));
         Ok(Piece::Frames(piece, None))
     }
+}
+
+/// Returns the server ids of all masters that can write to these partitions; `None` unless the instance is a shard.
+fn masters_of(instance: &Instance, partitions: &BTreeSet<u32>) -> Option<BTreeSet<u32>> {
+    if !instance.shards.is_enabled() {
+        return None;
+    }
+    let groups = instance.meta().groups();
+    let mut masters = BTreeSet::new();
+    for number in partitions {
+        masters.extend(groups.iter().copied());
+        masters.extend(instance.members_of(*number));
+    }
+    Some(masters)
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use tandem_e2e::story::{Server, Story};
 use tandem_proto::shards::ShardStatus;
 
 use super::writers::{Numbers, Routed};
-use super::{Cluster, PARTITIONS, load_library};
+use super::{Cluster, PARTITIONS, key_of, load_library};
 use crate::backup::archive::{Store, moment};
 use crate::duplication::site::ask;
 use crate::stage::TIMEOUT;
@@ -28,6 +28,40 @@ impl Cluster {
         let json: String = ask(self.at(shard), "TANDEM SHARDS STATUS")?;
         Ok(serde_json::from_str::<ShardStatus>(&json)?.leftovers.len())
     }
+}
+
+#[test]
+#[ignore = "long"]
+fn a_gap_in_a_later_shard_leaves_an_earlier_moment_restorable() -> Result<()> {
+    let _story = Story::begin();
+    let mut cluster = Cluster::prepare(&["1", "2"], PARTITIONS)?;
+    cluster.map.partitions[1].shard = 0;
+    cluster.map.partitions[3].shard = 0;
+    let second = cluster.map.shards.remove(&1).context("no shard")?;
+    cluster.publish()?;
+    let store = Store::new()?;
+    let key = key_of(0);
+    cluster.at(0).ask::<()>(&["SET", &key, "wanted"])?;
+    let archiver = store.archive(cluster.at(0))?;
+    cluster.wait_for_archive()?;
+    let until = moment();
+    cluster.wait_for_archive()?;
+    let earlier = store.chunks()?;
+
+    cluster.map.shards.insert(1, second);
+    cluster.relocate(0, 1)?;
+    cluster.at(1).ask::<()>(&["SET", &key, "later"])?;
+    cluster.wait_for_archive()?;
+    let mut lost = store.chunks()?;
+    lost.retain(|path| !earlier.contains(path));
+    cluster.wait_for_archive()?;
+    drop(archiver);
+    for path in lost {
+        std::fs::remove_file(path)?;
+    }
+    let restored = store.restored(until)?;
+    assert_eq!(restored.instance().ask::<String>(&["GET", &key])?, "wanted");
+    Ok(())
 }
 
 #[test]
