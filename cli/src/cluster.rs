@@ -59,6 +59,7 @@ pub(crate) enum Goal {
 pub(crate) struct Visit {
     pub(crate) shard: u32,
     pub(crate) server: Connection,
+    pub(crate) endpoint: Box<Endpoint>,
 }
 
 #[derive(Clone)]
@@ -204,7 +205,12 @@ impl Cluster {
             )));
         };
         self.learn(&found.map);
-        Ok((Visit { shard, server }, status))
+        let visit = Visit {
+            shard,
+            server,
+            endpoint: Box::new(endpoint),
+        };
+        Ok((visit, status))
     }
 
     /// Iterates over the shards that the tool may call.

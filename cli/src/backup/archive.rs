@@ -171,8 +171,9 @@ impl Archive {
     }
 
     /// Stores a part and returns its checksum.
-    pub(super) async fn put(&self, backup: &mut Manifest, bytes: &[u8]) -> Result<String> {
-        let (checksum, packed) = pack(bytes);
+    pub(super) async fn put(&self, backup: &mut Manifest, bytes: Vec<u8>) -> Result<String> {
+        // On another thread, so that the caller keeps reading from the server.
+        let (checksum, packed) = tokio::task::spawn_blocking(move || pack(&bytes)).await?;
         backup.bytes += packed.len() as u64;
         self.store.write(&backup.part(&checksum), packed).await?;
         Ok(checksum)
@@ -391,7 +392,7 @@ mod tests {
         let begin = async |data_set, hours| {
             let now = Timestamp::now() + SignedDuration::from_hours(hours);
             let mut backup = Manifest::new(data_set, now).unwrap();
-            archive.put(&mut backup, b"data").await.unwrap();
+            archive.put(&mut backup, b"data".to_vec()).await.unwrap();
             backup
         };
         let running = begin("a", 0).await;

@@ -46,10 +46,10 @@ pub(crate) async fn run(
         show(&listing.complete);
         return listing.ensure_complete();
     }
-    let mut server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
+    let server = options.endpoint.connect(PASSWORD_VARIABLE).await?;
     options.store.create()?;
     let archive = options.store.open()?;
-    let backup = take(&mut server, &options.endpoint, &archive).await?;
+    let backup = take(server, &options.endpoint, &archive).await?;
     show(std::slice::from_ref(&backup));
     match options.keep {
         Some(count) => retain(&archive, &backup, count)

@@ -11,9 +11,11 @@ use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
 use super::chunks::Log;
+use super::download::Download;
 use super::location::Location;
+use super::save::save;
 use super::sharded;
-use super::transfer::{head, libraries, save, save_functions};
+use super::transfer::{head, libraries, save_functions};
 use crate::cluster::Cluster;
 
 /// A server, and the store to which it is saved.
@@ -44,15 +46,25 @@ pub(super) async fn retain(
 
 /// Takes a complete backup of the server at `endpoint`, or of its cluster.
 pub(super) async fn take(
-    server: &mut Connection,
+    mut server: Connection,
     endpoint: &Endpoint,
     archive: &Archive,
 ) -> Result<Manifest> {
-    if let Some(mut cluster) = Cluster::of(server, endpoint, PASSWORD_VARIABLE).await? {
+    if let Some(mut cluster) = Cluster::of(&mut server, endpoint, PASSWORD_VARIABLE).await? {
         return sharded::take(&mut cluster, archive).await;
     }
-    let begun = head(server).await?;
-    let status = full_status(server).await?;
+    let mut download = Download::open(server, endpoint.clone()).await?;
+    let saved = Box::pin(save_all(&mut download, archive)).await;
+    download.close().await;
+    let backup = saved?;
+    archive.complete(&backup).await?;
+    Ok(backup)
+}
+
+/// Stores everything but the manifest.
+async fn save_all(download: &mut Download, archive: &Archive) -> Result<Manifest> {
+    let begun = download.call(head).await?;
+    let status = download.call(full_status).await?;
     let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
     let mut databases = status.databases;
     databases.retain(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty());
@@ -61,7 +73,7 @@ pub(super) async fn take(
         let before = backup.keys as f64;
         let report = |share: f64| progress.set(before + share * database.keys as f64);
         save(
-            server,
+            download,
             archive,
             &mut backup,
             database,
@@ -74,8 +86,9 @@ pub(super) async fn take(
         !backup.databases.is_empty() || matches!(status.role, Role::Primary | Role::DoubleMaster),
         "this instance has not received any data yet; back up its primary"
     );
-    save_functions(archive, &mut backup, &libraries(server).await?).await?;
-    backup.base = Base::between(begun, head(server).await?);
-    archive.complete(&backup).await?;
+    let functions = download.call(libraries).await?;
+    let storing = save_functions(archive, &mut backup, &functions);
+    download.keep_alive(storing).await??;
+    backup.base = Base::between(begun, download.call(head).await?);
     Ok(backup)
 }

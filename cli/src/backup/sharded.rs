@@ -13,9 +13,9 @@ use tandem_proto::shards::{Map, Partition};
 use tandem_proto::status::Role;
 
 use super::archive::{Archive, Base, Manifest};
-use super::transfer::{
-    self, Libraries, Outcome, libraries, load_functions, save, save_functions, send,
-};
+use super::download::Download;
+use super::save::save;
+use super::transfer::{self, Libraries, Outcome, libraries, load_functions, save_functions, send};
 use super::until::Plan;
 use crate::cluster::{Cluster, Goal, Unavailable, Visit};
 use crate::eviction::Evictions;
@@ -33,14 +33,21 @@ pub(super) async fn take(cluster: &mut Cluster, archive: &Archive) -> Result<Man
     let mut functions = BTreeMap::new();
     let progress = Progress::new("backing up", cluster.partition_count().into());
     for number in 0..cluster.partition_count() {
-        let work = async |Visit { shard, mut server }| {
+        let work = async |visit: Visit| {
             // A failed attempt leaves no trace in the manifest.
             let mut extended = backup.clone();
-            save_partition(&mut server, archive, &mut extended, number, &progress).await?;
-            if let Entry::Vacant(entry) = functions.entry(shard) {
-                entry.insert(libraries(&mut server).await?);
-            }
-            Ok(extended)
+            let shard = visit.shard;
+            let mut download = Download::open(visit.server, *visit.endpoint).await?;
+            let saving = async {
+                save_partition(&mut download, archive, &mut extended, number, &progress).await?;
+                if let Entry::Vacant(entry) = functions.entry(shard) {
+                    entry.insert(download.call(libraries).await?);
+                }
+                anyhow::Ok(())
+            };
+            let saved = Box::pin(saving).await;
+            download.close().await;
+            saved.map(|()| extended)
         };
         let saved = cluster.attempt(Goal::Partition(number), work).await;
         backup = saved.with_context(|| format!("failed to back up partition {number}"))?;
@@ -88,13 +95,13 @@ fn last_move(entry: &Partition) -> u32 {
 }
 
 async fn save_partition(
-    server: &mut Connection,
+    download: &mut Download,
     archive: &Archive,
     backup: &mut Manifest,
     number: u32,
     progress: &Progress,
 ) -> Result<()> {
-    let status = full_status(server).await?;
+    let status = download.call(full_status).await?;
     ensure!(
         matches!(status.role, Role::Primary | Role::DoubleMaster),
         Unavailable("the address of its shard does not lead to a master".to_owned())
@@ -105,7 +112,7 @@ async fn save_partition(
     {
         let report = |share| progress.set(f64::from(number) + share);
         return save(
-            server,
+            download,
             archive,
             backup,
             database,
@@ -115,7 +122,8 @@ async fn save_partition(
     }
     // It was never written, unless the server refuses this because it has left.
     let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
-    call_for_bytes(server, &args).await.map(drop)
+    let read = async |server: &mut Connection| call_for_bytes(server, &args).await;
+    download.call(read).await.map(drop)
 }
 
 /// Returns the libraries that any shard has. Clients load them into each shard, so shards can differ.

@@ -7,23 +7,18 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
 use tandem_execute::dump_libraries;
-use tandem_link::backup::{Digest, Head, Scanned};
+use tandem_link::backup::{Digest, Head};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
-use tandem_proto::status::DatabaseStatus;
 
 use super::archive::{Archive, Manifest};
 use super::chunks::Log;
 use super::until::Continuation;
 use crate::exchange::field;
 
-/// Size of a part before compression.
-const PART_BYTES: usize = 16 << 20;
-/// Rough share of the time of a backup that its digest takes.
-const DIGEST_SHARE: f64 = 0.3;
 /// Interval of pings; shorter than the smallest idle `timeout` of a server.
-const PING_INTERVAL: Duration = Duration::from_millis(400);
+pub(super) const PING_INTERVAL: Duration = Duration::from_millis(400);
 /// Bytes per command, below the smallest `client-query-buffer-limit`.
 const PIECE_BYTES: usize = 512 << 10;
 
@@ -50,7 +45,7 @@ pub(super) async fn save_functions(
 ) -> Result<()> {
     let codes: BTreeSet<&[u8]> = libraries.values().map(Vec::as_slice).collect();
     if !codes.is_empty() {
-        backup.functions = Some(archive.put(backup, &dump_libraries(codes)).await?);
+        backup.functions = Some(archive.put(backup, dump_libraries(codes)).await?);
     }
     Ok(())
 }
@@ -81,62 +76,6 @@ pub(super) async fn keep_all_alive<T>(
             }
         }
     }
-}
-
-/// Adds a database to a backup. `report` gets the share of that work that is done.
-pub(super) async fn save(
-    server: &mut Connection,
-    archive: &Archive,
-    backup: &mut Manifest,
-    database: &DatabaseStatus,
-    report: Option<&dyn Fn(f64)>,
-) -> Result<()> {
-    let number = database.database;
-    backup.keys += database.keys;
-    backup
-        .vectors
-        .insert(number, database.version_vector.clone());
-    let (mut part, mut scanned) = (Vec::new(), Scanned::default());
-    let args = AdminCommand::Bulk(BulkCommand::Backup { database: number }).to_args();
-    loop {
-        let piece = call_for_bytes(server, &args).await?;
-        if piece.is_empty() {
-            break;
-        }
-        if part.len() + piece.len() > PART_BYTES {
-            let checksum = keep_alive(server, archive.put(backup, &part)).await?;
-            backup.databases.entry(number).or_default().push(checksum);
-            part.clear();
-        }
-        part.extend_from_slice(&piece);
-        if let Some(report) = report {
-            report(scanned.push(&piece)? * (1.0 - DIGEST_SHARE));
-        }
-    }
-    // At once, because the server does not keep the log since the end of the backup for this.
-    let report = |share| {
-        if let Some(report) = report {
-            report(1.0 - DIGEST_SHARE * (1.0 - share));
-        }
-    };
-    match digest(server, number, report).await {
-        Ok(digest) => {
-            let text = serde_json::to_vec(&digest)?;
-            let checksum = keep_alive(server, archive.put(backup, &text)).await?;
-            backup.digests.insert(number, checksum);
-        }
-        // An earlier release, or a user without the permission.
-        Err(error) if matches!(error.downcast_ref(), Some(Failure::Refused(text)) if text.starts_with("ERR unknown") || text.starts_with("NOPERM")) =>
-        {
-            view::complain(&format!(
-                "warning: database {number} is saved without a digest for --verify: {error}\n"
-            ));
-        }
-        Err(error) => return Err(error),
-    }
-    let checksum = keep_alive(server, archive.put(backup, &part)).await?;
-    backup.databases.entry(number).or_default().push(checksum);
-    Ok(())
 }
 
 /// Returns the digest of a database as of the backup that has just ended, or else as of now.

@@ -182,8 +182,8 @@ impl<'a> Upkeep<'a> {
         } = inspection.context(UNKNOWN)?;
 
         if !has_base {
-            let mut server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
-            let backup = take(&mut server, &self.options.endpoint, self.archive).await?;
+            let server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
+            let backup = take(server, &self.options.endpoint, self.archive).await?;
             tracing::info!(backup = backup.id, keys = backup.keys, "backup taken");
             self.known.borrow_mut().push(backup);
             listing = self.list_all(data_set).await?;

@@ -255,7 +255,7 @@ impl Router {
             Topology::Nodes(nodes) => nodes.master_of(slot)?,
             Topology::Shards(cluster) => {
                 let visit = cluster.attempt(Goal::Partition(route), async |visit| Ok(visit));
-                let Visit { shard, server } = visit.await?;
+                let Visit { shard, server, .. } = visit.await?;
                 let (name, pipeline) = (
                     format!("shard {shard}"),
                     Pipeline::new(server, MASTER_TIMEOUT)?,

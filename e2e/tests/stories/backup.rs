@@ -5,6 +5,7 @@
 pub(crate) mod archive;
 mod azurite;
 mod object_store;
+mod resume;
 mod seaweed;
 mod sharded;
 mod upkeep;

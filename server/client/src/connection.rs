@@ -71,8 +71,12 @@ impl fmt::Debug for Connection {
 impl Connection {
     /// Creates a connection that accepts replies of up to 64 MiB.
     pub fn new(stream: impl Stream + 'static) -> Self {
+        Self::from_boxed(Box::new(stream))
+    }
+
+    pub(crate) fn from_boxed(stream: Box<dyn Stream>) -> Self {
         Self {
-            stream: Some(Box::new(stream)),
+            stream: Some(stream),
             reply_bytes_max: REPLY_BYTES_MAX,
         }
     }

@@ -63,6 +63,11 @@ impl Pipeline {
         Ok(tokio::try_join!(sending, receiving)?.1)
     }
 
+    /// Returns the connection, with the default limit for replies. All replies must have been received.
+    pub fn into_connection(self) -> Connection {
+        Connection::from_boxed(self.replies.reader.unsplit(self.writer))
+    }
+
     /// Returns the next reply or message.
     pub async fn receive(&mut self) -> Result<Value, Error> {
         self.replies.next().await

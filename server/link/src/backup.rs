@@ -20,6 +20,7 @@ mod export;
 mod frames;
 mod position;
 mod replay;
+mod request;
 mod restore;
 mod tail;
 
@@ -29,5 +30,6 @@ pub use export::Export;
 pub use frames::{Logged, Scanned, for_each_record};
 pub use position::{Head, Position, Progress};
 pub use replay::Replay;
+pub use request::{Content, Request, WINDOW_PIECES};
 pub use restore::{Restore, Restored};
 pub use tail::{Batch, Tail};

@@ -17,6 +17,7 @@ mod clones;
 pub mod commands;
 mod conflicts;
 mod dialer;
+pub(crate) mod downloads;
 pub(crate) mod downstream;
 pub mod handover;
 pub(crate) mod handshake;

@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_execute::dump_libraries;
-use tandem_link::backup::{BackupError, Head, Restored};
+use tandem_link::backup::{BackupError, Content, Head, Request, Restored};
 use tandem_lock::{Mutex, order};
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
@@ -40,11 +40,52 @@ pub(super) fn run(server: &Arc<Server>, session: &mut Session, command: BulkComm
         Arc::clone(server),
         Arc::clone(session.transfer.get_or_insert_default()),
     );
+    spawn(move |reply| answer(&server, &transfer, version, command, reply))
+}
+
+/// Runs a request of a backup that can be resumed.
+pub(super) fn download(server: &Arc<Server>, session: &mut Session, request: Request) -> Flow {
+    let generation = server.instance.quorum.generation();
+    if let Request::Read {
+        content: Content::Frames(_),
+        ..
+    } = request
+    {
+        session.awaited.shown.get_or_insert(generation);
+    }
+    let version = session.first_numbering;
+    let user = session.user.account.name.clone();
+    let server = Arc::clone(server);
+    spawn(move |reply| {
+        let downloads = &server.upkeep.downloads;
+        match request {
+            Request::Open => reply.bulk(downloads.open(&user, version)?.to_string().as_bytes()),
+            Request::Read { id, content, index } => {
+                let found = downloads.touch(&user, id)?;
+                let piece = found
+                    .lock()
+                    .read(&server.instance, content, index, generation)?;
+                reply.bulk(&piece);
+            }
+            Request::Keep(id) => {
+                downloads.touch(&user, id)?;
+                reply.ok();
+            }
+            Request::Close(id) => {
+                downloads.close(&user, id)?;
+                reply.ok();
+            }
+        }
+        Ok(())
+    })
+}
+
+/// Runs blocking work that writes a reply, or replies with its error.
+fn spawn(work: impl FnOnce(&mut Reply<'_>) -> Result<()> + Send + 'static) -> Flow {
     Flow::Spawn(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        let respond = || answer(&server, &transfer, version, command, &mut reply);
-        if let Err(error) = tokio::task::block_in_place(respond) {
+        if let Err(error) = tokio::task::block_in_place(|| work(&mut reply)) {
             reply.rewind(0);
             let is_transient = error.is::<Transient>()
                 || matches!(

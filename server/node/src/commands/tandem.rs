@@ -18,6 +18,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_client::url::Url;
+use tandem_link::backup::Request;
 use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
@@ -34,6 +35,9 @@ pub(super) fn run(
 ) -> Flow {
     use AdminCommand as Command;
     use ParseError::{BulkUsage, NoSuchDatabase, NoSuchSlice, RwUsage};
+    if let Some(request) = Request::parse(&args[1..]) {
+        return bulk::download(server, session, request);
+    }
     let instance = &server.instance;
     let context = Context {
         server_id: instance.meta().server_id,

@@ -150,6 +150,7 @@ impl Scheduler<'_> {
             tracing::debug!(error, "failed to store reservations");
         }
         server.upkeep.archived.review(instance);
+        server.upkeep.downloads.expire(Instant::now());
         tend_logs(server);
         if let Err(error) = instance.persist_state() {
             // A full disk is reported elsewhere.

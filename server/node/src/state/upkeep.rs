@@ -2,6 +2,7 @@
 
 use super::compact_requests::CompactRequests;
 use crate::replication::archive::Archived;
+use crate::replication::downloads::Downloads;
 use crate::replication::heartbeats::HeartbeatCounts;
 use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
@@ -21,6 +22,8 @@ pub struct Upkeep {
     pub counts: HeartbeatCounts,
     /// The last report of the archiver.
     pub(crate) archived: Archived,
+    /// The backups that a client can resume, until they expire.
+    pub(crate) downloads: Downloads,
     pub(crate) compact_requests: CompactRequests,
 }
 

@@ -1,0 +1,219 @@
+//! The connection over which a backup is read. If it breaks, the backup continues on a new one.
+//!
+//! Only the process that has begun a download knows its id, so a backup never continues on another instance. A server
+//! that refuses to begin one, as earlier releases do, is read piece by piece on a single connection.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::try_join;
+use tandem_config::deployment::PASSWORD_VARIABLE;
+use tandem_link::backup::{Content, Digest, Request, WINDOW_PIECES};
+use tandem_operator_core::instance_client::{
+    BULK_TIMEOUT, Connection, Endpoint, Failure, Pipeline, call_for_bytes,
+};
+use tandem_operator_core::view;
+use tandem_proto::admin::{AdminCommand, BulkCommand};
+use tokio::sync::mpsc::{Sender, channel};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::transfer::{self, PING_INTERVAL};
+use super::window::{Stop, Window};
+use crate::cluster::Unavailable;
+
+/// Silence after which a connection is replaced. With `PATIENCE`, it is less than the two minutes that a server waits.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// Time for which the tool tries to connect again.
+const PATIENCE: Duration = Duration::from_mins(1);
+const RECONNECT_INTERVAL: Duration = Duration::from_millis(250);
+/// Number of connections in a row that may break without any progress.
+const BREAKS_MAX: u32 = 20;
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(super) struct Download {
+    endpoint: Endpoint,
+    /// `None` while it is in use, and after it broke.
+    server: Option<Connection>,
+    /// `None` if the server cannot resume this backup.
+    id: Option<u64>,
+    /// Number of broken connections since the last progress.
+    breaks: u32,
+}
+
+impl Download {
+    /// Begins a download on a connection to `endpoint`.
+    pub(super) async fn open(mut server: Connection, endpoint: Endpoint) -> Result<Self> {
+        let id = match server.call(&Request::Open.to_args(), BULK_TIMEOUT).await {
+            Ok(reply) => reply.as_str().and_then(|text| text.parse().ok()),
+            Err(Failure::Refused(_)) => None,
+            Err(error) => return Err(error.into()),
+        };
+        Ok(Self {
+            endpoint,
+            server: Some(server),
+            id,
+            breaks: 0,
+        })
+    }
+
+    /// Releases what the server keeps. If that fails, it expires there.
+    pub(super) async fn close(mut self) {
+        let Some(id) = self.id else { return };
+        let closing = async {
+            let mut server = match self.server.take() {
+                Some(server) => server,
+                None => self.connect(id).await?,
+            };
+            call_for_bytes(&mut server, &Request::Close(id).to_args()).await
+        };
+        timeout(CLOSE_TIMEOUT, closing).await.ok();
+    }
+
+    /// Returns the number of pieces that the queue for [`Self::frames`] should hold.
+    pub(super) fn queue_length(&self) -> usize {
+        if self.id.is_some() { WINDOW_PIECES } else { 1 }
+    }
+
+    /// Runs commands, and repeats them if the connection breaks and the download can be resumed.
+    pub(super) async fn call<T>(
+        &mut self,
+        work: impl AsyncFn(&mut Connection) -> Result<T>,
+    ) -> Result<T> {
+        loop {
+            let mut server = self.take_connection().await?;
+            match work(&mut server).await {
+                Err(error) if !server.is_open() => self.note_break(error)?,
+                outcome => {
+                    self.server = Some(server);
+                    self.breaks = 0;
+                    return outcome;
+                }
+            }
+        }
+    }
+
+    /// Awaits the store. Meanwhile, it keeps the server from ending the idle connection or the download.
+    pub(super) async fn keep_alive<T>(&mut self, request: impl Future<Output = T>) -> Result<T> {
+        let mut request = Box::pin(request);
+        let (args, limit) = match self.id {
+            Some(id) => (Request::Keep(id).to_args(), SILENCE_MAX),
+            None => (vec!["PING".to_owned()], BULK_TIMEOUT),
+        };
+        loop {
+            if let Ok(outcome) = timeout(PING_INTERVAL, &mut request).await {
+                return Ok(outcome);
+            }
+            let ping = async |server: &mut Connection| match server.call(&args, limit).await {
+                Ok(_) | Err(Failure::Refused(_)) => Ok(()),
+                Err(error) => Err(anyhow::Error::from(error)),
+            };
+            self.call(ping).await?;
+        }
+    }
+
+    /// Appends the frames of a database to a queue.
+    pub(super) async fn frames(&mut self, database: u32, queue: Sender<Vec<u8>>) -> Result<()> {
+        if let Some(id) = self.id {
+            return self.read(id, Content::Frames(database), queue).await;
+        }
+        let args = AdminCommand::Bulk(BulkCommand::Backup { database }).to_args();
+        loop {
+            let room = self.keep_alive(queue.reserve()).await??;
+            let read = async |server: &mut Connection| call_for_bytes(server, &args).await;
+            let piece = self.call(read).await?;
+            if piece.is_empty() {
+                return Ok(());
+            }
+            room.send(piece);
+        }
+    }
+
+    /// Returns the digest of the database whose frames have just ended. `report` gets the share that is done.
+    pub(super) async fn digest(&mut self, database: u32, report: &dyn Fn(f64)) -> Result<Digest> {
+        let Some(id) = self.id else {
+            let read =
+                async |server: &mut Connection| transfer::digest(server, database, report).await;
+            return self.call(read).await;
+        };
+        let (queue, mut pieces) = channel::<Vec<u8>>(WINDOW_PIECES);
+        let mut all = Digest::default();
+        let collecting = async {
+            while let Some(piece) = pieces.recv().await {
+                all.extend(serde_json::from_slice(&piece)?);
+                report(all.share());
+            }
+            anyhow::Ok(())
+        };
+        try_join(self.read(id, Content::Digest(database), queue), collecting).await?;
+        Ok(all)
+    }
+
+    async fn read(&mut self, id: u64, content: Content, queue: Sender<Vec<u8>>) -> Result<()> {
+        let mut window = Window {
+            id,
+            content,
+            received: 0,
+        };
+        loop {
+            drop(self.keep_alive(queue.reserve()).await??);
+            let mut server = Pipeline::new(self.take_connection().await?, SILENCE_MAX)?;
+            let before = window.received;
+            let stop = window.read(&mut server, &queue).await;
+            if window.received > before {
+                self.breaks = 0;
+            }
+            self.server = stop.is_ok().then(|| server.into_connection());
+            match stop {
+                Ok(Stop::Complete) => return Ok(()),
+                Ok(Stop::Full) => {}
+                Ok(Stop::Refused(text)) => bail!(Failure::Refused(text)),
+                Err(failure) => self.note_break(failure.into())?,
+            }
+        }
+    }
+
+    /// Fails with the error of a broken connection, unless another one is worth trying.
+    fn note_break(&mut self, error: anyhow::Error) -> Result<()> {
+        self.breaks += 1;
+        if self.id.is_none() || self.breaks > BREAKS_MAX {
+            return Err(error.context("lost the connection to the server"));
+        }
+        view::complain(&format!(
+            "warning: lost the connection to {}, resuming: {error:#}\n",
+            self.endpoint.server
+        ));
+        Ok(())
+    }
+
+    async fn take_connection(&mut self) -> Result<Connection> {
+        if let Some(server) = self.server.take() {
+            return Ok(server);
+        }
+        let id = self.id.context("lost the connection to the server")?;
+        let begun = Instant::now();
+        loop {
+            let error = match self.connect(id).await {
+                Ok(server) => return Ok(server),
+                Err(error) => error,
+            };
+            let is_refused = matches!(
+                error.downcast_ref(),
+                Some(Failure::Refused(_) | Failure::WrongPassword(_))
+            );
+            ensure!(
+                !is_refused && begun.elapsed() < PATIENCE,
+                Unavailable(format!("failed to resume the backup: {error:#}"))
+            );
+            sleep(RECONNECT_INTERVAL).await;
+        }
+    }
+
+    /// Connects once, and checks that the server has the download.
+    async fn connect(&self, id: u64) -> Result<Connection> {
+        let mut server = Box::pin(self.endpoint.connect(PASSWORD_VARIABLE)).await?;
+        server
+            .call(&Request::Keep(id).to_args(), SILENCE_MAX)
+            .await?;
+        Ok(server)
+    }
+}
