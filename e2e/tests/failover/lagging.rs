@@ -17,7 +17,8 @@ fn lose_all_that_are_ahead(story: &Story, behind: usize) {
         "DoubleMaster",
         "replicasPerMaster: 2, config: {appendfsync: always}",
     );
-    let (writers, report) = (light_load(&local, &["a", "b"]), local.report().unwrap());
+    let writers = light_load(&local, &["a", "b"]);
+    let report = local.report().unwrap();
     let old = report.master("a").unwrap();
     let mut group: Vec<_> = report
         .members
@@ -74,7 +75,8 @@ fn a_primary_killed_during_the_full_resync_of_its_replica_loses_nothing() {
     let local = pair();
     let load = Load::new("k", 0..30_000);
     load.write(local.service("a").unwrap(), 2).unwrap();
-    let (writers, report) = (light_load(&local, &["a", "b"]), local.report().unwrap());
+    let writers = light_load(&local, &["a", "b"]);
+    let report = local.report().unwrap();
     let replica = report.replica().unwrap();
     let (old, client) = (
         report.master(&replica.slot).unwrap(),
@@ -85,7 +87,8 @@ fn a_primary_killed_during_the_full_resync_of_its_replica_loses_nothing() {
             .ask::<()>(&["CONFIG", "SET", "throttle-bytes-per-second", rate])
             .unwrap();
     };
-    throttle("100000");
+    // The replica has the data, so little more than digests has to pass.
+    throttle("3000");
     let port = old.instance().unwrap().port.to_string();
     client
         .ask::<()>(&["SLAVEOF", "127.0.0.1", &port, "force"])

@@ -9,7 +9,6 @@ mod checkpoint;
 mod closed;
 mod committed;
 mod compaction;
-mod draft;
 mod due_on_disk;
 mod empty;
 mod evict_keys;
@@ -20,6 +19,7 @@ mod locked;
 mod open;
 mod partition;
 mod purge;
+mod remnant;
 mod remove_in_batches;
 mod renumber;
 mod rewind;
@@ -239,7 +239,9 @@ pub struct Database {
     pub(crate) failed_scan: Mutex<Option<ScanStep>>,
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
-    draft: Mutex<Option<draft::Draft>, order::Innermost>,
+    remnant: Mutex<Option<remnant::Remnant>, order::Innermost>,
+    /// When a full resync last ran out of room.
+    pub(crate) outgrown_at: Mutex<Option<std::time::Instant>, order::Innermost>,
     next_tree: Arc<AtomicU64>,
     sharing: Mutex<(), order::StripeUpdate>,
     /// Index of the local origin for drafts, or `u32::MAX` if this is not a writer. The commit checks it again under

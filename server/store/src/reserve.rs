@@ -34,17 +34,10 @@ const FLOOR_BYTES: u64 = 1 << 20;
 
 /// Least space that a copy of a database leaves free for the log and other files.
 pub const SPARE_BYTES: u64 = 64 << 20;
-/// Fraction of a small volume that is enough instead, for a full resync.
-const SPARE_PART: u64 = 8;
 
 /// Returns the space that must stay free beside tables of this size: enough to fill their reserve, and as much again.
 pub fn spare_bytes(table_bytes: u64) -> u64 {
     SPARE_BYTES.max(table_bytes / TABLES_PART * 2)
-}
-
-/// Returns the space that a full resync leaves free.
-pub(crate) fn resync_spare_bytes(space: Space, table_bytes: u64) -> u64 {
-    spare_bytes(table_bytes).min(space.total_bytes / SPARE_PART)
 }
 
 /// The reserve of one data directory.

@@ -252,10 +252,10 @@ impl Store {
         self.selectable().chain(self.system.get())
     }
 
-    /// Calls [`Database::review_draft`] on all databases, including absent ones.
-    pub fn review_drafts(&self) {
+    /// Calls [`Database::review_remnant`] on all databases, including absent ones.
+    pub fn review_remnants(&self) {
         let now = std::time::Instant::now();
-        self.all().for_each(|database| database.review_draft(now));
+        self.all().for_each(|database| database.review_remnant(now));
     }
 
     /// Returns the size of the tables of all databases.

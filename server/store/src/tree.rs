@@ -368,7 +368,7 @@ impl Tree {
     }
 
     /// Ingests a sorted run, which `fill` writes to the sink in ascending order of (hash, key). The run becomes visible
-    /// atomically, and only if `fill` succeeds without a failed page read.
+    /// atomically, and only if `fill` succeeds without a failed page read. Only a [`Revision`] commits parts earlier.
     pub(crate) fn ingest<E: From<TreeError>>(
         &self,
         fill: impl FnOnce(&ReadScope, &mut Sink<'_>) -> Result<(), E>,

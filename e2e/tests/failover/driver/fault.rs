@@ -227,10 +227,11 @@ impl<'u> Victim<'u> {
         };
         send(self.pid, Signal::STOP)?;
         let found = self.find(pattern)?;
-        let Some(file) = random
-            .choice(found.lines().collect::<Vec<_>>())
+        let files = found
+            .lines()
             .map(Path::new)
-        else {
+            .filter(|file| !is_in_unused_tree(file));
+        let Some(file) = random.choice(files.collect::<Vec<_>>()) else {
             return self.kill();
         };
         // The end of a log has writes that no other instance needs to have.
@@ -260,6 +261,15 @@ impl<'u> Victim<'u> {
         }
         Ok(())
     }
+}
+
+/// Such a file can be a hard link to one that is in use.
+fn is_in_unused_tree(file: &Path) -> bool {
+    let is_tree = |path: &&Path| path.join("tables").is_dir();
+    file.ancestors()
+        .take(3)
+        .find(is_tree)
+        .is_some_and(|tree| !is_in_use(tree))
 }
 
 /// Whether the manifest of a database names this tree.

@@ -93,6 +93,48 @@ fn reservations() -> Reservations {
 }
 
 fn all() -> Vec<Message<'static>> {
+    [of_a_full_resync(), others()].concat()
+}
+
+fn of_a_full_resync() -> Vec<Message<'static>> {
+    vec![
+        Message::FullBegin {
+            database: 0,
+            mode: FullMode::Replace,
+            bytes: 1 << 30,
+            history: b"h",
+        },
+        Message::FullOutline {
+            database: 1,
+            outline: b"digests",
+        },
+        Message::FullRequest {
+            database: 1,
+            request: b"bits",
+        },
+        Message::FullPart {
+            database: 0,
+            packed: b"xyz",
+        },
+        Message::FullSlice {
+            database: 0,
+            first: 0,
+            last: u64::MAX,
+            vv: (&vector()).into(),
+            packed: b"p",
+        },
+        Message::FullEnd {
+            database: 0,
+            vv: (&vector()).into(),
+        },
+        Message::FullDone {
+            database: 0,
+            vv: (&vector()).into(),
+        },
+    ]
+}
+
+fn others() -> Vec<Message<'static>> {
     let rows: Rows = vec![(OriginIndex(0), 5), (OriginIndex(300), u64::MAX)];
     vec![
         Message::Challenge(Challenge {
@@ -142,39 +184,6 @@ fn all() -> Vec<Message<'static>> {
         Message::Pong {
             clock_ms: 5,
             asked_ms: 4,
-        },
-        Message::FullBegin {
-            database: 0,
-            mode: FullMode::Replace,
-            bytes: 1 << 30,
-            history: b"h",
-        },
-        Message::FullOutline {
-            database: 1,
-            outline: b"digests",
-        },
-        Message::FullRequest {
-            database: 1,
-            request: b"bits",
-        },
-        Message::FullPart {
-            database: 0,
-            packed: b"xyz",
-        },
-        Message::FullSlice {
-            database: 0,
-            first: 0,
-            last: u64::MAX,
-            vv: (&vector()).into(),
-            packed: b"p",
-        },
-        Message::FullEnd {
-            database: 0,
-            vv: (&vector()).into(),
-        },
-        Message::FullDone {
-            database: 0,
-            vv: (&vector()).into(),
         },
         Message::Publication {
             database: 2,

@@ -167,7 +167,7 @@ impl Scheduler<'_> {
         for database in instance.store.opened() {
             database.review_origins(&instance.members_of(database.number));
         }
-        instance.store.review_drafts();
+        instance.store.review_remnants();
         let awaited = std::mem::take(&mut self.awaited).awaited;
         if let Some(links) = server.links()
             && !server.failover.is_running()

@@ -34,7 +34,7 @@ pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result
         (
             store
                 .get(partition)
-                .map(|it| it.state_bytes().max(it.draft_bytes())),
+                .map(|it| it.state_bytes().max(it.remnant_bytes())),
             store.space(),
         )
     });

@@ -58,6 +58,10 @@ impl Database {
         upkeep.replay_from = replay_from;
         upkeep.tree_changed = false;
         self.replay_from.store(replay_from, Ordering::Release);
+        if !upkeep.retired.is_empty() {
+            // Its links would keep the space of the flushed tables.
+            drop(self.release_remnant());
+        }
         for old in upkeep.retired.drain(..) {
             assert!(
                 !Arc::ptr_eq(&old, tree),

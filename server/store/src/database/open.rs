@@ -2,7 +2,7 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
-use super::draft::Draft;
+use super::remnant::Remnant;
 use super::unknown::UnknownKeys;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
@@ -25,7 +25,9 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use tandem_lock::Mutex;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::{Admission, Refused};
-use tandem_merge::{Clock, Context, History, OriginIndex, Origins, RecordHeader, VersionVector};
+use tandem_merge::{
+    Clock, Context, History, OriginIndex, Origins, RecordHeader, Stamp, VersionVector,
+};
 
 /// Summary of a recovery.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -281,14 +283,14 @@ fn next_number(trees: &[(u64, PathBuf)], current: &str) -> u64 {
     numbers.max().unwrap_or(1) + 1
 }
 
-/// Opens the draft, if there is one. An older tree may be the last copy of lost data, and never counts as a draft.
-fn find_draft(engine: &Engine, trees: &[(u64, PathBuf)], current: &str) -> Option<Draft> {
+/// Opens the remnant, if there is one. An older tree may be the last copy of lost data, and never counts as a remnant.
+fn find_remnant(engine: &Engine, trees: &[(u64, PathBuf)], current: &str) -> Option<Remnant> {
     let first_newer = next_number(&[], current);
     let newer = trees.iter().filter(|(number, _)| *number >= first_newer);
-    Draft::find(engine, newer.map(|(_, path)| path))
+    Remnant::find(engine, newer.map(|(_, path)| path))
 }
 
-/// Removes the segments that were set aside, and all trees except the current one and the draft. Errors are ignored,
+/// Removes the segments that were set aside, and all trees except the current one and the remnant. Errors are ignored,
 /// because the next start tries again.
 fn remove_others(
     disk: &dyn Disk,
@@ -296,7 +298,7 @@ fn remove_others(
     engine: &Engine,
     trees: &[(u64, PathBuf)],
     current: &str,
-    draft: Option<&Draft>,
+    remnant: Option<&Remnant>,
 ) {
     for path in disk.list(directory).unwrap_or_default() {
         if path.extension().is_some_and(|it| it == SET_ASIDE_EXTENSION) {
@@ -304,8 +306,8 @@ fn remove_others(
         }
     }
     for (_, path) in trees {
-        let is_draft = draft.is_some_and(|it| path.ends_with(it.tree.name()));
-        if !path.ends_with(current) && !is_draft {
+        let is_remnant = remnant.is_some_and(|it| path.ends_with(it.tree.name()));
+        if !path.ends_with(current) && !is_remnant {
             drop(engine.remove(path));
         }
     }
@@ -372,10 +374,10 @@ impl Database {
         let recovered = replay_log(disk, directory, known, &point, &mut replay)?;
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
-        let draft = find_draft(engine, &trees, &manifest.tree);
+        let remnant = find_remnant(engine, &trees, &manifest.tree);
         // With holes, those files may have the only copy of the missing data.
         if !replay.history.vv.has_holes() {
-            let kept = draft.as_ref();
+            let kept = remnant.as_ref();
             remove_others(&**disk, directory, engine, &trees, &manifest.tree, kept);
         }
         let (mut history, serve_from) = (replay.history, manifest.serve_from);
@@ -383,7 +385,6 @@ impl Database {
         let misses_damage = (recovered.unannounced.iter()).any(|it| it.contains(&serve_from));
         let segment_bytes = options.segment_bytes;
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
-        let last = manifest.stamp;
         let upkeep = Upkeep {
             tree_counts: manifest.counts,
             replay_from: manifest.replay_from,
@@ -392,17 +393,7 @@ impl Database {
         let holes = AtomicBool::new(history.vv.has_holes());
         let has_records = history.vv.rows().next().is_some();
         let point_of_commit = CommitPoint::new(if has_records { frame.head() } else { 0 });
-        let commit = Commit {
-            frame,
-            history,
-            clock: Clock { last },
-            own: None,
-            own_sequence: 0,
-            header: Vec::new(),
-            numberings: Arc::default(),
-            numbered_at: 0,
-            earlier_receivers: crate::module_types::EarlierReceivers::default(),
-        };
+        let commit = first_commit(frame, history, manifest.stamp);
         let database = Self {
             number,
             cells: replay.cells,
@@ -432,7 +423,8 @@ impl Database {
             scans: AtomicUsize::new(0),
             failed_scan: Mutex::new(None),
             side_bytes: AtomicUsize::new(0),
-            draft: Mutex::new(draft),
+            remnant: Mutex::new(remnant),
+            outgrown_at: Mutex::default(),
             next_tree,
             sharing: Mutex::new(()),
             closed: AtomicBool::new(false),
@@ -443,6 +435,21 @@ impl Database {
             database.give_up_log_at(serve_from);
         }
         Ok((Arc::new(database), report))
+    }
+}
+
+/// Returns the state of a database that has no origin of its own yet.
+fn first_commit(frame: Frame, history: History, last: Stamp) -> Commit {
+    Commit {
+        frame,
+        history,
+        clock: Clock { last },
+        own: None,
+        own_sequence: 0,
+        header: Vec::new(),
+        numberings: Arc::default(),
+        numbered_at: 0,
+        earlier_receivers: crate::module_types::EarlierReceivers::default(),
     }
 }
 

@@ -1,4 +1,4 @@
-//! Searches the receiver's data, and the draft of an earlier attempt, for the buckets of an outline.
+//! Searches the receiver's data, and the remnant of an earlier attempt, for the buckets of an outline.
 //!
 //! Objects are packed as the source would pack them. Whatever cannot be read or translated matches no digest, and so is
 //! fetched from the source.
@@ -62,11 +62,11 @@ impl Comparison {
         let outline = Outline::decode(outline)?;
         let part = self.next_part(&outline, map)?;
         let mut found = Found::nothing(&outline);
-        if let Some(draft) = database.draft() {
+        if let Some(remnant) = database.remnant() {
             let mut packer = Packer::new(map, &outline);
             drop(match &part {
-                Some(part) => packer.read_part_of_draft(database, &draft, part),
-                None => packer.read_range_of_draft(&draft, &outline),
+                Some(part) => packer.read_part_of_remnant(database, &remnant, part),
+                None => packer.read_range_of_remnant(&remnant, &outline),
             });
             found.add(&outline, &packer.packed);
         }
@@ -185,12 +185,12 @@ impl Packer {
         }
     }
 
-    fn read_range_of_draft(
+    fn read_range_of_remnant(
         &mut self,
-        draft: &Tree,
+        remnant: &Tree,
         outline: &Outline<'_>,
     ) -> Result<(), StoreError> {
-        for row in draft.scan(outline.first, outline.last) {
+        for row in remnant.scan(outline.first, outline.last) {
             let row = row?;
             if !self.add(row.key(), whole(&row)) {
                 break;
@@ -207,18 +207,18 @@ impl Packer {
         Ok(())
     }
 
-    fn read_part_of_draft(
+    fn read_part_of_remnant(
         &mut self,
         database: &Database,
-        draft: &Tree,
+        remnant: &Tree,
         part: &WantedPart<'_>,
     ) -> Result<(), StoreError> {
-        let Some(state) = draft.get(hash_key(part.key), part.key)? else {
+        let Some(state) = remnant.get(hash_key(part.key), part.key)? else {
             return Ok(());
         };
         let origins = database.commit().history.origins.clone();
         let elements = ReadScope::try_run(|scope| {
-            let object = draft.load(scope, part.key, &state)?;
+            let object = remnant.load(scope, part.key, &state)?;
             Ok::<_, StoreError>(object.part(part.range(), self.bytes_left, &origins).0)
         })?;
         self.add_part(part, &elements);

@@ -12,6 +12,7 @@ impl Database {
     /// Removes the data, the history and the log of a database that is not a writer. After a crash, it has either all
     /// or none of its data. Links have to repeat their handshakes, which described the old state.
     pub fn discard(self: &Arc<Self>) -> Result<(), StoreError> {
+        drop(self.release_remnant());
         let (nothing, no_origins) = (History::new(), OriginMap::default());
         let mut empty = FullResync::begin(self, Mode::Replace, &nothing, &no_origins, 0)?;
         for chunk in Chunk::of_nothing() {

@@ -22,7 +22,7 @@ enum Stage {
     Ended,
 }
 
-/// A full resync of one database that is being received. Dropping it before the switch leaves its tree as a draft.
+/// A full resync of one database that is being received. Dropping it before the switch leaves its tree as a remnant.
 pub struct FullResync {
     pub(super) database: Arc<Database>,
     pub(super) mode: Mode,
@@ -56,15 +56,15 @@ impl Drop for FullResync {
             Stage::Records(side)
                 if !self.is_named && !Arc::ptr_eq(&side.cells.tree(), &self.tree) =>
             {
-                side.delete_when_unused()
+                side.delete_when_unused();
             }
             Stage::Records(_) | Stage::Ended => {}
         }
         if self.is_named {
-            self.tree.unmark_as_draft();
-            drop(self.database.release_draft());
+            self.tree.unmark_as_remnant();
+            drop(self.database.release_remnant());
         } else if !self.tree.is_to_be_deleted() {
-            self.database.keep_draft(Arc::clone(&self.tree));
+            self.database.keep_remnant(Arc::clone(&self.tree));
         }
         self.database.pin.store(u64::MAX, Ordering::Release);
         self.database.side_bytes.store(0, Ordering::Relaxed);

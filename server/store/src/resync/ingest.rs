@@ -145,14 +145,14 @@ fn run(
         index: IndexEdits::new(tree),
     };
     let early = || StoreError::from(ResyncError::EndedEarly);
-    // Each attempt adds a run. If damage prevents their merge, the revision removes it.
-    drop(room::compact(database, tree));
+    // Each attempt adds a run.
+    room::compact(database, tree)?;
     tree.ingest(|_, sink| {
         let mut revision = Revision::new(tree, sink);
         while merging.next.is_some() {
             match waiting.recv() {
                 Ok(Job::Chunk { chunk, packed, map }) => {
-                    room::check(database, packed.len() as u64, tree.disk_bytes())?;
+                    room::check_growth(database, tree, packed.len())?;
                     merging.chunk(&mut revision, &chunk, &packed, &map)?;
                 }
                 Ok(Job::Settle(merged)) => drop(merged.send(())),

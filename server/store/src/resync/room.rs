@@ -4,17 +4,19 @@
 //! what differs. How much that is shows only during the transfer.
 
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::Mode;
 use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
-use crate::reserve::resync_spare_bytes;
 use crate::tree::Tree;
 
 /// Tables are not shared if they have this many times the size of the state that replaces them.
 const OVERSIZE_FACTOR: u64 = 4;
 /// Number of runs above which a tree with shared tables is compacted. Rewriting such a table frees no space.
 const SHARED_RUNS_MAX: u64 = 48;
+/// Time after running out of room in which an attempt needs room for a whole copy, so that it cannot fail again.
+const CAUTIOUS_TIME: Duration = Duration::from_hours(1);
 
 /// Returns the tree for a state of about `bytes`. Fails if that clearly does not fit.
 pub(super) fn new_tree(
@@ -22,31 +24,70 @@ pub(super) fn new_tree(
     mode: Mode,
     bytes: u64,
 ) -> Result<Arc<Tree>, StoreError> {
-    let base = database.draft().unwrap_or_else(|| database.cells.tree());
-    let key_bytes = base.key_bytes();
-    let shares = mode == Mode::Merge || key_bytes / OVERSIZE_FACTOR < bytes;
-    let shared_bytes = if shares { key_bytes } else { 0 };
-    // The size of the source includes its garbage, its stubs and its indexes.
-    let needed = bytes.saturating_sub(shared_bytes + shared_bytes / 2);
-    let releasable = database.draft_bytes().saturating_sub(shared_bytes);
-    check(database, needed.saturating_sub(releasable), bytes)?;
+    let base = choose_base(database, mode, bytes);
+    let shared_bytes = base.as_ref().map_or(0, |it| it.key_bytes());
+    let outgrown_at = *database.outgrown_at.lock();
+    let needed = if outgrown_at.is_some_and(|at| at.elapsed() < CAUTIOUS_TIME) {
+        let own_bytes = if mode == Mode::Merge {
+            database.state_bytes()
+        } else {
+            0
+        };
+        bytes.saturating_add(own_bytes)
+    } else {
+        // The size of the source includes its garbage, its stubs and its indexes.
+        bytes.saturating_sub(shared_bytes + shared_bytes / 2)
+    };
+    let releasable = database.remnant_bytes().saturating_sub(shared_bytes);
+    // An empty state only frees space.
+    if bytes > 0 {
+        check(database, needed.saturating_sub(releasable))?;
+    }
     let tree = database.fresh_tree();
-    let mut prepared = tree.mark_as_draft();
-    if shares {
+    let mut prepared = tree.mark_as_remnant();
+    if let Some(base) = base {
         prepared = prepared.and_then(|()| tree.share_keys_of(&base));
     }
     prepared.inspect_err(|_| tree.delete_when_unused())?;
-    if check(database, needed, bytes).is_err() {
-        drop(database.release_draft());
+    if check(database, needed).is_err() {
+        drop(database.release_remnant());
     }
     Ok(tree)
 }
 
-/// Fails unless the volume has room for `needed` more bytes of a tree with `table_bytes`.
-pub(super) fn check(database: &Database, needed: u64, table_bytes: u64) -> Result<(), StoreError> {
+/// Returns the tree whose tables are worth sharing.
+fn choose_base(database: &Database, mode: Mode, bytes: u64) -> Option<Arc<Tree>> {
+    let own = database.cells.tree();
+    let base = match database.remnant() {
+        // The last attempt could not read a table, although it drops those with a wrong checksum.
+        Some(remnant) if remnant.damage().is_some() => return None,
+        Some(remnant) if remnant.key_bytes() >= own.key_bytes() / 2 => remnant,
+        _ => own,
+    };
+    let is_useful = mode == Mode::Merge || base.key_bytes() / OVERSIZE_FACTOR < bytes;
+    is_useful.then_some(base)
+}
+
+/// Fails unless a tree can grow by this many bytes, and then gives up its files. No manifest may name it.
+pub(super) fn check_growth(
+    database: &Database,
+    tree: &Tree,
+    bytes: usize,
+) -> Result<(), StoreError> {
+    if bytes == 0 {
+        return Ok(());
+    }
+    check(database, bytes as u64).inspect_err(|_| {
+        *database.outgrown_at.lock() = Some(Instant::now());
+        tree.delete_when_unused();
+        drop(database.release_remnant());
+    })
+}
+
+fn check(database: &Database, needed: u64) -> Result<(), StoreError> {
     let space = database.disk.space(&database.directory);
     let space = space.map_err(StoreError::io("ask for the disk's free space"))?;
-    let spare = resync_spare_bytes(space, table_bytes.max(database.cells.tree().disk_bytes()));
+    let spare = database.resync_spare_bytes(space, needed);
     let free = space.free_bytes;
     if free < needed.saturating_add(spare) {
         return Err(ResyncError::NoSpace {

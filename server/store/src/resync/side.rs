@@ -29,6 +29,8 @@ pub(super) struct Side {
     pub(super) tree_counts: Counts,
     /// Trees that a flush of the whole database has replaced.
     pub(super) retired: Vec<Arc<Tree>>,
+    /// Whether a manifest may name its tree, so that it is too late to give up for lack of room.
+    pub(super) is_named: bool,
     /// Records applied since memory use was last checked.
     unchecked_records: usize,
     /// Size of those records.
@@ -48,6 +50,7 @@ impl Side {
             scanned: VersionVector::new(),
             tree_counts: contents.counts,
             retired: Vec::new(),
+            is_named: false,
             unchecked_records: 0,
             unchecked_bytes: 0,
             logged: 0,
@@ -133,11 +136,9 @@ impl Side {
         let max = database.options.side_bytes;
         let (mut bytes, mut unsaved) = self.cells.memory();
         if unsaved.is_worth_writing(max, self.logged) {
-            room::check(
-                database,
-                unsaved.dirty as u64,
-                self.cells.tree().disk_bytes(),
-            )?;
+            if !self.is_named {
+                room::check_growth(database, &self.cells.tree(), unsaved.dirty)?;
+            }
             self.write_dirty(database)?;
             unsaved.dirty = 0;
             room::compact(database, &self.cells.tree())?;

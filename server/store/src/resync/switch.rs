@@ -90,6 +90,7 @@ impl FullResync {
 
         // The manifest may name the new tree from here on, even if storing it fails.
         self.is_named = true;
+        side.is_named = true;
         upkeep.tree_changed = true;
         database.store_manifest(&manifest, &tree)?;
         self.catch_up_local_log(side)?;

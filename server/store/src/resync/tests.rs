@@ -64,7 +64,7 @@ fn assert_equals_merging_the_logs(mode: Mode) {
         // The link in the other direction keeps streaming.
         let mut to_a = Link::new(&b.database, 0);
         if seed % 2 == 0 {
-            // This leaves a draft, which both sides then outdate.
+            // This leaves a remnant, which both sides then outdate.
             drop(Resync::scanned(&a, &b, mode));
             a.act_often(30);
             b.act_often(30);
@@ -213,7 +213,7 @@ fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
         to_c.apply(&c.database, u64::MAX);
         assert_eq!(b.digest(), c.digest(), "seed {seed}");
         assert_eq!(digest(&b.after_crash().1), c.digest(), "seed {seed}");
-        drop(b.database.release_draft());
+        drop(b.database.release_remnant());
         assert_survives_restart(b, seed);
     }
 }

@@ -63,6 +63,14 @@ impl Engine {
         }
     }
 
+    /// Returns the size of the tables of all open trees. A shared one counts for each of them.
+    pub(crate) fn table_bytes(&self) -> u64 {
+        match &self.backend {
+            Backend::Files(caches) => caches.table_bytes.load(Ordering::Relaxed),
+            Backend::Memory(_) => 0,
+        }
+    }
+
     pub(super) fn has_files(&self) -> bool {
         matches!(self.backend, Backend::Files(_))
     }

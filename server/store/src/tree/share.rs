@@ -19,7 +19,7 @@ use super::{Tree, TreeError};
 use crate::disk::{Disk, RealDisk};
 
 /// An empty file that tells the next start to keep the tree, although no manifest names it.
-const DRAFT_FILE: &str = "DRAFT";
+const REMNANT_FILE: &str = "REMNANT";
 
 /// Iterates over the parts of a run with the rows of keys, without stubs, index and pages. Skips unreadable ones.
 fn key_pieces(run: &Run) -> impl Iterator<Item = Piece> {
@@ -78,26 +78,26 @@ impl Tree {
         rows.next().is_some_and(|row| row.is_ok())
     }
 
-    /// Marks the tree as the draft of a full resync. If the mark is lost, so is only the progress of that resync.
-    pub(crate) fn mark_as_draft(&self) -> Result<(), TreeError> {
+    /// Marks the tree as the remnant of a full resync. If the mark is lost, so is only the progress of that resync.
+    pub(crate) fn mark_as_remnant(&self) -> Result<(), TreeError> {
         self.created()?;
         if let Some(directory) = self.directory() {
-            drop(RealDisk.create(&directory.join(DRAFT_FILE)));
+            drop(RealDisk.create(&directory.join(REMNANT_FILE)));
         }
         Ok(())
     }
 
     /// Removes that mark. It is ignored on a tree that a manifest has named.
-    pub(crate) fn unmark_as_draft(&self) {
+    pub(crate) fn unmark_as_remnant(&self) {
         if let Some(directory) = self.directory() {
-            drop(RealDisk.remove(&directory.join(DRAFT_FILE)));
+            drop(RealDisk.remove(&directory.join(REMNANT_FILE)));
         }
     }
 
     /// Whether the tree has that mark. One in memory always does.
-    pub(crate) fn is_draft(&self) -> bool {
+    pub(crate) fn is_remnant(&self) -> bool {
         self.directory()
-            .is_none_or(|it| it.join(DRAFT_FILE).exists())
+            .is_none_or(|it| it.join(REMNANT_FILE).exists())
     }
 }
 

@@ -95,7 +95,7 @@ fn finish(source: &Site, receiver: &Site, mode: Mode) -> Cost {
     resync.receiver.switch().unwrap();
     assert_eq!(receiver.digest(), source.digest());
     assert_eq!(receiver.database.cells.keys(), source.database.cells.keys());
-    assert_eq!(receiver.database.draft_bytes(), 0);
+    assert_eq!(receiver.database.remnant_bytes(), 0);
     assert_no_page_is_lost_or_leaked(&receiver.database);
     cost
 }
@@ -173,7 +173,7 @@ fn ten_interruptions_add_little_to_a_first_copy() {
 }
 
 #[test]
-fn a_draft_survives_a_crash_and_brings_no_deleted_key_back() {
+fn a_remnant_survives_a_crash_and_brings_no_deleted_key_back() {
     let mut source = master_with_strings();
     let mut receiver = Site::new(2, 0);
     let unfinished = transfer(&source, &receiver, DATA_BYTES);
@@ -204,21 +204,21 @@ fn damage_that_nobody_has_noticed_is_fetched_and_not_shared() {
 }
 
 #[test]
-fn a_draft_goes_after_hours_or_with_its_database() {
+fn a_remnant_goes_after_hours_or_with_its_database() {
     let source = master_with_strings();
     let receiver = Site::new(2, 0);
     let database = &receiver.database;
     drop(transfer(&source, &receiver, CHUNK_BYTES));
-    database.review_draft(Instant::now() + Duration::from_hours(1));
-    assert!(database.draft_bytes() > 0);
-    database.review_draft(Instant::now() + Duration::from_hours(7));
-    assert_eq!(database.draft_bytes(), 0);
+    database.review_remnant(Instant::now() + Duration::from_hours(1));
+    assert!(database.remnant_bytes() > 0);
+    database.review_remnant(Instant::now() + Duration::from_hours(7));
+    assert_eq!(database.remnant_bytes(), 0);
 
     drop(transfer(&source, &receiver, CHUNK_BYTES));
     let directory = receiver
         .directory
         .path()
-        .join(database.draft().unwrap().name());
+        .join(database.remnant().unwrap().name());
     database.discard().unwrap();
     assert!(!directory.exists());
 }
@@ -229,4 +229,18 @@ fn a_state_that_cannot_fit_is_refused_at_the_start() {
     let refused = crate::resync::room::new_tree(&receiver.database, Mode::Replace, 1 << 60);
     let text = refused.unwrap_err().to_string();
     assert!(text.contains(&(1u64 << 60).to_string()), "{text}");
+}
+
+#[test]
+fn an_attempt_that_runs_out_of_room_leaves_no_files() {
+    let source = master_with_strings();
+    let receiver = Site::new(2, 0);
+    drop(transfer(&source, &receiver, CHUNK_BYTES));
+    let resync = transfer(&source, &receiver, CHUNK_BYTES);
+    let tree = &resync.receiver.tree;
+    let directory = tree.directory().unwrap().to_owned();
+    crate::resync::room::check_growth(&receiver.database, tree, 1 << 60).unwrap_err();
+    drop(resync);
+    assert_eq!(receiver.database.remnant_bytes(), 0);
+    assert!(!directory.exists());
 }
