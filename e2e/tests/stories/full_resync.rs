@@ -201,3 +201,37 @@ fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()
     ));
     Ok(())
 }
+
+#[test]
+fn a_returning_replica_receives_only_what_differs() -> Result<()> {
+    const DATA_BYTES: u64 = 20_000 * 500;
+    let _story = Story::begin();
+    let primary = primary_with_short_log()?;
+    let proxy = Proxy::to_links_of(primary.port())?;
+    let replica = replica_of(proxy.port(), &[])?;
+    let both = [primary.instance(), replica.instance()];
+    let data = Load::new("data", 0..20_000).with_value_bytes(500);
+    data.write(primary.instance(), CLIENTS)?;
+    wait_until_equal(&both, EQUAL_TIMEOUT)?;
+
+    proxy.cut();
+    let changed = Load::new("data", 0..20).tagged("new");
+    changed.write(primary.instance(), 1)?;
+    let port = proxy.port().to_string();
+    replica
+        .instance()
+        .ask::<()>(&["SLAVEOF", "127.0.0.1", &port, "force"])?;
+    let before = proxy.bytes();
+    proxy.heal();
+    wait_for("the end of a full resync", TIMEOUT, || {
+        let links = replica.instance().status()?.links;
+        let has_ended = links
+            .iter()
+            .any(|it| it.full_resyncs > 0 && it.state == LinkState::Streaming);
+        Ok(has_ended.then_some(()))
+    })?;
+    wait_until_equal(&both, EQUAL_TIMEOUT)?;
+    let bytes = proxy.bytes() - before;
+    ensure!(bytes < DATA_BYTES / 50, "{bytes} bytes crossed the link");
+    Ok(())
+}
