@@ -61,6 +61,7 @@ use crate::module_types::{self, EarlierReceivers};
 use crate::numbering::{Numberings, is_entry};
 use crate::place::Place;
 use crate::record_info::RecordInfo;
+use crate::remnant::Remnant;
 use crate::scan_step::ScanStep;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
@@ -239,7 +240,7 @@ pub struct Database {
     pub(crate) failed_scan: Mutex<Option<ScanStep>>,
     /// Heap bytes of the objects of the full resync that is being received.
     pub(crate) side_bytes: AtomicUsize,
-    remnant: Mutex<Option<remnant::Remnant>, order::Innermost>,
+    remnant: Mutex<Option<Remnant>, order::Innermost>,
     /// When a full resync last ran out of room.
     pub(crate) outgrown_at: Mutex<Option<std::time::Instant>, order::Innermost>,
     next_tree: Arc<AtomicU64>,

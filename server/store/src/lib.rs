@@ -25,6 +25,7 @@ mod place;
 mod prefetch;
 mod readers;
 mod record_info;
+mod remnant;
 pub mod reserve;
 pub mod resync;
 mod scan_step;

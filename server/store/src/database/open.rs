@@ -2,7 +2,6 @@
 
 use super::apply::lock_effects;
 use super::begin::{Repair, begin};
-use super::remnant::Remnant;
 use super::unknown::UnknownKeys;
 use super::upkeep::Upkeep;
 use super::{Commit, Database, Options};
@@ -16,6 +15,7 @@ use crate::log::{
 };
 use crate::manifest::Manifest;
 use crate::record_info::RecordInfo;
+use crate::remnant::Remnant;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
 use std::io;

@@ -1,51 +1,19 @@
-//! The *remnant*: the tree that an interrupted full resync has left, so that the next one need not begin again.
-//!
-//! No client reads it, and nothing relies on its contents. It can therefore be removed at any time.
+//! Keeps the [`Remnant`] of a full resync until the next attempt, unless it is in the way.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Database;
 use crate::background::free;
 use crate::disk::Space;
+use crate::remnant::Remnant;
 use crate::reserve::spare_bytes;
-use crate::tree::{Engine, Tree};
+use crate::tree::Tree;
 
 /// Time for which a remnant waits for the next attempt.
 const KEPT_TIME: Duration = Duration::from_hours(6);
 /// Fraction of a small volume that a full resync leaves free.
 const SPARE_PART: u64 = 8;
-
-#[derive(Debug)]
-pub(super) struct Remnant {
-    pub(super) tree: Arc<Tree>,
-    bytes: u64,
-    has_pages: bool,
-    since: Instant,
-}
-
-impl Remnant {
-    fn new(tree: Arc<Tree>) -> Self {
-        Self {
-            bytes: tree.disk_bytes(),
-            has_pages: tree.has_pages(),
-            since: Instant::now(),
-            tree,
-        }
-    }
-
-    /// Opens the largest remnant among these trees, which must be newer than that of the manifest.
-    pub(super) fn find<'p>(
-        engine: &Engine,
-        trees: impl Iterator<Item = &'p PathBuf>,
-    ) -> Option<Self> {
-        let opened = trees.filter_map(|path| Tree::open(engine, path).ok());
-        let remnants = opened.filter(|tree| tree.is_remnant() && !tree.is_empty());
-        let largest = remnants.max_by_key(Tree::disk_bytes)?;
-        Some(Self::new(Arc::new(largest)))
-    }
-}
 
 impl Database {
     /// Returns the space that a full resync leaves free when it has added this many bytes.
@@ -58,19 +26,17 @@ impl Database {
         self.remnant.lock().as_ref().map(|it| Arc::clone(&it.tree))
     }
 
-    /// Returns the size of the files that an interrupted full resync has left. The database may share some of them.
+    /// Returns the size of the rows that an interrupted full resync has left. The database may share some of them.
     pub fn remnant_bytes(&self) -> u64 {
         self.remnant.lock().as_ref().map_or(0, |it| it.bytes)
     }
 
     /// Keeps the tree of an interrupted full resync, unless that of an earlier one has come further.
     pub(crate) fn keep_remnant(&self, tree: Arc<Tree>) {
-        let is_intact = tree.damage().is_none();
         let new = Remnant::new(tree);
         let mut slot = self.remnant.lock();
         let unwanted = match &mut *slot {
-            // An attempt starts with the earlier one's keys, but has to copy its large collections again.
-            Some(earlier) if is_intact && earlier.bytes > new.bytes && earlier.has_pages => {
+            Some(earlier) if earlier.is_ahead_of(&new) => {
                 earlier.since = new.since;
                 Some(new)
             }

@@ -213,6 +213,10 @@ impl Packer {
         remnant: &Tree,
         part: &WantedPart<'_>,
     ) -> Result<(), StoreError> {
+        if !remnant.has_pages() {
+            // Its revision may be unfinished, and the shared rows then refer to the pages of another tree.
+            return Ok(());
+        }
         let Some(state) = remnant.get(hash_key(part.key), part.key)? else {
             return Ok(());
         };

@@ -29,6 +29,14 @@ fn key_pieces(run: &Run) -> impl Iterator<Item = Piece> {
 }
 
 impl Tree {
+    /// Returns the size of all rows, without the parts of shared tables that belong only to the other tree.
+    pub(crate) fn row_bytes(&self) -> u64 {
+        match self.files() {
+            Some(files) => files.version().runs.iter().map(Run::bytes).sum(),
+            None => self.disk_bytes(),
+        }
+    }
+
     /// Returns the size of the rows that [`share_keys_of`](Self::share_keys_of) would take from this tree.
     pub(crate) fn key_bytes(&self) -> u64 {
         let Some(files) = self.files() else {

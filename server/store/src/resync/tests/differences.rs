@@ -153,6 +153,21 @@ fn only_the_changed_part_of_a_large_collection_is_sent() {
 }
 
 #[test]
+fn shared_rows_without_their_pages_do_not_count_as_damage() {
+    let mut source = master_with_strings();
+    source.command(|draft| {
+        for field in 0..2_000u32 {
+            draft.put(b"hash", Kind::Hash, &field.to_be_bytes(), b"value");
+        }
+    });
+    let receiver = copy(&source);
+    drop(transfer(&source, &receiver, 0));
+    let remnant = receiver.database.remnant().unwrap();
+    finish(&source, &receiver, Mode::Replace);
+    assert_eq!(remnant.damage(), None);
+}
+
+#[test]
 fn ten_interruptions_add_little_to_a_first_copy() {
     for source in [master_with_strings(), master_with_large_collections()] {
         let whole_bytes = finish(&source, &Site::new(2, 0), Mode::Replace).sent_bytes;

@@ -1,7 +1,7 @@
 //! Databases that write at random, and links between them without a network.
 
 use crate::database::{Applied, Database, Options, OriginMap};
-use crate::disk::{Disk, DiskFile, RealDisk};
+use crate::disk::{Disk, DiskFile, RealDisk, Space};
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
@@ -67,6 +67,9 @@ impl Disk for Images {
     }
     fn create_dir(&self, path: &Path) -> io::Result<()> {
         self.real.create_dir(path)
+    }
+    fn space(&self, path: &Path) -> io::Result<Space> {
+        self.real.space(path)
     }
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         self.real.read(path)
