@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tandem_merge::{Object, OriginIndex, PartEnd};
 
-use super::image::{Buffers, Image, whole};
+use super::image::{visit_range, whole};
 use super::outline::{Found, Outline};
 use super::packed::{PackedObjects, pack_later, pack_object, part_of};
 use super::part::{PartRange, copy_part};
@@ -18,8 +18,6 @@ use crate::tree::{ReadScope, Tree};
 
 /// Largest number of outlines whose chunks have not arrived.
 pub const OUTLINES_MAX: usize = 64;
-/// Bytes of resident objects that are copied at a time.
-const IMAGE_BYTES: usize = 256 << 10;
 /// The search for a chunk reads this many times its size, within the bounds below, however much the range holds here.
 const READ_FACTOR: u64 = 4;
 const READ_BYTES_MIN: u64 = 1 << 20;
@@ -167,22 +165,9 @@ impl Packer {
     }
 
     fn read_range(&mut self, database: &Database, outline: &Outline<'_>) -> Result<(), StoreError> {
-        let mut first = outline.first;
-        loop {
-            let image = Image::take(
-                database,
-                first,
-                outline.last,
-                IMAGE_BYTES,
-                Buffers::default(),
-            )?;
-            let last = image.last;
-            image.visit(|_, key, state| Ok(self.add(key, state)))?;
-            if last == outline.last || self.bytes_left == 0 {
-                return Ok(());
-            }
-            first = last + 1;
-        }
+        visit_range(database, outline.first, outline.last, |key, state| {
+            self.add(key, state)
+        })
     }
 
     fn read_range_of_remnant(

@@ -14,6 +14,8 @@ use tandem_merge::{Object, VersionVector, is_paged};
 
 /// A slice is copied whole if it exceeds the wanted size by at most this factor.
 const SLICE_PARTS: usize = 8;
+/// Bytes of resident objects that [`visit_range`] copies at a time.
+const IMAGE_BYTES: usize = 256 << 10;
 /// Prefetch distance in objects.
 const FETCHED_AHEAD: usize = 8;
 
@@ -160,6 +162,29 @@ impl Image {
         visit(&buffers, stored.into_iter().flatten(), each)?;
         buffers.spans.clear();
         Ok(buffers)
+    }
+}
+
+/// Calls `each` with the keys and states in a range of one stripe, until it returns false. The range is read in several
+/// images, so it is not one snapshot.
+pub(super) fn visit_range(
+    database: &Database,
+    mut first: u64,
+    last: u64,
+    mut each: impl FnMut(&[u8], Option<&[u8]>) -> bool,
+) -> Result<(), StoreError> {
+    let mut wants_more = true;
+    loop {
+        let image = Image::take(database, first, last, IMAGE_BYTES, Buffers::default())?;
+        let reached = image.last;
+        image.visit(|_, key, state| {
+            wants_more = each(key, state);
+            Ok(wants_more)
+        })?;
+        if reached >= last || !wants_more {
+            return Ok(());
+        }
+        first = reached + 1;
     }
 }
 

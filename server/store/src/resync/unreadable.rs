@@ -1,13 +1,10 @@
 //! Remembers where a scan has met damage, so that the next full resync fails at once and not after most of its transfer.
 
-use super::image::{Buffers, Image};
+use super::image::visit_range;
 use super::part::copy_part;
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::scan_step::ScanStep;
-
-/// Bytes of resident objects that are copied at a time.
-const IMAGE_BYTES: usize = 256 << 10;
 
 impl Database {
     /// Remembers a step that has failed, if the tree is to blame.
@@ -26,22 +23,12 @@ impl Database {
         let step = self.failed_scan.lock().clone();
         match step {
             None => Ok(()),
-            Some(ScanStep::Range { first, last }) => self.read_range(first, last),
+            Some(ScanStep::Range { first, last }) => visit_range(self, first, last, |_, _| true),
             Some(ScanStep::Part {
                 key,
                 from,
                 bytes_max,
             }) => copy_part(self, &key, (from.as_ref(), None), bytes_max).map(drop),
         }
-    }
-
-    fn read_range(&self, first: u64, last: u64) -> Result<(), StoreError> {
-        let mut next = Some(first);
-        while let Some(from) = next.filter(|from| *from <= last) {
-            let image = Image::take(self, from, last, IMAGE_BYTES, Buffers::default())?;
-            next = image.last.checked_add(1);
-            image.visit(|_, _, _| Ok(true))?;
-        }
-        Ok(())
     }
 }
