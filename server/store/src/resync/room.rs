@@ -1,13 +1,14 @@
 //! Creates the tree of a full resync, and keeps it from filling the volume.
 //!
 //! The tree begins with the tables of the last attempt, or else with those of the database, so it needs room only for
-//! what differs. How much that is shows only during the transfer.
+//! what differs. That amount is not known in advance.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use super::Mode;
 use crate::database::Database;
+use crate::disk::Space;
 use crate::error::{ResyncError, StoreError};
 use crate::tree::Tree;
 
@@ -68,7 +69,7 @@ fn choose_base(database: &Database, mode: Mode, bytes: u64) -> Option<Arc<Tree>>
     is_useful.then_some(base)
 }
 
-/// Fails unless a tree can grow by this many bytes, and then gives up its files. No manifest may name it.
+/// Checks that a tree can grow by this many bytes. If not, it is marked for removal. No manifest may name it.
 pub(super) fn check_growth(
     database: &Database,
     tree: &Tree,
@@ -87,6 +88,10 @@ pub(super) fn check_growth(
 fn check(database: &Database, needed: u64) -> Result<(), StoreError> {
     let space = database.disk.space(&database.directory);
     let space = space.map_err(StoreError::io("ask for the disk's free space"))?;
+    compare(database, space, needed)
+}
+
+fn compare(database: &Database, space: Space, needed: u64) -> Result<(), StoreError> {
     let spare = database.resync_spare_bytes(space, needed);
     let free = space.free_bytes;
     if free < needed.saturating_add(spare) {
@@ -105,4 +110,37 @@ pub(super) fn compact(database: &Database, tree: &Tree) -> Result<(), StoreError
     let is_due = || !tree.shares_tables() || tree.compaction_report().runs > SHARED_RUNS_MAX;
     while is_due() && database.compact_step_of(tree)? {}
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::reserve::SPARE_BYTES;
+    use crate::resync::tests::world::Site;
+
+    #[test]
+    fn a_refusal_states_the_needed_and_free_bytes() {
+        let site = Site::new(1, 0);
+        let fits = |free_bytes, needed| {
+            let space = Space {
+                free_bytes,
+                total_bytes: 1 << 40,
+            };
+            compare(&site.database, space, needed)
+        };
+        assert!(fits((10 << 20) + SPARE_BYTES, 10 << 20).is_ok());
+        assert!(fits((100 << 30) + SPARE_BYTES, 100 << 30).is_err());
+        let error = fits(5_000, 1_000_000).expect_err("refused").to_string();
+        assert!(
+            error.contains("1000000") && error.contains("5000"),
+            "{error}"
+        );
+    }
+
+    #[test]
+    fn a_disk_with_room_is_accepted() {
+        let site = Site::new(1, 0);
+        check(&site.database, 1).expect("a byte fits");
+        check(&site.database, u64::MAX / 2).expect_err("this never fits");
+    }
 }

@@ -57,7 +57,7 @@ impl Drop for Guide {
         if *self.is_listed.get_mut() {
             return;
         }
-        // Most of the work of a removal is done by whoever closes the file last.
+        // The kernel frees a removed file's blocks on its last close, which can be slow.
         let open = self
             .is_left_to_readers
             .get_mut()

@@ -86,7 +86,7 @@ impl Tree {
         rows.next().is_some_and(|row| row.is_ok())
     }
 
-    /// Marks the tree as the remnant of a full resync. If the mark is lost, so is only the progress of that resync.
+    /// Marks the tree as the remnant of a full resync. Losing the mark only loses the progress of that resync.
     pub(crate) fn mark_as_remnant(&self) -> Result<(), TreeError> {
         self.created()?;
         if let Some(directory) = self.directory() {
