@@ -57,8 +57,8 @@ mod rules;
 mod session;
 
 pub use session::{
-    backoff, endpoint, handshake, host, receiver, reservation_table, source, state, throttle, view,
-    window,
+    backoff, endpoint, handshake, host, paused, receiver, reservation_table, source, state,
+    throttle, view, window,
 };
 
 pub use clock::Now;

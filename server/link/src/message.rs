@@ -137,6 +137,23 @@ pub enum Message<'a> {
         /// Time in the `Ping`, [`RECEIVING`] or [`SYNC_WANTED`].
         asked_ms: u64,
     },
+    /// Asks a receiver that [resumes](Hello::resumes) whether it has begun this full resync on an earlier connection.
+    FullQuery {
+        /// Number of the database.
+        database: u32,
+    },
+    /// Answer to `FullQuery`.
+    FullBookmark {
+        /// Number of the database.
+        database: u32,
+        /// Encoded by the store; empty if there is nothing to continue.
+        bookmark: &'a [u8],
+    },
+    /// Continues the full resync at the bookmark, in place of `FullBegin`.
+    FullResumed {
+        /// Number of the database.
+        database: u32,
+    },
     /// Begins the full resync of a database.
     FullBegin {
         /// Number of the database.
@@ -182,7 +199,7 @@ pub enum Message<'a> {
         /// Keys and states in the order of their hashes, packed by the store. After an outline, only the requested ones.
         packed: &'a [u8],
     },
-    /// Ends the scan. The log since the start of the scan follows.
+    /// Ends the scan. The rest of the log since its start follows.
     FullEnd {
         /// Number of the database.
         database: u32,

@@ -5,6 +5,7 @@ pub mod backoff;
 pub mod endpoint;
 pub mod handshake;
 pub mod host;
+pub mod paused;
 pub mod receiver;
 pub mod reservation_table;
 pub mod source;

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //! source    begin: history H0, LSN L0 ─▶ chunks in order of the hash, then parts of large objects, each as of one
-//!           moment ─▶ log from L0
+//!           moment; beside and after them, the log from L0
 //! receiver  floor = join(local history O0, H0)
 //!           chunk ∪ local objects of the same range ─▶ one sorted run of a new tree          (old data serve)
-//!           source's log from L0, local log from O0 ─▶ side cells over that tree
+//!           source's log from L0 (`spool`), local log from O0 ─▶ side cells over that tree
 //!           side dirty ─▶ tree, manifest names it ─▶ pause, last local records, swap
 //! ```
 //!
@@ -16,11 +16,12 @@
 //!
 //! Two things save work without changing that result. A chunk travels without the objects that the receiver has
 //! (`outline`), and the new tree begins with existing tables, to which only differences are added (`room`). Both also use
-//! the tree of an interrupted attempt.
+//! the tree of an interrupted attempt, if that cannot simply continue (`bookmark`).
 //!
 //! A damaged master cannot read its objects, so it is *refilled*: the floor is H0 alone, and the local log is replayed
 //! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
+mod bookmark;
 mod compare;
 mod digests;
 mod discard;
@@ -34,6 +35,7 @@ mod part;
 mod room;
 mod side;
 mod source;
+mod spool;
 mod switch;
 #[cfg(test)]
 pub(crate) mod tests;

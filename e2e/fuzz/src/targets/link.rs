@@ -92,6 +92,7 @@ fn handshake() -> [Message<'static>; 5] {
         knows_swaps: false,
         knows_module_types: false,
         compares: false,
+        resumes: false,
     };
     let welcome = Welcome {
         cluster_id: "c".to_owned(),

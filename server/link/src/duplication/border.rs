@@ -21,6 +21,9 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::Records { database, .. }
         | Message::Head { database, .. }
         | Message::Held { database, .. }
+        | Message::FullQuery { database }
+        | Message::FullBookmark { database, .. }
+        | Message::FullResumed { database }
         | Message::FullBegin { database, .. }
         | Message::FullOutline { database, .. }
         | Message::FullRequest { database, .. }

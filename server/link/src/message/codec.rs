@@ -40,6 +40,9 @@ pub(super) mod kind {
     pub(in crate::message) const COMMITTED: u8 = 24;
     pub(in crate::message) const FULL_OUTLINE: u8 = 25;
     pub(in crate::message) const FULL_REQUEST: u8 = 26;
+    pub(in crate::message) const FULL_QUERY: u8 = 27;
+    pub(in crate::message) const FULL_BOOKMARK: u8 = 28;
+    pub(in crate::message) const FULL_RESUMED: u8 = 29;
 }
 
 impl Message<'_> {
@@ -199,6 +202,12 @@ impl Message<'_> {
                 put_varint(out, *bytes);
                 out.extend_from_slice(history);
             }
+            Self::FullQuery { database } => start(out, kind::FULL_QUERY, *database),
+            Self::FullBookmark { database, bookmark } => {
+                start(out, kind::FULL_BOOKMARK, *database);
+                out.extend_from_slice(bookmark);
+            }
+            Self::FullResumed { database } => start(out, kind::FULL_RESUMED, *database),
             Self::FullOutline { database, outline } => {
                 start(out, kind::FULL_OUTLINE, *database);
                 out.extend_from_slice(outline);
@@ -347,7 +356,7 @@ fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, Decode
 fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
     if !matches!(
         which,
-        kind::FULL_BEGIN..=kind::FULL_DONE | kind::FULL_OUTLINE | kind::FULL_REQUEST
+        kind::FULL_BEGIN..=kind::FULL_DONE | kind::FULL_OUTLINE..=kind::FULL_RESUMED
     ) {
         return Err(MessageError::Type(which));
     }
@@ -359,6 +368,12 @@ fn take_full<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageEr
             bytes: r.varint("bytes")?,
             history: r.rest(),
         },
+        kind::FULL_QUERY => Message::FullQuery { database },
+        kind::FULL_BOOKMARK => Message::FullBookmark {
+            database,
+            bookmark: r.rest(),
+        },
+        kind::FULL_RESUMED => Message::FullResumed { database },
         kind::FULL_OUTLINE => Message::FullOutline {
             database,
             outline: r.rest(),

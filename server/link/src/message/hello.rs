@@ -63,6 +63,8 @@ pub struct Hello {
     pub knows_module_types: bool,
     /// Whether it wants outlines in a full resync, to compare with its own data. Earlier releases ignore this.
     pub compares: bool,
+    /// Whether it takes records during the scan of a full resync, and can continue one. Earlier releases ignore this.
+    pub resumes: bool,
     /// Host at which others can reach it; empty to use the address of the connection.
     pub host: String,
     /// Its client port.

@@ -64,7 +64,8 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
             | u8::from(hello.can_vote) << 2
             | u8::from(hello.knows_swaps) << 3
             | u8::from(hello.knows_module_types) << 4
-            | u8::from(hello.compares) << 5,
+            | u8::from(hello.compares) << 5
+            | u8::from(hello.resumes) << 6,
     );
     put_prefixed(out, hello.host.as_bytes());
     put_varint(out, u64::from(hello.port));
@@ -134,6 +135,7 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         knows_swaps: flags & 8 != 0,
         knows_module_types: flags & 16 != 0,
         compares: flags & 32 != 0,
+        resumes: flags & 64 != 0,
         host,
         port,
         password,

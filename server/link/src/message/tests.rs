@@ -56,6 +56,7 @@ pub(super) fn hello() -> Hello {
         knows_swaps: false,
         knows_module_types: false,
         compares: true,
+        resumes: true,
     }
 }
 
@@ -108,6 +109,12 @@ fn of_a_full_resync() -> Vec<Message<'static>> {
             database: 1,
             outline: b"digests",
         },
+        Message::FullQuery { database: 1 },
+        Message::FullBookmark {
+            database: 1,
+            bookmark: b"here",
+        },
+        Message::FullResumed { database: 1 },
         Message::FullRequest {
             database: 1,
             request: b"bits",

@@ -2,6 +2,7 @@
 //! limit of concurrent full resyncs.
 
 use crate::quorum::Quorum;
+use crate::session::paused::PausedResyncs;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::view::{SharedView, View};
 use std::collections::BTreeMap;
@@ -20,6 +21,8 @@ pub struct Endpoint {
     /// Limits the full resync of an arriving partition to one voter at a time. The resync delays that voter's other
     /// databases, so the remaining voters have to form the majority.
     pub(crate) voter_turn: Permits,
+    /// Full resyncs of this instance that wait for their next connection.
+    pub paused: PausedResyncs,
     /// Number of resyncs served since the process started.
     pub served: Served,
     /// State of quorum mode.
@@ -49,6 +52,7 @@ impl Endpoint {
             reservations,
             full_resyncs: Permits::new(full_resyncs_max),
             voter_turn: Permits::new(1),
+            paused: PausedResyncs::default(),
             served: Served::default(),
             quorum: Arc::default(),
             views: Mutex::default(),

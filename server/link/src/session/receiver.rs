@@ -13,6 +13,7 @@ mod error;
 mod full_resync;
 mod hello;
 mod incoming;
+mod resume;
 mod session;
 mod voting;
 

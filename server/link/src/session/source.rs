@@ -12,6 +12,7 @@ mod feed;
 mod offers;
 mod pulse;
 mod receiver;
+mod scanning;
 mod session;
 mod settings;
 mod survivors;
@@ -20,4 +21,4 @@ pub use answer::{answer_database, answer_databases, check_not_cloned, check_serv
 pub use feed::FeedError;
 pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
 pub use session::SourceSession;
-pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings};
+pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings, scan_inline};

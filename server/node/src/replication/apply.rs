@@ -12,6 +12,7 @@ use crate::instance::identity::StoredRole;
 use crate::notify::unblock::serve_received;
 use smallvec::SmallVec;
 use std::io;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::Now;
@@ -101,6 +102,15 @@ impl Applier {
             if self.upstream.wanted.kind == LinkKind::Handover && session.is_complete() {
                 return Ok(());
             }
+            if session.has_backlog() && queue.is_empty() && !queue.is_closed() {
+                let flow = self.step(&mut session, outgoing, 0, |session, now, out| {
+                    session.work_off_backlog(self, now, out)
+                })?;
+                if flow.is_break() {
+                    return Ok(());
+                }
+                continue;
+            }
             let Some(received) = queue.blocking_recv() else {
                 return Ok(());
             };
@@ -130,52 +140,69 @@ impl Applier {
                 self.publish((publisher, number), database, topic, channel, payload);
                 continue;
             }
-            let mut answer = Vec::new();
-            let taken = self.timed(|now| session.message(self, message, now, &mut answer));
-            let progress = session.take_progress();
-            let appended = progress.appended;
-            let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
-            let has_begun_again = progress.switched.iter().any(gave_up);
-            let changed = progress.switched.iter().map(|one| one.database);
-            let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
-            if !progress.switched.is_empty() && !session.is_resyncing() {
-                *self.upstream.requested_resync.lock() = None;
-            }
-            if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
-                let mut requested = self.upstream.requested_resync.lock();
-                requested.get_or_insert(FullMode::Merge);
-            }
-
-            // Before the ack, so that `WAIT` also waits until changed users are in effect.
-            if changed.contains(&SYSTEM) {
-                self.shared
-                    .load_system_state()
-                    .map_err(ReceiveError::from)?;
-            }
-            self.note(progress);
-            if !answer.is_empty() {
-                drop(outgoing.send(answer));
-            }
-            taken?;
-            for number in changed {
-                self.serve_waiting(number)?;
-            }
-            if has_begun_again {
+            let bytes = received.payload.len();
+            let flow = self.step(&mut session, outgoing, bytes, |session, now, out| {
+                session.message(self, message, now, out)
+            })?;
+            if flow.is_break() {
                 return Ok(());
             }
-            // A switchover between clusters waits until the catalog is durable everywhere.
-            let syncs = self.sync_always || session.must_sync();
-            if let Some(number) = appended.filter(|number| syncs || *number == SYSTEM) {
-                self.sync(number)?;
-                let mut answer = Vec::new();
-                session.acks().durable(&mut answer);
-                drop(outgoing.send(answer));
-            }
-            if appended.is_some() {
-                let bytes = received.payload.len() as u64;
-                self.shared.instance.pressure.wrote(bytes);
-            }
         }
+    }
+
+    /// Lets the session work on this many received bytes, and acts on the result. Breaks if the state was discarded.
+    fn step(
+        &self,
+        session: &mut ReceiverSession,
+        outgoing: &UnboundedSender<Vec<u8>>,
+        bytes: usize,
+        work: impl FnOnce(&mut ReceiverSession, Now, &mut Vec<u8>) -> Result<(), ReceiveError>,
+    ) -> Result<ControlFlow<()>, ApplyError> {
+        let mut answer = Vec::new();
+        let taken = self.timed(|now| work(session, now, &mut answer));
+        let progress = session.take_progress();
+        let appended = progress.appended;
+        let gave_up = |switched: &Switched| switched.mode == FullMode::Overwrite;
+        let has_begun_again = progress.switched.iter().any(gave_up);
+        let changed = progress.switched.iter().map(|one| one.database);
+        let changed: SmallVec<[u32; 2]> = changed.chain(appended).collect();
+        if !progress.switched.is_empty() && !session.is_resyncing() {
+            *self.upstream.requested_resync.lock() = None;
+        }
+        if matches!(taken, Err(ReceiveError::Store(StoreError::NeedsState))) {
+            let mut requested = self.upstream.requested_resync.lock();
+            requested.get_or_insert(FullMode::Merge);
+        }
+
+        // Before the ack, so that `WAIT` also waits until changed users are in effect.
+        if changed.contains(&SYSTEM) {
+            self.shared
+                .load_system_state()
+                .map_err(ReceiveError::from)?;
+        }
+        self.note(progress);
+        if !answer.is_empty() {
+            drop(outgoing.send(answer));
+        }
+        taken?;
+        for number in changed {
+            self.serve_waiting(number)?;
+        }
+        if has_begun_again {
+            return Ok(ControlFlow::Break(()));
+        }
+        // A switchover between clusters waits until the catalog is durable everywhere.
+        let syncs = self.sync_always || session.must_sync();
+        if let Some(number) = appended.filter(|number| syncs || *number == SYSTEM) {
+            self.sync(number)?;
+            let mut answer = Vec::new();
+            session.acks().durable(&mut answer);
+            drop(outgoing.send(answer));
+        }
+        if appended.is_some() {
+            self.shared.instance.pressure.wrote(bytes as u64);
+        }
+        Ok(ControlFlow::Continue(()))
     }
 
     /// Publishes when a replica began to apply a message, so that a script can tell if its locks delay replication.

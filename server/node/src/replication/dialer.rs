@@ -4,6 +4,7 @@ use super::receive;
 use super::receive::LinkEnd;
 use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
+use crate::base::machine::now;
 use crate::base::random::random_u64;
 use crate::instance::identity::{Peer, StoredRole};
 use std::sync::atomic::Ordering;
@@ -45,6 +46,20 @@ pub(super) async fn supervise(shared: Arc<Shared>) {
         let generation = shared.instance.generation();
         adjust(&shared);
         shared.instance.changed(generation).await;
+    }
+}
+
+/// Interval at which paused full resyncs are reviewed.
+const REVIEW_PERIOD: Duration = Duration::from_millis(500);
+
+/// Gives up the paused full resyncs that no link will continue.
+pub(super) async fn review_paused(shared: Arc<Shared>) {
+    let endpoint = &shared.endpoint;
+    loop {
+        tokio::time::sleep(REVIEW_PERIOD).await;
+        for paused in endpoint.paused.take_outdated(endpoint.run(), now()) {
+            shared.runtime.spawn_blocking(move || drop(paused));
+        }
     }
 }
 

@@ -44,6 +44,7 @@ pub(crate) fn hello(
         knows_swaps: true,
         knows_module_types: true,
         compares: has_objects_to_compare(&shared.instance.store),
+        resumes: true,
         host: settings.announce_host.clone(),
         port: settings.announce_port,
         password: password.map_or_else(Vec::new, |secret| secret.expose().into()),

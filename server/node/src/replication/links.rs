@@ -35,6 +35,7 @@ impl Drop for Links {
         for task in &self.tasks {
             task.abort();
         }
+        self.shared.endpoint.paused.close();
         for dial in self.shared.dials.lock().drain(..) {
             dial.stop();
         }
@@ -70,6 +71,8 @@ impl Links {
         }
         let supervise = dialer::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(supervise).abort_handle());
+        let review = dialer::review_paused(Arc::clone(&shared));
+        tasks.push(shared.runtime.spawn(review).abort_handle());
         Ok(Arc::new(Self { shared, tasks }))
     }
 

@@ -2,6 +2,7 @@
 
 mod interrupted;
 mod modes;
+mod stepwise;
 mod violations;
 
 use crate::support::{Node, Setup, converged, start_diverged, until};

@@ -15,7 +15,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
 
 /// A hello of the former release, which carries its password.
-fn hello(password: &str) -> Hello {
+pub(crate) fn hello(password: &str) -> Hello {
     Hello {
         format: FORMAT_FORMER,
         kind: LinkKind::Replica,
@@ -36,6 +36,7 @@ fn hello(password: &str) -> Hello {
         knows_swaps: false,
         knows_module_types: false,
         compares: false,
+        resumes: false,
     }
 }
 

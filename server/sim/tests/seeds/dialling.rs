@@ -60,6 +60,9 @@ impl World {
     pub(crate) fn dial(&mut self, at: usize) {
         self.adjust_dials(at);
         let instance = &self.instances[at];
+        let endpoint = &instance.endpoint;
+        let now = instance.clocks(self.now_ms);
+        drop(endpoint.paused.take_outdated(endpoint.run(), now));
         for link in self.links.iter_mut().filter(|link| link.receiver == at) {
             if link.kind == LinkKind::Handover && !instance.pulls.contains_key(&link.source) {
                 link.close();
@@ -112,6 +115,7 @@ impl World {
             let progress = std::mem::take(&mut link.progress);
             self.report.applied += progress.applied;
             self.report.parts += progress.parts;
+            self.report.continued += progress.continued;
             if let Some(needs_resync) = progress.diverged {
                 self.report.rewinds += u64::from(!needs_resync);
                 self.report.overwrites += u64::from(needs_resync);

@@ -292,6 +292,7 @@ impl Instance {
 
     /// Ends the process, and the machine with it if power is lost.
     pub(crate) fn stop(&mut self, how: Crash, random: &mut Random) {
+        self.endpoint.paused.close();
         (self.store, self.pause) = (None, None);
         self.dials.clear();
         self.pulls.clear();

@@ -16,14 +16,13 @@ use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_fram
 use tandem_link::receiver::{
     ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
 };
-use tandem_link::source::{Receiver, Scan, Scanned, SourceSettings, check_not_cloned};
+use tandem_link::source::{Receiver, SourceSettings, check_not_cloned, scan_inline};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
 };
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_sim::random::Random;
-use tandem_store::resync::Source;
-use tandem_store::{SYSTEM, StoreError};
+use tandem_store::SYSTEM;
 
 /// Delay before a link reconnects after some of its databases were refused.
 const REFUSED_RETRY_DELAY_MS: u64 = 300;
@@ -58,6 +57,7 @@ pub(crate) struct LinkProgress {
     pub(crate) duplicates: u64,
     /// Parts of chunks.
     pub(crate) parts: u64,
+    pub(crate) continued: u64,
     /// Set if the receiver had records that its leader lacks: whether only a full resync can discard them.
     pub(crate) diverged: Option<bool>,
 }
@@ -97,31 +97,6 @@ impl LinkContext<'_> {
     pub(crate) fn due(&mut self) -> u64 {
         self.now_ms + self.random.below(self.settings.delay_ms_max as usize + 1) as u64
     }
-}
-
-/// A scan that runs synchronously, with its chunk size.
-struct SynchronousScan(Source, usize);
-
-impl Scan for SynchronousScan {
-    fn next(&mut self) -> Result<Scanned, StoreError> {
-        let mut packed = Vec::new();
-        let chunk = self.0.next_chunk(self.1, &mut packed)?;
-        Ok(chunk.map_or(Scanned::End, |chunk| Scanned::Chunk(chunk, packed)))
-    }
-
-    fn recycle(&mut self, _packed: Vec<u8>) {}
-}
-
-#[expect(
-    clippy::unnecessary_wraps,
-    reason = "a session takes a function that may fail"
-)]
-fn begin_scan(
-    source: Source,
-    _database: u32,
-    chunk_bytes: usize,
-) -> Result<Box<dyn Scan>, StoreError> {
-    Ok(Box::new(SynchronousScan(source, chunk_bytes)))
 }
 
 /// The payload of a frame, and the bytes after it.
@@ -191,7 +166,8 @@ impl Link {
             can_vote: true,
             knows_swaps: true,
             knows_module_types: true,
-            // Worlds with a sabotage stand for the releases that do not compare.
+            // Worlds with a sabotage stand for the releases that neither resume nor compare.
+            resumes: matches!(context.sabotage, Sabotage::None),
             compares: matches!(context.sabotage, Sabotage::None)
                 && has_objects_to_compare(running.store),
         };
@@ -331,7 +307,7 @@ impl Link {
                 let settings = SourceSettings {
                     window_bytes: context.settings.window_bytes,
                     sizes: context.settings.sizes,
-                    begin_scan,
+                    begin_scan: scan_inline,
                 };
                 let handshake = (&hello, &welcome);
                 let mut session =
@@ -414,6 +390,7 @@ impl Link {
         };
         let lane = Lane::of(payload);
         self.progress.parts += u64::from(matches!(message, Message::FullPart { .. }));
+        self.progress.continued += u64::from(matches!(message, Message::FullResumed { .. }));
         let taken = if lane == Lane::Control {
             let heard = control(&receiver.endpoint, message, now, &mut out);
             heard.map_err(|ended| LinkEnd::Transient(ended.to_string()))
@@ -427,7 +404,10 @@ impl Link {
                 _ => message,
             };
             let before = sequences(receiver);
-            let taken = session.message(&host, message, now, &mut out);
+            let mut taken = session.message(&host, message, now, &mut out);
+            while taken.is_ok() && session.has_backlog() {
+                taken = session.work_off_backlog(&host, now, &mut out);
+            }
             if lane == Lane::State {
                 session.settle();
             }

@@ -26,6 +26,8 @@ report! {
     applied,
     /// Full resyncs that reached their switch.
     switched,
+    /// Full resyncs that continued on another connection.
+    continued,
     /// Links that needed log which was purged or damaged.
     lost_places,
     /// Processes started.

@@ -56,6 +56,12 @@ impl Database {
         Some(remnant.tree)
     }
 
+    /// Whether the volume is so full that an interrupted full resync has to give up its files.
+    pub fn needs_space_of_resync(&self) -> bool {
+        let space = self.disk.space(&self.directory);
+        space.is_ok_and(|it| it.free_bytes < self.resync_spare_bytes(it, 0) / 2)
+    }
+
     /// Removes the remnant if no attempt has followed for long, or if the volume needs its space. To be called regularly.
     pub fn review_remnant(&self, now: Instant) {
         let Some(since) = self.remnant.lock().as_ref().map(|it| it.since) else {
@@ -63,10 +69,7 @@ impl Database {
         };
         let is_old = now > since + KEPT_TIME && !self.is_resyncing();
         let bytes = self.remnant_bytes();
-        let space = self.disk.space(&self.directory);
-        let is_in_the_way =
-            space.is_ok_and(|it| it.free_bytes < self.resync_spare_bytes(it, 0) / 2);
-        if is_old || is_in_the_way {
+        if is_old || self.needs_space_of_resync() {
             tracing::info!(
                 database = self.number,
                 bytes,

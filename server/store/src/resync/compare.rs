@@ -47,6 +47,12 @@ impl WantedPart<'_> {
 }
 
 impl Comparison {
+    /// Continues within a large object, after this element.
+    pub(super) fn after(part_end: Option<PartEnd>) -> Self {
+        let awaited = VecDeque::new();
+        Self { awaited, part_end }
+    }
+
     /// Returns the request for the buckets that are missing here.
     pub(super) fn compare(
         &mut self,

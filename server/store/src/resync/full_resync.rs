@@ -1,9 +1,11 @@
 //! The receiver's side of a full resync, from the first chunk to the switch.
 
+use super::bookmark::Bookmark;
 use super::compare::Comparison;
 use super::ingest::Ingest;
 use super::side::Side;
 use super::source::Chunk;
+use super::spool::Spool;
 use super::{Mode, room};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
@@ -11,6 +13,7 @@ use crate::log::{Class, LogReader};
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use tandem_merge::codec::Reader;
 use tandem_merge::{History, RecordHeader, VersionVector};
 
 enum Stage {
@@ -31,6 +34,11 @@ pub struct FullResync {
     pub(super) is_named: bool,
     stage: Stage,
     comparison: Comparison,
+    /// `None` if no source could continue the scan.
+    bookmark: Option<Bookmark>,
+    /// Records that wait, with local origin indexes.
+    spool: Spool,
+    expected_bytes: u64,
     chunk_bytes: u64,
     /// The join of the version vectors of all chunks.
     scanned: VersionVector,
@@ -151,6 +159,7 @@ impl FullResync {
         database.pin.store(lsn, Ordering::Release);
         database.flush(head)?;
         let own = LogReader::open(Arc::clone(&database.log), lsn).map_err(ResyncError::ReadLog)?;
+        let bookmark = Bookmark::new(map.vector(theirs.vv.rows())?);
         let tree = room::new_tree(database, mode, bytes)?;
         let ingest =
             Ingest::begin(database, &tree, mode).inspect_err(|_| tree.delete_when_unused())?;
@@ -162,6 +171,9 @@ impl FullResync {
             scanned: VersionVector::new(),
             stage: Stage::Scan(ingest, Box::new(floor)),
             comparison: Comparison::default(),
+            bookmark: Some(bookmark),
+            spool: Spool::new(Arc::clone(&database.disk), &database.directory),
+            expected_bytes: bytes,
             chunk_bytes: 0,
             own,
             map: Arc::new(map.clone()),
@@ -171,6 +183,35 @@ impl FullResync {
     /// Returns how the receiver's state is handled.
     pub fn mode(&self) -> Mode {
         self.mode
+    }
+
+    /// Returns the database that receives it.
+    pub fn database(&self) -> &Arc<Database> {
+        &self.database
+    }
+
+    /// Returns the source's estimate of the size of its state.
+    pub fn expected_bytes(&self) -> u64 {
+        self.expected_bytes
+    }
+
+    /// Describes the progress for [`Source::skip_to`](super::Source::skip_to) of the source with this origin map.
+    pub fn bookmark(&self, map: &OriginMap) -> Option<Vec<u8>> {
+        self.bookmark.as_ref()?.encode_for(map)
+    }
+
+    /// Whether an instance with this version vector is known to hold all that has arrived.
+    pub fn is_covered_by(&self, vv: &VersionVector) -> bool {
+        self.bookmark.as_ref().is_some_and(|it| it.seen.within(vv))
+    }
+
+    /// Continues with the source that has accepted the bookmark.
+    pub fn resume(&mut self, map: &OriginMap) {
+        let bookmark = self.bookmark.as_ref();
+        let part_end = bookmark.and_then(|it| it.remainder.from.clone());
+        self.comparison = Comparison::after(part_end);
+        self.map = Arc::new(map.clone());
+        self.learn(map);
     }
 
     /// Updates the origin map after the source has announced more origins.
@@ -204,7 +245,10 @@ impl FullResync {
         };
         let packed = self.comparison.complete(received)?;
         self.chunk_bytes += packed.len() as u64;
-        self.scanned.join(&self.map.vector(chunk.vv.rows())?);
+        let vv = self.map.vector(chunk.vv.rows())?;
+        self.scanned.join(&vv);
+        let bookmark = self.bookmark.take();
+        self.bookmark = bookmark.and_then(|it| it.after_chunk(chunk.last, &vv, &packed, &self.map));
         if ingest.chunk(chunk, packed, Arc::clone(&self.map)) {
             return Ok(());
         }
@@ -218,7 +262,7 @@ impl FullResync {
         }
     }
 
-    /// Completes the scan. The source's records follow.
+    /// Completes the scan. Records can be applied from now on.
     pub fn end_scan(&mut self) -> Result<(), StoreError> {
         let Stage::Scan(ingest, floor) = std::mem::replace(&mut self.stage, Stage::Ended) else {
             return Err(ResyncError::Protocol("the scan ended twice").into());
@@ -256,21 +300,70 @@ impl FullResync {
         self.stage = Stage::Records(side);
     }
 
-    /// Applies a record of the source's log.
-    pub fn record(&mut self, record: &[u8]) -> Result<bool, StoreError> {
+    /// Takes a record of the source's log. It waits in the spool during the scan, or if earlier ones do.
+    pub fn record(&mut self, record: &[u8]) -> Result<(), StoreError> {
         let (header, effects) = RecordHeader::decode(record)?;
         let header = self.map.header(header)?;
-        let database = Arc::clone(&self.database);
-        let side = self.side()?;
-        let applied = side.record(&database, &header, effects)?;
-        side.bound_memory(&database, record.len())?;
-        Ok(applied)
+        if let Some(bookmark) = &mut self.bookmark {
+            bookmark.pass_record(header.origin, header.sequence);
+        }
+        if self.is_scanned() && self.spool.is_empty() {
+            return self.apply(&header, effects, record.len());
+        }
+        let mut translated = Vec::with_capacity(record.len());
+        header.encode(&mut translated);
+        translated.extend_from_slice(effects);
+        let pushed = self.spool.push(&translated);
+        pushed.map_err(StoreError::io("store the records of a full resync"))
     }
 
-    /// Whether the new state covers `vv`, which has local origin indexes. Unless the state is replaced, this first
-    /// replays the local log to its end.
+    fn apply(
+        &mut self,
+        header: &RecordHeader,
+        effects: &[u8],
+        bytes: usize,
+    ) -> Result<(), StoreError> {
+        let database = Arc::clone(&self.database);
+        let side = self.side()?;
+        side.record(&database, header, effects)?;
+        side.bound_memory(&database, bytes)
+    }
+
+    /// Whether the source may send more records. They must leave room for the rest of the scan, and for their own rows.
+    pub fn has_room_for_records(&self) -> bool {
+        let spooled = self.spool.disk_bytes();
+        if spooled == 0 || self.is_scanned() {
+            return true;
+        }
+        let unscanned = self.expected_bytes.saturating_sub(self.tree.disk_bytes());
+        room::check(&self.database, spooled.saturating_add(unscanned)).is_ok()
+    }
+
+    /// Whether [`apply_spooled`](Self::apply_spooled) has work.
+    pub fn has_backlog(&self) -> bool {
+        self.is_scanned() && !self.spool.is_empty()
+    }
+
+    /// Applies at least this many bytes of the backlog, or all of it.
+    pub fn apply_spooled(&mut self, mut bytes: usize) -> Result<(), StoreError> {
+        while bytes > 0 && self.has_backlog() {
+            let block = self.spool.pop();
+            let block = block.map_err(StoreError::io("read the records of a full resync"))?;
+            let mut records = Reader::new(&block);
+            while !records.is_empty() {
+                let record = records.prefixed("spooled record")?;
+                let (header, effects) = RecordHeader::decode(record)?;
+                self.apply(&header, effects, record.len())?;
+            }
+            bytes = bytes.saturating_sub(block.len());
+        }
+        Ok(())
+    }
+
+    /// Whether the new state has all records that have arrived, and covers `vv`, which has local origin indexes. Unless
+    /// the state is replaced, this first replays the local log to its end.
     pub fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
-        if !self.is_scanned() {
+        if !self.is_scanned() || self.has_backlog() {
             return Ok(false);
         }
         if self.mode != Mode::Replace {

@@ -85,7 +85,8 @@ pub(super) fn check_growth(
     })
 }
 
-fn check(database: &Database, needed: u64) -> Result<(), StoreError> {
+/// Checks that this many bytes fit.
+pub(super) fn check(database: &Database, needed: u64) -> Result<(), StoreError> {
     let space = database.disk.space(&database.directory);
     let space = space.map_err(StoreError::io("ask for the disk's free space"))?;
     compare(database, space, needed)

@@ -81,16 +81,16 @@ impl Side {
         self.cells.set_origins_unshared(&origins);
     }
 
-    /// Applies a record with the database's origin indexes. Returns false if it was already held.
+    /// Applies a record with the database's origin indexes, unless it is held already.
     pub(super) fn record(
         &mut self,
         database: &Database,
         header: &RecordHeader,
         effects: &[u8],
-    ) -> Result<bool, StoreError> {
+    ) -> Result<(), StoreError> {
         // Local records are replayed like those of any other origin, so no origin counts as local.
         if self.history.admit(header, None)? == Admission::Skip {
-            return Ok(false);
+            return Ok(());
         }
         // NOTE: cells may be newer than the history (fuzzy cut), so `Context::Everything` would cover too much.
         let vector = self
@@ -116,7 +116,7 @@ impl Side {
             self.tree_counts = Counts::default();
         }
         self.retired.extend(old);
-        Ok(true)
+        Ok(())
     }
 
     /// Bounds memory by writing dirty objects to the tree and unloading clean ones. Must be called with the size of each

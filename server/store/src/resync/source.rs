@@ -1,6 +1,7 @@
 //! The source of a full resync. It scans all objects in chunks while writes continue, and each chunk is a snapshot.
 //! Large objects come last, with one chunk per part.
 
+use super::bookmark::{Bookmark, Remainder};
 use super::image::{Buffers, Image, range_end};
 use super::packed::{pack_later, pack_object, pack_part};
 use super::part::copy_part;
@@ -8,10 +9,9 @@ use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{SLICES, STRIPES, hash_key};
 use crate::scan_step::ScanStep;
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use tandem_merge::{History, PartEnd, SparseVector, VersionVector};
+use tandem_merge::{History, SparseVector, VersionVector};
 
 /// Describes a snapshot of all objects in a range of hashes.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,11 +48,7 @@ pub struct Source {
     database: Arc<Database>,
     history: History,
     lsn: u64,
-    /// First hash of the next chunk; `None` when only large objects remain.
-    next: Option<u64>,
-    /// Keys of the announced large objects. The next part of the first one begins after `from`.
-    large: VecDeque<Vec<u8>>,
-    from: Option<PartEnd>,
+    remainder: Remainder,
     buffers: Buffers,
 }
 
@@ -60,7 +56,7 @@ impl std::fmt::Debug for Source {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Source")
             .field("lsn", &self.lsn)
-            .field("next", &self.next)
+            .field("next", &self.remainder.next)
             .finish_non_exhaustive()
     }
 }
@@ -72,7 +68,7 @@ impl Drop for Source {
 }
 
 impl Source {
-    /// Begins a scan. The log has to be sent from [`lsn`](Self::lsn) on afterwards.
+    /// Begins a scan. The log has to be sent from [`lsn`](Self::lsn) on.
     pub fn begin(database: &Arc<Database>) -> Result<Self, StoreError> {
         let (history, lsn) = {
             let commit = database.commit();
@@ -89,11 +85,21 @@ impl Source {
             database,
             history,
             lsn,
-            next: Some(0),
-            large: VecDeque::new(),
-            from: None,
+            remainder: Remainder::everything(),
             buffers: Buffers::default(),
         })
+    }
+
+    /// Continues at a receiver's [bookmark](super::FullResync::bookmark), and returns the records that it has. Returns
+    /// `None`, and changes nothing, if this source cannot continue there.
+    pub fn skip_to(&mut self, bookmark: &[u8]) -> Option<VersionVector> {
+        let bookmark = Bookmark::decode(bookmark, self.history.origins.len()).ok()?;
+        if !bookmark.seen.within(&self.history.vv) {
+            return None;
+        }
+        self.lsn = self.database.needed_from(&bookmark.logged)?;
+        self.remainder = bookmark.remainder;
+        Some(bookmark.logged)
     }
 
     /// Returns the history at the start of the scan.
@@ -101,7 +107,7 @@ impl Source {
         &self.history
     }
 
-    /// Returns the end of the log at the start of the scan.
+    /// Returns the LSN from which the receiver needs the log.
     pub fn lsn(&self) -> u64 {
         self.lsn
     }
@@ -117,7 +123,7 @@ impl Source {
         bytes_max: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Chunk>, StoreError> {
-        let Some(first) = self.next else {
+        let Some(first) = self.remainder.next else {
             return self.next_part(bytes_max, out);
         };
         if first == 0 {
@@ -143,7 +149,7 @@ impl Source {
         let buffers = std::mem::take(&mut self.buffers);
         let image = Image::take(&self.database, first, end, bytes_max, buffers)?;
         let (vv, mut last) = (self.vector(&image.vv)?, image.last);
-        let (begun, mut packed, large) = (out.len(), None, &mut self.large);
+        let (begun, mut packed, large) = (out.len(), None, &mut self.remainder.large);
         let full = 2 * bytes_max + image.copied();
         self.buffers = image.visit(|hash, key, state| {
             if out.len() - begun >= full && packed != Some(hash) {
@@ -159,7 +165,7 @@ impl Source {
             }
             Ok(true)
         })?;
-        self.next = last.checked_add(1);
+        self.remainder.next = last.checked_add(1);
         Ok(Chunk { first, last, vv })
     }
 
@@ -179,20 +185,17 @@ impl Source {
         bytes_max: usize,
         out: &mut Vec<u8>,
     ) -> Result<Option<Chunk>, StoreError> {
-        let Some(key) = self.large.front() else {
+        let Some(key) = self.remainder.large.front() else {
             return Ok(None);
         };
-        let range = (self.from.as_ref(), None);
+        let range = (self.remainder.from.as_ref(), None);
         let part = copy_part(&self.database, key, range, bytes_max).inspect_err(|error| {
-            let step = ScanStep::part(key, self.from.as_ref(), bytes_max);
+            let step = ScanStep::part(key, self.remainder.from.as_ref(), bytes_max);
             self.database.note_failed_scan(step, error);
         })?;
         pack_part(out, key, part.object.as_ref(), part.end.as_ref());
         let (hash, vv) = (hash_key(key), self.vector(&part.vv)?);
-        self.from = part.end;
-        if self.from.is_none() {
-            self.large.pop_front();
-        }
+        self.remainder.pass_part(part.end);
         Ok(Some(Chunk {
             first: hash,
             last: hash,

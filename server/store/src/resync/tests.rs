@@ -4,6 +4,7 @@ mod differences;
 pub(crate) mod index;
 mod large;
 mod refill;
+mod resumed;
 pub(crate) mod world;
 
 use super::{Mode, Source};

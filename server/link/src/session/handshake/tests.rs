@@ -23,6 +23,7 @@ fn hello(kind: LinkKind) -> Hello {
         knows_swaps: false,
         knows_module_types: false,
         compares: false,
+        resumes: false,
     }
 }
 

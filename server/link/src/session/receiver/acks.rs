@@ -111,8 +111,10 @@ impl Acks {
     /// Appends an ack after the new state of a full resync has received everything up to
     /// `source_lsn`.
     pub(super) fn taken(&self, number: u32, source_lsn: u64, out: &mut Vec<u8>) {
-        if let Some(account) = self.accounts.lock().get_mut(&number) {
-            account.applied_lsn = account.applied_lsn.max(source_lsn);
+        if let Some(account) = self.accounts.lock().get_mut(&number)
+            && source_lsn > account.applied_lsn
+        {
+            account.applied_lsn = source_lsn;
             account.ack(Vec::new(), out);
         }
     }

@@ -6,6 +6,7 @@
 //! ```
 //!
 //! If the hello has asked for it, a `FullOutline` precedes each slice, and is answered with a `FullRequest`.
+//! Records that arrive between the slices are a backlog after `FullEnd`, which is applied in steps.
 //!
 //! The old state remains in use until the switch. If the receiver discards its own state, all databases switch
 //! together, and a primary continues under a new origin (rule 8).
@@ -30,6 +31,9 @@ pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
 /// Number of received bytes between updates of the status.
 const STATUS_INTERVAL_BYTES: u64 = 4 << 20;
 
+/// Bytes of the backlog that one step applies, besides as many as have just arrived.
+const BACKLOG_STEP_BYTES: usize = 256 << 10;
+
 const NOT_AGREED: ReceiveError = ReceiveError::Unexpected("a full resync that was not agreed on");
 
 fn begun(resync: &mut Resync) -> Result<&mut FullResync, ReceiveError> {
@@ -50,7 +54,7 @@ fn mark_unfinished_if_empty(host: &dyn Host) -> Result<(), ReceiveError> {
 }
 
 impl ReceiverSession {
-    fn full_resync(&mut self, number: u32) -> Result<&mut Resync, ReceiveError> {
+    pub(super) fn full_resync(&mut self, number: u32) -> Result<&mut Resync, ReceiveError> {
         let incoming = self.incoming(number)?;
         incoming.full_resync.as_deref_mut().ok_or(NOT_AGREED)
     }
@@ -68,6 +72,9 @@ impl ReceiverSession {
                 "a full resync that differs from the agreed one",
             ));
         }
+        // A paused resync becomes the remnant with which this one begins.
+        resync.offered = None;
+        drop(self.endpoint.paused.take_if(number, |_| true));
         let history = History::decode(&mut Reader::new(history)).map_err(StoreError::from)?;
         // A voter that has caught up before is only behind. A promotion may need its ballot.
         if mode == FullMode::Replace && self.endpoint.quorum.synced() == Term::default() {
@@ -117,8 +124,10 @@ impl ReceiverSession {
         number: u32,
         chunk: Chunk,
         packed: &[u8],
+        now: Now,
     ) -> Result<(), ReceiveError> {
         let resync = self.full_resync(number)?;
+        resync.moved_ms = now.uptime_ms;
         let mut whole = std::mem::take(&mut resync.part);
         whole.extend_from_slice(packed);
         resync.bytes += whole.len() as u64;
@@ -143,13 +152,17 @@ impl ReceiverSession {
         let goal = incoming.map.vector(vv.rows()).map_err(StoreError::from)?;
         incoming.source_holds(&goal);
         let resync = self.full_resync(number)?;
-        begun(resync)?.end_scan()?;
+        let full = begun(resync)?;
+        // An earlier connection may have come this far.
+        if !full.is_scanned() {
+            full.end_scan()?;
+        }
         resync.goal = Some(goal);
         self.update_status();
-        self.switch_when_ready(host, number, now, out)
+        self.catch_up(host, number, 0, now, out)
     }
 
-    /// Applies records to the new state, which is not in use yet.
+    /// Takes records for the new state, which is not in use yet.
     pub(super) fn full_records(
         &mut self,
         host: &dyn Host,
@@ -172,7 +185,37 @@ impl ReceiverSession {
             }
         }
         resync.lsn = lsn;
-        self.acks.taken(number, lsn, out);
+        self.catch_up(host, number, packed.len(), now, out)
+    }
+
+    pub(super) fn database_with_backlog(&self) -> Option<u32> {
+        self.databases.iter().find_map(|(number, incoming)| {
+            let full = incoming.full_resync.as_ref()?.full.as_ref()?;
+            full.has_backlog().then_some(*number)
+        })
+    }
+
+    /// Shortens the backlog, to which this many bytes were just added, and switches after its end.
+    pub(super) fn catch_up(
+        &mut self,
+        host: &dyn Host,
+        number: u32,
+        added_bytes: usize,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ReceiveError> {
+        let resync = self.full_resync(number)?;
+        let lsn = resync.lsn;
+        let full = begun(resync)?;
+        full.apply_spooled(added_bytes + BACKLOG_STEP_BYTES)?;
+        let has_room = full.has_room_for_records();
+        if full.is_scanned() {
+            resync.moved_ms = now.uptime_ms;
+        }
+        // Without an ack, the source's window closes, and the records wait in its log.
+        if has_room {
+            self.acks.taken(number, lsn, out);
+        }
         self.switch_when_ready(host, number, now, out)
     }
 

@@ -36,7 +36,8 @@ pub fn held_databases(
 /// Whether the receiver has any objects that a full resync might send again.
 pub fn has_objects_to_compare(store: &Store) -> bool {
     let mut databases = store.opened().chain(store.leftovers());
-    databases.any(|it| it.remnant_bytes() > 0 || !it.commit().history.vv.is_empty())
+    databases
+        .any(|it| it.is_resyncing() || it.remnant_bytes() > 0 || !it.commit().history.vv.is_empty())
 }
 
 /// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.

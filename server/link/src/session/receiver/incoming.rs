@@ -2,6 +2,7 @@
 
 use crate::clock::Now;
 use crate::message::FullMode;
+use crate::session::paused::{Paused, Premise};
 use crate::session::view::SharedView;
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,6 +56,12 @@ impl Incoming {
 pub(super) struct Resync {
     pub(super) mode: FullMode,
     pub(super) full: Option<FullResync>,
+    /// The resync whose bookmark the source is considering.
+    pub(super) offered: Option<Paused>,
+    /// Set if the source could continue this resync on another connection.
+    pub(super) premise: Option<Premise>,
+    /// Uptime at the last progress.
+    pub(super) moved_ms: u64,
     /// First parts of an incomplete slice.
     pub(super) part: Vec<u8>,
     /// Version vector that has to be reached before the switch, by local origin indexes.
@@ -72,6 +79,9 @@ impl Resync {
         Self {
             mode,
             full: None,
+            offered: None,
+            premise: None,
+            moved_ms: now.uptime_ms,
             part: Vec::new(),
             goal: None,
             bytes: 0,
@@ -79,6 +89,26 @@ impl Resync {
             lsn: 0,
             begun: now,
         }
+    }
+
+    /// Returns what another connection can continue.
+    pub(super) fn pause(self) -> Option<Paused> {
+        let Some(full) = self.full else {
+            return self.offered;
+        };
+        Some(Paused {
+            full,
+            premise: self.premise?,
+            moved_ms: self.moved_ms,
+            bytes: self.bytes,
+        })
+    }
+
+    pub(super) fn resume(&mut self, paused: Paused) {
+        self.bytes = paused.bytes;
+        self.bytes_expected = paused.full.expected_bytes();
+        self.moved_ms = paused.moved_ms;
+        self.full = Some(paused.full);
     }
 
     /// Returns the size of the objects that the receiver had already.

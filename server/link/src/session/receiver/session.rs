@@ -40,7 +40,7 @@ pub struct Progress {
     pub status: Option<(LinkState, String)>,
 }
 
-/// The receiver's session for one connection. Dropping it cancels full resyncs that are not
+/// The receiver's session for one connection. Dropping it pauses full resyncs that are not
 /// complete.
 pub struct ReceiverSession {
     pub(super) endpoint: Arc<Endpoint>,
@@ -50,6 +50,8 @@ pub struct ReceiverSession {
     refused: BTreeMap<u32, Refusal>,
     pub(super) acks: Arc<Acks>,
     pub(super) progress: Progress,
+    /// False once a step has failed, which may have left a full resync half changed.
+    pub(super) may_pause: bool,
     /// Present if the source is a leader.
     voting: Option<Voting>,
     /// For a link within the group: the promised term and the term led at its start. It ends when either changes.
@@ -92,6 +94,7 @@ impl ReceiverSession {
             refused: BTreeMap::new(),
             acks: Arc::new(Acks::new(has_reservation, now)),
             progress: Progress::default(),
+            may_pause: true,
             voting,
             tenure: (hello.kind != LinkKind::Peer).then_some(tenure),
         };
@@ -117,6 +120,7 @@ impl ReceiverSession {
         {
             return Err(refusal.clone().into());
         }
+        session.drop_needless_resyncs(hello.kind);
         session.update_status();
         Ok(session)
     }
@@ -226,12 +230,45 @@ impl ReceiverSession {
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
+        self.step(host, now, out, |session, out| {
+            session.dispatch(host, message, now, out)
+        })
+    }
+
+    /// Whether [`work_off_backlog`](Self::work_off_backlog) has to be called while no message arrives.
+    pub fn has_backlog(&self) -> bool {
+        self.database_with_backlog().is_some()
+    }
+
+    /// Applies some of the records that have arrived during a scan. Otherwise like [`message`](Self::message).
+    pub fn work_off_backlog(
+        &mut self,
+        host: &dyn Host,
+        now: Now,
+        out: &mut Vec<u8>,
+    ) -> Result<(), ReceiveError> {
+        let Some(number) = self.database_with_backlog() else {
+            return Ok(());
+        };
+        self.step(host, now, out, |session, out| {
+            session.catch_up(host, number, 0, now, out)
+        })
+    }
+
+    /// Runs work that a promise of a later term would forbid, and then votes if that is due.
+    fn step(
+        &mut self,
+        host: &dyn Host,
+        now: Now,
+        out: &mut Vec<u8>,
+        work: impl FnOnce(&mut Self, &mut Vec<u8>) -> Result<(), ReceiveError>,
+    ) -> Result<(), ReceiveError> {
         let quorum = Arc::clone(&self.endpoint.quorum);
         let _promises = self.tenure.map(|_| quorum.hold_promises());
         if self.tenure.is_some_and(|tenure| tenure != quorum.tenure()) {
             return Err(ReceiveError::Fenced);
         }
-        self.dispatch(host, message, now, out)?;
+        work(self, out).inspect_err(|_| self.may_pause = false)?;
         let may_vote =
             self.voting.as_ref().is_some_and(Voting::is_asked) && self.has_caught_up(host);
         match self.voting.as_mut().filter(|_| may_vote) {
@@ -323,6 +360,8 @@ impl ReceiverSession {
                 bytes,
                 history,
             } => self.full_begin(host, database, mode, (bytes, history)),
+            Message::FullQuery { database } => self.full_query(database, now, out),
+            Message::FullResumed { database } => self.full_resumed(database),
             Message::FullOutline { database, outline } => self.full_outline(database, outline, out),
             Message::FullPart { database, packed } => self.full_part(database, packed),
             Message::FullSlice {
@@ -331,7 +370,7 @@ impl ReceiverSession {
                 last,
                 vv,
                 packed,
-            } => self.full_slice(database, Chunk { first, last, vv }, packed),
+            } => self.full_slice(database, Chunk { first, last, vv }, packed, now),
             Message::FullEnd { database, vv } => self.full_end(host, database, &vv, now, out),
             _ => Err(ReceiveError::Unexpected(
                 "a message that a source does not send",

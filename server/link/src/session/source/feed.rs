@@ -4,10 +4,12 @@
 //! Stream        log ─ filter by view ─▶ Records
 //! full resync   Waiting ─ has its permit ─▶ Scan ─ all sent ─▶ Log (unfiltered) ─ switched ─▶ Stream
 //! ```
+//!
+//! A receiver that resumes is first asked for its bookmark, and also gets the log during the scan.
 
-use super::offers::Offers;
 use super::receiver::Receiver;
-use super::settings::{BatchSizes, BeginScan, Scan, Scanned};
+use super::scanning::Scanning;
+use super::settings::{BatchSizes, BeginScan};
 use super::survivors::Survivors;
 use crate::message::{FRAME_BYTES_MAX, FullMode, Message, RecordsFrame, Verdict};
 use crate::session::endpoint::{Endpoint, Permit, count};
@@ -19,7 +21,7 @@ use tandem_merge::{Dot, OriginIndex, VersionVector};
 use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader, ReadError};
-use tandem_store::resync::{Chunk, Offer, Source};
+use tandem_store::resync::Source;
 use tandem_store::{Database, StoreError};
 
 /// Size limit of records on a link. Only logs of releases without a record limit contain larger ones.
@@ -64,30 +66,14 @@ impl From<ReadError> for FeedError {
 enum Stage {
     /// Sends the records that the receiver lacks.
     Stream,
-    /// Waits for a permit, because other full resyncs are in progress.
+    /// Waits for the receiver's bookmark, and for a permit if other full resyncs are in progress.
     Waiting(FullMode),
-    /// Sends all objects. The permit is released at the end of the scan, not of the full resync,
-    /// because a receiver may need the scans of all databases before it can switch any.
+    /// Sends all objects.
     Scan(Scanning),
     /// Waits until the scanned objects are committed. Has the version vector at the end of the scan.
     Scanned(VersionVector),
     /// Sends all records since the start of the scan.
     Log,
-}
-
-impl Stage {
-    fn scanning(&mut self) -> &mut Scanning {
-        match self {
-            Self::Scan(scanning) => scanning,
-            _ => unreachable!("outlines and slices are sent only during the scan"),
-        }
-    }
-}
-
-struct Scanning {
-    scan: Box<dyn Scan>,
-    offers: Offers,
-    _permit: Permit,
 }
 
 /// The kind of receiver, which decides whether it gets uncommitted records in quorum mode.
@@ -119,8 +105,10 @@ pub(super) struct Feed {
     /// Index of the origin under which the receiver writes.
     own: Option<OriginIndex>,
     stage: Stage,
-    /// Version vector at the start of the scan.
-    scanned_from: VersionVector,
+    /// Whether `FullQuery` was sent.
+    has_queried: bool,
+    /// Version vector at the start of the scan, and the records that were sent since.
+    logged: VersionVector,
     /// Set once damage was skipped. The link then restarts after the repair, in case the damage hid further records.
     survivors: Option<Survivors>,
     sizes: BatchSizes,
@@ -171,7 +159,8 @@ impl Feed {
             announced_vv: VersionVector::new(),
             own: None,
             stage,
-            scanned_from: VersionVector::new(),
+            has_queried: false,
+            logged: VersionVector::new(),
             sizes,
             survivors: None,
             audience,
@@ -209,25 +198,28 @@ impl Feed {
         self.audience == Audience::Follower && !place.is_written() && !place.is_absent()
     }
 
+    fn owes_query(&self, receiver: &Receiver) -> bool {
+        receiver.resumes && !self.has_queried
+    }
+
+    fn can_send_log(&self, receiver: &Receiver) -> bool {
+        self.reader.lsn() < self.limit()
+            && receiver.progress(self.database.number, |it| it.window.is_open()) == Some(true)
+    }
+
     /// Whether data can be sent now.
     pub(super) fn is_ready(&self, endpoint: &Endpoint, receiver: &Receiver) -> bool {
         let number = self.database.number;
-        let has_log = || {
-            self.reader.lsn() < self.limit()
-                && receiver
-                    .progress(number, |progress| progress.window.is_open())
-                    .unwrap_or(false)
-        };
+        let has_log = || self.can_send_log(receiver);
         match &self.stage {
+            Stage::Waiting(_) if self.owes_query(receiver) => true,
             Stage::Waiting(_) => {
-                endpoint.full_resyncs.is_free()
+                let has_bookmark = receiver.progress(number, |it| it.bookmark.is_some());
+                (!receiver.resumes || has_bookmark == Some(true))
+                    && endpoint.full_resyncs.is_free()
                     && (!self.needs_turn() || endpoint.voter_turn.is_free())
             }
-            Stage::Scan(Scanning { offers, .. }) => {
-                offers.wants_more()
-                    || receiver.progress(number, |progress| !progress.requests.is_empty())
-                        == Some(true)
-            }
+            Stage::Scan(scanning) => scanning.is_ready(receiver) || (receiver.resumes && has_log()),
             Stage::Scanned(_) => {
                 self.audience != Audience::Outsider || self.database.committed() >= self.floor
             }
@@ -249,6 +241,11 @@ impl Feed {
         }
         let number = self.database.number;
         match &self.stage {
+            Stage::Waiting(_) if self.owes_query(receiver) => {
+                self.has_queried = true;
+                self.announce(receiver, out)?;
+                Message::FullQuery { database: number }.encode(out);
+            }
             Stage::Waiting(mode) => {
                 let mode = *mode;
                 let Some(permit) = endpoint.full_resyncs.take() else {
@@ -260,8 +257,9 @@ impl Feed {
                     };
                     self.turn = Some(turn);
                 }
-                self.begin_scan((mode, permit), receiver, begin_scan, out)?;
-                count(&endpoint.served.full);
+                let source = self.open_source(mode, endpoint, receiver, out)?;
+                let scan = begin_scan(source, number, self.sizes.chunk_bytes)?;
+                self.stage = Stage::Scan(Scanning::new(number, scan, self.sizes, permit));
             }
             Stage::Scan(_) => self.scan(receiver, out)?,
             Stage::Scanned(vv) => {
@@ -282,92 +280,63 @@ impl Feed {
         Ok(true)
     }
 
-    fn begin_scan(
+    /// Begins a full resync, or continues the one of the receiver's bookmark.
+    fn open_source(
         &mut self,
-        (mode, permit): (FullMode, Permit),
+        mode: FullMode,
+        endpoint: &Endpoint,
         receiver: &Receiver,
-        begin_scan: BeginScan,
         out: &mut Vec<u8>,
-    ) -> Result<(), FeedError> {
-        let source = Source::begin(&self.database)?;
-        let (lsn, bytes) = (source.lsn(), source.bytes());
-        self.scanned_from = source.history().vv.clone();
+    ) -> Result<Source, FeedError> {
+        let database = self.database.number;
+        let mut source = Source::begin(&self.database)?;
         // Origins are announced before the scanned objects that refer to them.
         self.announce(receiver, out)?;
-        let mut history = Vec::new();
-        source.history().encode(&mut history);
-        let scan = begin_scan(source, self.database.number, self.sizes.chunk_bytes)?;
-        Message::FullBegin {
-            database: self.database.number,
-            mode,
-            bytes,
-            history: &history,
+        let bookmark = receiver.progress(database, |it| it.bookmark.take());
+        if let Some(logged) = bookmark.flatten().and_then(|it| source.skip_to(&it)) {
+            self.logged = logged;
+            Message::FullResumed { database }.encode(out);
+        } else {
+            self.logged = source.history().vv.clone();
+            let mut history = Vec::new();
+            source.history().encode(&mut history);
+            Message::FullBegin {
+                database,
+                mode,
+                bytes: source.bytes(),
+                history: &history,
+            }
+            .encode(out);
+            count(&endpoint.served.full);
         }
-        .encode(out);
-        self.reader = LogReader::open(Arc::clone(&self.database.log), lsn)?;
-        self.stage = Stage::Scan(Scanning {
-            scan,
-            offers: Offers::default(),
-            _permit: permit,
-        });
-        Ok(())
+        self.reader = LogReader::open(Arc::clone(&self.database.log), source.lsn())?;
+        Ok(source)
     }
 
-    /// Appends the next outline or slice, and notices the end of the scan.
+    /// Appends new records and the next frames of the scan, and notices its end.
     fn scan(&mut self, receiver: &Receiver, out: &mut Vec<u8>) -> Result<(), FeedError> {
-        let number = self.database.number;
-        let Scanning { scan, offers, .. } = self.stage.scanning();
-        let request = receiver.progress(number, |progress| progress.requests.pop_front());
-        // Outlines do not wait for the slices that are due, so that the window stays full.
-        if offers.wants_more() {
-            match scan.next()? {
-                Scanned::NotYet => {}
-                Scanned::Chunk(chunk, packed) if receiver.compares => {
-                    self.send_outline(Offer::new(chunk, packed), receiver, out)?;
-                }
-                Scanned::Chunk(chunk, packed) => self.send_slice(chunk, packed, receiver, out)?,
-                Scanned::End => offers.end_scan(),
+        if receiver.resumes && self.can_send_log(receiver) {
+            let limit = self.limit();
+            self.records(receiver, out)?;
+            // The log goes first, because it may be purged, while the scan can wait.
+            if self.reader.lsn() < limit {
+                return Ok(());
             }
         }
-        if let Some(request) = request.flatten() {
-            let offer = self.stage.scanning().offers.take_first();
-            let (chunk, answer) = offer.expect("each request has an outline").answer(&request);
-            self.send_slice(chunk, answer, receiver, out)?;
+        let Stage::Scan(scanning) = &mut self.stage else {
+            unreachable!("outlines and slices are sent only during the scan");
+        };
+        let frames = scanning.next_frames(receiver)?;
+        let is_done = scanning.is_done();
+        if !frames.is_empty() {
+            self.announce(receiver, out)?;
+            out.extend_from_slice(&frames);
         }
-        if self.stage.scanning().offers.is_done() {
+        if is_done {
             let commit = self.database.commit();
             self.floor = self.database.last_record();
             self.stage = Stage::Scanned(commit.history.vv.clone());
         }
-        Ok(())
-    }
-
-    fn send_outline(
-        &mut self,
-        offer: Offer,
-        receiver: &Receiver,
-        out: &mut Vec<u8>,
-    ) -> Result<(), FeedError> {
-        self.announce(receiver, out)?;
-        let database = self.database.number;
-        let outline = &offer.outline();
-        receiver.progress(database, |progress| progress.open_outlines += 1);
-        Message::FullOutline { database, outline }.encode(out);
-        self.stage.scanning().offers.push(offer);
-        Ok(())
-    }
-
-    fn send_slice(
-        &mut self,
-        chunk: Chunk,
-        packed: Vec<u8>,
-        receiver: &Receiver,
-        out: &mut Vec<u8>,
-    ) -> Result<(), FeedError> {
-        self.announce(receiver, out)?;
-        self.sizes
-            .encode_chunk(self.database.number, chunk, &packed, out);
-        self.stage.scanning().scan.recycle(packed);
         Ok(())
     }
 
@@ -401,7 +370,11 @@ impl Feed {
                     continue;
                 }
                 if !filters {
-                    frame.push(out, entry.payload);
+                    // After a bookmark, reading begins at the start of a segment.
+                    if sequence > self.logged.high(origin) {
+                        self.logged.raise(origin, sequence);
+                        frame.push(out, entry.payload);
+                    }
                 } else if !view.holds(origin, sequence) {
                     echoes += u64::from(self.own == Some(origin));
                     frame.push(out, entry.payload);
@@ -470,7 +443,7 @@ impl Feed {
             // If the source has received a full resync since the scan began, neither the log nor the scanned part has
             // that data.
             Stage::Scan(_) | Stage::Scanned(_) | Stage::Log => {
-                if !commit.history.base.reached_by(&self.scanned_from) {
+                if !commit.history.base.reached_by(&self.logged) {
                     return Err(FeedError::Replaced);
                 }
             }

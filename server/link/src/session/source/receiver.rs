@@ -41,6 +41,8 @@ pub(super) struct DatabaseProgress {
     /// Whether the receiver has switched to the state of a full resync. From then on it gets only
     /// the records that it lacks.
     pub(super) has_switched: bool,
+    /// Its answer to `FullQuery`, until the scan begins.
+    pub(super) bookmark: Option<Vec<u8>>,
     /// Its answers to outlines, until their slices are sent.
     pub(super) requests: VecDeque<Vec<u8>>,
     /// Number of outlines that it has not answered.
@@ -73,6 +75,7 @@ impl DatabaseProgress {
             window,
             state: LinkState::Streaming,
             has_switched: false,
+            bookmark: None,
             requests: VecDeque::new(),
             open_outlines: 0,
             numbering,
@@ -167,6 +170,8 @@ pub struct Receiver {
     pub owner: Option<Owner>,
     /// See [`Hello::compares`].
     pub(super) compares: bool,
+    /// See [`Hello::resumes`].
+    pub(super) resumes: bool,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
     progress: Mutex<BTreeMap<u32, DatabaseProgress>, order::Progress>,
@@ -223,6 +228,7 @@ impl Receiver {
             own: hello.own,
             owner,
             compares: hello.compares,
+            resumes: hello.resumes,
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             leftovers: Mutex::default(),
@@ -314,6 +320,11 @@ impl Receiver {
                     .unwrap_or(Err(NEVER_ANNOUNCED))?;
                 return Ok(outcome);
             }
+            Message::FullBookmark { database, bookmark } => {
+                self.progress(database, |it| it.bookmark = Some(bookmark.to_vec()))
+                    .ok_or(NEVER_ANNOUNCED)?;
+                outcome.may_send = true;
+            }
             Message::FullRequest { database, request } => {
                 self.progress(database, |progress| progress.requested(request))
                     .unwrap_or(Err(NEVER_ANNOUNCED))?;
@@ -380,7 +391,7 @@ impl Receiver {
     pub(super) fn sample_heads(&self, now: Now) {
         let mut all = self.progress.lock();
         let is_waiting = |it: &DatabaseProgress| it.applied_lsn < it.database.log.written();
-        // A full resync does not advance `applied_lsn` during its scan, which must not look like a stall.
+        // A full resync may not advance `applied_lsn` during its scan, which must not look like a stall.
         if !all.values().any(is_waiting) || all.values().any(DatabaseProgress::is_filling) {
             self.moved_ms.store(now.uptime_ms, Ordering::Relaxed);
         }

@@ -11,7 +11,7 @@ async fn begun(node: &Node) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-async fn a_resync_is_retried_after_its_source_stops() {
+async fn a_resync_continues_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let again = Setup::small(1).on(primary.port);
@@ -21,7 +21,6 @@ async fn a_resync_is_retried_after_its_source_stops() {
     begun(&replica).await;
     primary.stop();
     replica.wait_for(Connecting).await;
-    assert!(!replica.database(0).is_resyncing(), "nothing is left of it");
     assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
     let primary = Node::start(dirs[0].path(), &again).await;
@@ -29,6 +28,7 @@ async fn a_resync_is_retried_after_its_source_stops() {
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
     took(&replica, 1).await;
+    assert_eq!(primary.links.served().0, 0, "no scan has begun again");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

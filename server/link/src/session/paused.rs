@@ -1,0 +1,111 @@
+//! Full resyncs whose connection has ended, until the next one continues them.
+//!
+//! To its database, a paused resync is one on a stalled link. It keeps the local log and some memory, so it is given up
+//! as soon as it is unlikely to continue. Its tree then remains as a remnant.
+
+use std::collections::BTreeMap;
+
+use tandem_lock::Mutex;
+use tandem_merge::OriginIndex;
+use tandem_store::Database;
+use tandem_store::resync::FullResync;
+
+use crate::clock::Now;
+
+/// Time after its last progress for which a resync waits.
+const WAIT_MS: u64 = 5 * 60 * 1_000;
+
+/// What must stay the same on the receiver throughout a full resync.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Premise {
+    run: u64,
+    own: Option<OriginIndex>,
+}
+
+impl Premise {
+    pub(super) fn of(database: &Database, run: u64) -> Self {
+        let own = database.own();
+        Self { run, own }
+    }
+}
+
+/// A full resync without a connection. Dropping it blocks.
+#[derive(Debug)]
+pub struct Paused {
+    pub(super) full: FullResync,
+    pub(super) premise: Premise,
+    /// Uptime at its last progress.
+    pub(super) moved_ms: u64,
+    /// Size of the objects that were sent so far.
+    pub(super) bytes: u64,
+}
+
+impl Paused {
+    pub(super) fn is_outdated(&self, run: u64, now: Now) -> bool {
+        let database = self.full.database();
+        now.since(self.moved_ms) > WAIT_MS
+            || self.premise != Premise::of(database, run)
+            || database.place().is_absent()
+    }
+}
+
+/// The paused resyncs of a process.
+#[derive(Debug)]
+pub struct PausedResyncs {
+    /// By database; `None` once the process stops.
+    all: Mutex<Option<BTreeMap<u32, Paused>>>,
+}
+
+impl Default for PausedResyncs {
+    fn default() -> Self {
+        let all = Mutex::new(Some(BTreeMap::new()));
+        Self { all }
+    }
+}
+
+impl PausedResyncs {
+    pub(super) fn keep(&self, paused: Paused) {
+        let number = paused.full.database().number;
+        let mut all = self.all.lock();
+        if let Some(all) = &mut *all {
+            let other = all.insert(number, paused);
+            assert!(other.is_none(), "a database has one full resync at a time");
+        }
+    }
+
+    /// Takes the resync of a database if `is_wanted` says so. That must not take a lock.
+    pub(super) fn take_if(
+        &self,
+        number: u32,
+        is_wanted: impl FnOnce(&Paused) -> bool,
+    ) -> Option<Paused> {
+        let mut all = self.all.lock();
+        let all = all.as_mut()?;
+        if !is_wanted(all.get(&number)?) {
+            return None;
+        }
+        all.remove(&number)
+    }
+
+    /// Takes those that will not continue, or whose volume needs the space. To be called regularly.
+    pub fn take_outdated(&self, run: u64, now: Now) -> Vec<Paused> {
+        let databases: Vec<_> = {
+            let all = self.all.lock();
+            let paused = all.iter().flat_map(BTreeMap::values);
+            paused.map(|it| it.full.database().clone()).collect()
+        };
+        let outdated = databases.iter().filter_map(|database| {
+            let is_in_the_way = database.needs_space_of_resync();
+            self.take_if(database.number, |it| {
+                is_in_the_way || it.is_outdated(run, now)
+            })
+        });
+        outdated.collect()
+    }
+
+    /// Gives up all resyncs, and those that pause later, because the process stops.
+    pub fn close(&self) {
+        let all = self.all.lock().take();
+        drop(all);
+    }
+}

@@ -1,0 +1,212 @@
+//! Both sessions of a full resync without a socket, so that a test can act between any two steps.
+
+use std::io;
+use std::sync::Arc;
+
+use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lead, frame_length};
+use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases, scan_inline};
+use tandem_link::{
+    Endpoint, Hello, Host, Message, Now, ReceiverSession, ReservationTable, SourceSession, Welcome,
+};
+use tandem_store::Store;
+use tandem_store::database::Retention;
+use tempfile::TempDir;
+
+use super::{fill, loaded};
+use crate::support::{Node, Setup};
+
+const NOW: Now = Now {
+    uptime_ms: 1,
+    wall_ms: 1,
+};
+
+/// A primary whose log is purged, and an empty replica.
+struct Pair {
+    endpoint: Arc<Endpoint>,
+    primary: Node,
+    replica: Node,
+    _directories: [TempDir; 2],
+}
+
+impl Host for Pair {
+    fn store(&self) -> &Store {
+        &self.replica.instance.store
+    }
+
+    fn applied(&self, _database: u32, _record: &[u8]) {}
+
+    fn has_unfinished_resync(&self) -> bool {
+        self.replica.instance.meta().unfinished_resync
+    }
+
+    fn set_unfinished_resync(&self, is_unfinished: bool) -> io::Result<()> {
+        let instance = &self.replica.instance;
+        instance.update(|meta| meta.unfinished_resync = is_unfinished)
+    }
+
+    fn stop_writing(&self) -> io::Result<()> {
+        unreachable!("nothing is overwritten")
+    }
+
+    fn adopt_source(&self) -> Result<(), String> {
+        unreachable!("nothing is overwritten")
+    }
+}
+
+struct Connection {
+    receiver: Arc<Receiver>,
+    sending: SourceSession,
+    receiving: ReceiverSession,
+}
+
+fn messages(mut bytes: &[u8]) -> impl Iterator<Item = Message<'_>> {
+    std::iter::from_fn(move || {
+        let (head, rest) = bytes.split_first_chunk::<FRAME_HEAD>()?;
+        let length = frame_length(*head, FRAME_BYTES_MAX).expect("a frame");
+        bytes = &rest[length..];
+        Some(Message::decode(&rest[..length]).expect("a message"))
+    })
+}
+
+impl Pair {
+    async fn start() -> Self {
+        let directories = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+        Self {
+            endpoint: Arc::new(Endpoint::new(1, ReservationTable::default(), 1)),
+            primary: loaded(directories[0].path(), 1).await,
+            replica: Node::start(directories[1].path(), &Setup::small(0)).await,
+            _directories: directories,
+        }
+    }
+
+    fn connect(&self) -> Connection {
+        let store = &self.primary.instance.store;
+        let endpoint = &self.endpoint;
+        let hello = Arc::new(Hello {
+            format: FORMAT,
+            compares: true,
+            resumes: true,
+            ..crate::unauthenticated::hello("")
+        });
+        let welcome = Welcome {
+            cluster_id: hello.cluster_id.clone(),
+            server_id: 1,
+            instance_id: "source".to_owned(),
+            run: 1,
+            epoch: 1,
+            port: 1,
+            databases: answer_databases(store, &endpoint.reservations, &hello, true)
+                .expect("answers"),
+            lead: Lead::Unknown,
+        };
+        let settings = SourceSettings {
+            window_bytes: 1 << 20,
+            sizes: BatchSizes::default(),
+            begin_scan: scan_inline,
+        };
+        let receiver = Arc::new(Receiver::new(&hello, String::new(), None, NOW));
+        let sending = SourceSession::begin(
+            store,
+            endpoint,
+            &receiver,
+            (&hello, &welcome),
+            settings,
+            NOW,
+        );
+        let receiving = ReceiverSession::begin(self, endpoint, (&hello, &welcome), NOW);
+        Connection {
+            receiver,
+            sending: sending.expect("begins"),
+            receiving: receiving.expect("begins"),
+        }
+    }
+
+    /// Runs up to this many steps of the source, and delivers all messages. Returns whether the resync has ended.
+    fn run(&self, connection: &mut Connection, steps: usize) -> bool {
+        let Connection {
+            receiver,
+            sending,
+            receiving,
+        } = connection;
+        for _ in 0..steps {
+            let mut sent = Vec::new();
+            sending
+                .step(&self.primary.instance.store, NOW, &mut sent)
+                .expect("sends");
+            let mut answers = Vec::new();
+            for message in messages(&sent) {
+                receiving
+                    .message(self, message, NOW, &mut answers)
+                    .expect("receives");
+            }
+            receiving
+                .work_off_backlog(self, NOW, &mut answers)
+                .expect("applies");
+            for answer in messages(&answers) {
+                receiver
+                    .message(&self.endpoint, answer, NOW)
+                    .expect("is allowed");
+            }
+            if !receiving.is_resyncing() {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Purges the primary's log although it is needed, and returns the number of segments.
+    fn purge(&self) -> usize {
+        let database = self.primary.database(0);
+        let keep = Retention {
+            bytes_max: 1,
+            ..Retention::default()
+        };
+        database.checkpoint().expect("checkpoints");
+        database.purge(0, keep).expect("purges").0
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resync_ends_although_neither_a_connection_nor_the_log_lasts_for_one_scan() {
+    let pair = Pair::start().await;
+    let mut purged = 0;
+    let last_round = (0..30).find(|round| {
+        fill(&pair.primary, 0, 150, &format!("r{round}"));
+        let has_ended = pair.run(&mut pair.connect(), 10);
+        purged += pair.purge();
+        has_ended
+    });
+    assert!(last_round > Some(5), "{last_round:?}");
+    assert!(purged > 5, "{purged}");
+    assert_eq!(pair.replica.digest(0), pair.primary.digest(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_resync_begins_again_if_the_log_was_purged_during_its_pause() {
+    let pair = Pair::start().await;
+    assert!(!pair.run(&mut pair.connect(), 40));
+    for number in 0..100 {
+        pair.primary.delete(0, &format!("k{number}"));
+    }
+    pair.primary.lose_log(0);
+    assert!(pair.run(&mut pair.connect(), 1_000));
+    assert_eq!(pair.replica.digest(0), pair.primary.digest(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_resync_becomes_a_remnant_after_some_minutes() {
+    let pair = Pair::start().await;
+    assert!(!pair.run(&mut pair.connect(), 40));
+    let outdated_after = |minutes: u64| {
+        let uptime_ms = minutes * 60_000;
+        pair.endpoint
+            .paused
+            .take_outdated(1, Now { uptime_ms, ..NOW })
+            .len()
+    };
+    assert_eq!(outdated_after(4), 0);
+    assert_eq!(outdated_after(6), 1);
+    let database = pair.replica.database(0);
+    assert!(!database.is_resyncing());
+    assert!(database.remnant_bytes() > 0);
+}
