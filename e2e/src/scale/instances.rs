@@ -162,7 +162,7 @@ impl Instances {
     fn assign(&mut self, pod: &str, new: &Assignment) -> Option<Answer> {
         let complete = Arrival {
             phase: ArrivalPhase::Complete,
-            reason: String::new(),
+            ..Arrival::default()
         };
         let arriving = new
             .map
@@ -313,6 +313,7 @@ impl Instances {
                 lag_ms: 0,
                 full_resyncs: 0,
                 partial_resyncs: 1,
+                transfer: None,
             }
         };
         Self::sources(instance).into_iter().map(link).collect()

@@ -192,6 +192,7 @@ pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStat
     for (number, arrival) in &mut status.arrivals {
         if arrival.phase == ArrivalPhase::Copying {
             arrival.reason = server.arrivals.reason(*number);
+            arrival.transfer = server.arrivals.transfer(*number);
         }
     }
     status.loads = block_in_place(|| server.loads.report(&server.instance, Instant::now()));

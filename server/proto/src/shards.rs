@@ -14,6 +14,7 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts, is_host};
+use crate::status::transfer::TransferStatus;
 
 /// Number of hash slots, as in Redis Cluster.
 pub const SLOTS: u32 = 16_384;
@@ -295,6 +296,9 @@ pub struct Arrival {
     pub phase: ArrivalPhase,
     /// Reason why the step waits or has failed.
     pub reason: String,
+    /// Progress of the copy, if it is a full resync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<TransferStatus>,
 }
 
 /// The steps of a move.

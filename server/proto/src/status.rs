@@ -6,11 +6,13 @@
 pub mod duplication;
 mod folded;
 pub mod quorum;
+pub mod transfer;
 
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts};
 use quorum::{Ballot, LeaderStatus, Term};
+use transfer::TransferStatus;
 
 /// Largest server id. Every id fits into a signed 32-bit integer.
 pub const SERVER_ID_MAX: u32 = i32::MAX as u32;
@@ -397,6 +399,9 @@ pub struct LinkStatus {
     pub full_resyncs: u64,
     /// Partial resyncs (continuations) since start.
     pub partial_resyncs: u64,
+    /// Progress of the full resync, once the source has begun it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<TransferStatus>,
 }
 
 /// One receiver that pulls from this instance.

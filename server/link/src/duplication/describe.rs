@@ -93,6 +93,7 @@ impl Catalog {
                 needs_copy: log_bytes.is_none() && phase == Phase::Log,
                 writer: self.writer_status(terms.database),
                 traffic: Traffic::default(),
+                transfer: None,
             }
         };
         self.active().map(describe).collect()

@@ -10,6 +10,7 @@
 mod acks;
 mod control;
 mod error;
+mod estimate;
 mod full_resync;
 mod hello;
 mod incoming;

@@ -57,7 +57,12 @@ pub(super) fn report(member: &dyn Member, layout: &Layout) -> BTreeMap<u32, Arri
             _ => (ArrivalPhase::Copying, ""),
         };
         let reason = reason.to_owned();
-        (number, Arrival { phase, reason })
+        let arrival = Arrival {
+            phase,
+            reason,
+            transfer: None,
+        };
+        (number, arrival)
     };
     let moves = layout.assignment.map.numbered();
     let here = moves.filter(|(_, it)| it.to == Some(layout.assignment.shard) && member.is_master());

@@ -97,6 +97,7 @@ impl Gateway {
         }
         (status.lag_ms, status.traffic) = (theirs.lag_ms, theirs.traffic);
         (status.log_bytes, status.needs_copy) = (theirs.log_bytes, theirs.needs_copy);
+        status.transfer = theirs.transfer;
     }
 
     /// Whether this instance is currently its cluster's gateway.
@@ -148,7 +149,9 @@ impl Gateway {
                 }
                 session.map(|one| one.status(now()).state)
             } else {
-                all.incoming.newest().map(|one| one.status().state)
+                let link = all.incoming.newest().map(|one| one.status());
+                status.transfer = link.as_ref().and_then(|one| one.transfer);
+                link.map(|one| one.state)
             };
             match state {
                 Some(LinkState::FullResync) if status.phase == Phase::Log => {

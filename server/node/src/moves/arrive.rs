@@ -52,6 +52,7 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, sour
         };
         // Both run to their end, so that no two sessions apply records at once.
         let (session, carried) = tokio::join!(session, carrier.run(pipe));
+        server.arrivals.set_transfer(id.partition, None);
         if let Err(error) = carried.and(session) {
             let reason = error.to_string();
             if reason != failure {
@@ -179,6 +180,8 @@ impl Carrier<'_> {
         database: &Database,
     ) -> Result<Option<String>> {
         let link = upstream.status();
+        let arrivals = &self.server.arrivals;
+        arrivals.set_transfer(self.id.partition, link.transfer);
         if link.state != LinkState::Streaming {
             return Ok(Some(link.reason));
         }

@@ -287,7 +287,7 @@ impl Applier {
             );
         }
         if let Some((state, reason)) = progress.status {
-            upstream.show(state, &reason);
+            upstream.show_with_transfer(state, &reason, progress.transfer);
         }
     }
 }

@@ -8,7 +8,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
+use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+
+/// Age from which an estimate of the time left is not shown, because the transfer has stalled.
+const ESTIMATE_AGE_MS_MAX: u64 = 30_000;
 
 /// Properties of a link. If one changes, the link is replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -100,6 +104,19 @@ struct ReportedState {
     run: u64,
     /// Highest epoch of the source's group.
     epoch: u64,
+    transfer: Option<TransferStatus>,
+    /// Uptime in milliseconds at which `transfer` was set.
+    estimated_ms: u64,
+}
+
+impl ReportedState {
+    fn current_transfer(&self) -> Option<TransferStatus> {
+        let mut transfer = self.transfer?;
+        if uptime_ms() > self.estimated_ms + ESTIMATE_AGE_MS_MAX {
+            transfer.seconds_left = None;
+        }
+        Some(transfer)
+    }
 }
 
 impl Upstream {
@@ -120,6 +137,8 @@ impl Upstream {
                 instance_id: String::new(),
                 run: 0,
                 epoch: 0,
+                transfer: None,
+                estimated_ms: 0,
             }),
             counts: older.map_or_else(Arc::default, |older| Arc::clone(&older.counts)),
             last_received_ms: last(|older| &older.last_received_ms, 0),
@@ -139,6 +158,16 @@ impl Upstream {
 
     /// Updates the state and its reason, which can be empty. Logs a new refusal.
     pub(crate) fn show(&self, state: LinkState, reason: &str) {
+        self.show_with_transfer(state, reason, None);
+    }
+
+    /// Like [`Self::show`], with the progress of a full resync.
+    pub(super) fn show_with_transfer(
+        &self,
+        state: LinkState,
+        reason: &str,
+        transfer: Option<TransferStatus>,
+    ) {
         let mut shown = self.shown.lock();
         if state.is_stopped() && (shown.state != state || shown.reason != reason) {
             tracing::warn!(
@@ -150,6 +179,8 @@ impl Upstream {
             );
         }
         shown.state = state;
+        shown.transfer = transfer;
+        shown.estimated_ms = uptime_ms();
         if shown.reason != reason {
             reason.clone_into(&mut shown.reason);
         }
@@ -265,6 +296,7 @@ impl Upstream {
             lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
             full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),
             partial_resyncs: self.counts.partial_resyncs.load(Ordering::Relaxed),
+            transfer: shown.current_transfer(),
         }
     }
 }

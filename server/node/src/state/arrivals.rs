@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use tandem_lock::Mutex;
+use tandem_proto::status::transfer::TransferStatus;
 use tokio::sync::Notify;
 
 #[derive(Debug, Default)]
@@ -10,6 +11,7 @@ struct Fetch {
     is_asked: bool,
     /// Reason why the copy waits or has failed.
     reason: String,
+    transfer: Option<TransferStatus>,
 }
 
 /// The progress of the partitions.
@@ -42,6 +44,14 @@ impl Arrivals {
 
     pub(crate) fn explain(&self, partition: u32, reason: &str) {
         reason.clone_into(&mut self.by_number.lock().entry(partition).or_default().reason);
+    }
+
+    pub(crate) fn set_transfer(&self, partition: u32, transfer: Option<TransferStatus>) {
+        self.by_number.lock().entry(partition).or_default().transfer = transfer;
+    }
+
+    pub(crate) fn transfer(&self, partition: u32) -> Option<TransferStatus> {
+        self.by_number.lock().get(&partition)?.transfer
     }
 
     pub(crate) fn reason(&self, partition: u32) -> String {

@@ -9,7 +9,7 @@ use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
-use tandem_proto::status::LinkState::Streaming;
+use tandem_proto::status::LinkState::{FullResync, Streaming};
 
 /// Bytes per second at which a throttled receiver accepts a state.
 const SLOW: u64 = 400_000;
@@ -208,4 +208,19 @@ async fn several_databases_and_a_large_value_are_transferred() {
     );
     took(&replica, 1).await;
     replica.wait_for(Streaming).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_link_shows_the_time_left_until_its_full_resync_ends() {
+    let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let primary = loaded(dirs[0].path(), 1).await;
+    let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
+    replica.instance.config.write().throttle_bytes_per_second = SLOW / 10;
+    replica.links.follow(1, primary.target()).expect("follows");
+    replica.wait_for_reason(FullResync, " left").await;
+    let transfer = replica.link().transfer.expect("a transfer");
+    assert!((1..transfer.total_bytes).contains(&transfer.done_bytes));
+    replica.instance.config.write().throttle_bytes_per_second = 0;
+    replica.wait_for(Streaming).await;
+    assert_eq!(replica.link().transfer, None);
 }

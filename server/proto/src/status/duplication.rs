@@ -3,6 +3,8 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::transfer::TransferStatus;
+
 /// Default distance between the client port and the port that other clusters connect to.
 pub const DUPLICATION_PORT_OFFSET: u16 = 3000;
 
@@ -168,6 +170,9 @@ pub struct DuplicationStatus {
     pub writer: WriterStatus,
     /// Statistics of this process.
     pub traffic: Traffic,
+    /// Progress of a full copy that this cluster receives.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub transfer: Option<TransferStatus>,
 }
 
 /// The cluster that accepts writes to a database.

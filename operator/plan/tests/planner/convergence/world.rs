@@ -464,6 +464,7 @@ impl World {
                 lag_ms: 0,
                 full_resyncs: 0,
                 partial_resyncs: 0,
+                transfer: None,
             })
             .collect();
         InstanceStatus {

@@ -53,7 +53,12 @@ impl Shard {
             let entry = self.entry(partition).unwrap();
             if entry.to == Some(own) && number > entry.moves {
                 let (phase, reason) = (ArrivalPhase::Complete, String::new());
-                status.arrivals.insert(partition, Arrival { phase, reason });
+                let arrival = Arrival {
+                    phase,
+                    reason,
+                    transfer: None,
+                };
+                status.arrivals.insert(partition, arrival);
             } else if !entry.involves(own) {
                 status.leftovers.insert(partition);
             } else if entry.shard == own && entry.is_cancelled && number <= entry.moves {

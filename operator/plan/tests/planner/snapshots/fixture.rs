@@ -428,6 +428,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         lag_ms: 0,
         full_resyncs: 0,
         partial_resyncs: 0,
+        transfer: None,
     };
     let links = fixture
         .follows

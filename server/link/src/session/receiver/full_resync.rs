@@ -28,8 +28,6 @@ use tandem_store::{Database, StoreError};
 
 /// Largest slice that is assembled from parts, in bytes.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
-/// Number of received bytes between updates of the status.
-const STATUS_INTERVAL_BYTES: u64 = 4 << 20;
 
 /// Bytes of the backlog that one step applies, besides as many as have just arrived.
 const BACKLOG_STEP_BYTES: usize = 256 << 10;
@@ -89,11 +87,11 @@ impl ReceiverSession {
         let full = FullResync::begin(database, kept, &history, map, bytes)?;
         if let Some(resync) = incoming.full_resync.as_deref_mut() {
             resync.full = Some(full);
-            resync.bytes_expected = bytes;
         }
         tracing::info!(database = number, ?mode, bytes, "full resync begins");
         let vv = map.vector(history.vv.rows()).map_err(StoreError::from)?;
         incoming.source_holds(&vv);
+        self.estimate.begin_scan(number, bytes, 0);
         self.update_status();
         Ok(())
     }
@@ -130,13 +128,14 @@ impl ReceiverSession {
         resync.moved_ms = now.uptime_ms;
         let mut whole = std::mem::take(&mut resync.part);
         whole.extend_from_slice(packed);
-        resync.bytes += whole.len() as u64;
+        let received = whole.len() as u64;
+        resync.bytes += received;
         let full = begun(resync)?;
-        let before = full.chunk_bytes() / STATUS_INTERVAL_BYTES;
+        let before = full.chunk_bytes();
+        let hashes = chunk.first..=chunk.last;
         full.chunk(chunk, whole)?;
-        if full.chunk_bytes() / STATUS_INTERVAL_BYTES != before {
-            self.update_status();
-        }
+        let bytes = full.chunk_bytes() - before;
+        self.estimate.add_chunk(number, hashes, bytes, received);
         Ok(())
     }
 
@@ -158,6 +157,7 @@ impl ReceiverSession {
             full.end_scan()?;
         }
         resync.goal = Some(goal);
+        self.estimate.end_scan(number);
         self.update_status();
         self.catch_up(host, number, 0, now, out)
     }
@@ -313,14 +313,10 @@ impl ReceiverSession {
                 "full resync of {count} databases is queued at the source"
             ));
         }
-        let (bytes, expected) = all().fold((0, 0), |(bytes, expected), one| {
-            (bytes + one.bytes, expected + one.bytes_expected)
-        });
-        let reused: u64 = all().map(Resync::reused_bytes).sum();
-        let scanned = all().filter(|one| one.goal.is_some()).count();
+        let transfer = self.estimate.status()?;
         Some(format!(
-            "full resync of {count} databases ({scanned} scanned): {bytes} of about {expected} \
-             bytes received, and {reused} found here"
+            "full resync of {count} databases: {transfer}; {} bytes received",
+            transfer.received_bytes
         ))
     }
 }

@@ -67,7 +67,6 @@ pub(super) struct Resync {
     /// Version vector that has to be reached before the switch, by local origin indexes.
     pub(super) goal: Option<VersionVector>,
     pub(super) bytes: u64,
-    pub(super) bytes_expected: u64,
     /// LSN in the source's log after the last received record.
     pub(super) lsn: u64,
     begun: Now,
@@ -85,7 +84,6 @@ impl Resync {
             part: Vec::new(),
             goal: None,
             bytes: 0,
-            bytes_expected: 0,
             lsn: 0,
             begun: now,
         }
@@ -106,13 +104,12 @@ impl Resync {
 
     pub(super) fn resume(&mut self, paused: Paused) {
         self.bytes = paused.bytes;
-        self.bytes_expected = paused.full.expected_bytes();
         self.moved_ms = paused.moved_ms;
         self.full = Some(paused.full);
     }
 
     /// Returns the size of the objects that the receiver had already.
-    pub(super) fn reused_bytes(&self) -> u64 {
+    fn reused_bytes(&self) -> u64 {
         let all = self.full.as_ref().map_or(0, FullResync::chunk_bytes);
         all.saturating_sub(self.bytes)
     }

@@ -79,7 +79,10 @@ impl ReceiverSession {
         };
         tracing::info!(database, bytes = paused.bytes, "full resync continues");
         paused.full.resume(&map);
+        let announced = paused.full.expected_bytes();
+        let earlier = paused.full.chunk_bytes();
         resync.resume(paused);
+        self.estimate.begin_scan(database, announced, earlier);
         self.update_status();
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::acks::Acks;
 use super::error::ReceiveError;
+use super::estimate::Estimate;
 use super::incoming::{Incoming, Resync, Switched};
 use super::voting::{self, Voting};
 use crate::clock::Now;
@@ -16,6 +17,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
 use tandem_proto::status::quorum::Term;
+use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
 use tandem_store::database::{Applied, OriginMap};
@@ -38,6 +40,8 @@ pub struct Progress {
     pub has_committed: bool,
     /// New status of the link.
     pub status: Option<(LinkState, String)>,
+    /// Progress of the full resyncs that run. It is set together with `status`.
+    pub transfer: Option<TransferStatus>,
 }
 
 /// The receiver's session for one connection. Dropping it pauses full resyncs that are not
@@ -52,6 +56,7 @@ pub struct ReceiverSession {
     pub(super) progress: Progress,
     /// False once a step has failed, which may have left a full resync half changed.
     pub(super) may_pause: bool,
+    pub(super) estimate: Estimate,
     /// Present if the source is a leader.
     voting: Option<Voting>,
     /// For a link within the group: the promised term and the term led at its start. It ends when either changes.
@@ -95,6 +100,7 @@ impl ReceiverSession {
             acks: Arc::new(Acks::new(has_reservation, now)),
             progress: Progress::default(),
             may_pause: true,
+            estimate: Estimate::default(),
             voting,
             tenure: (hello.kind != LinkKind::Peer).then_some(tenure),
         };
@@ -150,6 +156,11 @@ impl ReceiverSession {
             Verdict::Full(mode) => Some(Box::new(Resync::new(mode, now))),
             _ => None,
         };
+        if full_resync.is_some() {
+            let highs = source.rows().map(|(_, row)| row.high);
+            let records = highs.fold(0, u64::saturating_add);
+            self.estimate.add_database(answer.number, records);
+        }
         self.acks.open(database, announced, full_resync.is_some());
         let incoming = Incoming {
             database: Arc::clone(database),
@@ -220,6 +231,11 @@ impl ReceiverSession {
             |refusal| refusal.reason.clone(),
         );
         self.progress.status = Some((state.unwrap_or(LinkState::Streaming), reason));
+        self.progress.transfer = if self.is_resyncing() {
+            self.estimate.status()
+        } else {
+            None
+        };
     }
 
     /// Handles a message of the source and appends the answer. Blocks on file access.
@@ -269,6 +285,9 @@ impl ReceiverSession {
             return Err(ReceiveError::Fenced);
         }
         work(self, out).inspect_err(|_| self.may_pause = false)?;
+        if self.estimate.sample(now.uptime_ms) && self.is_resyncing() {
+            self.update_status();
+        }
         let may_vote =
             self.voting.as_ref().is_some_and(Voting::is_asked) && self.has_caught_up(host);
         match self.voting.as_mut().filter(|_| may_vote) {

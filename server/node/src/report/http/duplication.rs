@@ -56,6 +56,16 @@ pub(super) fn write(server: &Server, page: &mut Page<'_>) -> std::fmt::Result {
         "Whether the other cluster is connected.",
         all().map(|one| (labels(one), u32::from(is_connected(one)))),
     )?;
+    page.gauges(
+        "tandem_duplication_transfer_ratio",
+        "Estimated share of an incoming full copy that is done.",
+        all().filter_map(|one| Some((labels(one), one.transfer?.percent() as f64 / 100.0))),
+    )?;
+    page.gauges(
+        "tandem_duplication_transfer_remaining_seconds",
+        "Estimated time left of an incoming full copy; absent if it is unknown.",
+        all().filter_map(|one| Some((labels(one), one.transfer?.seconds_left? as f64))),
+    )?;
     for (name, help, value) in GAUGES {
         let samples = all().map(|one| (labels(one), value(one)));
         page.gauges(&format!("tandem_duplication_{name}"), help, samples)?;

@@ -119,6 +119,20 @@ fn pulled_links(dialled: &[LinkStatus], page: &mut Page<'_>) -> Result {
             .iter()
             .filter_map(|link| Some((labels(link), seconds(link.last_contact_ms?)))),
     )?;
+    page.gauges(
+        "tandem_link_transfer_ratio",
+        "Estimated share of a running full resync that is done.",
+        dialled
+            .iter()
+            .filter_map(|link| Some((labels(link), link.transfer?.percent() as f64 / 100.0))),
+    )?;
+    page.gauges(
+        "tandem_link_transfer_remaining_seconds",
+        "Estimated time left of a running full resync; absent if it is unknown.",
+        dialled
+            .iter()
+            .filter_map(|link| Some((labels(link), link.transfer?.seconds_left? as f64))),
+    )?;
     page.counters(
         "tandem_full_resyncs",
         "Full resyncs received, by link.",

@@ -94,6 +94,15 @@ fn about_link(
     field(out, "master_last_io_seconds_ago", timeout);
     let syncing = state == Some(LinkState::FullResync);
     field(out, "master_sync_in_progress", u8::from(syncing));
+    if let Some(transfer) = link.and_then(|link| link.transfer) {
+        field(out, "master_sync_total_bytes", transfer.total_bytes);
+        field(out, "master_sync_read_bytes", transfer.done_bytes);
+        field(out, "master_sync_left_bytes", transfer.left_bytes());
+        field(out, "master_sync_perc", transfer.percent());
+        field(out, "master_sync_last_io_seconds_ago", timeout);
+        let left = transfer.seconds_left.map_or(-1, |seconds| seconds as i64);
+        field(out, "master_sync_eta_seconds", left);
+    }
     field(out, "slave_read_repl_offset", held);
     field(out, "slave_repl_offset", held);
     if !up {

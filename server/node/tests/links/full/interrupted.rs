@@ -8,6 +8,7 @@ use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streami
 async fn begun(node: &Node) {
     node.wait_for_reason(FullResync, "bytes received").await;
     assert!(node.database(0).is_resyncing());
+    assert!(node.link().transfer.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -21,6 +22,7 @@ async fn a_resync_continues_after_its_source_stops() {
     begun(&replica).await;
     primary.stop();
     replica.wait_for(Connecting).await;
+    assert_eq!(replica.link().transfer, None);
     assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
     let primary = Node::start(dirs[0].path(), &again).await;
