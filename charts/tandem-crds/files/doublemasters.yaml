@@ -2524,6 +2524,10 @@ spec:
                             description: Partial resyncs since the process started.
                             minimum: 0.0
                             type: integer
+                          progress:
+                            description: Estimated share and time left of a running full resync.
+                            nullable: true
+                            type: string
                           reason:
                             description: Last error.
                             type: string

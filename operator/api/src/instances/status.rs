@@ -248,6 +248,9 @@ pub struct LinkSummary {
     pub full_resyncs: u64,
     /// Partial resyncs since the process started.
     pub partial_resyncs: u64,
+    /// Estimated share and time left of a running full resync.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub progress: Option<String>,
     /// Last error.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,

@@ -401,6 +401,10 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     for link in &mut status.links {
         (link.lag_records, link.lag_ms) = (0, 0);
         link.last_contact_ms = link.last_contact_ms.map(|_| 0);
+        if link.transfer.is_some() {
+            link.transfer = None;
+            link.reason.clear();
+        }
     }
     for receiver in &mut status.receivers {
         (receiver.lag_bytes, receiver.lag_records) = (0, 0);
@@ -411,6 +415,7 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     for one in clusters.flat_map(|cluster| &mut cluster.duplications) {
         (one.pending, one.incoming, one.lag_ms, one.log_bytes) = (0, 0, 0, 0);
         (one.confirmed, one.traffic) = Default::default();
+        one.transfer = None;
     }
     for reservation in &mut status.reservations {
         reservation.log_bytes = 0;

@@ -63,8 +63,9 @@ function linksOf(member, status) {
 
 function card(member, isMaster, status, faults) {
   const role = isMaster ? "master" : member.role.replace(/primary|double_master/, "master, not in charge");
-  const link = ({ source, state, lagRecords }) =>
-    tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag\u00a0${count(lagRecords)}` : state.replace("_", " "));
+  const link = ({ source, state, lagRecords, progress }) =>
+    tag("small", tone(flows(state)), `← ${source}: `, state === "streaming" ? `lag\u00a0${count(lagRecords)}` : state.replace("_", " "),
+      flows(state) && progress && `, ${progress}`);
   const button = (fault) =>
     tag("button", { value: `${member.name}/${fault.toLowerCase()}`, "aria-label": `${fault} ${member.name}` }, fault);
   return tag("div", { id: member.name, class: `card ${answers(member) ? (isMaster ? "master" : "") : "down"}` },

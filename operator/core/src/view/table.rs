@@ -156,7 +156,11 @@ pub fn render_remotes(status: &GatewayStatus) -> String {
 }
 
 fn link(link: &LinkSummary) -> String {
-    format!("{}<-{}:{}", link.kind, link.source, link.state)
+    let text = format!("{}<-{}:{}", link.kind, link.source, link.state);
+    match &link.progress {
+        Some(progress) => format!("{text} ({progress})"),
+        None => text,
+    }
 }
 
 pub fn align(rows: &[Vec<String>]) -> String {
@@ -233,5 +237,17 @@ waits for dm-b-0 (just started)
         status.members[0].pid = Some(4711);
         let local = "dm-a-0*  a     double_master  1   2      127.0.0.1:7011  4711  0";
         assert!(render(&status).contains(local), "{}", render(&status));
+    }
+
+    #[test]
+    fn a_link_shows_the_progress_of_its_full_resync() {
+        let summary = LinkSummary {
+            kind: "peer".into(),
+            source: "dm-b-0".into(),
+            state: "full_resync".into(),
+            progress: Some("42 %".into()),
+            ..LinkSummary::default()
+        };
+        assert_eq!(link(&summary), "peer<-dm-b-0:full_resync (42 %)");
     }
 }

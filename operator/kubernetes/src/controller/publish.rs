@@ -30,6 +30,8 @@ use crate::watch::decoded::Decoded;
 const HEARTBEAT: Duration = Duration::from_mins(1);
 /// Minimum interval between writes that update the lag.
 const LAG_PAUSE: Duration = Duration::from_secs(3);
+/// Minimum interval between writes that update the progress of a transfer.
+pub(super) const PROGRESS_PAUSE: Duration = Duration::from_secs(10);
 /// Under load, fewer records than this count as in flight rather than as lag.
 const IN_FLIGHT_RECORDS_MAX: u64 = 1000;
 /// Minimum interval between any two writes.
@@ -192,11 +194,24 @@ fn pause(published: &FleetStatus, before: &FleetStatus, status: &FleetStatus) ->
         small if small < IN_FLIGHT_RECORDS_MAX && !is_still => 0,
         rounded => rounded,
     };
-    if significant(status.lag_records) == significant(published.lag_records) {
+    if significant(status.lag_records) != significant(published.lag_records) {
+        return LAG_PAUSE;
+    }
+    if transfers(status).eq(transfers(published)) {
         HEARTBEAT
     } else {
-        LAG_PAUSE
+        PROGRESS_PAUSE
     }
+}
+
+/// Iterates over the texts that show the progress of transfers.
+fn transfers(status: &FleetStatus) -> impl Iterator<Item = &String> {
+    let links = status.members.iter().flat_map(|member| &member.links);
+    let remotes = status.duplication.iter().flat_map(|all| &all.remotes);
+    let copies = remotes.filter(|remote| remote.state == "Syncing");
+    links
+        .filter_map(|link| link.progress.as_ref())
+        .chain(copies.map(|remote| &remote.reason))
 }
 
 /// Rounds down to one significant digit.
@@ -256,6 +271,10 @@ fn material(status: &FleetStatus) -> FleetStatus {
             link.lag_records = 0;
             link.last_contact_ms = None;
             link.reason = without_numbers(&link.reason);
+            if let Some(progress) = &mut link.progress {
+                progress.clear();
+                link.reason.clear();
+            }
         }
     }
     status
@@ -352,5 +371,22 @@ mod tests {
             let paused = pause(&at(lag, position), &at(lag, before), &at(now, current));
             assert_eq!(paused, expected, "{why}");
         }
+    }
+
+    #[test]
+    fn the_progress_of_a_transfer_is_published_every_ten_seconds() {
+        let at = |progress: &str| {
+            let mut status = status(0, "", "");
+            status.members[0].links = vec![tandem_api::instances::LinkSummary {
+                progress: Some(progress.into()),
+                reason: progress.into(),
+                ..Default::default()
+            }];
+            status
+        };
+        let old = at("0 %");
+        assert_eq!(pause(&old, &old, &old), HEARTBEAT);
+        let later = at("2 %, 2 h 5 min left");
+        assert_eq!(pause(&old, &old, &later), PROGRESS_PAUSE);
     }
 }

@@ -21,12 +21,12 @@ use tandem_operator_core::view::Announcer;
 use tandem_plan::sharding::Sharding;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::announce;
 use super::dispatch::{Shared, key_of};
 use super::metrics::ClusterState;
-use super::publish::patch;
+use super::publish::{PROGRESS_PAUSE, patch, without_numbers};
 use crate::cache::store::Key;
 use crate::objects::shards::Cluster;
 use crate::runtime::growth;
@@ -179,11 +179,19 @@ async fn write_status(
     mut reports: watch::Receiver<Report>,
     mut written: ShardedClusterStatus,
 ) {
+    let mut written_at = Instant::now();
     while reports.changed().await.is_ok() {
         let status = compose(&reports.borrow_and_update(), &written.conditions);
         panel.update(&status);
         metrics.set(&status);
         if status == written {
+            continue;
+        }
+        if written_at.elapsed() < PROGRESS_PAUSE
+            && without_progress(&status) == without_progress(&written)
+        {
+            reports.mark_changed();
+            sleep(WRITE_INTERVAL).await;
             continue;
         }
         if let Err(error) = Box::pin(patch(&api, &key.name, &status)).await {
@@ -192,9 +200,23 @@ async fn write_status(
             sleep(RETRY_DELAY).await;
         } else {
             written = status;
+            written_at = Instant::now();
             sleep(WRITE_INTERVAL).await;
         }
     }
+}
+
+/// Masks the numbers in the messages of moves, also where a condition quotes them.
+fn without_progress(status: &ShardedClusterStatus) -> ShardedClusterStatus {
+    let mut status = status.clone();
+    for one in &mut status.moves {
+        let masked = without_numbers(&one.message);
+        for condition in &mut status.conditions {
+            condition.message = condition.message.replace(&one.message, &masked);
+        }
+        one.message = masked;
+    }
+    status
 }
 
 /// Adds the problems that the planner does not know to its status.

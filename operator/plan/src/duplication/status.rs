@@ -79,7 +79,10 @@ pub(super) fn problem(
         let message = format!("{} is not connected: {}", remote.name, remote.reason);
         return Some(("Disconnected", message));
     }
-    let worst = all().min_by_key(|one| (!one.needs_copy, one.phase, one.reason.is_empty()))?;
+    let worst = all().min_by_key(|one| {
+        let is_idle = one.transfer.is_none();
+        (!one.needs_copy, one.phase, one.reason.is_empty(), is_idle)
+    })?;
     let (reason, default) = match worst.phase {
         Phase::Copy => ("Copying", "the existing data is being copied"),
         _ if worst.needs_copy => (
@@ -98,7 +101,12 @@ pub(super) fn problem(
     };
     let is_sharded = wanted.spec.source.is_sharded();
     let noun = if is_sharded { "Partition" } else { "Database" };
-    Some((reason, format!("{noun} {}: {why}", worst.terms.database)))
+    let number = worst.terms.database;
+    let message = match worst.transfer {
+        Some(transfer) => format!("{noun} {number}: {why} ({transfer})"),
+        None => format!("{noun} {number}: {why}"),
+    };
+    Some((reason, message))
 }
 
 /// Returns the status of a database, keeping the fields that `previous` remembers for the same duplication.

@@ -179,6 +179,7 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
         member.silent_ms = Some(seen.silent_ms);
         for link in &mut member.links {
             link.state = "unknown".into();
+            link.progress = None;
         }
         let claimed = state.claim.filter(|claim| claim.instance == *name);
         member.epoch = claimed.map_or(member.epoch, |claim| claim.epoch);
@@ -266,6 +267,7 @@ fn summarise(link: &LinkStatus, observed: &Observed) -> LinkSummary {
         last_contact_ms: link.last_contact_ms,
         full_resyncs: link.full_resyncs,
         partial_resyncs: link.partial_resyncs,
+        progress: link.transfer.as_ref().map(ToString::to_string),
         reason: link.reason.clone(),
     }
 }
