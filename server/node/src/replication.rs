@@ -25,6 +25,7 @@ pub(crate) mod heartbeats;
 mod links;
 mod outbox;
 mod peers;
+pub(crate) mod pieces;
 mod publish;
 mod queue;
 pub(crate) mod receive;

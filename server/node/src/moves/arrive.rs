@@ -1,9 +1,10 @@
 //! The new shard's connection to the old one.
 
-use super::leave::PIECE_BYTES;
+use super::leave::new_pipe;
 use super::room;
 use super::sharing::{self, REPLY_BYTES_MAX};
 use crate::instance::caller::{CallError, Caller};
+use crate::replication::pieces::PIECE_BYTES;
 use crate::replication::shared::Shared;
 use crate::replication::single;
 use crate::replication::upstream::Upstream;
@@ -34,7 +35,8 @@ pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, sour
     let _fetching = server.arrivals.begin(id.partition);
     let (name, mut requested, mut failure) = (source.to_string(), None, String::new());
     loop {
-        let ((pipe, far), upstream) = (tokio::io::duplex(PIECE_BYTES), OnceLock::new());
+        let (pipe, far) = new_pipe(&shared);
+        let upstream = OnceLock::new();
         let attached = |it: &Arc<Upstream>| drop(upstream.set(Arc::clone(it)));
         let session = single::receive(
             &shared,

@@ -1,5 +1,8 @@
 //! The old shard's answers to the commands of the new one.
 
+use crate::base::machine::uptime_ms;
+use crate::base::memory;
+use crate::replication::pieces::{PIECE_BYTES, PIECE_BYTES_MAX, SentPiece};
 use crate::replication::shared::Shared;
 use crate::replication::single::{self, Tunnel};
 use crate::state::server::Server;
@@ -10,14 +13,20 @@ use tandem_link::Hello;
 use tandem_link::shards::{leave, require};
 use tandem_link::source::Receiver;
 use tandem_proto::shards::Move;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-/// Largest size of a reply.
-pub(super) const PIECE_BYTES: usize = 1 << 20;
 /// Longest wait for something to send. The receiver cannot acknowledge or ask for the partition meanwhile.
 const PIECE_WAIT: Duration = Duration::from_millis(20);
+
+/// Creates the pipe of a session. It holds a whole piece, so that the session keeps working during a round trip. With
+/// little memory, it limits the size of the pieces.
+pub(super) fn new_pipe(shared: &Shared) -> (DuplexStream, DuplexStream) {
+    let maxmemory = shared.instance.config.read().maxmemory;
+    let bytes = memory::queue_bytes(memory::total_bytes(maxmemory)) / 4;
+    tokio::io::duplex(bytes.clamp(PIECE_BYTES, PIECE_BYTES_MAX))
+}
 
 /// Returns the size of a partition that is still served here.
 pub(crate) fn size(shared: &Shared, id: &Move) -> Result<Option<u64>> {
@@ -41,18 +50,22 @@ pub(crate) async fn pull(
     let tunnel = tunnel.filter(|it| it.database == id.partition);
     let mut tunnel = tunnel.unwrap_or_else(|| begin(Arc::clone(shared), id.partition, to));
     ensure!(received.len() <= PIECE_BYTES, "the piece is too large");
-    let mut piece = Vec::with_capacity(PIECE_BYTES);
+    let mut piece = Vec::with_capacity(tunnel.sent.next_bytes_max(uptime_ms()));
     // A failure shows as the end of the pipe.
     drop(tunnel.pipe.write_all(received).await);
     if let Ok(Ok(0) | Err(_)) = timeout(PIECE_WAIT, tunnel.pipe.read_buf(&mut piece)).await {
         tunnel.session.join_next().await.transpose()?.transpose()?;
         bail!("the session has ended");
     }
+    tunnel.sent = SentPiece {
+        bytes: piece.len(),
+        uptime_ms: uptime_ms(),
+    };
     Ok((tunnel, piece))
 }
 
 fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
-    let (pipe, far) = tokio::io::duplex(PIECE_BYTES);
+    let (pipe, far) = new_pipe(&shared);
     let receiver = Arc::new(OnceLock::new());
     let known = Arc::clone(&receiver);
     let session = async move {
@@ -72,6 +85,7 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
     Tunnel {
         database,
         pipe,
+        sent: SentPiece::default(),
         receiver,
         session: JoinSet::from_iter([session]),
         intent_lsn: None,

@@ -4,6 +4,7 @@
 use super::accept::read_receiver;
 use super::downstream::{Downstream, admit_release};
 use super::handshake::{Adoption, Agreed, hello};
+use super::pieces::SentPiece;
 use super::receive::pull;
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
@@ -27,6 +28,7 @@ use tokio::task::{JoinSet, block_in_place};
 pub(crate) struct Tunnel {
     pub(crate) database: u32,
     pub(crate) pipe: DuplexStream,
+    pub(crate) sent: SentPiece,
     /// Set after the handshake.
     pub(crate) receiver: Arc<OnceLock<Arc<Receiver>>>,
     pub(crate) session: JoinSet<Result<()>>,
