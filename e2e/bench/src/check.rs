@@ -16,6 +16,14 @@ pub fn load_keys(server: &Server, count: u64, value_bytes: usize) -> Result<f64>
     load_range(server, Operation::Set, 0..count, value_bytes)
 }
 
+/// Loads `count` keys with values that cannot be compressed, and returns those values.
+pub fn load_incompressible(server: &Server, count: u64, value_bytes: usize) -> Result<Values> {
+    let values = || Values::incompressible(value_bytes, 1);
+    let requests = Requests::new(Operation::Set, value_bytes).with_values(values());
+    load_each(server, &requests, 0..count)?;
+    Ok(values())
+}
+
 /// Loads each number of a range once, and returns the commands per second.
 pub fn load_range(
     server: &Server,

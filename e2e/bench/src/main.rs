@@ -7,8 +7,9 @@ use clap::Parser;
 use tandem_bench::cores::{self, Side};
 use tandem_bench::table::Table;
 use tandem_bench::{
-    Comparison, Section, Settings, applications, collections, commands, disk, host, instructions,
-    lag, latency, memory, modules, overwrite, queue, quorum, restart, resync, throughput,
+    Comparison, Section, Settings, applications, collections, commands, disk, distance, host,
+    instructions, lag, latency, memory, modules, overwrite, queue, quorum, rejoin, restart, resync,
+    throughput,
 };
 use tandem_e2e::process::clean_up_on_exit;
 
@@ -61,6 +62,15 @@ fn main() -> Result<()> {
         Some(Comparison::Scale(options)) => {
             table.begin("a tenth", "full size");
             return overwrite::beside_a_tenth(&settings, options, &mut table);
+        }
+        Some(Comparison::Rejoin(options)) => {
+            table.begin("Kvrocks", "Tandem");
+            return rejoin::run(&settings, options, &mut table);
+        }
+        Some(Comparison::Distance(options)) => {
+            table.begin("no delay", &format!("{} ms", options.round_trip_ms));
+            distance::run(&settings, options, &mut table);
+            return Ok(());
         }
         Some(Comparison::Modules { .. }) => {
             table.begin("Kvrocks", "Tandem");

@@ -18,6 +18,8 @@ use tandem_e2e::story::ports;
 
 /// How long a start may take, recovery included.
 const START_TIMEOUT: Duration = Duration::from_mins(5);
+/// How long a command on all data may take.
+const SCAN_TIMEOUT: Duration = Duration::from_mins(30);
 
 /// The server under test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -266,6 +268,20 @@ impl Server {
     /// Connects a client.
     pub fn client(&self) -> Result<Client> {
         Client::connect(self.address())
+    }
+
+    /// Connects a client for commands that read or write all data.
+    pub fn patient_client(&self) -> Result<Client> {
+        let client = self.client()?;
+        client.stream().set_read_timeout(Some(SCAN_TIMEOUT))?;
+        Ok(client)
+    }
+
+    /// Returns a numeric field of `INFO`.
+    pub fn info_number(&self, field: &str) -> Result<u64> {
+        let text = self.client()?.info(field)?;
+        let text = text.with_context(|| format!("INFO has no `{field}`"))?;
+        Ok(text.parse()?)
     }
 
     /// Returns the size of the log: the append-only files of Redis, or the `log` directories of Tandem.

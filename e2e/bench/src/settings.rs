@@ -41,6 +41,11 @@ pub enum Comparison {
     Overwrite(OverwriteSettings),
     /// A load, overwrites and a kill with --keys, beside the same with a tenth of them; needs root
     Scale(ScaleSettings),
+    /// Traffic and time for a pair that returns after its logs are gone, beside a full sync of Kvrocks
+    Rejoin(RejoinSettings),
+    /// The rate of each kind of transfer with a network delay, beside that without. --rows selects among resync,
+    /// duplication and move
+    Distance(DistanceSettings),
     /// JSON documents and Bloom filters, beside Kvrocks
     Modules {
         /// The Kvrocks server
@@ -88,6 +93,28 @@ pub struct OverwriteSettings {
     /// Memory of each server, including the page cache
     #[arg(long, default_value_t = 256)]
     pub memory_mib: u64,
+    /// Bytes of each value
+    #[arg(long, default_value_t = 1000)]
+    pub value_bytes: usize,
+}
+
+/// The options of [`Comparison::Rejoin`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct RejoinSettings {
+    /// The Kvrocks server [default: Tandem is measured alone]
+    #[arg(long)]
+    pub kvrocks: Option<PathBuf>,
+    /// Bytes of each value
+    #[arg(long, default_value_t = 4000)]
+    pub value_bytes: usize,
+}
+
+/// The options of [`Comparison::Distance`].
+#[derive(Debug, Clone, clap::Args)]
+pub struct DistanceSettings {
+    /// Delay of a round trip
+    #[arg(long, default_value_t = 80)]
+    pub round_trip_ms: u64,
     /// Bytes of each value
     #[arg(long, default_value_t = 1000)]
     pub value_bytes: usize,
@@ -244,6 +271,7 @@ impl Settings {
         match &self.comparison {
             Some(Comparison::Disk(disk)) => disk.kvrocks.clone(),
             Some(Comparison::Overwrite(options)) => options.kvrocks.clone(),
+            Some(Comparison::Rejoin(options)) => options.kvrocks.clone(),
             Some(Comparison::Modules { kvrocks }) => Some(kvrocks.clone()),
             _ => None,
         }
