@@ -213,6 +213,7 @@ fn open_store(
         ..Options::default()
     };
     let engine = Engine::new(memory::cache_bytes(total), tables_max as usize);
+    engine.limit_filters(memory::filter_bytes_max(total));
     Ok(Store::open(
         &config.dir,
         config.databases,

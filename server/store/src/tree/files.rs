@@ -8,9 +8,9 @@
 //! ```
 
 use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::fs;
 use std::io;
+use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +21,7 @@ use tandem_lock::{Mutex, RwLock, order};
 
 use super::caches::Caches;
 use super::guide::Guide;
-use super::list::List;
+use super::list::{List, Listed};
 use super::piece::Piece;
 use super::version::{Run, RunId, Version};
 use crate::disk::{Disk, RealDisk};
@@ -29,6 +29,9 @@ use crate::disk::{Disk, RealDisk};
 const TABLES: &str = "tables";
 /// Longest wait for the lookups in a replaced version. A scan can take longer.
 const LOOKUP_WAIT_MS: u32 = 20;
+/// Largest number of threads that open the tables of a tree, and the number of tables that is worth a thread.
+const OPENING_THREADS_MAX: usize = 16;
+const TABLES_PER_THREAD_MIN: usize = 16;
 
 /// The tables of one tree.
 pub(super) struct Files {
@@ -74,16 +77,12 @@ impl Files {
     }
 
     fn open_version(&self, list: List) -> Result<Version> {
-        let mut opened = BTreeMap::new();
+        let opened = self.open_listed_tables(&list)?;
         let mut runs = Vec::new();
         for run in list.runs.into_iter().rev() {
             let mut pieces = Vec::new();
             for entry in run.pieces {
-                let table = match opened.entry(entry.id) {
-                    Entry::Occupied(known) => known.into_mut(),
-                    Entry::Vacant(new) => new.insert(self.open_table(entry.id, entry.checksum)?),
-                };
-                table.set_listed(true);
+                let table = &opened[&entry.id];
                 pieces.push(Piece::from_list(Arc::clone(table), entry.bounds));
             }
             runs.push(Run {
@@ -94,6 +93,44 @@ impl Files {
         }
         runs.reverse();
         Ok(Version::new(runs, list.cursor))
+    }
+
+    /// Opens the tables in parallel, because each takes several reads that depend on each other.
+    fn open_listed_tables(&self, list: &List) -> Result<BTreeMap<TableId, Arc<Guide>>> {
+        let entries = list.runs.iter().flat_map(|run| &run.pieces);
+        let mut entries: Vec<&Listed> = entries.collect();
+        entries.sort_unstable_by_key(|entry| entry.id);
+        entries.dedup_by_key(|entry| entry.id);
+        let per_thread = entries.len().div_ceil(OPENING_THREADS_MAX);
+        let mut batches = entries.chunks(per_thread.max(TABLES_PER_THREAD_MIN));
+        let own = batches.next().unwrap_or_default();
+        std::thread::scope(|scope| {
+            let mut opened = BTreeMap::new();
+            let mut threads = Vec::new();
+            for batch in batches {
+                let thread = std::thread::Builder::new().name("tandem-open".to_owned());
+                match thread.spawn_scoped(scope, move || self.open_batch(batch)) {
+                    Ok(thread) => threads.push(thread),
+                    Err(_) => opened.extend(self.open_batch(batch)?),
+                }
+            }
+            opened.extend(self.open_batch(own)?);
+            for thread in threads {
+                opened.extend(thread.join().unwrap_or_else(|panic| resume_unwind(panic))?);
+            }
+            Ok(opened)
+        })
+    }
+
+    fn open_batch(&self, entries: &[&Listed]) -> Result<Vec<(TableId, Arc<Guide>)>> {
+        let mut opened = Vec::new();
+        for entry in entries {
+            let table = self.open_table(entry.id, entry.checksum)?;
+            // Otherwise the failure of another table would remove this one.
+            table.set_listed(true);
+            opened.push((entry.id, table));
+        }
+        Ok(opened)
     }
 
     /// Removes the tables that a crash has left, and numbers new ones after all that were found.
@@ -233,5 +270,35 @@ impl Files {
             }
             _ => version.tables().for_each(|table| table.set_listed(true)),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{TABLES, TABLES_PER_THREAD_MIN};
+    use crate::tree::{Engine, Tree, TreeError};
+
+    #[test]
+    fn a_table_that_fails_to_open_on_any_thread_costs_no_other_table() -> Result<(), TreeError> {
+        let directory = tempfile::tempdir().unwrap();
+        let engine = Engine::new(1 << 20, 8);
+        let tree = Tree::create(&engine, directory.path())?;
+        let last = 2 * TABLES_PER_THREAD_MIN as u64;
+        for hash in 0..=last {
+            tree.ingest(|_, sink| sink.put(hash, b"k", Some(&b"v"[..])))?;
+        }
+        drop(tree);
+        let aside = directory.path().join("aside");
+        for id in [1, last - 1, last] {
+            let table = directory.path().join(TABLES).join(id.to_string());
+            std::fs::rename(&table, &aside).unwrap();
+            assert!(Tree::open(&engine, directory.path()).is_err());
+            std::fs::rename(&aside, &table).unwrap();
+        }
+        let tree = Tree::open(&engine, directory.path())?;
+        for hash in 0..=last {
+            assert!(tree.get(hash, b"k")?.is_some(), "key {hash}");
+        }
+        Ok(())
     }
 }

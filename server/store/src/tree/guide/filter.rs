@@ -4,12 +4,14 @@
 //! a part that was read is *pinned*: it stays until its table goes, and is used without a lock. The rest go through the
 //! block cache.
 
+use std::num::NonZeroU64;
 use std::sync::OnceLock;
 use std::sync::atomic::Ordering;
 
 use lsm_tree::table::filter::standard_bloom::StandardBloomFilterReader;
 use lsm_tree::table::{Block, BlockHandle, KeyedBlockHandle};
 use lsm_tree::{CompressionType, Result};
+use rustix::fs::{Advice, fadvise};
 
 use super::Guide;
 use crate::prefetch::{prefetch_address, prefetch_whole};
@@ -19,6 +21,8 @@ use crate::tree::sorted_keys::Needle;
 const NEW_TABLES_PART: u64 = 16;
 /// Length of lsm-tree's header before the bits. If this is wrong, only a prefetch is wasted.
 const HEADER_BYTES: usize = 22;
+/// Size of the read for a part that is to be pinned. Hashes are spread evenly, so its neighbours are needed soon.
+const WINDOW_BYTES: u64 = 64 << 10;
 
 /// A lookup in one table. It is begun in several tables at once, so that their cache misses overlap.
 pub(crate) struct Probe<'g> {
@@ -117,7 +121,12 @@ impl Guide {
     }
 
     fn pin<'s>(&self, part: BlockHandle, slot: &'s OnceLock<Box<[u8]>>) -> Result<&'s [u8]> {
-        let block = Block::from_file(&*self.file()?, part, CompressionType::None)?;
+        let file = self.file()?;
+        let start = *part.offset() / WINDOW_BYTES * WINDOW_BYTES;
+        let length = NonZeroU64::new(WINDOW_BYTES);
+        // This only saves later reads, which report their own errors.
+        fadvise(&*file, start, length, Advice::WillNeed).ok();
+        let block = Block::from_file(&file, part, CompressionType::None)?;
         Ok(slot.get_or_init(|| {
             let total = &self.caches.pinned_bytes;
             total.fetch_add(block.data.len() as u64, Ordering::Relaxed);
