@@ -70,7 +70,7 @@ pub(super) fn run(
         CommandId::SlowLog | CommandId::CommandLog => {
             super::command_log::run(server, id, args, reply);
         }
-        CommandId::Compact => super::compact::run(server, args, reply),
+        CommandId::Compact => return Ok(super::compact::run(server, args, reply)),
         CommandId::Hotkeys => super::hotkeys::run(server, args, reply),
         CommandId::Monitor => {
             server.monitors.add(&session.inbox, session.ticket());

@@ -283,6 +283,7 @@ fn query_server(
         CommandId::LastSave | CommandId::BgSave | CommandId::BgRewriteAof => {
             super::saving::run(server, id, args, reply);
         }
+        CommandId::Compact => super::compact::run_in_transaction(server, args, reply),
         CommandId::Wait | CommandId::WaitAof => {
             super::wait::count_now(server, session, id, args, reply);
         }

@@ -1,23 +1,51 @@
-//! `COMPACT [databases] [type]`, as in Pika. It only queues the request, and is not replicated.
+//! `COMPACT [databases] [type]`, as in Pika. It only stores the request, and is not replicated.
+
+use std::sync::Arc;
 
 use tandem_proto::reply::Reply;
 use tandem_store::Store;
 
+use super::flow::Flow;
 use crate::state::server::Server;
 
 /// The types that Pika compacts separately. Here they share their files, so each stands for all.
 const TYPES: [&str; 6] = ["all", "string", "hash", "set", "zset", "list"];
 
-pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
+pub(super) fn run(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
+    let databases = match choose(&server.instance.store, &args[1..]) {
+        Ok(databases) => databases,
+        Err(text) => {
+            reply.error(text);
+            return Flow::Next;
+        }
+    };
+    let server = Arc::clone(server);
+    Flow::Spawn(Box::pin(async move {
+        match tokio::task::spawn_blocking(move || request(&server, &databases)).await {
+            Ok(()) => b"+OK\r\n".to_vec(),
+            Err(_) => b"-ERR COMPACT failed; send it again\r\n".to_vec(),
+        }
+    }))
+}
+
+/// Stores the request on the calling thread, because a transaction cannot wait for another one.
+pub(super) fn run_in_transaction(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) {
     match choose(&server.instance.store, &args[1..]) {
         Ok(databases) => {
-            for database in databases {
-                server.upkeep.compact_requests.add(database);
-            }
+            request(server, &databases);
             reply.ok();
         }
         Err(text) => reply.error(text),
     }
+}
+
+fn request(server: &Server, databases: &[u32]) {
+    let requests = &server.upkeep.compact_requests;
+    for database in databases {
+        requests.add(*database);
+    }
+    let directory = server.instance.config.read().dir.clone();
+    requests.store(&directory);
 }
 
 /// Returns the stored numbers of the databases to compact.

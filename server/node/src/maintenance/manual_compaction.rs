@@ -40,6 +40,7 @@ impl ManualCompaction {
 
 fn serve_all(server: &Server) {
     let requests = &server.upkeep.compact_requests;
+    let directory = server.instance.config.read().dir.clone();
     while let Some(number) = requests.first() {
         if let Some(database) = server
             .instance
@@ -50,6 +51,7 @@ fn serve_all(server: &Server) {
             serve(server, database);
         }
         requests.remove_first();
+        requests.store(&directory);
     }
 }
 

@@ -141,6 +141,8 @@ impl Server {
         });
         let now = wall_ms() / 1000;
         server.stats.last_save.store(now, Ordering::Relaxed);
+        let directory = server.instance.config.read().dir.clone();
+        server.upkeep.compact_requests.load(&directory);
         server.retune();
         server.follow_numbering();
         let held = Arc::downgrade(&server);

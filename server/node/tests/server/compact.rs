@@ -75,3 +75,41 @@ fn databases_are_named_as_clients_select_them() {
     client.fails_with(&["COMPACT", "db0", "all", "now"], "ERR wrong number");
     assert_frees_space(&site, &["COMPACT", "db3,db5", "all"]);
 }
+
+#[test]
+fn a_request_is_on_disk_before_its_reply() {
+    let alone = ["COMPACT db0"];
+    let in_transaction = ["MULTI", "COMPACT db0", "EXEC"];
+    for lines in [&alone[..], &in_transaction[..]] {
+        let site = Site::start(&[]);
+        fill(&site);
+        delete_some(&site);
+        let before = site.number("persistence", "table_bytes");
+        let mut client = site.client();
+        for line in lines {
+            client.call_line(line);
+        }
+        // A request passes through these states in this order.
+        assert!(
+            site.directory().join("compact.json").exists()
+                || site.database(0).compaction_report().is_requested
+                || site.number("persistence", "table_bytes") < before
+        );
+    }
+}
+
+#[test]
+fn a_start_serves_the_request_that_a_crash_has_left() {
+    let mut site = Site::start(&[]);
+    fill(&site);
+    delete_some(&site);
+    let before = site.number("persistence", "table_bytes");
+    site.end();
+    let file = site.directory().join("compact.json");
+    std::fs::write(&file, r#"{"databases": [0]}"#).unwrap();
+    site.begin();
+    until("the space is free", || {
+        site.number("persistence", "table_bytes") + 2 * VALUE_BYTES < before
+    });
+    until("the request is removed", || !file.exists());
+}
