@@ -12,6 +12,7 @@
 mod build_index;
 mod caches;
 mod compaction;
+mod compressibility;
 mod engine;
 mod error;
 mod fetched;

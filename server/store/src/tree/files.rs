@@ -13,7 +13,7 @@ use std::io;
 use std::panic::resume_unwind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use lsm_tree::{Checksum, Result, Table, TableId, TreeId};
@@ -47,6 +47,8 @@ pub(super) struct Files {
     next_run: AtomicU64,
     /// The lowest id of a table that was written since the tree was opened.
     pub(super) first_new_table: TableId,
+    /// Whether the rows that checkpoints have sampled last were worth compressing.
+    pub(super) is_compressible: AtomicBool,
 }
 
 impl Files {
@@ -67,6 +69,7 @@ impl Files {
             next_table: AtomicU64::new(0),
             next_run: AtomicU64::new(0),
             first_new_table: 0,
+            is_compressible: AtomicBool::new(false),
         };
         let version = files.open_version(list)?;
         files.remove_unlisted_tables(&version)?;

@@ -41,6 +41,8 @@ pub(crate) struct Guide {
     is_listed: AtomicBool,
     /// Whether the table is left to its last reader, which may be a thread that serves clients.
     is_left_to_readers: AtomicBool,
+    /// Whether a checkpoint has written the table. After a start, this is known only for uncompressed ones.
+    is_ingested: AtomicBool,
 }
 
 impl Drop for Guide {
@@ -80,6 +82,7 @@ pub(super) fn rows_of(block: Block) -> Vec<InternalValue> {
 
 impl Guide {
     pub(super) fn new(table: Table, id: GlobalTableId, caches: &Arc<Caches>) -> Self {
+        let is_plain = table.metadata.data_block_compression == CompressionType::None;
         let guide = Self {
             table,
             id,
@@ -87,6 +90,7 @@ impl Guide {
             layout: OnceLock::new(),
             is_listed: AtomicBool::new(false),
             is_left_to_readers: AtomicBool::new(false),
+            is_ingested: AtomicBool::new(is_plain),
         };
         caches
             .table_bytes
@@ -96,6 +100,10 @@ impl Guide {
 
     pub(super) fn set_listed(&self, is_listed: bool) {
         self.is_listed.store(is_listed, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_ingested(&self, is_ingested: bool) {
+        self.is_ingested.store(is_ingested, Ordering::Relaxed);
     }
 
     /// Drops an unlisted table. If a reader still has it, a background thread frees its space afterwards.

@@ -3,12 +3,14 @@
 use std::fs;
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 use lsm_tree::config::BloomConstructionPolicy;
 use lsm_tree::table::writer::Writer;
 use lsm_tree::{CompressionType, InternalValue, Result, Slice};
 use rustix::io::Errno;
 
+use super::compressibility::Compressibility;
 use super::files::Files;
 use super::piece::Piece;
 use super::writeback::Writeback;
@@ -44,7 +46,7 @@ pub(super) fn table_bytes(space: Space, tree_bytes: u64) -> u64 {
 /// The kind of run, which determines the format of its tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// New rows. They are not compressed, because writers may be waiting for them.
+    /// New rows. They are compressed only if that saves much, because writers may be waiting for them.
     Ingested,
     /// The result of a merge, above older runs.
     Merged,
@@ -89,6 +91,7 @@ pub(super) struct RunWriter<'f> {
     /// Size of the rows since the free space was checked.
     unchecked_bytes: u64,
     writeback: Writeback,
+    compressibility: Compressibility,
 }
 
 impl<'f> RunWriter<'f> {
@@ -104,6 +107,7 @@ impl<'f> RunWriter<'f> {
             rows: 0,
             unchecked_bytes: 0,
             writeback: Writeback::default(),
+            compressibility: Compressibility::default(),
         }
     }
 
@@ -138,6 +142,12 @@ impl<'f> RunWriter<'f> {
             Some(table) => table,
             none => none.insert(begin(self.files, self.kind)?),
         };
+        if self.kind == Kind::Ingested {
+            self.compressibility.note(key, &row.value)?;
+            if let Some(verdict) = self.compressibility.take_verdict() {
+                self.files.is_compressible.store(verdict, Ordering::Relaxed);
+            }
+        }
         table.write_held()?;
         table.held = Some(row);
         if is_large {
@@ -174,6 +184,7 @@ impl<'f> RunWriter<'f> {
             return Ok(());
         };
         let guide = self.files.open_table(id, checksum)?;
+        guide.set_ingested(self.kind == Kind::Ingested);
         self.finished_bytes += guide.bytes();
         self.finished.push(Piece::whole(guide));
         table.file.0 = None;
@@ -193,10 +204,11 @@ impl<'f> RunWriter<'f> {
 }
 
 fn begin(files: &Files, kind: Kind) -> Result<Unfinished> {
+    let is_compressible = files.is_compressible.load(Ordering::Relaxed);
     // A lookup asks the filters of many newer runs, and each wrong answer costs a read.
     let (compression, filter_bits) = match kind {
-        Kind::Ingested => (CompressionType::None, 16.0),
-        Kind::Merged => (CompressionType::Lz4, 16.0),
+        Kind::Ingested if !is_compressible => (CompressionType::None, 16.0),
+        Kind::Ingested | Kind::Merged => (CompressionType::Lz4, 16.0),
         Kind::Oldest => (CompressionType::Lz4, 10.0),
     };
     let id = files.new_table();

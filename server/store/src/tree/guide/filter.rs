@@ -113,8 +113,7 @@ impl Guide {
 
     fn may_pin(&self, part: BlockHandle) -> bool {
         let mut budget = self.caches.pinned_bytes_max.load(Ordering::Relaxed);
-        let is_compacted = self.table.metadata.data_block_compression != CompressionType::None;
-        if is_compacted {
+        if !self.is_ingested.load(Ordering::Relaxed) {
             budget -= budget / NEW_TABLES_PART;
         }
         self.caches.pinned_bytes.load(Ordering::Relaxed) + u64::from(part.size()) <= budget
