@@ -10,6 +10,7 @@
 mod answer;
 mod feed;
 mod offers;
+mod prefix;
 mod pulse;
 mod receiver;
 mod scanning;

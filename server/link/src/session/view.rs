@@ -39,6 +39,15 @@ impl View {
         *row = (*row).max(high);
     }
 
+    /// Notes that the instance holds `vv`, which uses the indexes of `theirs`.
+    pub(crate) fn raise_all(&mut self, theirs: &Origins, vv: &VersionVector, origins: &Origins) {
+        for (index, row) in vv.rows() {
+            if let Some(origin) = theirs.origin(index) {
+                self.raise(origin, row.high, origins);
+            }
+        }
+    }
+
     /// Like [`raise`](Self::raise), for an origin in the local table.
     #[inline]
     pub fn raise_index(&mut self, index: OriginIndex, high: u64) {

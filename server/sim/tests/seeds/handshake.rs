@@ -55,6 +55,7 @@ impl From<FeedError> for LinkEnd {
             | FeedError::Replaced
             | FeedError::Returned
             | FeedError::TermOver
+            | FeedError::Hole
             | FeedError::Read(ReadError::Io { .. }) => Self::Transient(error.to_string()),
             FeedError::Read(_) | FeedError::Decode(_) => Self::broken("read", &error),
         }

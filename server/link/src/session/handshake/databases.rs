@@ -67,8 +67,9 @@ pub fn judge(
         return refused(
             RefuseCode::Hole,
             format!(
-                "refused: hole; the source lacks records {first} to {last} of an origin, too: \
-                 merge the state of an instance that has them there"
+                "refused: hole; the source lacks records {first} to {last} of an origin, too, and \
+                 holds back later ones: merge the state of an instance that has them there; if none \
+                 has, see \"Damaged files\" in the runbooks"
             ),
         );
     }

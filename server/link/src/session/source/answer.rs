@@ -1,5 +1,6 @@
 //! The source's decision about each database, and checks for instances that must not be linked.
 
+use super::prefix::Prefix;
 use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, WelcomeDatabase,
 };
@@ -105,7 +106,7 @@ pub fn answer_database(
     if hello.merges_lost_place && state_of(&verdict) == LinkState::LostPlace {
         verdict = judged(Some(FullMode::Merge));
     }
-    Ok(WelcomeDatabase {
+    let mut answer = WelcomeDatabase {
         number,
         origins: history.origins.clone(),
         vv: history.vv.clone(),
@@ -114,7 +115,14 @@ pub fn answer_database(
         } else {
             shorten(verdict, hello.kind, &held, history, log_bytes)
         },
-    })
+    };
+    drop(commit);
+    let needs_hole = theirs.requested_resync.is_none()
+        && matches!(&answer.verdict, Verdict::Refused(it) if it.code == RefuseCode::Hole);
+    if needs_hole && Prefix::exists(database, hello.kind, theirs) {
+        answer.verdict = Verdict::Partial;
+    }
+    Ok(answer)
 }
 
 fn absent(number: u32, count: u32) -> WelcomeDatabase {

@@ -51,6 +51,9 @@ pub enum FeedError {
     /// The source has begun or stopped to lead since the handshake.
     #[error("the primary has changed")]
     TermOver,
+    /// The receiver has all records up to a hole of the source.
+    #[error("all records before a hole in its log were sent")]
+    Hole,
 }
 
 impl From<ReadError> for FeedError {

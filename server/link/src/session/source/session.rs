@@ -1,6 +1,7 @@
 //! Sends all databases to one receiver, each within its window.
 
 use super::feed::{Audience, Feed, FeedError};
+use super::prefix::{Prefix, PrefixFeed};
 use super::pulse::Pulse;
 use super::receiver::{DatabaseProgress, Receiver};
 use super::settings::SourceSettings;
@@ -36,6 +37,8 @@ pub struct SourceSession {
     receiver: Arc<Receiver>,
     hello: Arc<Hello>,
     feeds: BTreeMap<u32, Feed>,
+    /// Databases that are sent only up to a hole. They also count as refused.
+    prefixes: Vec<PrefixFeed>,
     refused: BTreeSet<u32>,
     /// Absent partitions for which the receiver has got its own origins back. Their records need another handshake.
     placeholders: BTreeSet<u32>,
@@ -81,6 +84,7 @@ impl SourceSession {
             receiver: Arc::clone(receiver),
             hello: Arc::clone(hello),
             feeds: BTreeMap::new(),
+            prefixes: Vec::new(),
             refused: BTreeSet::new(),
             placeholders: BTreeSet::new(),
             sends_all: true,
@@ -147,11 +151,7 @@ impl SourceSession {
             let mut view = view.lock();
             view.set_own(hello.own, table);
             if let Some(theirs) = theirs {
-                for (index, row) in theirs.vv.rows() {
-                    if let Some(origin) = theirs.origins.origin(index) {
-                        view.raise(origin, row.high, table);
-                    }
-                }
+                view.raise_all(&theirs.origins, &theirs.vv, table);
             }
         }
         // Replicas belong to this group and do not write while this instance does.
@@ -175,12 +175,28 @@ impl SourceSession {
             held.origins.iter().map(|(_, origin)| origin).collect()
         });
         let window = Window::new(self.settings.window_bytes);
-        let mut progress =
-            DatabaseProgress::new(database, view, window, numbering, feed.lsn(), now);
+        let mut progress = DatabaseProgress::new(
+            database,
+            Arc::clone(&view),
+            window,
+            numbering,
+            feed.lsn(),
+            now,
+        );
         progress.state = state_of(verdict);
         self.receiver.enter(progress);
 
-        self.feeds.insert(database.number, feed);
+        let known = view.lock().clone();
+        if let Some(prefix) = Prefix::open(database, self.receiver.kind, &known) {
+            self.refused.insert(database.number);
+            self.prefixes.push(PrefixFeed {
+                prefix,
+                view,
+                announced,
+            });
+        } else {
+            self.feeds.insert(database.number, feed);
+        }
         Ok(())
     }
 
@@ -201,6 +217,7 @@ impl SourceSession {
     /// ready without an event, so the caller should check once a second.
     pub fn is_ready(&self, store: &Store) -> bool {
         self.new_databases(store).next().is_some()
+            || self.prefixes.iter().any(|it| it.is_ready(&self.receiver))
             || self
                 .feeds
                 .values()
@@ -216,6 +233,14 @@ impl SourceSession {
                 return Err(FeedError::Returned);
             }
             self.begin_database(&database, &Verdict::Partial, 0, now)?;
+        }
+        if let Some(prefix) = self
+            .prefixes
+            .iter_mut()
+            .find(|it| it.is_ready(&self.receiver))
+        {
+            prefix.step(&self.receiver, self.settings.sizes, out);
+            return Ok(true);
         }
         let next = self.last.saturating_add(1);
         let order: Vec<u32> = self
@@ -288,6 +313,9 @@ impl SourceSession {
     pub fn tick(&mut self, now: Now, out: &mut Vec<u8>) -> Result<(), FeedError> {
         if self.behind.iter().any(|it| it.own().is_some()) {
             return Err(FeedError::TermOver);
+        }
+        if !self.prefixes.is_empty() && self.prefixes.iter().all(PrefixFeed::is_delivered) {
+            return Err(FeedError::Hole);
         }
         self.receiver.sample_heads(now);
         for feed in self.feeds.values_mut() {
