@@ -14,6 +14,7 @@ mod directory;
 pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;
+mod lost;
 pub mod patience;
 mod quorum;
 mod role;

@@ -23,6 +23,7 @@ pub mod handover;
 pub(crate) mod handshake;
 pub(crate) mod heartbeats;
 mod links;
+mod lost;
 mod outbox;
 mod peers;
 pub(crate) mod pieces;

@@ -97,6 +97,7 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
         .store
         .opened()
         .any(|it| it.has_holes() || it.is_resyncing())
+        || instance.lost_database().is_some()
     {
         return Err("LOADING this instance lacks data until its resync ends; try again");
     }

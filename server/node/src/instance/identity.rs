@@ -117,6 +117,9 @@ pub struct Meta {
     /// Existing databases. If all files of one are missing, it was lost.
     #[serde(default)]
     pub databases: Vec<u32>,
+    /// Databases that were lost, and that no full resync has refilled yet.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub lost_databases: BTreeSet<u32>,
     /// Whether a full resync has discarded data and is not complete. The instance cannot be
     /// promoted.
     pub unfinished_resync: bool,

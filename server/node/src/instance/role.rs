@@ -1,6 +1,7 @@
 //! Changes of role. Every change is stored before it takes effect.
 
 use super::identity::{Meta, StoredRole, Target};
+use super::lost::describe_holes;
 use super::state::{Instance, known_epoch};
 use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
@@ -39,12 +40,18 @@ pub enum RoleError {
 impl Instance {
     /// Returns why this instance must not be promoted, or `None` if it may be.
     pub fn not_eligible(&self) -> Option<String> {
+        if let Some(number) = self.lost_database() {
+            return Some(format!(
+                "the files of database {number} are lost; if no other instance can refill it, restore a backup"
+            ));
+        }
         if self.meta.read().unfinished_resync {
             return Some("a full resync is incomplete".to_owned());
         }
         for database in self.store.opened() {
             if database.has_holes() {
-                return Some(format!("database {} has holes", database.number));
+                let commit = database.commit();
+                return Some(describe_holes(database.number, &commit.history.vv));
             }
             if database.check_complete().is_err() && database.damage().is_some() {
                 return Some(format!(
@@ -68,10 +75,11 @@ impl Instance {
 
     /// Whether data is missing that other masters may supply. A voter takes records only from its leader.
     pub(crate) fn fills_from_peers(&self) -> bool {
+        let lacks_database = self.lost_database().is_some() && !self.meta.read().unfinished_resync;
         let mut opened = self.store.opened();
         self.is_managed()
             && !self.quorum.is_member()
-            && opened.any(|it| it.has_holes() || it.check_complete().is_err())
+            && (lacks_database || opened.any(|it| it.has_holes() || it.check_complete().is_err()))
     }
 
     /// Describes a damaged data file. Such an instance is promoted only if no other can be.

@@ -132,6 +132,7 @@ impl Instance {
                 siblings: Vec::new(),
                 clock: None,
                 databases: Vec::new(),
+                lost_databases: std::collections::BTreeSet::new(),
                 unfinished_resync: false,
                 may_evict: store.selectable().all(|one| one.cells.keys() == 0),
                 route: None,

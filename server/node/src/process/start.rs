@@ -127,9 +127,7 @@ impl Running {
         config.accept_damaged_data = false;
         let instance = Instance::new(store, config, machine, &directory)?;
         instance.reserve.get_or_init(|| reserve);
-        if !found.lost.is_empty() && found.repair == Repair::Fill {
-            instance.update(|meta| meta.unfinished_resync = true)?;
-        }
+        instance.note_lost(&found.lost, found.repair)?;
         serve(runtime, &instance, claim, http_server)
     }
 

@@ -64,7 +64,12 @@ impl Host for Applier {
 
     fn set_unfinished_resync(&self, is_unfinished: bool) -> io::Result<()> {
         let instance = &self.shared.instance;
-        instance.update(|meta| meta.unfinished_resync = is_unfinished)
+        instance.update(|meta| {
+            meta.unfinished_resync = is_unfinished;
+            if !is_unfinished {
+                meta.lost_databases.clear();
+            }
+        })
     }
 
     fn stop_writing(&self) -> io::Result<()> {
@@ -180,6 +185,7 @@ impl Applier {
                 .load_system_state()
                 .map_err(ReceiveError::from)?;
         }
+        let lacks_more = self.note_refills(&progress.switched)?;
         self.note(progress);
         if !answer.is_empty() {
             drop(outgoing.send(answer));
@@ -188,7 +194,7 @@ impl Applier {
         for number in changed {
             self.serve_waiting(number)?;
         }
-        if has_begun_again {
+        if has_begun_again || (lacks_more && !session.is_resyncing()) {
             return Ok(ControlFlow::Break(()));
         }
         // A switchover between clusters waits until the catalog is durable everywhere.

@@ -209,7 +209,10 @@ fn ensure_complete(instance: &Instance) -> Result<()> {
     let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == 0;
     let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
     ensure!(
-        !instance.meta().unfinished_resync && !is_filling && numberings.is_complete(),
+        !instance.meta().unfinished_resync
+            && instance.lost_database().is_none()
+            && !is_filling
+            && numberings.is_complete(),
         Transient("this instance has not received all data yet; back up its primary")
     );
     ensure!(

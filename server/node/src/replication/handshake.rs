@@ -80,12 +80,15 @@ pub(crate) fn welcome(
         .instance
         .quorum
         .lead_of(shared.own().map(|own| own.epoch));
-    let databases = answer_databases(
+    // So are the lost databases, whose refill may end meanwhile.
+    let lost = shared.instance.meta().lost_databases;
+    let mut databases = answer_databases(
         &shared.instance.store,
         &shared.endpoint.reservations,
         hello,
         decision.same_cluster,
     )?;
+    super::lost::withhold(&lost, hello.kind, &mut databases);
     let meta = shared.instance.meta();
     Ok(Welcome {
         cluster_id: decision.cluster_id.clone(),

@@ -189,7 +189,9 @@ pub(crate) async fn pull(
     agreed: Agreed,
     socket: impl AsyncRead + AsyncWrite,
 ) -> Result<(), Failure> {
-    let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome);
+    let lost = shared.instance.meta().lost_databases;
+    let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome)
+        .or_else(|| super::lost::reason_to_redial(&lost, &agreed.welcome));
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -327,6 +329,7 @@ async fn exchange_hello(
     let by_hand = upstream.by_hand.load(Ordering::Relaxed);
     let kind = upstream.wanted.kind;
     let mut hello = hello(shared, settings, source.format, kind, by_hand, requested);
+    super::lost::request(&shared.instance.meta().lost_databases, &mut hello);
     let new = || Refill::new(kind, upstream.wanted.target.clone());
     upstream
         .refill

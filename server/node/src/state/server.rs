@@ -311,7 +311,7 @@ impl Server {
     /// Whether most of a database is missing after damage.
     fn lacks_most_data(&self) -> bool {
         let mut opened = self.instance.store.opened();
-        opened.any(|database| database.lacks_most_data())
+        opened.any(|database| database.lacks_most_data()) || self.instance.lost_database().is_some()
     }
 
     /// Returns the number of replicas that satisfy `min-replicas-max-lag`.

@@ -27,6 +27,7 @@ mod keyspace_events;
 mod large;
 mod limits;
 mod logins;
+mod lost;
 mod measuring;
 mod migrate;
 mod modules;
