@@ -18,6 +18,9 @@ use tandem_proto::number::parse_i64;
 
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 
+/// The iterator of a header that updates the layers and counts of a filter that was loaded from chunks. Redis lacks it.
+const LATER_HEADER: i64 = -1;
+
 const NOT_ROUNDED: u64 = 1;
 const WIDE_HASHES: u64 = 4;
 const NOT_SCALING: u64 = 8;
@@ -165,7 +168,15 @@ pub(super) fn scandump(
 /// `BF.LOADCHUNK key iterator data`. It never clears a bit.
 pub(super) fn loadchunk(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let (key, iterator, bytes) = (args[1], iterator(args[2])?, args[3]);
-    if holds(draft, key, Kind::Bloom)? {
+    let is_held = holds(draft, key, Kind::Bloom)?;
+    if is_held
+        && iterator.cast_signed() == LATER_HEADER
+        && let Some(layers) = parse_header(bytes)
+    {
+        for layer in layers {
+            layer.write(key, 0, draft);
+        }
+    } else if is_held {
         let offset = iterator.checked_sub(1 + bytes.len() as u64);
         let found = offset.and_then(|offset| locate(&Filter::read(draft, key, 0), offset));
         let (layer, start) = found.ok_or(Refusal::Message("invalid offset - no link found"))?;
@@ -199,7 +210,7 @@ pub(crate) fn create(draft: &Draft<'_>, key: &[u8], out: &mut Commands) {
 }
 
 /// Appends the commands for the blocks with these names. Returns false if the filter has to be created again, which is
-/// the only way to change its header. The follower's count of items may lag by a thirty-second of the last layer.
+/// the only way to change its header in Redis. The count of items there may lag by a thirty-second of the last layer.
 pub(crate) fn describe(
     before: &Draft<'_>,
     after: &Draft<'_>,
@@ -224,7 +235,26 @@ pub(crate) fn describe(
             (bytes <= CHUNK_BYTES).then_some(layer.items / step),
         )
     };
-    if !old
+    let is_extended = old.layers.len() <= new.layers.len()
+        && old
+            .layers
+            .iter()
+            .zip(&new.layers)
+            .all(|(was, is)| was.plan == is.plan);
+    // After a merge, layers can share a number and so their bits, which the loaded filter keeps apart.
+    let has_new_twin = new
+        .layers
+        .iter()
+        .skip(old.layers.len())
+        .any(|it| it.number <= old.last().number);
+    if out.is_for_tandem && is_extended && !has_new_twin {
+        out.push(&[
+            b"BF.LOADCHUNK",
+            key,
+            &word(LATER_HEADER),
+            &header(&new.layers),
+        ]);
+    } else if !old
         .layers
         .iter()
         .map(outline)

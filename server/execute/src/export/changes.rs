@@ -32,6 +32,31 @@ pub fn describe_change(
         }
         return;
     };
+    if !describe_content((before, after), (effects, dot), marker, out) {
+        if is_held && kind != Kind::String {
+            out.push(&[b"DEL", key]);
+        }
+        return write_whole(after, kind, out);
+    }
+    match after.expiry_ms() {
+        expiry_ms if expiry_ms == before.expiry_ms() => {}
+        Some(unix_ms) => out.push(&[b"PEXPIREAT", key, &word(unix_ms)]),
+        None => out.push(&[b"PERSIST", key]),
+    }
+}
+
+/// Like [`describe_change`], but leaves out the expiry of the key. Returns false, and appends nothing, if the key has
+/// to be deleted or written as a whole.
+pub fn describe_content(
+    (before, after): (&KeyState<'_>, &KeyState<'_>),
+    (effects, dot): (&[Effect<'_>], Dot),
+    marker: &[u8],
+    out: &mut Commands,
+) -> bool {
+    let key = after.key;
+    let Some(kind) = after.kind() else {
+        return false;
+    };
     let is_continued = before.kind() == Some(kind) && !before.has_expired() && !after.has_expired();
     let mut positions = vec![[Vec::new(), Vec::new()]; effects.len()];
     let pairs = effects.iter().zip(&mut positions);
@@ -41,7 +66,7 @@ pub fn describe_change(
     let is_continued = is_continued && effects.is_some();
     let effects = effects.as_deref().unwrap_or_default();
     let touched = touched_elements(effects, kind).filter(|_| is_continued);
-    let is_described = touched.is_some_and(|names| match kind {
+    touched.is_some_and(|names| match kind {
         Kind::String => names.is_empty() || change_string(before, after, out),
         Kind::List => {
             let lists = (&before.draft(), &after.draft());
@@ -59,18 +84,7 @@ pub fn describe_change(
             change_elements(after, kind, &names, out);
             true
         }
-    });
-    if !is_described {
-        if is_held && kind != Kind::String {
-            out.push(&[b"DEL", key]);
-        }
-        return write_whole(after, kind, out);
-    }
-    match after.expiry_ms() {
-        expiry_ms if expiry_ms == before.expiry_ms() => {}
-        Some(unix_ms) => out.push(&[b"PEXPIREAT", key, &word(unix_ms)]),
-        None => out.push(&[b"PERSIST", key]),
-    }
+    })
 }
 
 /// Appends the commands for a change of the hash that has the code of each library of functions.

@@ -26,11 +26,13 @@ impl Objects for KeyState<'_> {
 }
 
 impl KeyState<'_> {
-    pub(super) fn draft(&self) -> Draft<'_> {
+    /// Returns a draft for reading the key.
+    pub fn draft(&self) -> Draft<'_> {
         Draft::new(self, self.origins, None, self.now)
     }
 
-    pub(super) fn kind(&self) -> Option<Kind> {
+    /// Returns the type of the key, or `None` if it is missing.
+    pub fn kind(&self) -> Option<Kind> {
         self.object?.kind(self.now, self.origins)
     }
 
@@ -49,7 +51,7 @@ impl KeyState<'_> {
     }
 
     /// Returns the expiry of the key in Unix milliseconds.
-    pub(super) fn expiry_ms(&self) -> Option<u64> {
+    pub fn expiry_ms(&self) -> Option<u64> {
         Some(self.unix_ms(self.object?.visible_deadline(self.now)?))
     }
 

@@ -14,6 +14,8 @@ pub struct Commands {
     optional: Vec<u8>,
     bytes_max: usize,
     is_too_large: bool,
+    /// Whether the commands may use forms that Redis 7.0 lacks, to state a change exactly.
+    pub(crate) is_for_tandem: bool,
 }
 
 impl Commands {
@@ -25,6 +27,15 @@ impl Commands {
             optional: Vec::new(),
             bytes_max,
             is_too_large: false,
+            is_for_tandem: false,
+        }
+    }
+
+    /// Like [`Self::new`], for commands that Tandem runs.
+    pub fn for_tandem(bytes_max: usize) -> Self {
+        Self {
+            is_for_tandem: true,
+            ..Self::new(bytes_max)
         }
     }
 

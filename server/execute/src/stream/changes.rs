@@ -182,6 +182,9 @@ impl Difference<'_> {
             return out.push(&[b"XACK", self.key, group, &word(id)]);
         };
         let (id, time, count) = (word(id), word(pending.delivered_ms), word(pending.count));
+        if out.is_for_tandem && pending.release.is_some() {
+            return out.push(&KeyCommand::release(group, id, count).words(self.key));
+        }
         let claim = KeyCommand::claim(group, &pending.consumer, id, count, "TIME", time);
         out.push(&claim.words(self.key));
     }

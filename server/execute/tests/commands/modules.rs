@@ -62,6 +62,10 @@ pub(crate) fn run_cases(file: &str) {
 
 /// Returns the commands with which a follower repeats the last record of `after`.
 fn commands_for_follower(before: &Site, after: &Site) -> Vec<Value> {
+    described(before, after, Commands::new(usize::MAX))
+}
+
+fn described(before: &Site, after: &Site, mut out: Commands) -> Vec<Value> {
     let [old, new] = [before, after].map(|site| KeyState {
         key: b"k",
         object: site.table.object(b"k"),
@@ -76,7 +80,6 @@ fn commands_for_follower(before: &Site, after: &Site) -> Vec<Value> {
         origin: after.own,
         sequence: after.sequence,
     };
-    let mut out = Commands::new(usize::MAX);
     describe_change((&old, &new), (&effects, dot), b"", &mut out);
     let (bytes, mut at) = (out.finish().expect("commands"), 0);
     let next = || {
@@ -166,4 +169,22 @@ fn a_follower_gets_the_changed_member_and_not_the_document() {
         .map(shown)
         .collect();
     assert_eq!(commands, [r#"JSON.SET k $["a"][1]["b"] 3"#]);
+}
+
+#[test]
+fn tandem_follows_the_count_and_the_layers_of_a_filter_without_loading_it_again() {
+    let mut site = Site::new();
+    let mut follower = Site::new();
+    let additions = (0..30).map(|item| format!("BF.ADD k {item}"));
+    for line in std::iter::once("BF.RESERVE k 0.000001 4".to_owned()).chain(additions) {
+        let before = site.clone();
+        site.run(&line);
+        for command in described(&before, &site, Commands::for_tandem(usize::MAX)) {
+            let words = command.as_elements().into_iter().flatten();
+            let words: Vec<_> = words.filter_map(Value::as_bytes).collect();
+            assert_eq!(words[0], b"BF.LOADCHUNK", "{line}");
+            assert_eq!(call(&mut follower, &words).as_error(), None, "{line}");
+        }
+        assert_eq!(follower.value("DUMP k"), site.value("DUMP k"), "{line}");
+    }
 }
