@@ -30,6 +30,7 @@ mod flow;
 mod functions;
 pub(crate) mod hand_over;
 mod hotkeys;
+mod journal;
 mod keyspace;
 mod latency;
 mod long_read;

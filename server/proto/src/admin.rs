@@ -12,8 +12,8 @@ mod encode;
 mod parse;
 
 pub use command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, Peer, QuorumCommand,
-    RwCommand, ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 pub use parse::{Context, ParseError};
 

@@ -2,7 +2,7 @@
 
 use super::flow::Flow;
 use super::replication::LINKS_NOT_UP;
-use super::{bulk, quorum, rw, shards};
+use super::{bulk, journal, quorum, rw, shards};
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
@@ -83,6 +83,7 @@ pub(super) fn run(
         (Ok(Command::HandOver(command)), _) => {
             return super::hand_over::run(server, session.id, command);
         }
+        (Ok(Command::Journal(command)), _) => return journal::run(server, session.id, command),
         (Ok(Command::Demote { epoch }), _) => return demote(server, epoch),
         (Ok(Command::Follow { epoch, primary }), Some(links)) => {
             reply.ok_or_error(links.follow(epoch, primary));

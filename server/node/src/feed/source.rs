@@ -1,6 +1,7 @@
 //! Observes the store while there are followers, and fills their backlog and snapshots.
 
 use super::backlog::Backlog;
+use super::journal::Journals;
 use super::snapshot::{Place, Snapshot};
 use crate::base::random::random_hex;
 use crate::instance::Instance;
@@ -89,12 +90,13 @@ pub(crate) struct Feed {
     is_on: AtomicBool,
     /// Whether there is a backlog. Changes under the lock.
     has_backlog: AtomicBool,
-    /// Limit of the backlog, and of the memory of each snapshot.
+    /// Limit of the backlog, and of the memory of each snapshot and journal.
     bytes_max: AtomicUsize,
     /// A random value that no list contains, for `describe_change`.
     marker: String,
     state: Mutex<State>,
     appended: Condvar,
+    pub(crate) journals: Journals,
 }
 
 impl Feed {
@@ -107,6 +109,7 @@ impl Feed {
             marker: format!("tandem-marker-{}", random_hex(32)),
             state: Mutex::default(),
             appended: Condvar::new(),
+            journals: Journals::default(),
         }
     }
 
@@ -296,13 +299,19 @@ impl State {
 
 impl Observer for Feed {
     fn is_on(&self) -> bool {
-        self.is_on.load(Ordering::Relaxed)
+        self.is_on.load(Ordering::Relaxed) || self.journals.is_on()
     }
 
     fn changed(&self, database: u32, record: &Changes<'_>) {
         let Some(instance) = self.instance.upgrade() else {
             return;
         };
+        if self.journals.is_on() {
+            let time = instance.clock.present();
+            let bytes_max = self.bytes_max.load(Ordering::Relaxed);
+            self.journals
+                .note(database, record, time, self.marker.as_bytes(), bytes_max);
+        }
         let commands = if self.has_backlog.load(Ordering::Relaxed) {
             let time = instance.clock.present();
             let described = tandem_store::read_copies(|| self.describe(database, record, time));
@@ -347,6 +356,7 @@ impl Observer for Feed {
     }
 
     fn lost_track(&self) {
+        self.journals.give_up_all();
         let mut state = self.state.lock();
         state.end_backlog();
         state.snapshots.clear();

@@ -59,6 +59,8 @@ pub enum AdminCommand {
     Shards(ShardsCommand),
     /// `HANDOVER ...`: sends the clients of a single master to the cluster that has a copy of its keys.
     HandOver(HandOverCommand),
+    /// `HANDOVER FOLLOW | READ | CHANGES`: follows the changes of large keys.
+    Journal(JournalCommand),
 }
 
 /// A subcommand of `TANDEM HANDOVER`.
@@ -75,6 +77,18 @@ pub enum HandOverCommand {
     To(Address),
     /// `UNDO`: forgets the successor, and serves the keys as they were.
     Undo,
+}
+
+/// A subcommand of `TANDEM HANDOVER` that concerns the journal of this connection.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum JournalCommand {
+    /// `FOLLOW [key]...`: records the changes of these keys from now on, and discards their earlier ones.
+    Follow(Vec<Vec<u8>>),
+    /// `READ command...`: reads a key between `FOLLOW` and `CHANGES`, in a state to which its changes apply.
+    Read(Vec<Vec<u8>>),
+    /// `CHANGES`: empties the journal. Returns the name, the encoded commands and the expiry time of each key that is
+    /// new or has changed. The commands are nil if the key is no longer followed, and has to be copied again.
+    Changes,
 }
 
 /// A subcommand of `TANDEM SHARDS`. A move is written as the id of the cluster, the partition and its number,

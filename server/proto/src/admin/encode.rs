@@ -3,8 +3,8 @@
 use std::fmt::Display;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, QuorumCommand,
-    RwCommand, ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::Address;
 use crate::secret::Secret;
@@ -38,7 +38,7 @@ impl AdminCommand {
             Self::Bulk(BulkCommand::KeyDigests { .. }) => "KEYDIGESTS",
             Self::Bulk(BulkCommand::Archive(_)) => "ARCHIVE",
             Self::Shards(_) => "SHARDS",
-            Self::HandOver(_) => "HANDOVER",
+            Self::HandOver(_) | Self::Journal(_) => "HANDOVER",
         }
     }
 
@@ -56,6 +56,7 @@ impl AdminCommand {
                 HandOverCommand::To(address) => out.arg("TO").address(address),
                 HandOverCommand::Undo => out.arg("UNDO"),
             },
+            Self::Journal(command) => out.journal(command),
             Self::Probe { hang_timeout_ms } => out.arg("PROBE").arg(hang_timeout_ms),
             Self::Promote {
                 epoch,
@@ -130,6 +131,17 @@ impl AdminCommand {
 struct Encoder(Vec<Vec<u8>>);
 
 impl Encoder {
+    fn journal(&mut self, command: &JournalCommand) -> &mut Self {
+        let (verb, words) = match command {
+            JournalCommand::Follow(keys) => ("FOLLOW", keys),
+            JournalCommand::Read(words) => ("READ", words),
+            JournalCommand::Changes => return self.arg("CHANGES"),
+        };
+        self.arg(verb);
+        self.0.extend_from_slice(words);
+        self
+    }
+
     fn archive(&mut self, command: &ArchiveCommand) -> &mut Self {
         match command {
             ArchiveCommand::Head => self.arg("HEAD"),

@@ -4,8 +4,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use super::command::{
-    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, Peer, QuorumCommand,
-    RwCommand, ShardsCommand,
+    AdminCommand, ArchiveCommand, BulkCommand, HandOverCommand, ImportCommand, JournalCommand,
+    Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
 use crate::number::parse_i64;
@@ -127,7 +127,7 @@ impl AdminCommand {
             },
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id)).collect()),
             (b"disconnect", []) => Self::Disconnect,
-            (b"handover", words) => Self::HandOver(hand_over(words)?),
+            (b"handover", words) => hand_over(words)?,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
             (b"quorum", _) => Self::Quorum(quorum(args).ok_or(ParseError::QuorumUsage)?),
             (b"import", _) => Self::Import(import(args).ok_or(ParseError::ImportUsage)?),
@@ -410,13 +410,25 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
     })
 }
 
-fn hand_over(words: &[&[u8]]) -> Result<HandOverCommand, ParseError> {
+fn hand_over(words: &[&[u8]]) -> Result<AdminCommand, ParseError> {
+    let owned = |words: &[&[u8]]| words.iter().map(|word| word.to_vec()).collect();
     Ok(match words {
-        [verb] if is(verb, "status") => HandOverCommand::Status,
-        [verb, cluster] if is(verb, "begin") => HandOverCommand::Begin(text(cluster)),
-        [verb] if is(verb, "pause") => HandOverCommand::Pause,
-        [verb, host, port] if is(verb, "to") => HandOverCommand::To(address(host, port)?),
-        [verb] if is(verb, "undo") => HandOverCommand::Undo,
+        [verb] if is(verb, "status") => AdminCommand::HandOver(HandOverCommand::Status),
+        [verb, cluster] if is(verb, "begin") => {
+            AdminCommand::HandOver(HandOverCommand::Begin(text(cluster)))
+        }
+        [verb] if is(verb, "pause") => AdminCommand::HandOver(HandOverCommand::Pause),
+        [verb, host, port] if is(verb, "to") => {
+            AdminCommand::HandOver(HandOverCommand::To(address(host, port)?))
+        }
+        [verb] if is(verb, "undo") => AdminCommand::HandOver(HandOverCommand::Undo),
+        [verb, keys @ ..] if is(verb, "follow") => {
+            AdminCommand::Journal(JournalCommand::Follow(owned(keys)))
+        }
+        [verb, words @ ..] if is(verb, "read") => {
+            AdminCommand::Journal(JournalCommand::Read(owned(words)))
+        }
+        [verb] if is(verb, "changes") => AdminCommand::Journal(JournalCommand::Changes),
         _ => return Err(ParseError::HandOverUsage),
     })
 }
