@@ -67,7 +67,7 @@ async fn compare_by_reading(
     timeout: Duration,
 ) -> Result<bool> {
     let (mut walk, mut suspects) = (Walk::default(), BTreeMap::new());
-    while let Some(found) = walk.next(here, there).await? {
+    while let Some(found) = walk.next(here, there, |_| false).await? {
         suspects.extend(found);
         ensure!(
             suspects.len() < KEYS_MAX,

@@ -1,11 +1,12 @@
 //! `tandem copy`: copies a database between any two servers or clusters, without `PSYNC`.
 //!
-//! Its one operation replaces a key with the value that the source has now. That can be repeated at any time, so a
+//! Its main operation replaces a key with the value that the source has now. That can be repeated at any time, so a
 //! resumed copy needs no exact position, and following the source needs only the names of the keys that changed.
 //!
 //! ```text
 //! state         the file from which a copy resumes
 //! transfer      replaces keys
+//! journal       copies a large key of a hand-over once, and then only its changes
 //! changes       learns which keys have changed
 //! messages      its subscriptions
 //! checks        what the two servers must be like
@@ -17,6 +18,7 @@
 mod changes;
 mod checks;
 mod hand_over;
+mod journal;
 mod messages;
 mod progress;
 pub(crate) mod run;

@@ -20,6 +20,8 @@ pub(crate) type Bytes = Vec<u8>;
 pub(crate) struct Request {
     pub(crate) bytes: Bytes,
     pub(crate) count: usize,
+    /// Words that precede each further command.
+    pub(crate) prefix: &'static [&'static [u8]],
     commands: Vec<Placed>,
     is_in_transaction: bool,
 }
@@ -41,7 +43,11 @@ impl Request {
     /// Appends a command that the shard of this slot has to run.
     pub(crate) fn push_for(&mut self, slot: Option<u16>, words: &[&[u8]]) {
         let start = self.bytes.len();
-        encode_command_into(words, &mut self.bytes);
+        if self.prefix.is_empty() {
+            encode_command_into(words, &mut self.bytes);
+        } else {
+            encode_command_into([self.prefix, words].concat(), &mut self.bytes);
+        }
         self.count += 1;
         self.is_in_transaction =
             words[0] == b"MULTI" || (self.is_in_transaction && words[0] != b"EXEC");

@@ -99,7 +99,7 @@ impl Copier {
             sleep(ATTEMPT_INTERVAL).await;
         }
         bail!(
-            "the last writes cannot be copied within a pause; slow down the writes to large keys, and repeat the command"
+            "the last writes cannot be copied within a pause; slow down the writes or raise `repl-backlog-size`, and repeat the command"
         )
     }
 
@@ -116,13 +116,17 @@ impl Copier {
                 .is_some_and(|it| it.cluster == id),
             "the source has begun to hand over to another cluster; use only one"
         );
-        while self.awaited.is_some() && !self.state.is_stale && begun.elapsed() < PAUSE_MAX {
+        while (self.awaited.is_some() || self.has_due_keys())
+            && !self.state.is_stale
+            && begun.elapsed() < PAUSE_MAX
+        {
             self.poll().await?;
         }
         ensure_one_database(&mut self.source).await?;
         let is_exact =
             self.awaited.take().is_none() && !self.state.is_stale && self.failed.is_empty();
         if !is_exact
+            || self.has_due_keys()
             || self.doubts != self.target.doubts()
             || definitions(&mut self.source).await? != *defined
         {

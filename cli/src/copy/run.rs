@@ -23,11 +23,12 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::changes::Feed;
 use super::checks::{MARK, ensure_current, ensure_empty, ensure_related, report_the_rest};
+use super::journal::{Cause, Journal};
 use super::messages::Method;
 use super::progress::Progress;
 use super::state::{State, StateFile};
 use super::succession;
-use super::transfer::copy_keys;
+use super::transfer::{Mode, copy_keys};
 use crate::eviction::Caches;
 use crate::exchange::Bytes;
 use crate::keyspace::difference::{Difference, Walk, differences};
@@ -71,6 +72,7 @@ pub(super) struct Copier {
     pub(super) target: Remote,
     pub(super) caches: Caches,
     feed: Option<Feed>,
+    journal: Option<Journal>,
     file: StateFile,
     pub(super) state: State,
     progress: Progress,
@@ -183,8 +185,16 @@ impl Copier {
             format!("copying {}\n", state.route)
         });
         view::put(how_changes_arrive(feed.as_ref(), options.no_follow));
-        if !options.hand_over {
+        let journal = if options.hand_over {
+            Journal::open(&mut source).await?
+        } else {
             report_the_rest(&mut source).await?;
+            None
+        };
+        if options.hand_over && journal.is_none() {
+            view::put(
+                "note: the source is an earlier release, so each changed key is copied whole\n",
+            );
         }
         Ok(Some(Self {
             caches: Caches::before_import(target.masters(&here)).await?,
@@ -195,6 +205,7 @@ impl Copier {
             source,
             target,
             feed,
+            journal,
             file,
             state,
             progress: Progress::new(),
@@ -214,7 +225,7 @@ impl Copier {
             self.source.key_count().await?,
         );
         while let Some(keys) = self.state.scan.next(&mut self.source).await? {
-            self.copy(&keys).await?;
+            self.copy(&keys, Cause::Scan).await?;
             self.state.key_count += keys.len();
             self.progress.set_keys(self.state.key_count);
             self.poll_if_due().await?;
@@ -328,14 +339,14 @@ impl Copier {
         // An interrupted pass may leave a key incomplete that neither the scan nor the log will name again.
         self.state.is_stale = true;
         self.file.save(&self.state)?;
-        while let Some(found) = walk.next(&mut self.target, &mut self.source).await? {
+        while let Some(found) = self.compare_next(&mut walk).await? {
             self.progress.set_keys(walk.key_count);
             let keys: Vec<_> = found
                 .into_iter()
                 .filter(|(key, how)| !matches!(how, Difference::PendingIds) && key != MARK)
                 .map(|(key, _)| key)
                 .collect();
-            let failures = self.copy(&keys).await?;
+            let failures = self.copy(&keys, Cause::Change).await?;
             pass.failed += failures.len();
             pass.repaired += keys.len() - failures.len();
             self.note_changing(keys.into_iter().filter(|key| !failures.contains_key(key)));
@@ -344,6 +355,19 @@ impl Copier {
         pass.key_count = walk.key_count;
         self.state.is_stale = self.gap_count != gap_count;
         Ok(pass)
+    }
+
+    /// Leaves out the keys that the journal keeps equal, because one that keeps changing would always differ.
+    async fn compare_next(&mut self, walk: &mut Walk) -> Result<Option<Vec<(Bytes, Difference)>>> {
+        let journal = self.journal.as_ref();
+        let is_followed = |key: &[u8]| journal.is_some_and(|it| it.follows(key));
+        walk.next(&mut self.target, &mut self.source, is_followed)
+            .await
+    }
+
+    /// Whether the next poll has to copy keys that are no longer followed.
+    pub(super) fn has_due_keys(&self) -> bool {
+        self.journal.as_ref().is_some_and(|it| !it.due.is_empty())
     }
 
     fn note_changing(&mut self, keys: impl IntoIterator<Item = Bytes>) {
@@ -370,6 +394,15 @@ impl Copier {
         let sequence = feed.sequence();
         if std::mem::replace(&mut self.doubts, self.target.doubts()) != self.doubts {
             changes.gap = Some("a master of the target has failed");
+            if let Some(journal) = &mut self.journal {
+                journal.forget();
+            }
+        }
+        // The journal is read after the names, so it has every change of a followed key among them.
+        if let Some(journal) = &mut self.journal {
+            let bytes = journal.apply(&mut self.source, &mut self.target).await?;
+            self.progress.add(bytes);
+            changes.written.append(&mut journal.due);
         }
         self.awaited.take_if(|name| changes.touched.remove(name));
         if self.is_verifying {
@@ -389,7 +422,7 @@ impl Copier {
         self.is_written |= !changes.written.is_empty() || changes.gap.is_some();
         let keys: Vec<_> = changes.written.union(&changes.expired).cloned().collect();
         self.note_changing(changes.written);
-        self.copy(&keys).await?;
+        self.copy(&keys, Cause::Change).await?;
         if sequence != self.state.sequence {
             self.state.sequence = sequence;
             self.file.save(&self.state)?;
@@ -398,9 +431,14 @@ impl Copier {
     }
 
     /// Copies keys, and returns those that failed, with the reason.
-    async fn copy(&mut self, keys: &[Bytes]) -> Result<BTreeMap<Bytes, String>> {
+    async fn copy(&mut self, keys: &[Bytes], cause: Cause) -> Result<BTreeMap<Bytes, String>> {
+        let source = &mut self.source;
+        let target = &mut self.target;
         let on_bytes = |bytes| self.progress.add(bytes);
-        let outcome = copy_keys(&mut self.source, &mut self.target, keys, on_bytes).await?;
+        let outcome = match &mut self.journal {
+            Some(journal) => journal.copy(source, target, keys, cause, on_bytes).await?,
+            None => copy_keys(source, target, keys, Mode::Whole, on_bytes).await?,
+        };
         if !self.failed.is_empty() {
             for key in keys {
                 self.failed.remove(key);

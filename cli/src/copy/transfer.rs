@@ -16,6 +16,7 @@ use crate::keyspace::remote::Remote;
 const HELD_BYTES_MAX: usize = 32 << 10;
 /// A key can fail because it changed its type while it was read.
 const ATTEMPTS: usize = 3;
+const FOLLOWED_PREFIX: &[&[u8]] = &[b"TANDEM", b"HANDOVER", b"READ"];
 
 /// Result of copying some keys.
 #[derive(Default)]
@@ -24,6 +25,32 @@ pub(super) struct Outcome {
     pub(super) failures: BTreeMap<Bytes, String>,
     /// Streams that were copied without the pending entries whose entries are deleted.
     pub(super) trimmed: Vec<Bytes>,
+    /// Keys that exceed the limit of [`Mode::UpTo`]. The target may have a part of them.
+    pub(super) large: Vec<Bytes>,
+}
+
+/// The way in which keys are copied.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Mode {
+    Whole,
+    /// Abandons a key when its replies exceed this size.
+    UpTo(usize),
+    /// Reads the state to which the source's journal applies, and leaves the expiry of the key to that journal.
+    Followed,
+}
+
+impl Mode {
+    fn begin(self, key: &[u8]) -> Reading<'_> {
+        let mut reading = Reading::new(key);
+        if self == Self::Followed {
+            reading.prefix = FOLLOWED_PREFIX;
+        }
+        reading
+    }
+
+    fn excludes(self, reading: &Reading<'_>) -> bool {
+        matches!(self, Self::UpTo(bytes_max) if reading.bytes > bytes_max)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -39,17 +66,19 @@ pub(super) async fn copy_keys(
     source: &mut Remote,
     target: &mut Remote,
     keys: &[Bytes],
+    mode: Mode,
     mut on_bytes: impl FnMut(usize),
 ) -> Result<Outcome> {
     let mut outcome = Outcome::default();
     for keys in keys.chunks(BATCH_KEYS) {
-        let mut readings: Vec<_> = keys.iter().map(|key| Reading::new(key)).collect();
+        let mut readings: Vec<_> = keys.iter().map(|key| mode.begin(key)).collect();
         for attempt in 1..=ATTEMPTS {
-            copy_batch(source, target, &mut readings, &mut on_bytes).await?;
+            copy_batch(source, target, &mut readings, mode, &mut on_bytes).await?;
             for reading in std::mem::take(&mut readings) {
                 match reading.failure {
-                    Some(_) if attempt < ATTEMPTS => readings.push(Reading::new(reading.key)),
+                    Some(_) if attempt < ATTEMPTS => readings.push(mode.begin(reading.key)),
                     Some(reason) => drop(outcome.failures.insert(reading.key.to_vec(), reason)),
+                    None if mode.excludes(&reading) => outcome.large.push(reading.key.to_vec()),
                     None if reading.omitted.is_some() => outcome.trimmed.push(reading.key.to_vec()),
                     None => {}
                 }
@@ -63,12 +92,20 @@ async fn copy_batch(
     source: &mut Remote,
     target: &mut Remote,
     readings: &mut [Reading<'_>],
+    mode: Mode,
     on_bytes: &mut impl FnMut(usize),
 ) -> Result<()> {
     let mut stages = vec![Stage::Held; readings.len()];
     while advance(source, readings).await? {
         let (mut request, mut counts, mut bytes) = (Request::default(), Vec::new(), 0);
         for (reading, stage) in readings.iter_mut().zip(&mut stages) {
+            if mode.excludes(reading) {
+                reading.abandon();
+                *stage = Stage::Written;
+            }
+            if mode == Mode::Followed {
+                reading.expires_at_ms = None;
+            }
             let before = request.count;
             bytes += write(reading, stage, &mut request);
             counts.push(request.count - before);

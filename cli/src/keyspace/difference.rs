@@ -42,13 +42,14 @@ pub(crate) struct Walk {
 }
 
 impl Walk {
-    /// Compares the next keys, and returns those that differ; `None` at the end.
+    /// Compares the next keys that are not known to be equal, and returns those that differ; `None` at the end.
     pub(crate) async fn next(
         &mut self,
         here: &mut Remote,
         there: &mut Remote,
+        is_equal: impl Fn(&[u8]) -> bool,
     ) -> Result<Option<Vec<(Bytes, Difference)>>> {
-        let keys = if let Some(keys) = self.there.next(there).await? {
+        let mut keys = if let Some(keys) = self.there.next(there).await? {
             keys
         } else if let Some(keys) = self.here.next(here).await? {
             missing(there, keys).await?
@@ -56,6 +57,7 @@ impl Walk {
             return Ok(None);
         };
         self.key_count += keys.len();
+        keys.retain(|key| !is_equal(key));
         // The second look clears keys that were read while they expired, or while their table was resized.
         let suspects = differences(here, there, &keys).await?;
         let suspects: Vec<_> = suspects.into_iter().map(|(key, _)| key).collect();

@@ -56,6 +56,10 @@ pub(crate) struct Reading<'k> {
     pub(crate) failure: Option<String>,
     /// Digest of the pending ids of a stream that are not among the parts, because their entries are deleted.
     pub(crate) omitted: Option<Digest>,
+    /// Words that precede each of its commands.
+    pub(crate) prefix: &'static [&'static [u8]],
+    /// Memory that all replies so far have taken.
+    pub(crate) bytes: usize,
     /// Remaining steps, the last one first.
     steps: Vec<Step>,
     /// Number of elements to ask for.
@@ -76,6 +80,7 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
                 expected += reading.part_bytes.unwrap_or(first_part_bytes);
             }
             let before = request.count;
+            request.prefix = reading.prefix;
             reading.request(&step, remote.dialect, &mut request);
             asked.push((reading, step, request.count - before));
         }
@@ -88,7 +93,8 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
             reading.fail(refusal);
             continue;
         }
-        let bytes = replies.iter().map(size).sum();
+        let bytes: usize = replies.iter().map(size).sum();
+        reading.bytes += bytes;
         if reading.part_bytes.is_none() && !matches!(step, Step::Head) {
             largest_first = largest_first.max(Some(bytes));
         }
@@ -111,6 +117,8 @@ impl<'k> Reading<'k> {
             parts: Vec::new(),
             failure: None,
             omitted: None,
+            prefix: &[],
+            bytes: 0,
             steps: vec![Step::Head],
             count: FIRST_COUNT,
             part_bytes: None,
@@ -121,9 +129,13 @@ impl<'k> Reading<'k> {
         self.steps.is_empty()
     }
 
-    pub(crate) fn fail(&mut self, reason: String) {
+    pub(crate) fn abandon(&mut self) {
         self.steps.clear();
         self.parts.clear();
+    }
+
+    pub(crate) fn fail(&mut self, reason: String) {
+        self.abandon();
         self.failure = Some(reason);
     }
 

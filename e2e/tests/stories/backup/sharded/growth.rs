@@ -1,6 +1,6 @@
 //! A single master hands its keys and its clients over to a cluster.
 
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
@@ -110,4 +110,89 @@ fn a_hand_over_needs_an_unbroken_pause_and_one_database() -> Result<()> {
         .exec(&mut tool);
     ensure!(late.is_err_and(|error| error.to_string().contains("the pause has ended")));
     ask(from, "SET k w")
+}
+
+/// Changes a key of each type. `ARGV` has the first and the last number to add.
+const CHANGE_ALL_TYPES: &str = "
+    for i = tonumber(ARGV[1]), tonumber(ARGV[2]) do
+        local text = string.rep('x', 500) .. i
+        redis.call('ZADD', 'zset', i, text)
+        redis.call('HSET', 'hash', i, text)
+        redis.call('SADD', 'set', text)
+        redis.call('LPUSH', 'list', text, i)
+        redis.call('RPOP', 'list')
+        redis.call('XADD', 'stream', i .. '-1', 'f', text)
+        redis.call('XREADGROUP', 'GROUP', 'g', 'c', 'STREAMS', 'stream', '>')
+        redis.call('APPEND', 'string', text)
+        redis.call('JSON.ARRAPPEND', 'json', '$', cjson.encode(text))
+        redis.call('BF.ADD', 'bloom', i)
+        redis.call('PEXPIREAT', 'zset', '9000000' .. (100000 + i))
+    end";
+
+#[test]
+fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
+    let _story = Story::begin();
+    let old = Server::start(&[])?;
+    let cluster = Cluster::start(&["11"], PARTITIONS)?;
+    let from = old.instance();
+    let to = cluster.at(0);
+    ask::<()>(from, "JSON.SET json $ []")?;
+    ask::<()>(from, "BF.RESERVE bloom 0.01 100000")?;
+    ask::<()>(from, "XGROUP CREATE stream g 0 MKSTREAM")?;
+    let change =
+        |first: &str, last: &str| from.ask::<()>(&["EVAL", CHANGE_ALL_TYPES, "0", first, last]);
+    change("1", "400")?;
+    let has_ended = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for number in (401..1000).map(|it: u32| it.to_string()) {
+                if has_ended.load(Ordering::Relaxed) || change(&number, &number).is_err() {
+                    break;
+                }
+                std::thread::sleep(std::time::Duration::from_millis(20));
+            }
+        });
+        let copied = succeeds(to, &format!("copy {} --hand-over", from.address()));
+        has_ended.store(true, Ordering::Relaxed);
+        copied
+    })?;
+    ask::<()>(from, "TANDEM HANDOVER UNDO")?;
+    succeeds(to, &format!("compare {}", from.address()))?;
+    ensure!(ask::<u64>(to, "BF.CARD bloom")? == ask::<u64>(from, "BF.CARD bloom")?);
+    Ok(())
+}
+
+#[test]
+fn a_journal_has_only_the_changes_since_the_state_that_it_shows() -> Result<()> {
+    type Entries = Vec<(String, Option<String>, Option<u64>)>;
+    let _story = Story::begin();
+    let server = Server::start(&[])?;
+    let at = server.instance();
+    let mut tool = at.connect()?;
+    let command = |line: &str| {
+        let mut command = redis::cmd("TANDEM");
+        command
+            .arg("HANDOVER")
+            .arg(line.split(' ').collect::<Vec<_>>());
+        command
+    };
+    ask::<()>(at, "CONFIG SET repl-backlog-size 1mb")?;
+    let overflow = format!("RPUSH k {}", "x".repeat(2 << 20));
+    for ending in ["DEL k", "FLUSHDB", "SWAPDB 0 1", &overflow] {
+        ask::<()>(at, "RPUSH k a b")?;
+        command("FOLLOW k").exec(&mut tool)?;
+        ask::<()>(at, "LPUSH k c")?;
+        ensure!(command("READ LRANGE k 0 -1").query::<Vec<String>>(&mut tool)? == ["a", "b"]);
+        let push = "*3\r\n$5\r\nLPUSH\r\n$1\r\nk\r\n$1\r\nc\r\n".to_owned();
+        let entries: Entries = command("CHANGES").query(&mut tool)?;
+        ensure!(
+            entries == [("k".to_owned(), Some(push), None)],
+            "{entries:?}"
+        );
+        ask::<()>(at, ending)?;
+        let entries: Entries = command("CHANGES").query(&mut tool)?;
+        ensure!(entries == [("k".to_owned(), None, None)]);
+    }
+    ensure!(command("READ DEL k").exec(&mut tool).is_err());
+    Ok(())
 }

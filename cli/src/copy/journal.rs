@@ -1,0 +1,172 @@
+//! Copies a large key once, and then applies the commands that a Tandem source derives from each record for it.
+//!
+//! These commands must run exactly once and in order. After any doubt about that, the key is copied or compared again.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, Result};
+use tandem_proto::admin::{AdminCommand, JournalCommand};
+use tandem_proto::value::{Value, decode};
+
+use super::transfer::{Mode, Outcome, copy_keys};
+use crate::exchange::{Bytes, Request, errors, list, tuple, word, words};
+use crate::keyspace::remote::Remote;
+
+/// Size above which every key is followed, because its first change might not fit into the pause.
+const LARGE_BYTES: usize = 4 << 20;
+/// Size above which a key is followed once it has changed, while fewer than [`FOLLOWED_MAX`] keys are.
+const CHANGED_BYTES: usize = 64 << 10;
+const FOLLOWED_MAX: usize = 100_000;
+/// Number of large keys that are copied before the source's journal is emptied.
+const STEP_KEYS: usize = 32;
+
+/// The reason why keys are copied.
+#[derive(Clone, Copy)]
+pub(super) enum Cause {
+    Scan,
+    Change,
+}
+
+/// The tool's side of the source's journal.
+#[derive(Default)]
+pub(super) struct Journal {
+    /// Keys that the target has, except for their changes in the journal.
+    followed: BTreeSet<Bytes>,
+    /// Keys that are no longer followed, and have to be copied again.
+    pub(super) due: BTreeSet<Bytes>,
+}
+
+fn args(command: JournalCommand) -> Vec<Bytes> {
+    AdminCommand::Journal(command).to_args()
+}
+
+impl Journal {
+    /// Returns `None` if the source keeps no journals, like release 0.1.0.
+    pub(super) async fn open(source: &mut Remote) -> Result<Option<Self>> {
+        let reply = source.call(&args(JournalCommand::Changes)).await?;
+        Ok(reply.as_error().is_none().then(Self::default))
+    }
+
+    pub(super) fn follows(&self, key: &[u8]) -> bool {
+        self.followed.contains(key)
+    }
+
+    /// Stops applying changes, because the target may have lost some. The caller has to compare all keys.
+    pub(super) fn forget(&mut self) {
+        self.followed.clear();
+    }
+
+    /// Like [`copy_keys`], but skips followed keys, and begins to follow large ones.
+    pub(super) async fn copy(
+        &mut self,
+        source: &mut Remote,
+        target: &mut Remote,
+        keys: &[Bytes],
+        cause: Cause,
+        mut on_bytes: impl FnMut(usize),
+    ) -> Result<Outcome> {
+        let keys: Vec<_> = keys
+            .iter()
+            .filter(|key| !self.follows(key))
+            .cloned()
+            .collect();
+        for key in &keys {
+            self.due.remove(key);
+        }
+        let bytes_max = match cause {
+            Cause::Change if self.followed.len() < FOLLOWED_MAX => CHANGED_BYTES,
+            Cause::Change | Cause::Scan => LARGE_BYTES,
+        };
+        let mut outcome =
+            copy_keys(source, target, &keys, Mode::UpTo(bytes_max), &mut on_bytes).await?;
+        for keys in std::mem::take(&mut outcome.large).chunks(STEP_KEYS) {
+            source
+                .ask(&args(JournalCommand::Follow(keys.to_vec())))
+                .await?;
+            let step = copy_keys(source, target, keys, Mode::Followed, &mut on_bytes).await?;
+            let copied = keys.iter().filter(|key| !step.failures.contains_key(*key));
+            self.followed.extend(copied.cloned());
+            outcome.failures.extend(step.failures);
+            outcome.trimmed.extend(step.trimmed);
+            on_bytes(self.apply(source, target).await?);
+        }
+        Ok(outcome)
+    }
+
+    /// Applies all changes that the source has recorded, and returns their size.
+    pub(super) async fn apply(
+        &mut self,
+        source: &mut Remote,
+        target: &mut Remote,
+    ) -> Result<usize> {
+        let mut request = Request::default();
+        let mut sent = Vec::new();
+        for entry in list(source.ask(&args(JournalCommand::Changes)).await?)? {
+            let [key, commands, expiry] = tuple(entry)?;
+            let key = word(key)?;
+            if !self.follows(&key) {
+                continue;
+            }
+            if commands == Value::Null {
+                self.give_up(key);
+                continue;
+            }
+            let start = request.count;
+            write(&key, &word(commands)?, expiry.as_integer(), &mut request)?;
+            sent.push((key, start..request.count));
+        }
+        let replies = target.send(&request).await?;
+        for (key, range) in sent {
+            if !is_applied(&replies[range]) {
+                self.give_up(key);
+            }
+        }
+        Ok(request.bytes.len())
+    }
+
+    fn give_up(&mut self, key: Bytes) {
+        self.followed.remove(&key);
+        self.due.insert(key);
+    }
+}
+
+/// Appends the changes of a key. The target may reach an expiry time that the source has postponed, and the commands
+/// would then create a part of the key. So they run without an expiry, after a check that the key exists.
+fn write(
+    key: &[u8],
+    mut commands: &[u8],
+    expiry_ms: Option<i64>,
+    request: &mut Request,
+) -> Result<()> {
+    request.push(&[b"PERSIST", key]);
+    request.push(&[b"EXISTS", key]);
+    while !commands.is_empty() {
+        let (command, length) = decode(commands)?.context("a command in the journal is cut off")?;
+        commands = &commands[length..];
+        let command = words(command)?;
+        // This omits `MULTI` and `EXEC`: the target has no clients yet, and limits the size of a transaction.
+        if command.len() > 1 {
+            request.push(&command.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        }
+    }
+    if let Some(time) = expiry_ms {
+        request.push(&[b"PEXPIREAT", key, time.to_string().as_bytes()]);
+    }
+    Ok(())
+}
+
+/// Whether the replies to the changes of a key show that it existed, and that all commands ran.
+fn is_applied(replies: &[Value]) -> bool {
+    matches!(replies, [_, Value::Integer(1), ..]) && errors(replies).next().is_none()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Value, is_applied};
+
+    #[test]
+    fn changes_to_a_key_that_has_expired_at_the_target_do_not_count() {
+        assert!(is_applied(&[0, 1, 1].map(Value::Integer)));
+        assert!(!is_applied(&[0, 0, 1].map(Value::Integer)));
+    }
+}
