@@ -8,7 +8,7 @@ use tandem_proto::command::lookup;
 use tandem_proto::shards::slot_of;
 use tandem_proto::value::{Value, encode_command_into};
 
-/// Number of keys that are read at the same time.
+/// Number of keys that are read at the same time from a nearby server.
 pub(crate) const BATCH_KEYS: usize = 256;
 /// Longest silence of a server that owes a reply.
 pub(crate) const REPLY_TIMEOUT: Duration = Duration::from_mins(2);

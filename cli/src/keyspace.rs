@@ -7,6 +7,7 @@
 //! nodes        the masters of a Redis Cluster
 //! node_scan    their scan
 //! part         pieces of a value, in a form that can be written or hashed
+//! pace         the amount of work in one round trip
 //! stream       the steps that read a stream
 //! reading      reads many keys at once, each in parts
 //! difference   finds the keys that differ between two servers
@@ -15,6 +16,7 @@
 pub(crate) mod difference;
 mod node_scan;
 pub(crate) mod nodes;
+pub(crate) mod pace;
 pub(crate) mod part;
 pub(crate) mod reading;
 pub(crate) mod remote;

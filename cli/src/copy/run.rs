@@ -149,6 +149,7 @@ impl Copier {
         )
         .await?;
         target.ensure_distinct(&mut source).await?;
+        target.agree_on_pace(&mut source);
         let Some((file, route, saved)) = recall(&options, &mut source, &mut target).await? else {
             return Ok(None);
         };

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use anyhow::Result;
 
-use crate::exchange::{BATCH_KEYS, Bytes, Request};
+use crate::exchange::{Bytes, Request};
 use crate::keyspace::part::Part;
 use crate::keyspace::reading::{Reading, advance};
 use crate::keyspace::remote::Remote;
@@ -70,7 +70,7 @@ pub(super) async fn copy_keys(
     mut on_bytes: impl FnMut(usize),
 ) -> Result<Outcome> {
     let mut outcome = Outcome::default();
-    for keys in keys.chunks(BATCH_KEYS) {
+    for keys in keys.chunks(source.pace.keys()) {
         let mut readings: Vec<_> = keys.iter().map(|key| mode.begin(key)).collect();
         for attempt in 1..=ATTEMPTS {
             copy_batch(source, target, &mut readings, mode, &mut on_bytes).await?;

@@ -5,7 +5,7 @@ use anyhow::{Result, bail};
 use super::part::Digest;
 use super::reading::{Reading, advance, now_ms};
 use super::remote::{Remote, Scan};
-use crate::exchange::{BATCH_KEYS, Bytes, Request};
+use crate::exchange::{Bytes, Request};
 
 /// Allowance for clocks that differ, and for expiry times that are estimated.
 const EXPIRY_TOLERANCE_MS: i64 = 2000;
@@ -89,7 +89,7 @@ pub(crate) async fn differences(
     let is_exact = here.dialect.has_expiry_time && there.dialect.has_expiry_time;
     let tolerance_ms = if is_exact { 0 } else { EXPIRY_TOLERANCE_MS };
     let mut found = Vec::new();
-    for keys in keys.chunks(BATCH_KEYS) {
+    for keys in keys.chunks(there.pace.keys()) {
         let (ours, theirs) = tokio::try_join!(summaries(here, keys), summaries(there, keys))?;
         for ((key, ours), theirs) in keys.iter().zip(ours).zip(theirs) {
             let difference = match (ours, theirs) {

@@ -9,7 +9,7 @@ use tandem_proto::shards::{SLOTS, tag_for};
 use tandem_proto::value::Value;
 
 use super::router::Router;
-use crate::exchange::{BATCH_KEYS, Bytes, Request, page};
+use crate::exchange::{Bytes, Request, page};
 
 /// Longest wait for the migration of one slot.
 const MIGRATION_MAX: Duration = Duration::from_mins(2);
@@ -34,7 +34,11 @@ pub(super) struct NodeScan {
 
 impl NodeScan {
     /// Returns the next keys, which may be none; `None` at the end.
-    pub(super) async fn next(&mut self, router: &mut Router) -> Result<Option<Vec<Bytes>>> {
+    pub(super) async fn next(
+        &mut self,
+        router: &mut Router,
+        count: usize,
+    ) -> Result<Option<Vec<Bytes>>> {
         if self.has_ended {
             return Ok(None);
         }
@@ -62,7 +66,8 @@ impl NodeScan {
             };
             return Ok(Some(Vec::new()));
         };
-        let (mut request, count) = (Request::default(), BATCH_KEYS.to_string());
+        let mut request = Request::default();
+        let count = count.to_string();
         let cursor = self.cursor.as_deref().unwrap_or(b"0");
         request.push_for(Some(slot), &[b"SCAN", cursor, b"COUNT", count.as_bytes()]);
         let (cursor, keys) = match router.send(&request).await?.pop().context("no reply")? {

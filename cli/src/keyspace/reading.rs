@@ -9,18 +9,16 @@ use tandem_merge::Kind;
 use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
+use super::pace::Pace;
 use super::part::{Digest, PART_BYTES, Part};
 use super::remote::{Dialect, Remote};
 use super::stream;
 use crate::exchange::{Bytes, Request, list, page, size, word, words};
 
-/// Expected size of the replies of one round trip.
-const ROUND_BYTES: usize = 8 << 20;
 /// Size of the first part of a string.
 const FIRST_BYTES: usize = 64 << 10;
 /// Number of elements in the first part of a collection, whose elements may be large.
 const FIRST_COUNT: usize = 16;
-const COUNT_MAX: usize = 4096;
 
 enum Step {
     /// Type and expiry time.
@@ -73,7 +71,7 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
     let first_part_bytes = remote.first_part_bytes.unwrap_or(PART_BYTES);
     let (mut request, mut asked, mut expected) = (Request::default(), Vec::new(), 0);
     for reading in readings {
-        if expected < ROUND_BYTES
+        if expected < remote.pace.round_bytes()
             && let Some(step) = reading.steps.pop()
         {
             if !matches!(step, Step::Head) {
@@ -98,7 +96,7 @@ pub(crate) async fn advance(remote: &mut Remote, readings: &mut [Reading<'_>]) -
         if reading.part_bytes.is_none() && !matches!(step, Step::Head) {
             largest_first = largest_first.max(Some(bytes));
         }
-        if let Err(error) = reading.accept(step, replies, bytes, remote.dialect) {
+        if let Err(error) = reading.accept(step, replies, bytes, remote.dialect, remote.pace) {
             reading.fail(error.to_string());
         }
     }
@@ -189,13 +187,15 @@ impl<'k> Reading<'k> {
         mut replies: Vec<Value>,
         bytes: usize,
         dialect: Dialect,
+        pace: Pace,
     ) -> Result<()> {
         let count = self.count;
         if let Step::Items { .. } | Step::Elements { .. } | Step::Stream(stream::Step::Entries(_)) =
             step
         {
             let element_bytes = bytes.div_ceil(count);
-            self.count = (PART_BYTES / element_bytes).clamp(1, COUNT_MAX.min(8 * count));
+            self.count =
+                (pace.part_bytes() / element_bytes).clamp(1, pace.elements().min(8 * count));
             self.part_bytes = Some(self.count * element_bytes);
         }
         let mut reply = || replies.pop().context("no reply");
@@ -215,9 +215,9 @@ impl<'k> Reading<'k> {
                 if text.len() == length {
                     self.steps.push(Step::Text {
                         offset: offset + length,
-                        length: PART_BYTES,
+                        length: pace.part_bytes(),
                     });
-                    self.part_bytes = Some(PART_BYTES);
+                    self.part_bytes = Some(pace.part_bytes());
                 }
                 self.parts.push(Part::Text(text));
             }

@@ -1,6 +1,7 @@
 //! One database of a server: pipelined commands, the features that the server has, and the scan of its keys.
 
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
@@ -10,10 +11,11 @@ use tandem_proto::value::Value;
 
 use super::node_scan::NodeScan;
 use super::nodes::Nodes;
+use super::pace::Pace;
 use super::router::{Router, Topology};
 use super::shards::SliceScan;
 use crate::cluster::Cluster;
-use crate::exchange::{BATCH_KEYS, Bytes, REPLY_TIMEOUT, Request, errors, field, info_field, page};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, errors, field, info_field, page};
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
@@ -79,6 +81,9 @@ pub(crate) struct Remote {
     run_id: Option<String>,
     /// Size that the first part of a key is expected to have, learned from the keys before it.
     pub(super) first_part_bytes: Option<usize>,
+    /// Shortest time that a command has taken.
+    round_trip: Duration,
+    pub(crate) pace: Pace,
 }
 
 impl Remote {
@@ -96,6 +101,8 @@ impl Remote {
             dialect: Dialect::default(),
             run_id: None,
             first_part_bytes: None,
+            round_trip: Duration::MAX,
+            pace: Pace::of(Duration::ZERO),
         })
     }
 
@@ -312,7 +319,16 @@ impl Remote {
     pub(crate) async fn call(&mut self, words: &[impl AsRef<[u8]>]) -> Result<Value> {
         let mut request = Request::default();
         request.push(&words.iter().map(AsRef::as_ref).collect::<Vec<_>>());
-        self.send(&request).await?.pop().context("no reply")
+        let begun = Instant::now();
+        let mut replies = self.send(&request).await?;
+        self.round_trip = self.round_trip.min(begun.elapsed());
+        replies.pop().context("no reply")
+    }
+
+    /// Sizes the requests to two servers for the more distant one.
+    pub(crate) fn agree_on_pace(&mut self, other: &mut Self) {
+        self.pace = Pace::of(self.round_trip.max(other.round_trip));
+        other.pace = self.pace;
     }
 
     /// Like [`Self::call`], but fails on an error reply.
@@ -375,20 +391,21 @@ pub(crate) struct Scan {
 impl Scan {
     /// Returns the next keys, which may be none or repeat earlier ones; `None` at the end.
     pub(crate) async fn next(&mut self, remote: &mut Remote) -> Result<Option<Vec<Bytes>>> {
+        let count = remote.pace.keys();
         if let Some(router) = &mut remote.router {
             return match &router.topology {
                 Topology::Shards(cluster) => {
                     let partitions = cluster.partition_count();
-                    self.slices.next(router, partitions).await
+                    self.slices.next(router, partitions, count).await
                 }
-                Topology::Nodes(_) => self.nodes.next(router).await,
+                Topology::Nodes(_) => self.nodes.next(router, count).await,
             };
         }
         let cursor = match self.cursor.as_deref() {
             Some(b"0") => return Ok(None),
             cursor => cursor.unwrap_or(b"0"),
         };
-        let count = BATCH_KEYS.to_string();
+        let count = count.to_string();
         let reply = remote
             .ask(&[b"SCAN", cursor, b"COUNT", count.as_bytes()])
             .await?;

@@ -8,7 +8,7 @@ use tandem_proto::status::DIGEST_SLICES;
 use tandem_proto::value::Value;
 
 use super::router::Router;
-use crate::exchange::{BATCH_KEYS, Bytes, Request, words};
+use crate::exchange::{Bytes, Request, words};
 
 /// Sends commands about the partition of a slot whose replies are lists, and returns all their elements.
 async fn ask(
@@ -47,6 +47,7 @@ impl SliceScan {
         &mut self,
         router: &mut Router,
         partitions: u32,
+        count: usize,
     ) -> Result<Option<Vec<Bytes>>> {
         let (database, width) = (self.partition, self.width.max(1));
         if database >= partitions {
@@ -66,7 +67,7 @@ impl SliceScan {
         let pairs = ask(router, slot, used.into_iter().map(list)).await?;
         let keys: Vec<Bytes> = pairs.into_iter().step_by(2).collect();
         self.slice = end;
-        self.width = (width * BATCH_KEYS / keys.len().max(1)).min(width * 2);
+        self.width = (width * count / keys.len().max(1)).min(width * 2);
         if end == DIGEST_SLICES {
             (self.partition, self.slice, self.width) = (database + 1, 0, 0);
         }
