@@ -22,6 +22,7 @@
 //! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
 mod bookmark;
+pub mod audit;
 mod compare;
 mod digests;
 mod discard;

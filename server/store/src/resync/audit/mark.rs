@@ -1,0 +1,83 @@
+//! Tells which keys have changed since a point in the log.
+
+use super::error::AuditError;
+use crate::database::Database;
+use crate::log::{Class, LogReader};
+use crate::tree::Tree;
+use std::collections::BTreeSet;
+use std::sync::{Arc, Weak};
+use tandem_merge::{Effect, EffectReader, RecordHeader};
+
+/// Largest part of the log that one step reads.
+const LOG_BYTES_MAX: u64 = 256 << 20;
+
+/// The end of the log of an intact database at some time.
+#[derive(Debug)]
+pub(super) struct Mark {
+    lsn: u64,
+    /// A rewind changes this.
+    serve_from: u64,
+    /// A full resync changes this.
+    tree: Weak<Tree>,
+}
+
+impl Mark {
+    /// Returns the current end.
+    pub(super) fn of(database: &Database) -> Result<Self, AuditError> {
+        let is_fit = database.place().is_served()
+            && !database.has_holes()
+            && !database.is_resyncing()
+            && database.damage().is_none()
+            && database.check_complete().is_ok();
+        if !is_fit {
+            return Err(AuditError::Unfit);
+        }
+        let commit = database.commit();
+        Ok(Self {
+            lsn: commit.head(),
+            serve_from: database.serve_from(),
+            tree: Arc::downgrade(&database.cells.tree()),
+        })
+    }
+
+    /// Fails unless the log has all changes since the mark. Returns the end of the log.
+    pub(super) fn check(&self, database: &Database) -> Result<u64, AuditError> {
+        let now = Self::of(database)?;
+        if now.serve_from != self.serve_from || !now.tree.ptr_eq(&self.tree) {
+            return Err(AuditError::Replaced);
+        }
+        Ok(now.lsn)
+    }
+
+    /// Removes the keys that have changed since the mark. Returns the bytes of log that it has read.
+    pub(super) fn remove_changed(
+        &self,
+        database: &Database,
+        keys: &mut BTreeSet<Vec<u8>>,
+    ) -> Result<u64, AuditError> {
+        let head = self.check(database)?;
+        if keys.is_empty() || head == self.lsn {
+            return Ok(0);
+        }
+        database.flush(head)?;
+        let mut reader = LogReader::open(Arc::clone(&database.log), self.lsn)?;
+        while !keys.is_empty()
+            && let Some(entry) = reader.next(head)?
+        {
+            if entry.start > self.lsn + LOG_BYTES_MAX {
+                return Err(AuditError::Lagging);
+            }
+            if entry.class != Class::Record {
+                continue;
+            }
+            let mut effects = EffectReader::new(RecordHeader::decode(entry.payload)?.1);
+            while let Some(effect) = effects.next_effect()? {
+                keys.remove(effect.key().ok_or(AuditError::Replaced)?);
+                if let Effect::Copy { source, .. } = effect {
+                    keys.remove(source);
+                }
+            }
+        }
+        Ok(reader.lsn() - self.lsn)
+    }
+}
