@@ -340,6 +340,7 @@ impl Instances {
                         lag_records: 0,
                         last_ack_ms: 5,
                         last_durable_ms: 5,
+                        audit: None,
                         stalled_ms: 0,
                         echoes: 0,
                     })

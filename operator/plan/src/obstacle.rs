@@ -40,6 +40,8 @@ pub enum ObstacleKind {
     NoExternalAddress,
     /// An instance cannot merge its data files. The resource stays ready.
     CompactionStalled,
+    /// Two instances have the same records, but different data. The resource stays ready.
+    CopiesDiffer,
 }
 
 impl ObstacleKind {
@@ -60,6 +62,7 @@ impl ObstacleKind {
             Self::VolumeNotResized => ("StorageResized", ConditionStatus::False, "Refused"),
             Self::NoExternalAddress => ("Exposed", ConditionStatus::False, "NoAddress"),
             Self::CompactionStalled => ("Compacted", ConditionStatus::False, "Stalled"),
+            Self::CopiesDiffer => ("CopiesEqual", ConditionStatus::False, "KeysDiffer"),
         }
     }
 
@@ -73,7 +76,10 @@ impl ObstacleKind {
             Self::Restoring => Some("Restoring"),
             Self::RestoreFailed => Some("RestoreFailed"),
             Self::NotRouted => Some("NotRouted"),
-            Self::VolumeNotResized | Self::NoExternalAddress | Self::CompactionStalled => None,
+            Self::VolumeNotResized
+            | Self::NoExternalAddress
+            | Self::CompactionStalled
+            | Self::CopiesDiffer => None,
         }
     }
 

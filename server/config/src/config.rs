@@ -111,6 +111,8 @@ pub struct Config {
     pub binlog_space_percent: u32,
     /// Bytes per second at which all files are verified in the background; 0 disables that.
     pub scrub_rate: u64,
+    /// Bytes per second at which the data is compared with that of receivers; 0 disables that.
+    pub audit_rate: u64,
     /// Bound for the buffers of all clients together.
     pub maxmemory_clients: ClientsBound,
 
@@ -316,6 +318,7 @@ impl Default for Config {
             binlog_size_max: 0,
             binlog_space_percent: 50,
             scrub_rate: 8 << 20,
+            audit_rate: 4 << 20,
             maxmemory_clients: ClientsBound::Auto,
             protected_mode: true,
             requirepass: None,

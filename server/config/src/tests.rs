@@ -289,7 +289,7 @@ fn unusual() -> Config {
         tls-auth-clients optional\ntls-replication yes\nbind 10.0.0.1 -fe80::1\ntcp-backlog 100\ntcp-keepalive 0\nio-threads 4\n\
         maxclients 77\ntimeout 5\nproto-max-bulk-len 2mb\nclient-query-buffer-limit 3mb\n\
         client-output-buffer-limit normal 1mb 2 3\ndir \"/some where/#1\"\ndatabases 3\n\
-        maxmemory 123456789\nmaxmemory-clients 5%\nscrub-rate 1mb\nappendfsync no\nbinlog-file-size 2mb\nexpire-logs-days 1\n\
+        maxmemory 123456789\nmaxmemory-clients 5%\nscrub-rate 1mb\naudit-rate 1mb\nappendfsync no\nbinlog-file-size 2mb\nexpire-logs-days 1\n\
         maxmemory-policy volatile-ttl\nmaxdata 9gb\nmaxmemory-samples 9\nlfu-log-factor 1\nlfu-decay-time 0\n\
         expire-logs-nums 2\nbinlog-size-max 9gb\nbinlog-space-percent 60\n\
         requirepass \":a \\\" '#\\n\"\nmasterauth \"\\\\x\"\n\

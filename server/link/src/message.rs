@@ -230,6 +230,18 @@ pub enum Message<'a> {
         /// Content of the message.
         payload: &'a [u8],
     },
+    /// Asks a receiver that [can be audited](Hello::answers_audits) to compare some of its data.
+    AuditQuestion {
+        /// Number of the database.
+        database: u32,
+        /// Encoded by the store.
+        question: &'a [u8],
+    },
+    /// Answer to the last `AuditQuestion`.
+    AuditAnswer {
+        /// Encoded by the store; empty if the receiver cannot compare now.
+        answer: &'a [u8],
+    },
     /// Request of a [leader](crate::quorum) for a vote.
     Beacon {
         /// Time by the leader's monotonic clock.

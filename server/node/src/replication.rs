@@ -11,6 +11,8 @@
 pub(crate) mod accept;
 mod apply;
 pub(crate) mod archive;
+mod audit;
+mod audit_progress;
 mod authenticate;
 pub(crate) mod backup;
 mod clones;

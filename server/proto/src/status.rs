@@ -3,6 +3,7 @@
 //! The operator and the local runtime decide by these values alone, so they are a wire format: fields may be added but
 //! never renamed, and readers ignore unknown fields.
 
+pub mod audit;
 pub mod duplication;
 mod folded;
 pub mod quorum;
@@ -428,6 +429,9 @@ pub struct ReceiverStatus {
     pub last_ack_ms: u64,
     /// Milliseconds since its acknowledged durable position last reached the head of the log.
     pub last_durable_ms: u64,
+    /// The comparison of its data with this instance's; absent for a handover, and for earlier releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audit: Option<audit::AuditStatus>,
     /// Number of records that were sent back to the origin that wrote them. Must stay 0.
     pub echoes: u64,
     /// Milliseconds for which the receiver has been behind without making any progress.

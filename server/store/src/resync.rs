@@ -21,8 +21,8 @@
 //! A damaged master cannot read its objects, so it is *refilled*: the floor is H0 alone, and the local log is replayed
 //! from the first record that H0 lacks. The result is the state that the source will have once it has received that log.
 
-mod bookmark;
 pub mod audit;
+mod bookmark;
 mod compare;
 mod digests;
 mod discard;

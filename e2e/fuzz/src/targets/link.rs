@@ -90,6 +90,7 @@ fn handshake() -> [Message<'static>; 5] {
         }],
         can_vote: false,
         knows_swaps: false,
+        answers_audits: false,
         knows_module_types: false,
         compares: false,
         resumes: false,

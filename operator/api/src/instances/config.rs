@@ -119,7 +119,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 46] = [
+pub const LIVE_KEYS: [LiveKey; 47] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -146,6 +146,7 @@ pub const LIVE_KEYS: [LiveKey; 46] = [
     live("maxmemory-samples", "5"),
     live("maxmemory-clients", "auto"),
     live("scrub-rate", "8mb"),
+    live("audit-rate", "4mb"),
     live("maxdata", "0"),
     live("lfu-log-factor", "10"),
     live("lfu-decay-time", "1"),

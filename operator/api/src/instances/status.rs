@@ -202,6 +202,9 @@ pub struct MemberStatus {
     /// Milliseconds since the last answer, if the instance does not answer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub silent_ms: Option<u64>,
+    /// When all instances that replicate from it were last found to have the same data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub copies_equal_at: Option<String>,
     /// Node of the pod.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node: Option<String>,

@@ -46,6 +46,11 @@ pub fn render(status: &FleetStatus) -> String {
             service.name, service.address
         );
     }
+    for member in &status.members {
+        if let Some(time) = &member.copies_equal_at {
+            let _ = writeln!(text, "copies of {} last found equal at {time}", member.name);
+        }
+    }
     if !status.unused_volumes.is_empty() {
         let _ = writeln!(text, "unused volumes: {}", status.unused_volumes.join(" "));
     }

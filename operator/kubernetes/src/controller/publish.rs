@@ -266,6 +266,7 @@ fn material(status: &FleetStatus) -> FleetStatus {
         member.position.clear();
         member.lag_records = 0;
         member.silent_ms = member.silent_ms.map(|_| 0);
+        member.copies_equal_at = None;
         member.reason = without_numbers(&member.reason);
         for link in &mut member.links {
             link.lag_records = 0;

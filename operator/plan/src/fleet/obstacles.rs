@@ -15,8 +15,9 @@ pub(super) fn add_obstacles(
     mut conditions: Vec<Condition>,
     previous: &[Condition],
 ) -> Vec<Condition> {
-    let stalls = compaction_stalls(input);
-    let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().chain(&stalls).collect();
+    let mut reported = compaction_stalls(input);
+    reported.extend(differing_copies(input));
+    let mut obstacles: Vec<&Obstacle> = input.observed.obstacles.iter().chain(&reported).collect();
     obstacles.sort_by_key(|obstacle| (obstacle.kind, &obstacle.message));
     let condition = |kind: &str, status, reason: &str, message: String| {
         Condition {
@@ -77,6 +78,23 @@ fn compaction_stalls(input: &StatusInput<'_>) -> Vec<Obstacle> {
         })
     });
     stalls.collect()
+}
+
+/// Describes each instance whose audit has found a difference. The names of keys stay out of the resource.
+fn differing_copies(input: &StatusInput<'_>) -> Vec<Obstacle> {
+    let instances = input.observed.instances.iter();
+    let found = instances.filter_map(|(name, seen)| {
+        let receivers = seen.last_status()?.receivers.iter();
+        let mut audits = receivers.filter_map(|it| it.audit.as_ref());
+        audits.any(|it| it.differing_keys > 0).then(|| Obstacle {
+            kind: ObstacleKind::CopiesDiffer,
+            message: format!(
+                "Keys differ between {name} and an instance that replicates from it. TANDEM STATUS on {name} names them."
+            ),
+            cuts_off: false,
+        })
+    });
+    found.collect()
 }
 
 /// Joins the messages of one kind, up to half the limit, which leaves room to append another message.

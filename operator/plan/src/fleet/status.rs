@@ -116,6 +116,12 @@ pub(super) fn build(
     }
 }
 
+/// Returns the oldest result of an instance's audits, once each has one.
+fn copies_equal_at(status: &InstanceStatus) -> Option<String> {
+    let audits = status.receivers.iter().filter_map(|it| it.audit.as_ref());
+    audits.map(|it| it.equal_at_ms).min()?.map(rfc3339)
+}
+
 fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) -> MemberStatus {
     let timing = &input.fleet.timing;
     let mut member = MemberStatus {
@@ -154,6 +160,7 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
             .as_ref()
             .map(to_address);
         member.external_address = status.contacts.external.as_ref().map(to_address);
+        member.copies_equal_at = copies_equal_at(status);
     }
     if let Some(status) = seen.fresh_status(timing) {
         member.reason = restrictions(seen);

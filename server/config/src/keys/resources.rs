@@ -1,4 +1,4 @@
-//! Keys that bound the memory of clients and the reads of the scrub.
+//! Keys that bound the memory of clients and the reads of the scrub and the audit.
 
 use super::Change::AtRunTime;
 use super::{Key, Read, key};
@@ -23,6 +23,13 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.scrub_rate = value::size(v, 0..=u64::MAX / 2)?,
         |c| c.scrub_rate.to_string()
+    ),
+    key!(
+        "audit-rate",
+        AtRunTime,
+        One,
+        |c, v| c.audit_rate = value::size(v, 0..=u64::MAX / 2)?,
+        |c| c.audit_rate.to_string()
     ),
 ];
 

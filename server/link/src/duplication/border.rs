@@ -37,6 +37,8 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::Proved(_)
         | Message::Refuse(_)
         | Message::Reservations { .. }
+        | Message::AuditQuestion { .. }
+        | Message::AuditAnswer { .. }
         | Message::Beacon { .. }
         | Message::Vote { .. }
         | Message::Committed { .. }

@@ -43,6 +43,8 @@ pub(super) mod kind {
     pub(in crate::message) const FULL_QUERY: u8 = 27;
     pub(in crate::message) const FULL_BOOKMARK: u8 = 28;
     pub(in crate::message) const FULL_RESUMED: u8 = 29;
+    pub(in crate::message) const AUDIT_QUESTION: u8 = 30;
+    pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
 }
 
 impl Message<'_> {
@@ -133,6 +135,7 @@ impl Message<'_> {
                 out.push(kind::BYE);
                 put_prefixed(out, reason.as_bytes());
             }
+            Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
             Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) => self.put_proof(out),
             Self::Beacon { .. } | Self::Vote { .. } | Self::Committed { .. } => {
                 self.put_quorum(out);
@@ -157,6 +160,20 @@ impl Message<'_> {
             Self::Proved(proof) => {
                 out.push(kind::PROVED);
                 put_proofs(proof.as_slice(), out);
+            }
+            _ => {}
+        }
+    }
+
+    /// Encodes the messages of an audit.
+    fn put_audit(&self, out: &mut Vec<u8>) {
+        match *self {
+            Self::AuditQuestion { database, question } => {
+                start(out, kind::AUDIT_QUESTION, database);
+                out.extend_from_slice(question);
+            }
+            Self::AuditAnswer { answer } => {
+                tagged(out, kind::AUDIT_ANSWER).extend_from_slice(answer);
             }
             _ => {}
         }
@@ -324,6 +341,7 @@ impl Message<'_> {
             }),
             kind::PROOFS => Message::Proofs(take_proofs(r, PROOFS_MAX)?),
             kind::PROVED => Message::Proved(take_proofs(r, 1)?.pop()),
+            which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
             which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),
         };
@@ -333,6 +351,16 @@ impl Message<'_> {
             Err(reader.error("end of message").into())
         }
     }
+}
+
+fn take_audit<'a>(which: u8, r: &mut Reader<'a>) -> Result<Message<'a>, MessageError> {
+    Ok(match which {
+        kind::AUDIT_QUESTION => Message::AuditQuestion {
+            database: r.varint32("database")?,
+            question: r.rest(),
+        },
+        _ => Message::AuditAnswer { answer: r.rest() },
+    })
 }
 
 fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, DecodeError> {

@@ -59,6 +59,8 @@ pub struct Hello {
     pub can_vote: bool,
     /// Whether its release shows databases under the numbers that `SWAPDB` has given them.
     pub knows_swaps: bool,
+    /// Whether its release answers the questions of an audit.
+    pub answers_audits: bool,
     /// Whether its release can decode JSON documents and Bloom filters.
     pub knows_module_types: bool,
     /// Whether it wants outlines in a full resync, to compare with its own data. Earlier releases ignore this.

@@ -65,7 +65,8 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
             | u8::from(hello.knows_swaps) << 3
             | u8::from(hello.knows_module_types) << 4
             | u8::from(hello.compares) << 5
-            | u8::from(hello.resumes) << 6,
+            | u8::from(hello.resumes) << 6
+            | u8::from(hello.answers_audits) << 7,
     );
     put_prefixed(out, hello.host.as_bytes());
     put_varint(out, u64::from(hello.port));
@@ -133,6 +134,7 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         merges_lost_place: flags & 2 != 0,
         can_vote: flags & 4 != 0,
         knows_swaps: flags & 8 != 0,
+        answers_audits: flags & 128 != 0,
         knows_module_types: flags & 16 != 0,
         compares: flags & 32 != 0,
         resumes: flags & 64 != 0,

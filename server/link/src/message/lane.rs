@@ -17,7 +17,9 @@ impl Lane {
     /// Returns the lane of a source's frame, given its type and body.
     pub fn of(payload: &[u8]) -> Self {
         match payload.first() {
-            Some(&(kind::PING | kind::PONG | kind::RESERVATIONS | kind::BYE)) => Self::Control,
+            Some(
+                &(kind::PING | kind::PONG | kind::RESERVATIONS | kind::BYE | kind::AUDIT_QUESTION),
+            ) => Self::Control,
             Some(&(kind::FULL_OUTLINE | kind::FULL_PART | kind::FULL_SLICE)) => Self::State,
             _ => Self::Log,
         }

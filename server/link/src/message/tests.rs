@@ -54,6 +54,7 @@ pub(super) fn hello() -> Hello {
         databases: vec![database(0, None), database(3, Some(FullMode::Overwrite))],
         can_vote: false,
         knows_swaps: false,
+        answers_audits: false,
         knows_module_types: false,
         compares: true,
         resumes: true,
@@ -192,6 +193,11 @@ fn others() -> Vec<Message<'static>> {
             clock_ms: 5,
             asked_ms: 4,
         },
+        Message::AuditQuestion {
+            database: 2,
+            question: b"sums",
+        },
+        Message::AuditAnswer { answer: b"keys" },
         Message::Publication {
             database: 2,
             publisher: u64::MAX - 1,

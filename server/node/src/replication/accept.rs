@@ -6,7 +6,7 @@ use super::handshake::{local, remember_as_source, welcome};
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame, write_message};
-use super::{conflicts, handover, swaps};
+use super::{audit, conflicts, handover, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
 use crate::instance::identity::Target;
@@ -243,6 +243,7 @@ async fn serve_connection(
             ended.err().map(|error| error.to_string())
         }
         reason = downstream.closed() => Some(reason),
+        never = Box::pin(audit::run(shared, &downstream, welcome)) => match never {},
         reason = until_rejected(shared, hello, answer) => Some(reason),
     };
     drop(entered);
@@ -300,6 +301,10 @@ pub(crate) async fn read_receiver(
         )
         .await?;
         let message = Message::decode(&buffer)?;
+        if let Message::AuditAnswer { answer } = message {
+            downstream.deliver_answer(answer)?;
+            continue;
+        }
         let outcome = downstream
             .receiver
             .message(&shared.endpoint, message, now());

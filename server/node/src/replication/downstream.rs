@@ -1,13 +1,15 @@
 //! A linked receiver, with the signals for its tasks.
 
 use super::outbox::Outbox;
+use super::wire::WireError;
 use std::sync::Arc;
 use tandem_link::source::Receiver;
 use tandem_link::{Hello, Refusal, RefuseCode};
 use tandem_lock::Mutex;
+use tandem_proto::status::LinkKind;
 use tandem_store::Store;
 use tandem_store::module_types::EarlierReceiver;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, oneshot};
 
 /// A linked receiver.
 #[derive(Debug)]
@@ -19,6 +21,10 @@ pub(crate) struct Downstream {
     pub(crate) outbox: Outbox,
     /// Whether its release follows `SWAPDB`.
     pub(crate) knows_swaps: bool,
+    /// Whether its data is compared with this instance's.
+    pub(super) is_audited: bool,
+    /// Takes the answer to the open question of the audit.
+    asker: Mutex<Option<oneshot::Sender<Vec<u8>>>>,
     closing: Mutex<Option<String>>,
     close: Notify,
 }
@@ -30,9 +36,26 @@ impl Downstream {
             wake: Notify::new(),
             outbox: Outbox::new(hello),
             knows_swaps: hello.knows_swaps,
+            is_audited: hello.answers_audits && hello.kind != LinkKind::Handover,
+            asker: Mutex::default(),
             closing: Mutex::default(),
             close: Notify::new(),
         }
+    }
+
+    /// Returns the future answer to the next question of the audit.
+    pub(super) fn expect_answer(&self) -> oneshot::Receiver<Vec<u8>> {
+        let (asker, answer) = oneshot::channel();
+        *self.asker.lock() = Some(asker);
+        answer
+    }
+
+    /// Passes an answer to the audit.
+    pub(super) fn deliver_answer(&self, answer: &[u8]) -> Result<(), WireError> {
+        let asker = self.asker.lock().take();
+        let asker = asker.ok_or(WireError::Unexpected("an answer without a question"))?;
+        drop(asker.send(answer.to_vec()));
+        Ok(())
     }
 
     /// Ends the link and tells the receiver the reason.

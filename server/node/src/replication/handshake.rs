@@ -42,6 +42,7 @@ pub(crate) fn hello(
         merges_lost_place: kind == LinkKind::Peer && settings.merges_lost_place,
         can_vote: true,
         knows_swaps: true,
+        answers_audits: true,
         knows_module_types: true,
         compares: has_objects_to_compare(&shared.instance.store),
         resumes: true,

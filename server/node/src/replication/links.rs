@@ -1,5 +1,6 @@
 //! The links of an instance, as the rest of the server uses them.
 
+use super::downstream::Downstream;
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
@@ -132,9 +133,17 @@ impl Links {
             .receivers
             .lock()
             .iter()
-            .map(|downstream| downstream.receiver.status(now()))
+            .map(|downstream| self.describe(downstream))
             .collect();
         (links, receivers)
+    }
+
+    fn describe(&self, downstream: &Downstream) -> ReceiverStatus {
+        let mut status = downstream.receiver.status(now());
+        if downstream.is_audited {
+            status.audit = Some(self.shared.audits.status(&downstream.receiver.instance_id));
+        }
+        status
     }
 
     /// Describes what the refill of a damaged database waits for.

@@ -5,6 +5,7 @@
 //! ```
 
 use super::apply::{Applier, ApplyError};
+use super::audit::answer_questions;
 use super::authenticate::{HandshakeError, SourceInfo, introduce};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
@@ -209,8 +210,10 @@ pub(crate) async fn pull(
     let mut applying = shared.runtime.spawn_blocking(applying);
     let (reading, mut writing) = tokio::io::split(socket);
     let mut reading = BufReader::new(reading);
+    let (asked, questions) = mpsc::channel(1);
     let ended = tokio::select! {
-        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing) => ended,
+        ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing, &asked) => ended,
+        () = answer_questions(shared, questions, &outgoing) => Ok(()),
         ended = write(settings, &mut writing, to_send) => ended,
         ended = run_timers(shared, &acks, &outgoing) => ended,
         ended = retry_refused(refused) => ended,
@@ -390,6 +393,7 @@ async fn read(
     socket: &mut (impl AsyncRead + Unpin),
     queue: mpsc::Sender<Received>,
     outgoing: &mpsc::UnboundedSender<Vec<u8>>,
+    asked: &mpsc::Sender<(u32, Vec<u8>)>,
 ) -> Result<(), Failure> {
     let total = memory::total_bytes(shared.instance.config.read().maxmemory);
     let room_kib = memory::queue_bytes(total) >> 10;
@@ -425,6 +429,11 @@ async fn read(
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;
+                if let Message::AuditQuestion { database, question } = message {
+                    let sent = asked.try_send((database, question.to_vec()));
+                    sent.map_err(|_| WireError::Unexpected("a question before the last answer"))?;
+                    continue;
+                }
                 // A request to sync has to wait for the records before it.
                 if !matches!(
                     message,

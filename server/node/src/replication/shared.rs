@@ -1,5 +1,6 @@
 //! State that all links of an instance share.
 
+use super::audit_progress::Audits;
 use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
@@ -43,6 +44,8 @@ pub(crate) struct Shared {
     pub(crate) dials: Mutex<Vec<Arc<Upstream>>, order::Dials>,
     /// The request of a running `REPLICAOF`, until a link has taken it.
     pub(crate) requested: Mutex<Option<Request>, order::Requested>,
+    /// The comparisons with the data of receivers.
+    pub(super) audits: Arc<Audits>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
@@ -95,6 +98,7 @@ impl Shared {
         let full_resyncs_max = instance.config.read().max_rsync_parallel_num as usize;
         let endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
         let endpoint = endpoint.with_quorum(Arc::clone(&instance.quorum));
+        let directory = instance.config.read().dir.clone();
         Self {
             instance,
             frontend,
@@ -104,6 +108,7 @@ impl Shared {
             tunnels: Mutex::default(),
             dials: Mutex::default(),
             requested: Mutex::default(),
+            audits: Arc::new(Audits::load(&directory)),
             runs: Mutex::default(),
             unfinished: Permits::new(1),
             pulling: Mutex::default(),

@@ -34,6 +34,7 @@ pub(crate) fn hello(password: &str) -> Hello {
         databases: Vec::new(),
         can_vote: false,
         knows_swaps: false,
+        answers_audits: false,
         knows_module_types: false,
         compares: false,
         resumes: false,

@@ -5,6 +5,7 @@
 mod acknowledged;
 mod acl;
 mod against_redis;
+mod audit;
 mod basics;
 mod blocking;
 mod client_expectations;

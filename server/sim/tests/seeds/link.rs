@@ -165,6 +165,7 @@ impl Link {
             databases: held_databases(running.store, kind, requested),
             can_vote: true,
             knows_swaps: true,
+            answers_audits: false,
             knows_module_types: true,
             // Worlds with a sabotage stand for the releases that neither resume nor compare.
             resumes: matches!(context.sabotage, Sabotage::None),

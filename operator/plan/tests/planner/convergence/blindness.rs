@@ -51,6 +51,7 @@ impl World {
                 lag_records: 0,
                 last_ack_ms,
                 last_durable_ms: last_ack_ms,
+                audit: None,
                 echoes: 0,
                 stalled_ms: 0,
             })

@@ -26,6 +26,7 @@ use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Kind, Observed, Obstacle, Placement,
     Process, Request, Step, StepKey, VolumeIdentity,
 };
+use tandem_proto::status::audit::AuditStatus;
 use tandem_proto::status::quorum::{LeaderStatus, QuorumStatus, Term, Voters};
 use tandem_proto::status::{
     ArchiveStatus, DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus,
@@ -152,6 +153,8 @@ struct InstanceFixture {
     votes: bool,
     /// A replica for which its records have been waiting, and for how long.
     stalled: Option<(String, u64)>,
+    /// The audit of that replica.
+    audit: Option<AuditStatus>,
     volume_full: bool,
     /// Id of its data directory, if that was replaced.
     directory: Option<String>,
@@ -201,6 +204,7 @@ impl Default for InstanceFixture {
             volume: None,
             votes: false,
             stalled: None,
+            audit: None,
             volume_full: false,
             directory: None,
             clients_gone: None,
@@ -443,6 +447,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         )
         .collect();
     let version_vector = fixture.holds.iter().map(row).collect();
+    let receiver = fixture.stalled.map(|it| receiver(it, fixture.audit));
     InstanceStatus {
         format: 1,
         instance_id: fixture.directory.unwrap_or_else(|| name.to_string()),
@@ -475,7 +480,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
             keys: 0,
         }],
         links,
-        receivers: fixture.stalled.into_iter().map(stalled_receiver).collect(),
+        receivers: Vec::from_iter(receiver),
         reservations: fixture.reservations,
         members: fixture.members,
         last_sync_age_ms: 0,
@@ -524,7 +529,10 @@ fn quorum(role: Role, epoch: u64) -> QuorumStatus {
     }
 }
 
-fn stalled_receiver((instance_id, stalled_ms): (String, u64)) -> ReceiverStatus {
+fn receiver(
+    (instance_id, stalled_ms): (String, u64),
+    audit: Option<AuditStatus>,
+) -> ReceiverStatus {
     ReceiverStatus {
         kind: LinkKind::Replica,
         host: String::new(),
@@ -536,6 +544,7 @@ fn stalled_receiver((instance_id, stalled_ms): (String, u64)) -> ReceiverStatus 
         lag_records: 1,
         last_ack_ms: 0,
         last_durable_ms: stalled_ms,
+        audit,
         echoes: 0,
         stalled_ms,
     }

@@ -88,6 +88,16 @@ fn a_majority_in_one_place_is_ready_but_not_redundant_until_a_replica_can_move()
 }
 
 #[test]
+fn differing_copies_have_a_condition_and_nothing_is_overwritten() {
+    let audit = ", stalled: [sm-a-2, 0], audit: {equal_at_ms: 1000, differing_keys: 2}";
+    let plan = voters("", [audit, "", ""]);
+    assert_eq!(reason(&plan, "CopiesEqual"), "KeysDiffer");
+    let equal_at = plan.status.members[0].copies_equal_at.as_deref();
+    assert_eq!(equal_at, Some("1970-01-01T00:00:01.000Z"));
+    assert_eq!(steps(&plan), Vec::<String>::new());
+}
+
+#[test]
 fn a_stalled_compaction_has_a_condition_and_disturbs_nothing() {
     let plan = voters("", ["", ", compaction_stall: no room", ""]);
     let condition = plan.status.condition("Compacted").unwrap();

@@ -21,6 +21,7 @@ fn hello(kind: LinkKind) -> Hello {
         databases: Vec::new(),
         can_vote: false,
         knows_swaps: false,
+        answers_audits: false,
         knows_module_types: false,
         compares: false,
         resumes: false,

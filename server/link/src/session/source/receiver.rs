@@ -501,6 +501,7 @@ impl Receiver {
             lag_records: all.values().map(lag_records).sum(),
             last_ack_ms: self.idle_ms(now),
             last_durable_ms: all.values().map(durable_age).max().unwrap_or(0),
+            audit: None,
             echoes: self.echoes(),
             stalled_ms: now
                 .since(self.moved_ms.load(Ordering::Relaxed))

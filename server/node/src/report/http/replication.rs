@@ -3,6 +3,7 @@
 use super::exposition::{Page, read, seconds};
 use crate::state::server::Server;
 use std::fmt::Result;
+use tandem_proto::status::audit::AuditStatus;
 use tandem_proto::status::{LinkState, LinkStatus, ReceiverStatus};
 
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
@@ -18,6 +19,7 @@ pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
     let (dialled, receivers) = links.status();
     pulled_links(&dialled, page)?;
     served_links(&receivers, page)?;
+    audits(&receivers, page)?;
     let reservations = links.reservations();
     let owner = |owner: &str| [("owner", owner.to_owned())];
     page.gauges(
@@ -183,6 +185,38 @@ fn served_links(receivers: &[ReceiverStatus], page: &mut Page<'_>) -> Result {
     ];
     for (name, help, value) in families {
         let samples = receivers.iter().map(|one| (labels(one), value(one)));
+        page.gauges(name, help, samples)?;
+    }
+    Ok(())
+}
+
+/// Name, help text and value of a metric of audits.
+type OfAudit = (&'static str, &'static str, fn(&AuditStatus) -> f64);
+
+/// Writes the results of the comparisons with receivers.
+fn audits(receivers: &[ReceiverStatus], page: &mut Page<'_>) -> Result {
+    let families: [OfAudit; 3] = [
+        (
+            "tandem_receiver_equal_timestamp_seconds",
+            "Unix time at which a receiver's data was last found equal; 0 before that.",
+            |audit| seconds(audit.equal_at_ms.unwrap_or(0)),
+        ),
+        (
+            "tandem_receiver_differing_keys",
+            "Keys that differ on a receiver although it has the same records.",
+            |audit| audit.differing_keys as f64,
+        ),
+        (
+            "tandem_receiver_skipped_keys",
+            "Keys that the last audit left out because they were being written.",
+            |audit| audit.skipped_keys as f64,
+        ),
+    ];
+    for (name, help, value) in families {
+        let samples = receivers.iter().filter_map(|one| {
+            let labels = link_labels(one.kind.as_str(), &one.host, one.port);
+            Some((labels, value(one.audit.as_ref()?)))
+        });
         page.gauges(name, help, samples)?;
     }
     Ok(())

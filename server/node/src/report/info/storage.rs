@@ -1,4 +1,4 @@
-//! The fields of `INFO persistence` about tables, compaction, throttling and expiry, over all databases.
+//! The fields of `INFO persistence` about tables, compaction, throttling, expiry and audits, over all databases.
 
 use super::text::field;
 use crate::state::server::Server;
@@ -30,6 +30,17 @@ pub(super) fn about(server: &Server, out: &mut String) {
     let now = instance.clock.now();
     let lag = databases().map(|it| it.expiry_lag(now).as_millis()).max();
     field(out, "expiry_lag_ms", lag.unwrap_or(0));
+    about_audits(server, out);
+}
+
+/// Writes the results of the comparisons with all linked receivers.
+fn about_audits(server: &Server, out: &mut String) {
+    let receivers = server.links().map(|it| it.status().1).unwrap_or_default();
+    let audits = || receivers.iter().filter_map(|it| it.audit.as_ref());
+    let equal_at_ms = audits().map(|it| it.equal_at_ms.unwrap_or(0)).min();
+    field(out, "audit_equal_time", equal_at_ms.unwrap_or(0) / 1_000);
+    let differing = audits().map(|it| it.differing_keys);
+    field(out, "audit_differing_keys", differing.sum::<u64>());
 }
 
 /// Writes whether a `COMPACT` is unfinished.
