@@ -140,6 +140,16 @@ groups:
           summary: 'the disk of {{ $labels.namespace }}/{{ $labels.pod }} failed'
           description: 'An fsync returned an error. The instance refuses writes until it is restarted.'
           runbook_url: 'RUNBOOKS#tandemdiskfailed'
+      - alert: TandemCopiesDiffer
+        expr: >-
+          max by (namespace, pod) (tandem_receiver_differing_keys) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'keys differ between {{ $labels.namespace }}/{{ $labels.pod }} and another instance'
+          description: 'Both have the same writes. Neither copy was changed, and TANDEM STATUS names the keys.'
+          runbook_url: 'RUNBOOKS#tandemcopiesdiffer'
       - alert: TandemDiskSlow
         expr: >-
           max by (namespace, pod) (tandem_fsync_age_seconds) > 5 and sum by (namespace, pod) (tandem_log_unsynced_bytes) > 0

@@ -88,6 +88,13 @@
   silent: 0s
   fires: 1m
   labels: '{namespace="shop", pod="bad"}'
+- alert: TandemCopiesDiffer
+  series:
+    'tandem_receiver_differing_keys{namespace="shop", pod="bad"}': 3x30
+    'tandem_receiver_differing_keys{namespace="shop", pod="good"}': 0x30
+  silent: 4m
+  fires: 5m
+  labels: '{namespace="shop", pod="bad"}'
 - alert: TandemDiskSlow
   series:
     'tandem_fsync_age_seconds{namespace="shop", pod="bad"}': 6x30
