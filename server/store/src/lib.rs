@@ -26,6 +26,7 @@ mod prefetch;
 mod readers;
 mod record_info;
 mod remnant;
+pub mod repair;
 pub mod reserve;
 pub mod resync;
 mod scan_step;

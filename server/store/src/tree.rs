@@ -17,6 +17,7 @@ mod engine;
 mod error;
 mod fetched;
 mod files;
+mod gap;
 mod guide;
 mod health;
 mod index_cursor;
@@ -32,6 +33,7 @@ mod revision;
 mod row_key;
 mod rows;
 mod run_writer;
+mod salvage;
 mod scope;
 mod scrub;
 mod share;
@@ -46,9 +48,11 @@ mod writeback;
 pub use compaction::CompactionReport;
 pub use engine::Engine;
 pub use error::TreeError;
+pub(crate) use gap::{Contents, Filling, Gap};
 pub(crate) use index_cursor::IndexCursor;
 pub(crate) use revision::Revision;
 pub(crate) use row_key::RowKey;
+pub(crate) use salvage::Salvage;
 pub(crate) use scope::ReadScope;
 pub use scrub::Pace;
 pub(crate) use sink::Sink;
@@ -141,7 +145,7 @@ impl Stored {
 
     /// Returns the key without its hash.
     pub fn key(&self) -> &[u8] {
-        self.pair.0.get(HASH_BYTES..).unwrap_or_default()
+        RowKey::key_in(&self.pair.0)
     }
 
     /// Returns the encoded object.

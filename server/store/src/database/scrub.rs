@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! manifest, log   the state in memory is intact: a checkpoint makes the damaged file unnecessary
-//! tree            marked as damaged: only another instance can replace it
+//! tree            marked as damaged: a repair or a refill replaces the table
 //! ```
 
 use std::ops::ControlFlow;

@@ -232,6 +232,11 @@ impl Scheduler {
         }
     }
 
+    /// Waits for the step in progress, and prevents others while the result lives.
+    pub(super) fn pause(&self) -> impl Sized {
+        self.progress.lock()
+    }
+
     /// Stores the request for a pass over the whole tree. Waits for the step in progress.
     pub(super) fn request(&self, files: &Files) -> std::io::Result<()> {
         let _no_step = self.progress.lock();

@@ -35,6 +35,8 @@ pub(crate) struct Guide {
     pub(super) table: Table,
     id: GlobalTableId,
     caches: Arc<Caches>,
+    /// Whether a read of the file has failed.
+    is_suspect: AtomicBool,
     /// Read on first use. `None` for a table that an earlier release has written in one part.
     layout: OnceLock<Option<Layout>>,
     /// Whether the stored list may name the table. If not, dropping this removes the file.
@@ -87,6 +89,7 @@ impl Guide {
             table,
             id,
             caches: Arc::clone(caches),
+            is_suspect: AtomicBool::new(false),
             layout: OnceLock::new(),
             is_listed: AtomicBool::new(false),
             is_left_to_readers: AtomicBool::new(false),
@@ -111,6 +114,16 @@ impl Guide {
         if let Err(shared) = Arc::try_unwrap(self) {
             shared.is_left_to_readers.store(true, Ordering::Relaxed);
         }
+    }
+
+    /// Notes a failed read, so that a repair of the tree replaces this table.
+    #[cold]
+    pub(super) fn suspect(&self) {
+        self.is_suspect.store(true, Ordering::SeqCst);
+    }
+
+    pub(super) fn is_suspect(&self) -> bool {
+        self.is_suspect.load(Ordering::SeqCst)
     }
 
     /// Returns the size of the file, without its short table of contents.
@@ -159,7 +172,7 @@ impl Guide {
     }
 
     /// Returns the first block with this key or a higher one.
-    fn block_of(&self, key: &[u8]) -> Result<Option<KeyedBlockHandle>> {
+    pub(super) fn block_of(&self, key: &[u8]) -> Result<Option<KeyedBlockHandle>> {
         let regions = &self.table.regions;
         let parts = self.layout()?.map(|layout| &layout.index);
         let by_hash = parts.and_then(|parts| Some(parts.blocks[parts.find(&Needle::new(key))?]));

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use lsm_tree::TableId;
 use tandem_lock::{Mutex, order};
 
 use super::TreeError;
@@ -14,6 +15,8 @@ use super::TreeError;
 const FILE: &str = "DAMAGED";
 /// The progress of an unfinished scrub.
 const SCRUB_FILE: &str = "SCRUB";
+/// The id of the table that a repair has last begun to replace.
+const REPAIR_FILE: &str = "REPAIR";
 
 #[derive(Debug)]
 pub(super) struct Health {
@@ -55,6 +58,17 @@ impl Health {
     /// Makes the next scrub begin with the first table.
     pub(super) fn forget_scrub(&self) {
         drop(std::fs::remove_file(self.scrub_path()));
+    }
+
+    pub(super) fn table_in_repair(&self) -> Option<TableId> {
+        let text = std::fs::read_to_string(self.directory.join(REPAIR_FILE));
+        text.ok()?.parse().ok()
+    }
+
+    /// Lets a restart continue with this table. If the note is lost, the scrub finds the table again.
+    pub(super) fn begin_repair(&self, table: TableId) -> Result<(), TreeError> {
+        let written = std::fs::write(self.directory.join(REPAIR_FILE), table.to_string());
+        written.map_err(|error| self.error("repair", error.into()))
     }
 
     /// Fails for a key whose value is unknown.
@@ -100,13 +114,14 @@ impl Health {
         error
     }
 
-    /// Removes the mark after a scrub that began at this number of findings, unless there have been more.
+    /// Removes the mark after a scrub or repair that began at this number of findings, unless there have been more.
     pub(super) fn clear(&self, findings: u64) {
         let mut damage = self.damage.lock();
         if self.findings() != findings {
             return;
         }
         drop(std::fs::remove_file(self.directory.join(FILE)));
+        drop(std::fs::remove_file(self.directory.join(REPAIR_FILE)));
         *damage = None;
         drop(damage);
         tracing::info!(directory = %self.directory.display(), "the data files are intact again");

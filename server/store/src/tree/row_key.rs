@@ -28,6 +28,17 @@ impl RowKey {
     pub(crate) fn of_page(page: PageId) -> Self {
         Self::of_key(PAGE_HASH, &page.get().to_be_bytes())
     }
+
+    /// Returns the key in the row of an object.
+    pub(crate) fn key_in(row: &[u8]) -> &[u8] {
+        row.get(HASH_BYTES..).unwrap_or_default()
+    }
+}
+
+impl From<RowKey> for Vec<u8> {
+    fn from(row: RowKey) -> Self {
+        row.0
+    }
 }
 
 /// Returns the range of the rows of all stubs.

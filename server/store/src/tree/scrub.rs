@@ -70,7 +70,12 @@ impl Tree {
                 self.store_pass(&pass, findings);
                 unsaved_bytes = 0;
             }
-            if verify(&guide.table, pace).map_err(fail)?.is_break() {
+            let verified = verify(&guide.table, pace).inspect_err(|_| guide.suspect());
+            // A repair may have replaced the table meanwhile.
+            if verified.is_err() && !files.version().has_table(guide.table.id()) {
+                continue;
+            }
+            if verified.map_err(fail)?.is_break() {
                 self.store_pass(&pass, findings);
                 return Ok(ControlFlow::Break(()));
             }

@@ -28,7 +28,7 @@ pub(crate) struct Sink<'t> {
     run: Option<RunId>,
     /// Reused buffer for the hash and key of a row.
     key: Vec<u8>,
-    health: &'t Health,
+    pub(super) health: &'t Health,
 }
 
 impl std::fmt::Debug for Sink<'_> {
@@ -131,7 +131,7 @@ impl<'t> Sink<'t> {
     }
 }
 
-fn next_table_bytes(files: &Files) -> u64 {
+pub(super) fn next_table_bytes(files: &Files) -> u64 {
     let space = RealDisk.space(&files.directory);
     table_bytes(space.unwrap_or(Space::UNBOUNDED), files.version().bytes())
 }

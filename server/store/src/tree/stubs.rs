@@ -29,6 +29,12 @@ impl Tree {
         (self.keeps_stubs).store(are_kept || has_none, Ordering::Release);
     }
 
+    /// Returns the key of the row that says that there may be stubs, if the tree needs that row.
+    pub(crate) fn mark_of_stubs(&self) -> Option<Vec<u8>> {
+        let is_needed = self.has_stubs.load(Ordering::Acquire) || !self.keeps_stubs();
+        is_needed.then(|| RowKey::of_key(PAGE_HASH, &MARK_KEY).0)
+    }
+
     /// Whether all stubs are up to date.
     pub(crate) fn keeps_stubs(&self) -> bool {
         self.keeps_stubs.load(Ordering::Acquire)

@@ -8,7 +8,7 @@
 //! ```
 
 use super::error::TreeError;
-use super::row_key::PAGE_HASH;
+use super::row_key::{PAGE_HASH, RowKey};
 use super::{Sink, Tree};
 use crate::counts::Counts;
 use std::io;
@@ -38,6 +38,12 @@ pub(crate) struct Summary {
 }
 
 impl Summary {
+    /// Returns the keys of its rows.
+    pub(crate) fn rows() -> [Vec<u8>; 3] {
+        let keys: [&[u8]; 3] = [&KEY, &ORIGINS_KEY, &LAST_RECORD_KEY];
+        keys.map(|key| RowKey::of_key(PAGE_HASH, key).0)
+    }
+
     fn decode(row: &[u8], origins: Option<&[u8]>, lsn: Option<&[u8]>) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(row);
         let counts = Counts {
@@ -79,9 +85,9 @@ impl Tree {
 }
 
 impl Sink<'_> {
-    /// Writes the summary, unless the run is empty. Must follow all keys and precede all pages.
+    /// Writes the summary, unless the run is empty and the tree intact. Must follow all keys and precede all pages.
     pub(crate) fn put_summary(&mut self, summary: &Summary) -> Result<(), TreeError> {
-        if self.count == 0 {
+        if self.count == 0 && self.health.damage().is_none() {
             return Ok(());
         }
         let Counts { keys, expires } = summary.counts;

@@ -108,6 +108,14 @@ impl Tree {
         *self.index.lock() = state;
     }
 
+    /// Stores that all keys have to be indexed again. No other run may be written meanwhile.
+    pub(crate) fn restart_indexing(&self) -> Result<(), TreeError> {
+        let state = IndexState::UNKNOWN;
+        self.ingest(|_, sink| sink.put(PAGE_HASH, &STATE_KEY, Some(state.encode())))?;
+        self.set_index(state);
+        Ok(())
+    }
+
     /// Returns a position below which a lane has no keys.
     pub(crate) fn index_floor(&self, lane: Lane) -> u64 {
         self.index.lock().floors[lane as usize]

@@ -30,6 +30,7 @@ pub(super) struct Unreadable {
 
 impl Unreadable {
     pub(super) fn new(piece: &Piece, source: lsm_tree::Error) -> Self {
+        piece.guide.suspect();
         let table = piece.guide.table.id();
         Self { table, source }
     }
@@ -243,8 +244,8 @@ impl Version {
         for runs in self.directories.chunks(PROBES_MAX) {
             let tables = tables_at(runs, &needle);
             for (probe, &table) in probes(&tables, &needle, hash).iter().zip(&tables) {
-                if probe.may_match()?
-                    && let Some(row) = table.get(key)?
+                if probe.may_match().inspect_err(|_| table.suspect())?
+                    && let Some(row) = table.get(key).inspect_err(|_| table.suspect())?
                 {
                     let exists = !row.is_tombstone();
                     return Ok(exists.then_some(Found {

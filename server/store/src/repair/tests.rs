@@ -1,0 +1,201 @@
+//! Repairs between databases with damaged tables.
+
+use std::fs;
+use std::ops::{ControlFlow, Range};
+use std::path::PathBuf;
+
+use tandem_merge::stamp::stamp_of_ms;
+use tandem_merge::{Kind, NEVER};
+
+use super::{RepairError, RepairStep};
+use crate::database::Database;
+use crate::due::Lane;
+use crate::resync::tests::world::{LATE_MS, Link, Site, digest, open, unload_all};
+use crate::tree::IndexKey;
+
+const KEYS: usize = 200;
+
+fn name(key: usize) -> String {
+    format!("cold-{key}")
+}
+
+/// Writes strings that have stubs and expiries.
+fn set(site: &mut Site, keys: Range<usize>) {
+    let mut random = site.random.fork();
+    site.command(|draft| {
+        for key in keys {
+            let mut value = [0; 100];
+            random.fill(&mut value);
+            draft.set(name(key).as_bytes(), &value, stamp_of_ms(2 * LATE_MS));
+        }
+    });
+}
+
+fn send(from: &Site, to: &Site) {
+    Link::new(&from.database, 0).apply(&to.database, u64::MAX);
+}
+
+fn save(site: &Site) {
+    assert!(site.database.checkpoint().unwrap());
+    unload_all(&site.database);
+}
+
+/// Returns two masters with the same keys, in one table each.
+fn pair() -> (Site, Site) {
+    let mut one = Site::new(1, 0).write_as_master();
+    let two = Site::new(2, 0).write_as_master();
+    set(&mut one, 0..KEYS);
+    send(&one, &two);
+    save(&one);
+    save(&two);
+    (one, two)
+}
+
+fn newest_table(database: &Database) -> PathBuf {
+    let tables = database.cells.tree().directory().unwrap().join("tables");
+    let names = fs::read_dir(&tables)
+        .unwrap()
+        .map(|it| it.unwrap().file_name());
+    let ids = names.map(|name| name.to_str().unwrap().parse::<u64>().unwrap());
+    tables.join(ids.max().unwrap().to_string())
+}
+
+fn is_intact(database: &Database) -> bool {
+    let tree = database.cells.tree();
+    tree.scrub(&mut |_| ControlFlow::Continue(())).is_ok()
+}
+
+/// Changes the newest table, and lets the scrub find that.
+fn damage(database: &Database, change: impl FnOnce(&mut [u8])) {
+    let table = newest_table(database);
+    let mut bytes = fs::read(&table).unwrap();
+    change(&mut bytes);
+    fs::write(table, bytes).unwrap();
+    assert!(!is_intact(database));
+}
+
+/// Runs a step, and returns the bytes that it has fetched; `None` at the end.
+fn step(database: &Database, source: &Site) -> Result<Option<usize>, RepairError> {
+    match database.repair_step()? {
+        RepairStep::Done => Ok(None),
+        RepairStep::Advanced => Ok(Some(0)),
+        RepairStep::Needs(lost) => {
+            let copy = source.database.copy_range(lost.request())?;
+            database.restore_range(&lost, &copy)?;
+            Ok(Some(copy.len()))
+        }
+    }
+}
+
+fn repair(database: &Database, source: &Site) -> Result<usize, RepairError> {
+    let mut total = 0;
+    while let Some(bytes) = step(database, source)? {
+        total += bytes;
+    }
+    assert!(is_intact(database));
+    Ok(total)
+}
+
+fn assert_survives_a_crash(site: &Site, expected: (u128, u64), keys: usize) {
+    let (_directory, restarted) = site.after_crash();
+    for database in [&site.database, &restarted] {
+        assert_eq!(digest(database), expected);
+        assert_eq!(database.cells.keys(), keys as i64);
+    }
+}
+
+#[test]
+fn a_bad_byte_anywhere_in_a_table_costs_at_most_one_block() {
+    let (source, site) = pair();
+    let expected = site.digest();
+    let length = newest_table(&site.database).metadata().unwrap().len() as usize;
+    for at in (0..length).rev().step_by(3_000) {
+        let (directory, database) = site.after_crash();
+        damage(&database, |bytes| bytes[at] ^= 1);
+        assert!(repair(&database, &source).unwrap() < 6_000, "byte {at}");
+        drop(database);
+        let database = open(directory.path());
+        assert_eq!(digest(&database), expected, "byte {at}");
+        assert_eq!(database.cells.keys(), KEYS as i64);
+        while database.index_step().unwrap() {}
+        let tree = database.cells.tree();
+        let rows = tree.index_rows(Lane::Expiry, &IndexKey::first_at(0));
+        let live = rows.filter_map(|row| row.unwrap().state_bytes);
+        assert_eq!(live.count(), KEYS, "byte {at}");
+    }
+}
+
+#[test]
+fn a_repair_continues_after_a_crash_at_each_step() {
+    let (source, mut site) = pair();
+    damage(&site.database, |bytes| bytes[10_000] ^= 1);
+    while step(&site.database, &source).unwrap().is_some() {
+        let (directory, database) = site.after_crash();
+        site.database = database;
+        site.directory = directory;
+    }
+    assert_survives_a_crash(&site, source.digest(), KEYS);
+}
+
+#[test]
+fn a_lost_table_keeps_the_writes_and_deletions_that_the_source_lacks() {
+    let (source, mut site) = pair();
+    set(&mut site, 0..50);
+    site.command(|draft| {
+        for key in 50..100 {
+            draft.delete(name(key).as_bytes());
+        }
+        draft.put(b"hash", Kind::Hash, b"field", b"value");
+    });
+    save(&site);
+    // These changes of lost keys are only in memory.
+    set(&mut site, 40..60);
+    let expected = site.digest();
+    damage(&site.database, |bytes| bytes.fill(0));
+    repair(&site.database, &source).unwrap();
+    assert_survives_a_crash(&site, expected, KEYS - 50 + 10 + 1);
+}
+
+#[test]
+fn damaged_masters_repair_each_other_while_each_waits_to_apply_a_write_to_a_lost_key() {
+    let (mut one, mut two) = pair();
+    damage(&one.database, |bytes| bytes[1_000] ^= 1);
+    damage(&two.database, |bytes| bytes[15_000] ^= 1);
+    let lost_key = |site: &Site| {
+        let is_lost = |key: &String| site.database.lock_one(key.as_bytes(), 0).is_err();
+        (0..KEYS).map(name).find(is_lost).unwrap()
+    };
+    let first = lost_key(&one);
+    let second = lost_key(&two);
+    let former = two.string(&first);
+    two.command(|draft| draft.set(first.as_bytes(), b"new", NEVER));
+    one.command(|draft| {
+        draft.delete(second.as_bytes());
+    });
+
+    repair(&one.database, &two).unwrap();
+    repair(&two.database, &one).unwrap();
+    assert_eq!(one.string(&first), former);
+    assert!(two.string(&second).is_some());
+    send(&one, &two);
+    send(&two, &one);
+    assert_survives_a_crash(&one, two.digest(), KEYS - 1);
+}
+
+#[test]
+fn a_source_that_has_only_later_states_of_the_lost_keys_is_not_used() {
+    let (mut source, site) = pair();
+    damage(&site.database, |bytes| bytes[1_000] ^= 1);
+    set(&mut source, 0..KEYS);
+    save(&source);
+    let refused = repair(&site.database, &source);
+    assert!(
+        matches!(refused, Err(RepairError::UnknownKey)),
+        "{refused:?}"
+    );
+    source.flush();
+    save(&source);
+    let refused = repair(&site.database, &source);
+    assert!(matches!(refused, Err(RepairError::Replaced)), "{refused:?}");
+    assert!(site.database.damage().is_some());
+}
