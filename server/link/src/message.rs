@@ -14,6 +14,7 @@ mod hello_codec;
 mod lane;
 mod opening;
 mod packed;
+mod repair;
 mod text;
 
 #[cfg(test)]
@@ -26,6 +27,7 @@ pub use hello::{
 pub use lane::Lane;
 pub use opening::{OPENING_BYTES_MAX, Opening, agreed_format};
 pub use packed::{PackedRecords, RecordsFrame};
+pub use repair::{RangeAnswer, RangeRequest};
 
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};

@@ -34,6 +34,8 @@ mod queue;
 pub(crate) mod receive;
 mod refill;
 pub(crate) mod removal;
+mod repair;
+mod repair_state;
 mod reservations;
 mod scan;
 mod seen_messages;

@@ -210,6 +210,14 @@ impl<'u> Victim<'u> {
         })
     }
 
+    /// Counts the repairs that the instance has completed.
+    fn repairs(&self) -> Result<usize> {
+        let log = std::fs::read(self.data.with_file_name("server.log"))?;
+        Ok(String::from_utf8_lossy(&log)
+            .matches("the data files are intact again")
+            .count())
+    }
+
     /// Damages a file, perhaps just before a crash, and waits until the damage has been found.
     fn damage(&self, is_table: bool, random: &mut Rng) -> Result<()> {
         self.member.instance()?.ask::<()>(&["SAVE"])?;
@@ -226,6 +234,7 @@ impl<'u> Victim<'u> {
             _ => "*/log/log.*",
         };
         send(self.pid, Signal::STOP)?;
+        let repairs = self.repairs()?;
         let found = self.find(pattern)?;
         let files = found
             .lines()
@@ -255,7 +264,7 @@ impl<'u> Victim<'u> {
                 2 * REPORT_LIMIT,
                 || {
                     std::thread::sleep(Duration::from_millis(200));
-                    Ok((!is_in_use(tree)).then_some(()))
+                    Ok((!is_in_use(tree) || self.repairs()? > repairs).then_some(()))
                 },
             )?;
         }

@@ -312,17 +312,19 @@ fn damaged_data(input: &StatusInput<'_>) -> Option<Condition> {
     };
     let is_affected = |state: &&GroupState| state.instances.iter().any(is_damaged);
     let remedy = if input.groups.iter().filter(is_affected).all(has_source) {
-        let mut names = input.groups.iter().flat_map(|state| &state.instances);
-        let first = names.find(|it| is_damaged(it)).and_then(status);
-        let progress = first.and_then(|it| it.not_eligible_reason.as_deref());
-        let progress = progress.map_or_else(String::new, |text| format!(" It reports: {text}."));
-        format!(
-            "It is refilled from an intact instance, if its volume has room for a second copy.{progress}"
-        )
+        "It is repaired from another instance. If that takes a refill, its volume needs room for it."
     } else {
-        "No instance can refill it, and reads of some keys fail. Create a new resource with spec.restoreFrom.".to_owned()
+        "No instance can refill it, so a range is repaired only if another one can read it. If this lasts, create a \
+         new resource with spec.restoreFrom."
     };
-    let message = format!("A data file of {} is damaged. {remedy}", damaged.join(", "));
+    let mut names = input.groups.iter().flat_map(|state| &state.instances);
+    let first = names.find(|it| is_damaged(it)).and_then(status);
+    let progress = first.and_then(|it| it.not_eligible_reason.as_deref());
+    let progress = progress.map_or_else(String::new, |text| format!(" It reports: {text}."));
+    let message = format!(
+        "A data file of {} is damaged. {remedy}{progress}",
+        damaged.join(", ")
+    );
     Some(condition(
         input,
         "Ready",

@@ -45,6 +45,8 @@ pub(super) mod kind {
     pub(in crate::message) const FULL_RESUMED: u8 = 29;
     pub(in crate::message) const AUDIT_QUESTION: u8 = 30;
     pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
+    pub(in crate::message) const RANGE_REQUEST: u8 = 40;
+    pub(in crate::message) const RANGE_ANSWER: u8 = 41;
 }
 
 impl Message<'_> {

@@ -1,12 +1,12 @@
 //! The source's side of links: listener, handshake, and one task per receiver.
 
-use super::authenticate::{HandshakeError, accept_hello};
+use super::authenticate::{HandshakeError, Purpose, accept_hello};
 use super::downstream::{Downstream, admit_release};
 use super::handshake::{local, remember_as_source, welcome};
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame, write_message};
-use super::{audit, conflicts, handover, swaps};
+use super::{audit, conflicts, handover, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
 use crate::instance::identity::Target;
@@ -85,8 +85,11 @@ async fn serve(
     let met = match accept_hello(shared, &settings, &mut socket, address, &mut permit).await {
         Err(HandshakeError::Wire(error)) => return Err(error),
         Err(HandshakeError::Refused(refusal)) => Err(refusal),
-        Ok(hello) => tokio::task::block_in_place(|| answer(shared, &settings, &hello))
-            .map(|answer| (hello, answer)),
+        Ok(Purpose::Repair(request)) => return repair::serve(shared, &request, &mut socket).await,
+        Ok(Purpose::Link(hello)) => {
+            tokio::task::block_in_place(|| answer(shared, &settings, &hello))
+                .map(|answer| (*hello, answer))
+        }
     };
     let (hello, answer) = match met {
         Ok(met) => met,
@@ -105,6 +108,12 @@ async fn serve(
     } else {
         hello.host.clone()
     };
+    if hello.kind == LinkKind::Replica {
+        shared.repair.note_replica(Target {
+            host: host.clone(),
+            port: hello.port,
+        });
+    }
     fetch_if_ahead(shared, &hello, &answer.welcome, &host);
     let message = Message::Welcome(Box::new(answer.welcome.clone()));
     write_message(&mut socket, &message, settings.timeout).await?;

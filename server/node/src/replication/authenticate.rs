@@ -8,7 +8,7 @@ use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tandem_link::message::{
-    FORMAT, FORMAT_FORMER, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, agreed_format,
+    FORMAT, FORMAT_FORMER, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
 };
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
 use tandem_link::{Hello, Message, Refusal, RefuseCode};
@@ -41,14 +41,20 @@ enum Introduction {
     Former(Begun, Vec<u8>),
 }
 
-/// The source's side: authenticates the receiver, then reads its hello.
+/// The purpose of a connection.
+pub(super) enum Purpose {
+    Link(Box<Hello>),
+    Repair(RangeRequest),
+}
+
+/// The source's side: authenticates the receiver, then reads its hello or request.
 pub(super) async fn accept_hello(
     shared: &Shared,
     settings: &Settings,
     socket: &mut Socket,
     address: SocketAddr,
     permit: &mut Permit,
-) -> Result<Hello, HandshakeError> {
+) -> Result<Purpose, HandshakeError> {
     let replaced = || WireError::Unexpected("a newer connection, which replaced this one");
     let proving = async {
         let is_denied = shared
@@ -84,8 +90,11 @@ pub(super) async fn accept_hello(
     };
     let read = permit.hold(within(HELLO_TIMEOUT, reading)).await;
     read.ok_or_else(replaced)???;
+    if let Some(request) = RangeRequest::decode(&buffer).map_err(WireError::from)? {
+        return Ok(Purpose::Repair(request));
+    }
     match tokio::task::block_in_place(|| Message::decode(&buffer)).map_err(WireError::from)? {
-        Message::Hello(hello) => Ok(*hello),
+        Message::Hello(hello) => Ok(Purpose::Link(hello)),
         _ => Err(WireError::Unexpected("something other than a hello").into()),
     }
 }

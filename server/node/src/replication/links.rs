@@ -4,7 +4,7 @@ use super::downstream::Downstream;
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
-use super::{accept, dialer, publish, wire};
+use super::{accept, dialer, publish, repair, wire};
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::publication::Topic;
@@ -70,6 +70,8 @@ impl Links {
                 }
             }
         }
+        let repair = repair::supervise(Arc::clone(&shared));
+        tasks.push(shared.runtime.spawn(repair).abort_handle());
         let supervise = dialer::supervise(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(supervise).abort_handle());
         let review = dialer::review_paused(Arc::clone(&shared));
@@ -146,14 +148,19 @@ impl Links {
         status
     }
 
-    /// Describes what the refill of a damaged database waits for.
+    /// Describes what the repair or refill of a damaged database waits for.
     pub(crate) fn refill_progress(&self) -> String {
         let dials = self.shared.dials.lock().clone();
         let of_link = |dial: &Arc<Upstream>| dial.refill.lock().as_ref()?.progress();
-        let all: Vec<String> = dials.iter().filter_map(of_link).collect();
+        let mut all: Vec<String> = dials.iter().filter_map(of_link).collect();
+        let obstacle = self.shared.repair.obstacle();
         if all.is_empty() {
-            return "waiting for an intact instance to refill this one".to_owned();
+            if obstacle.is_none() {
+                return "being repaired".to_owned();
+            }
+            all.push("waiting for an intact instance to refill this one".to_owned());
         }
+        all.extend(obstacle.map(|it| format!("failed to repair the damaged range: {it}")));
         all.join("; ")
     }
 

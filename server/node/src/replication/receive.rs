@@ -17,7 +17,7 @@ use super::wire::{WireError, read_frame, write_bytes, write_message};
 use super::wire::{begin_frame, within};
 use crate::base::machine::{now, uptime_ms};
 use crate::base::memory;
-use crate::instance::identity::StoredRole;
+use crate::instance::identity::{StoredRole, Target};
 use crate::instance::socket;
 use crate::instance::socket::Socket;
 use std::sync::Arc;
@@ -152,11 +152,11 @@ async fn session(
     if let Some(password) = shared.instance.peer_password(&upstream.wanted.target) {
         settings.secrets.given.insert(0, password);
     }
-    let mut socket = connect(shared, upstream).await?;
+    let mut socket = connect(shared, &upstream.wanted.target).await?;
     let source = introduce(&settings, &mut socket).await?;
     if source.format <= FORMAT_FORMER {
         // The source has refused the greeting and closed the connection.
-        socket = connect(shared, upstream).await?;
+        socket = connect(shared, &upstream.wanted.target).await?;
     }
     contact.is_trusted = source.is_trusted;
     // Continues a full resync that was interrupted by a crash, with one source only, because the
@@ -291,15 +291,14 @@ async fn await_refill(shared: &Shared, upstream: &Upstream) -> Result<(), Failur
             continue;
         }
         if let Some(refill) = upstream.refill.lock().as_mut()
-            && let Some(damage) = refill.due(&shared.instance)
+            && let Some(damage) = refill.due(&shared.instance, &shared.repair)
         {
             return Err(Failure::Damaged(damage));
         }
     }
 }
 
-async fn connect(shared: &Shared, upstream: &Upstream) -> Result<Socket, Failure> {
-    let target = &upstream.wanted.target;
+pub(super) async fn connect(shared: &Shared, target: &Target) -> Result<Socket, Failure> {
     let port = u32::from(target.port) + u32::from(LINK_PORT_OFFSET);
     let failed = |reason: String, is_gone| Failure::Connect {
         target: format!("{target} at its link port {port} (client port + {LINK_PORT_OFFSET})"),
@@ -334,11 +333,11 @@ async fn exchange_hello(
     let mut hello = hello(shared, settings, source.format, kind, by_hand, requested);
     super::lost::request(&shared.instance.meta().lost_databases, &mut hello);
     let new = || Refill::new(kind, upstream.wanted.target.clone());
-    upstream
-        .refill
-        .lock()
-        .get_or_insert_with(new)
-        .ask(&shared.instance, &mut hello);
+    upstream.refill.lock().get_or_insert_with(new).ask(
+        &shared.instance,
+        &shared.repair,
+        &mut hello,
+    );
     write_message(
         socket,
         &Message::Hello(Box::new(hello.clone())),

@@ -1,4 +1,5 @@
-//! Decides when a link asks its source to refill the damaged databases of this instance.
+//! Decides when a link asks its source to refill the damaged databases of this instance, which the repair of ranges
+//! has not healed.
 //!
 //! ```text
 //! damage ─▶ hello asks ─▶ transfer ─▶ switch to the new tree
@@ -8,6 +9,7 @@
 //!
 //! The damaged data serves until the switch, so an attempt that fails loses nothing.
 
+use super::repair_state::RepairState;
 use crate::instance::Instance;
 use crate::instance::identity::Target;
 use std::time::{Duration, Instant};
@@ -59,7 +61,7 @@ impl Refill {
     }
 
     /// Returns the damage if the link should ask for a refill now.
-    pub(super) fn due(&mut self, instance: &Instance) -> Option<String> {
+    pub(super) fn due(&mut self, instance: &Instance, repair: &RepairState) -> Option<String> {
         let Some(damage) = instance.damage() else {
             *self = Self::new(self.kind, self.source.clone());
             return None;
@@ -80,13 +82,14 @@ impl Refill {
                 }
         });
         let is_busy = instance.store.opened().any(|it| it.is_resyncing());
-        (is_source && !is_busy && Instant::now() >= *due_at).then_some(damage)
+        let is_due = Instant::now() >= *due_at && repair.allows_refill();
+        (is_source && !is_busy && is_due).then_some(damage)
     }
 
     /// Adds the request to a hello if it is due.
-    pub(super) fn ask(&mut self, instance: &Instance, hello: &mut Hello) {
+    pub(super) fn ask(&mut self, instance: &Instance, repair: &RepairState, hello: &mut Hello) {
         self.attempt = Attempt::None;
-        if self.due(instance).is_none() {
+        if self.due(instance, repair).is_none() {
             return;
         }
         self.attempt = Attempt::Asked(request_refills(&instance.store, hello));

@@ -4,6 +4,7 @@ use super::audit_progress::Audits;
 use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
+use super::repair_state::RepairState;
 use super::seen_messages::SeenMessages;
 use super::upstream::{Request, Upstream};
 use super::wire::WireError;
@@ -58,6 +59,9 @@ pub(crate) struct Shared {
     pub(crate) duplicates: AtomicU64,
     /// Number of links that began a full resync of a database that had keys.
     pub(crate) refills: AtomicU64,
+    pub(super) repair: RepairState,
+    /// Size of the copies that have restored damaged ranges.
+    pub(crate) repaired_bytes: AtomicU64,
     /// Uptime in milliseconds at which `DEBUG CUT-LINKS` ends; 0 if it was never used.
     pub(crate) cut_until_ms: AtomicU64,
     /// Limits log lines about refused receivers.
@@ -115,6 +119,8 @@ impl Shared {
             seen_messages: Mutex::new(SeenMessages::new(random_u64())),
             duplicates: AtomicU64::new(0),
             refills: AtomicU64::default(),
+            repair: RepairState::default(),
+            repaired_bytes: AtomicU64::default(),
             cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
         }

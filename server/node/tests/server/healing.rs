@@ -1,5 +1,6 @@
 //! Damaged files, slow replicas and stalled clients, none of which needs a person.
 
+use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -7,6 +8,7 @@ use std::time::Duration;
 use serde_json::json;
 use tandem_proto::value::Value;
 use tandem_store::checked_json;
+use tandem_store::database::ScrubStage;
 
 use crate::quorum::{await_voters, group};
 use crate::support::{Site, converged, forward, primary_with_replica, until};
@@ -49,7 +51,7 @@ fn on_all_keys(site: &Site, command: &str) {
 }
 
 #[test]
-fn a_replica_that_meets_a_damaged_table_is_refilled_whether_it_runs_or_starts() {
+fn a_replica_that_meets_a_damaged_table_heals_whether_it_runs_or_starts() {
     for is_in_log in [false, true] {
         let (primary, mut replica) = primary_with_replica(&["--scrub-rate", "0"]);
         on_all_keys(&primary, "SET");
@@ -63,11 +65,35 @@ fn a_replica_that_meets_a_damaged_table_is_refilled_whether_it_runs_or_starts() 
         flip(&table);
         replica.begin();
         on_all_keys(&primary, "APPEND");
-        until("the replica is refilled", || {
+        until("the table is replaced", || {
             replica.status().eligible && !table.exists()
         });
         converged(&primary, &replica);
     }
+}
+
+#[test]
+fn damage_within_a_large_collection_is_left_to_a_refill() {
+    let (primary, replica) = primary_with_replica(&["--scrub-rate", "0"]);
+    let mut command = vec!["HSET".to_owned(), "hash".to_owned()];
+    for field in 0..KEYS {
+        command.extend([field.to_string(), "value".repeat(40)]);
+    }
+    primary.client().integer(&command);
+    converged(&primary, &replica);
+    let table = saved_table(&replica);
+    flip(&table);
+    let unpaced = &mut |_, _| ControlFlow::Continue(());
+    assert!(
+        replica
+            .database(0)
+            .scrub(ScrubStage::Tree, unpaced)
+            .is_continue()
+    );
+    until("the tree is replaced", || {
+        replica.status().eligible && !table.parent().unwrap().exists()
+    });
+    converged(&primary, &replica);
 }
 
 #[test]

@@ -1,12 +1,14 @@
-//! Damaged masters, which serve what they can read until the data of another master has replaced theirs.
+//! Damaged instances, which serve what they can read until another one has repaired or refilled them.
 
 use std::collections::BTreeSet;
+use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use tandem_store::database::Retention;
+use tandem_store::database::{Retention, ScrubStage};
 
 use crate::healing::saved_table;
+use crate::quorum::group;
 use crate::support::{Site, bulk, converged, pair, until};
 
 const KEYS: usize = 1_000;
@@ -60,33 +62,84 @@ fn wait_for_reason(site: &Site, part: &str) {
 }
 
 #[test]
-fn two_damaged_masters_keep_their_data_and_heal_once_one_is_intact() {
+fn voters_with_different_bad_blocks_repair_each_other() {
+    let sites = group(&["--scrub-rate", "0"]);
+    let mut all = vec!["MSET".to_owned()];
+    for key in 0..KEYS {
+        all.extend([format!("key:{key}"), value()]);
+    }
+    sites[0].client().ok(&all);
+    let tables = sites.each_ref().map(|site| {
+        converged(&sites[0], site);
+        saved_table(site)
+    });
+    for (table, percent) in tables.iter().zip([20, 50, 80]) {
+        flip(table, percent);
+    }
+    for site in &sites {
+        let unpaced = &mut |_, _| ControlFlow::Continue(());
+        assert!(
+            site.database(0)
+                .scrub(ScrubStage::Tree, unpaced)
+                .is_continue()
+        );
+    }
+    for (site, table) in sites.iter().zip(&tables) {
+        until("the table is replaced", || {
+            site.status().eligible && !table.exists()
+        });
+        converged(&sites[0], site);
+    }
+    assert!(
+        tables[0].parent().unwrap().exists(),
+        "the primary keeps its tree"
+    );
+}
+
+#[test]
+fn masters_with_different_bad_blocks_repair_each_other_during_writes() {
     let [(mut one, first), (mut two, second)] = stopped_pair();
     flip(&first, 20);
     flip(&second, 60);
     one.begin();
     two.begin();
+    // Each link meets a write to a key that its receiver cannot read.
+    let mut clients = [one.client(), two.client()];
+    for key in 0..KEYS {
+        clients[key % 2].call(&["SET", &format!("key:{key}"), &value()]);
+    }
+    until("the tables are replaced", || {
+        !first.exists() && !second.exists()
+    });
+    for site in [&one, &two] {
+        until("it is intact", || site.status().eligible);
+        assert_eq!(unreadable(site), BTreeSet::new());
+        assert_eq!(site.client().integer(&["DBSIZE"]), KEYS as i64);
+    }
+    converged(&one, &two);
+}
+
+#[test]
+fn masters_with_the_same_bad_block_keep_their_data_and_heal_once_one_is_intact() {
+    let [(mut one, first), (mut two, second)] = stopped_pair();
+    flip(&first, 20);
+    flip(&second, 20);
+    one.begin();
+    two.begin();
     let lacking = unreadable(&one);
     assert!(!lacking.is_empty());
 
-    // Only the transfer shows that the second master is damaged.
     wait_for_reason(&one, "its data is damaged too");
     assert_eq!(unreadable(&one), lacking);
-    assert!(unreadable(&two).is_disjoint(&lacking));
     for (writer, reader, key) in [(&one, &two, "from one"), (&two, &one, "from two")] {
         writer.client().ok(&["SET", key, "1"]);
         reader.client().wait_for_value(key, "1");
     }
 
-    flip(&second, 60);
-    until("the first asks again", || {
-        let reason = one.status().not_eligible_reason;
-        reason.is_none_or(|it| !it.contains("damaged too"))
+    flip(&second, 20);
+    until("both are intact", || {
+        one.status().eligible && two.status().eligible
     });
-    until("the first is refilled", || one.status().eligible);
-    // The pause between its attempts has grown close to the timeout of this test.
-    two.restart();
-    until("the second is refilled", || two.status().eligible);
     assert_eq!(unreadable(&one), BTreeSet::new());
     converged(&one, &two);
 }
@@ -111,9 +164,7 @@ fn a_master_takes_writes_during_its_refill_and_outlasts_its_source() {
     assert_eq!(one.client().integer(&["INCR", "counter"]), 1);
     let incarnation = one.status().incarnation;
     two.begin();
-    until("it is refilled", || {
-        one.status().eligible && !table.exists()
-    });
+    until("it is intact", || one.status().eligible && !table.exists());
     assert_eq!(one.status().incarnation, incarnation);
     assert_eq!(one.client().integer(&["INCR", "counter"]), 2);
     assert_eq!(unreadable(&one), BTreeSet::from([deleted]));

@@ -137,7 +137,7 @@ fn a_primary_with_a_defect_hands_over_to_a_replica_without_one() {
 
 #[test]
 fn another_master_is_named_as_a_remedy_only_if_it_can_refill_the_damaged_one() {
-    for (mode, remedy) in [("Async", "It is refilled"), ("Quorum", "spec.restoreFrom")] {
+    for (mode, remedy) in [("Async", "It is repaired"), ("Quorum", "spec.restoreFrom")] {
         let plan = plan_of(&format!(
             "{HEALTHY_PAIR}
 spec: {{replicasPerMaster: 1, sync: {{mode: {mode}}}}}

@@ -13,6 +13,13 @@ pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
         "Full resyncs begun by an instance that had keys.",
         refills,
     )?;
+    page.counter(
+        "tandem_repaired_bytes",
+        "Bytes fetched from other instances to repair damaged data files.",
+        server
+            .links()
+            .map_or(0, |it| read(&it.shared.repaired_bytes)),
+    )?;
     let Some(links) = server.links() else {
         return Ok(());
     };
