@@ -211,6 +211,17 @@ impl Applier {
         Ok(ControlFlow::Continue(()))
     }
 
+    /// Stores that these databases are no longer lost. Returns whether there were any while others remain lost, which
+    /// the next hello asks for.
+    fn note_refills(&self, switched: &[Switched]) -> Result<bool, ReceiveError> {
+        let instance = &self.shared.instance;
+        for one in switched {
+            let stored = instance.note_refilled(one.database);
+            stored.map_err(|error| ReceiveError::Role(error.to_string()))?;
+        }
+        Ok(!switched.is_empty() && instance.lost_database().is_some())
+    }
+
     /// Publishes when a replica began to apply a message, so that a script can tell if its locks delay replication.
     fn timed<T>(&self, apply: impl FnOnce(Now) -> T) -> T {
         let (since_ms, now) = (&self.shared.instance.applying_since_ms, now());
