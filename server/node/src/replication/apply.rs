@@ -11,6 +11,7 @@ use crate::base::publication::{Topic, USES_CHANNEL};
 use crate::instance::identity::StoredRole;
 use crate::notify::unblock::serve_received;
 use smallvec::SmallVec;
+use std::collections::BTreeMap;
 use std::io;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -18,7 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_link::Now;
 use tandem_link::message::MessageError;
 use tandem_link::receiver::{Progress, ReceiveError, Switched};
-use tandem_link::{FullMode, Host, Message, ReceiverSession};
+use tandem_link::{
+    FullMode, Host, Message, ReceiverSession, Refusal, RefuseCode, Verdict, Welcome,
+};
 use tandem_proto::status::LinkKind;
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
@@ -45,6 +48,21 @@ pub(super) struct Applier {
     /// Whether received records are synced before the next ones are applied.
     pub(super) sync_always: bool,
     pub(super) has_resynced: AtomicBool,
+    /// See [`withheld_by`].
+    pub(super) withheld: BTreeMap<u32, Refusal>,
+}
+
+/// Returns the databases that the source has, but does not send.
+pub(super) fn withheld_by(welcome: &Welcome) -> BTreeMap<u32, Refusal> {
+    let mut withheld = BTreeMap::new();
+    for answer in &welcome.databases {
+        if let Verdict::Refused(refusal) = &answer.verdict
+            && refusal.code != RefuseCode::Database
+        {
+            withheld.insert(answer.number, refusal.clone());
+        }
+    }
+    withheld
 }
 
 impl Host for Applier {
@@ -105,7 +123,10 @@ impl Applier {
         loop {
             self.upstream.lags(session.lag_records());
             if self.upstream.wanted.kind == LinkKind::Handover && session.is_complete() {
-                return Ok(());
+                return match self.withheld.values().next() {
+                    Some(refusal) => Err(ReceiveError::Refused(refusal.clone()).into()),
+                    None => Ok(()),
+                };
             }
             if session.has_backlog() && queue.is_empty() && !queue.is_closed() {
                 let flow = self.step(&mut session, outgoing, 0, |session, now, out| {

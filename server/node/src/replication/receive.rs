@@ -4,7 +4,7 @@
 //! socket ─ reader ─▶ queue (bounded in bytes) ─▶ applier thread ─▶ acks ─▶ writer ─ socket
 //! ```
 
-use super::apply::{Applier, ApplyError};
+use super::apply::{Applier, ApplyError, withheld_by};
 use super::audit::answer_questions;
 use super::authenticate::{HandshakeError, SourceInfo, introduce};
 use super::conflicts;
@@ -191,8 +191,14 @@ pub(crate) async fn pull(
     socket: impl AsyncRead + AsyncWrite,
 ) -> Result<(), Failure> {
     let lost = shared.instance.meta().lost_databases;
-    let refused = receiver::reason_to_redial(&agreed.hello, &agreed.welcome)
-        .or_else(|| super::lost::reason_to_redial(&lost, &agreed.welcome));
+    let refused = match agreed.hello.kind {
+        // It fetches the other databases to their end, however long that takes.
+        LinkKind::Handover => None,
+        LinkKind::Replica | LinkKind::Peer => {
+            receiver::reason_to_redial(&agreed.hello, &agreed.welcome)
+                .or_else(|| super::lost::reason_to_redial(&lost, &agreed.welcome))
+        }
+    };
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -248,6 +254,7 @@ fn begin(
         adoption,
         sync_always: settings.sync_always,
         has_resynced: false.into(),
+        withheld: withheld_by(&welcome),
     };
     let mut session =
         ReceiverSession::begin(&applier, &shared.endpoint, (&hello, &welcome), now())?;

@@ -56,15 +56,21 @@ fn a_peer_gets_the_records_before_a_hole_even_at_the_end_of_the_log() {
 fn a_handover_brings_the_records_before_a_hole_and_the_others_once_the_loss_is_accepted() {
     let (mut old, mut new) = primary_with_replica(&[]);
     new.end();
+    old.client()
+        .expect(&[("SELECT 1", "OK"), ("SET intact 1", "OK")]);
     write_and_damage(&mut old, 90);
     new.begin();
     new.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    old.configure(&["--replicaof", "127.0.0.1", &new.port_text()]);
     old.begin();
-    old.follow(&new);
     new.client().wait_for_value("key:89", "<89>");
     assert_eq!(new.client().integer(&["DBSIZE"]), 90);
     let reason = old.status().not_eligible_reason.unwrap();
     assert!(reason.contains("records lost: 1,"), "{reason}");
+    let reason = new.try_collect_from(&old).unwrap_err();
+    assert!(reason.contains("refused: hole"), "{reason}");
+    new.client()
+        .expect(&[("SELECT 1", "OK"), ("GET intact", "1")]);
 
     old.configure(&["--accept-damaged-data", "yes"]);
     old.restart();

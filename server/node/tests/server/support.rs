@@ -220,6 +220,11 @@ impl Site {
 
     /// Runs a handover from another server.
     pub(crate) fn collect_from(&self, source: &Self) {
+        assert_eq!(self.try_collect_from(source), Ok(()));
+    }
+
+    /// Like [`Self::collect_from`], but returns the reason of a failure.
+    pub(crate) fn try_collect_from(&self, source: &Self) -> Result<(), String> {
         let links = self
             .running
             .as_ref()
@@ -229,7 +234,8 @@ impl Site {
         let runtime = tokio::runtime::Runtime::new().expect("a runtime");
         let collected =
             runtime.block_on(links.collect(vec![tandem_proto::Address { host, port }], TIMEOUT));
-        assert_eq!(collected.failed, []);
+        let failure = collected.failed.into_iter().next();
+        failure.map_or(Ok(()), |(_, reason)| Err(reason))
     }
 
     /// Keeps it from beginning to send a full resync, until the result is dropped.

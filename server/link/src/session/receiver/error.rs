@@ -18,7 +18,7 @@ pub enum ReceiveError {
     /// A change of role that the full resync requires could not be stored.
     #[error("failed to switch to the new state: {0}")]
     Role(String),
-    /// The source refuses all databases.
+    /// The source refuses all databases, or one that a handover needs.
     #[error(transparent)]
     Refused(#[from] Refusal),
     /// A promise or a vote was refused, or could not be stored.

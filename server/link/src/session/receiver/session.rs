@@ -197,7 +197,7 @@ impl ReceiverSession {
         self.databases.values().map(lacks).sum()
     }
 
-    /// Whether everything that the source held at the handshake has been received.
+    /// Whether everything that the source held at the handshake has been received, except for refused databases.
     pub fn is_complete(&self) -> bool {
         self.databases.values().all(Incoming::is_complete)
     }
