@@ -85,7 +85,8 @@ impl Host for Applier {
         instance.update(|meta| {
             meta.unfinished_resync = is_unfinished;
             if !is_unfinished {
-                meta.lost_databases.clear();
+                meta.lost_databases
+                    .retain(|number| self.withheld.contains_key(number));
             }
         })
     }

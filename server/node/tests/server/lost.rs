@@ -20,11 +20,15 @@ fn write_and_damage(site: &mut Site, damaged: i64) {
     std::fs::write(&path, bytes).expect("a writable segment");
 }
 
+fn identity(site: &Site) -> serde_json::Value {
+    let bytes = std::fs::read(site.directory().join("instance.json")).expect("a file");
+    serde_json::from_slice(&bytes).expect("JSON")
+}
+
 /// Stops a server once its identity lists a database, and removes that database.
 fn lose(site: &mut Site, number: u32) {
     until("the database is listed", || {
-        let bytes = std::fs::read(site.directory().join("instance.json")).expect("a file");
-        let stored: serde_json::Value = serde_json::from_slice(&bytes).expect("JSON");
+        let stored = identity(site);
         let listed = stored["databases"].as_array().expect("a list");
         listed.contains(&serde_json::Value::from(number))
     });
@@ -122,4 +126,24 @@ fn a_database_that_both_masters_have_lost_is_given_up_only_on_request() {
     two.configure(&["--accept-damaged-data", "yes"]);
     two.restart();
     until("the first is refilled", || one.status().eligible);
+}
+
+#[test]
+fn a_database_that_the_source_refuses_stays_lost_when_another_is_refilled() {
+    let (mut primary, mut replica) = primary_with_replica(&[]);
+    primary.client().ok(&["SET", "key", "1"]);
+    converged(&primary, &replica);
+    primary
+        .client()
+        .expect(&[("SELECT 1", "OK"), ("SET key 1", "OK")]);
+    lose(&mut replica, 1);
+    lose(&mut replica, 0);
+    write_and_damage(&mut primary, 90);
+    primary.configure(&["--boot-role", "resume"]);
+    primary.begin();
+    replica.begin();
+    until("only the refused database is lost", || {
+        identity(&replica)["lost_databases"] == serde_json::json!([0])
+    });
+    assert!(!replica.status().eligible);
 }
