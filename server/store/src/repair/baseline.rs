@@ -49,13 +49,18 @@ impl Baseline {
             let needed = database.needed_from(&theirs.vv);
             from = from.min(needed.ok_or(RepairError::LogPurged)?);
         }
+        let log = LogReader::open(Arc::clone(&database.log), from)?;
+        // After a purge in the meantime, the reader may begin too late.
+        if !database.commit().history.can_serve(&theirs.vv) {
+            return Err(RepairError::LogPurged);
+        }
         Ok(Self {
             tree: database.cells.tree(),
             history,
             theirs,
             replay_from: upkeep.replay_from,
             head,
-            log: LogReader::open(Arc::clone(&database.log), from)?,
+            log,
         })
     }
 
