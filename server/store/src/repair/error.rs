@@ -42,4 +42,7 @@ pub enum RepairError {
     /// The copy lacks the state of a lost key.
     #[error("a lost key is large, or has changed since")]
     UnknownKey,
+    /// The history of the source covers keys that it does not have, as after `accept-damaged-data`.
+    #[error("the copy has none of the lost keys")]
+    EmptyCopy,
 }

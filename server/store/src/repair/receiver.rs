@@ -119,6 +119,13 @@ impl Database {
     pub fn restore_range(&self, lost: &LostRange, answer: &[u8]) -> Result<(), RepairError> {
         let copy = self.advance_copy(lost, answer)?;
         let is_lost = |row: &[u8]| lost.tree.may_have_lost(&lost.gap, row);
+        if !copy.states.keys().any(|row| is_lost(row))
+            && let Some(live) = lost.gap.live_row()
+            && copy.rows.contains(&live)
+            && is_lost(&live)
+        {
+            return Err(RepairError::EmptyCopy);
+        }
         let mut states = copy.states.iter();
         if states.any(|(row, state)| matches!(state, State::Unsaved) && is_lost(row)) {
             // Those keys are in memory, and their new rows make the lost ones unnecessary.

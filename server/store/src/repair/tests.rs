@@ -199,3 +199,22 @@ fn a_source_that_has_only_later_states_of_the_lost_keys_is_not_used() {
     assert!(matches!(refused, Err(RepairError::Replaced)), "{refused:?}");
     assert!(site.database.damage().is_some());
 }
+
+#[test]
+fn a_source_that_has_given_up_its_data_deletes_no_keys() {
+    let (source, site) = pair();
+    let tree = source.database.cells.tree();
+    let emptied = tree.ingest(|_, sink| {
+        tree.scan(0, u64::MAX).try_for_each(|stored| {
+            let stored = stored?;
+            sink.put(stored.hash, stored.key(), None::<Vec<u8>>)
+        })
+    });
+    emptied.unwrap();
+    damage(&site.database, |bytes| bytes[1_000] ^= 1);
+    let refused = repair(&site.database, &source);
+    assert!(
+        matches!(refused, Err(RepairError::EmptyCopy)),
+        "{refused:?}"
+    );
+}

@@ -55,6 +55,16 @@ impl Gap {
         }
     }
 
+    /// Returns a row of the gap that is known to have had a value.
+    pub(crate) fn live_row(&self) -> Option<Vec<u8>> {
+        let guide = &self.piece.guide;
+        if guide.table.metadata.tombstone_count > 0 {
+            return None;
+        }
+        let row = guide.block_of(&self.rows.start).ok()??.end_key().to_vec();
+        self.rows.contains(&row).then_some(row)
+    }
+
     /// Returns the position of its run, unless a compaction has changed the piece.
     pub(super) fn run_in(&self, version: &Version) -> Option<usize> {
         let is_same = |piece: &Piece| {
