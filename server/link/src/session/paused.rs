@@ -73,6 +73,12 @@ impl PausedResyncs {
         }
     }
 
+    /// Returns the uptime at the last progress of the resync of a database, if that is paused.
+    pub fn moved_ms(&self, number: u32) -> Option<u64> {
+        let all = self.all.lock();
+        Some(all.as_ref()?.get(&number)?.moved_ms)
+    }
+
     /// Takes the resync of a database if `is_wanted` says so. That must not take a lock.
     pub(super) fn take_if(
         &self,

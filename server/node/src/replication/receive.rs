@@ -343,6 +343,7 @@ async fn exchange_hello(
     upstream.refill.lock().get_or_insert_with(new).ask(
         &shared.instance,
         &shared.repair,
+        &shared.endpoint.paused,
         &mut hello,
     );
     write_message(

@@ -10,9 +10,11 @@
 //! The damaged data serves until the switch, so an attempt that fails loses nothing.
 
 use super::repair_state::RepairState;
+use crate::base::machine::uptime_ms;
 use crate::instance::Instance;
 use crate::instance::identity::Target;
 use std::time::{Duration, Instant};
+use tandem_link::paused::PausedResyncs;
 use tandem_link::receiver::request_refills;
 use tandem_link::{Hello, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
@@ -41,6 +43,8 @@ pub(super) struct Refill {
     kind: LinkKind,
     source: Target,
     attempt: Attempt,
+    /// Uptime at the start of an attempt that was cut, until the source answers again.
+    cut_begun_ms: Option<u64>,
     /// Earliest time of the next attempt; `None` while no damage is known.
     due_at: Option<Instant>,
     pause: Duration,
@@ -54,6 +58,7 @@ impl Refill {
             kind,
             source,
             attempt: Attempt::None,
+            cut_begun_ms: None,
             due_at: None,
             pause: PAUSE_MIN,
             progress: None,
@@ -86,19 +91,32 @@ impl Refill {
         (is_source && !is_busy && is_due).then_some(damage)
     }
 
-    /// Adds the request to a hello if it is due.
-    pub(super) fn ask(&mut self, instance: &Instance, repair: &RepairState, hello: &mut Hello) {
+    /// Adds the request to a hello if it is due, or if it continues a paused transfer, which would otherwise be given up.
+    pub(super) fn ask(
+        &mut self,
+        instance: &Instance,
+        repair: &RepairState,
+        paused: &PausedResyncs,
+        hello: &mut Hello,
+    ) {
         self.attempt = Attempt::None;
-        if self.due(instance, repair).is_none() {
+        let is_due = self.due(instance, repair).is_some();
+        // An attempt without progress would fail again, and keep the link from streaming the log.
+        let continues = self.cut_begun_ms.is_some_and(|begun_ms| {
+            let mut databases = hello.databases.iter();
+            databases.any(|it| paused.moved_ms(it.number) > Some(begun_ms))
+        });
+        if !is_due && !continues {
             return;
         }
         self.attempt = Attempt::Asked(request_refills(&instance.store, hello));
-        self.due_at = Some(Instant::now() + self.pause);
+        self.due_at = self.due_at.max(Some(Instant::now() + self.pause));
         self.pause = PAUSE_MAX.min(self.pause * 2);
     }
 
     /// Notes the answer of the source.
     pub(super) fn answered(&mut self, welcome: &Welcome) {
+        self.cut_begun_ms = None;
         let Attempt::Asked(numbers) = std::mem::take(&mut self.attempt) else {
             return;
         };
@@ -118,14 +136,16 @@ impl Refill {
         self.wait_because(obstacle);
     }
 
-    /// Notes the end of the connection. A transfer that has failed is followed by a pause that is at least as long, so
-    /// the link streams the log for at least half of the time.
+    /// Notes the end of the connection. A transfer that cannot continue is followed by a pause that is at least as
+    /// long, so the link streams the log for at least half of the time.
     pub(super) fn link_lost(&mut self, instance: &Instance, reason: &str) {
         match std::mem::take(&mut self.attempt) {
             _ if instance.damage().is_none() => {}
             Attempt::None => {}
             Attempt::Asked(_) => self.wait_because(reason),
             Attempt::Running(since) => {
+                let took_ms = since.elapsed().as_millis() as u64;
+                self.cut_begun_ms = Some(uptime_ms().saturating_sub(took_ms));
                 self.due_at = self.due_at.max(Some(Instant::now() + since.elapsed()));
                 self.wait_because(reason);
             }

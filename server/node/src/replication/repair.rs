@@ -95,7 +95,8 @@ fn damaged_databases(shared: &Shared) -> Vec<Arc<Database>> {
 async fn repair(shared: &Shared, database: &Database) -> Result<(), Obstacle> {
     let mut sources = sources(shared);
     let mut throttle = Throttle::default();
-    while !database.is_resyncing() {
+    // The source of a paused resync may be gone for good.
+    while !database.is_resyncing() || shared.endpoint.paused.moved_ms(database.number).is_some() {
         let step = blocking(|| database.repair_step()).await?;
         match step {
             RepairStep::Done => break,
