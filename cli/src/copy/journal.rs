@@ -2,7 +2,8 @@
 //!
 //! These commands must run exactly once and in order. After any doubt about that, the key is copied or compared again.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use tandem_proto::admin::{AdminCommand, JournalCommand};
@@ -19,19 +20,23 @@ const CHANGED_BYTES: usize = 64 << 10;
 const FOLLOWED_MAX: usize = 100_000;
 /// Number of large keys that are copied before the source's journal is emptied.
 const STEP_KEYS: usize = 32;
+/// Time without a change after which a followed key is worth comparing.
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
 
 /// The reason why keys are copied.
 #[derive(Clone, Copy)]
 pub(super) enum Cause {
     Scan,
     Change,
+    /// A comparison has found that they differ.
+    Difference,
 }
 
 /// The tool's side of the source's journal.
 #[derive(Default)]
 pub(super) struct Journal {
-    /// Keys that the target has, except for their changes in the journal.
-    followed: BTreeSet<Bytes>,
+    /// Keys that the target has, except for their changes in the journal, and when each was last written there.
+    followed: BTreeMap<Bytes, Instant>,
     /// Keys that are no longer followed, and have to be copied again.
     pub(super) due: BTreeSet<Bytes>,
 }
@@ -47,8 +52,26 @@ impl Journal {
         Ok(reply.as_error().is_none().then(Self::default))
     }
 
-    pub(super) fn follows(&self, key: &[u8]) -> bool {
-        self.followed.contains(key)
+    /// Whether a key is followed, and is likely to change during a comparison.
+    pub(super) fn is_busy(&self, key: &[u8], now: Instant) -> bool {
+        self.followed
+            .get(key)
+            .is_some_and(|written_at| now < *written_at + QUIET_PERIOD)
+    }
+
+    /// Returns the keys that have to be copied.
+    fn select(&mut self, keys: &[Bytes], cause: Cause) -> Vec<Bytes> {
+        let mut selected = Vec::new();
+        for key in keys {
+            self.due.remove(key);
+            if matches!(cause, Cause::Difference) {
+                self.followed.remove(key);
+            }
+            if !self.followed.contains_key(key) {
+                selected.push(key.clone());
+            }
+        }
+        selected
     }
 
     /// Stops applying changes, because the target may have lost some. The caller has to compare all keys.
@@ -56,7 +79,7 @@ impl Journal {
         self.followed.clear();
     }
 
-    /// Like [`copy_keys`], but skips followed keys, and begins to follow large ones.
+    /// Like [`copy_keys`], but skips followed keys unless they differ, and begins to follow large ones.
     pub(super) async fn copy(
         &mut self,
         source: &mut Remote,
@@ -65,17 +88,12 @@ impl Journal {
         cause: Cause,
         mut on_bytes: impl FnMut(usize),
     ) -> Result<Outcome> {
-        let keys: Vec<_> = keys
-            .iter()
-            .filter(|key| !self.follows(key))
-            .cloned()
-            .collect();
-        for key in &keys {
-            self.due.remove(key);
-        }
+        let keys = self.select(keys, cause);
         let bytes_max = match cause {
-            Cause::Change if self.followed.len() < FOLLOWED_MAX => CHANGED_BYTES,
-            Cause::Change | Cause::Scan => LARGE_BYTES,
+            Cause::Change | Cause::Difference if self.followed.len() < FOLLOWED_MAX => {
+                CHANGED_BYTES
+            }
+            Cause::Change | Cause::Difference | Cause::Scan => LARGE_BYTES,
         };
         let mut outcome =
             copy_keys(source, target, &keys, Mode::UpTo(bytes_max), &mut on_bytes).await?;
@@ -85,7 +103,8 @@ impl Journal {
                 .await?;
             let step = copy_keys(source, target, keys, Mode::Followed, &mut on_bytes).await?;
             let copied = keys.iter().filter(|key| !step.failures.contains_key(*key));
-            self.followed.extend(copied.cloned());
+            self.followed
+                .extend(copied.map(|key| (key.clone(), Instant::now())));
             outcome.failures.extend(step.failures);
             outcome.trimmed.extend(step.trimmed);
             on_bytes(self.apply(source, target).await?);
@@ -104,7 +123,7 @@ impl Journal {
         for entry in list(source.ask(&args(JournalCommand::Changes)).await?)? {
             let [key, commands, expiry] = tuple(entry)?;
             let key = word(key)?;
-            if !self.follows(&key) {
+            if !self.followed.contains_key(&key) {
                 continue;
             }
             if commands == Value::Null {
@@ -117,7 +136,9 @@ impl Journal {
         }
         let replies = target.send(&request).await?;
         for (key, range) in sent {
-            if !is_applied(&replies[range]) {
+            if is_applied(&replies[range]) {
+                self.followed.insert(key, Instant::now());
+            } else {
                 self.give_up(key);
             }
         }
@@ -162,7 +183,19 @@ fn is_applied(replies: &[Value]) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::{Value, is_applied};
+    use super::{Cause, Instant, Journal, QUIET_PERIOD, Value, is_applied};
+
+    #[test]
+    fn a_quiet_key_is_compared_and_copied_again_if_it_differs() {
+        let keys = [b"k".to_vec()];
+        let now = Instant::now();
+        let mut journal = Journal::default();
+        journal.followed.insert(b"k".to_vec(), now);
+        assert!(journal.is_busy(b"k", now));
+        assert!(!journal.is_busy(b"k", now + QUIET_PERIOD));
+        assert_eq!(journal.select(&keys, Cause::Change).len(), 0);
+        assert_eq!(journal.select(&keys, Cause::Difference), keys);
+    }
 
     #[test]
     fn changes_to_a_key_that_has_expired_at_the_target_do_not_count() {

@@ -347,7 +347,7 @@ impl Copier {
                 .filter(|(key, how)| !matches!(how, Difference::PendingIds) && key != MARK)
                 .map(|(key, _)| key)
                 .collect();
-            let failures = self.copy(&keys, Cause::Change).await?;
+            let failures = self.copy(&keys, Cause::Difference).await?;
             pass.failed += failures.len();
             pass.repaired += keys.len() - failures.len();
             self.note_changing(keys.into_iter().filter(|key| !failures.contains_key(key)));
@@ -358,12 +358,12 @@ impl Copier {
         Ok(pass)
     }
 
-    /// Leaves out the keys that the journal keeps equal, because one that keeps changing would always differ.
+    /// Leaves out the followed keys that keep changing, because they would always differ.
     async fn compare_next(&mut self, walk: &mut Walk) -> Result<Option<Vec<(Bytes, Difference)>>> {
         let journal = self.journal.as_ref();
-        let is_followed = |key: &[u8]| journal.is_some_and(|it| it.follows(key));
-        walk.next(&mut self.target, &mut self.source, is_followed)
-            .await
+        let now = Instant::now();
+        let is_busy = |key: &[u8]| journal.is_some_and(|it| it.is_busy(key, now));
+        walk.next(&mut self.target, &mut self.source, is_busy).await
     }
 
     /// Whether the next poll has to copy keys that are no longer followed.
