@@ -127,7 +127,7 @@ impl Copier {
             self.awaited.take().is_none() && !self.state.is_stale && self.failed.is_empty();
         if !is_exact
             || self.has_due_keys()
-            || self.doubts != self.target.doubts()
+            || self.doubts != self.target_doubts()
             || definitions(&mut self.source).await? != *defined
         {
             return Ok(Err("the copy was not complete within the pause".to_owned()));

@@ -83,7 +83,7 @@ pub(super) struct Copier {
     changing: BTreeSet<Bytes>,
     /// Number of times that changes were missed.
     gap_count: usize,
-    /// The [doubts](Remote::doubts) about the target that were counted among them.
+    /// The [doubts](Self::target_doubts) about the target that were counted among them.
     pub(super) doubts: usize,
     /// A name that the source is going to report as changed, until it has.
     pub(super) awaited: Option<Bytes>,
@@ -366,6 +366,15 @@ impl Copier {
         walk.next(&mut self.target, &mut self.source, is_busy).await
     }
 
+    /// Returns a number that grows when the target may differ from what was written to it. The commands of a journal
+    /// build on each other, so with one, even a failover that breaks no connection counts.
+    pub(super) fn target_doubts(&self) -> usize {
+        if self.journal.is_some() {
+            return self.target.doubts() + self.target.late_writes();
+        }
+        self.target.doubts()
+    }
+
     /// Whether the next poll has to copy keys that are no longer followed.
     pub(super) fn has_due_keys(&self) -> bool {
         self.journal.as_ref().is_some_and(|it| !it.due.is_empty())
@@ -393,7 +402,8 @@ impl Copier {
         };
         let mut changes = feed.poll(&mut self.source).await?;
         let sequence = feed.sequence();
-        if std::mem::replace(&mut self.doubts, self.target.doubts()) != self.doubts {
+        let doubts = self.target_doubts();
+        if std::mem::replace(&mut self.doubts, doubts) != doubts {
             changes.gap = Some("a master of the target has failed");
             if let Some(journal) = &mut self.journal {
                 journal.forget();

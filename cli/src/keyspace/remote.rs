@@ -264,6 +264,11 @@ impl Remote {
         self.router.as_ref().map_or(0, |router| router.doubts)
     }
 
+    /// Returns the number of writes that a former master has refused.
+    pub(crate) fn late_writes(&self) -> usize {
+        self.router.as_ref().map_or(0, |router| router.late_writes)
+    }
+
     pub(crate) fn is_sharded(&self) -> bool {
         self.router.is_some()
     }

@@ -46,6 +46,8 @@ pub(crate) struct Router {
     pipelines: BTreeMap<String, Pipeline>,
     /// Number of times that commands may have run twice or out of order, or that a master may have lost writes.
     pub(super) doubts: usize,
+    /// Number of writes that a former master has refused. Its successor may lack some of the earlier ones.
+    pub(super) late_writes: usize,
     /// The slot of the last `ASK`.
     pub(super) open_slot: Option<u16>,
 }
@@ -68,6 +70,7 @@ impl Router {
             owners: BTreeMap::new(),
             pipelines: BTreeMap::new(),
             doubts: 0,
+            late_writes: 0,
             open_slot: None,
         }
     }
@@ -165,6 +168,7 @@ impl Router {
                 return false;
             };
             is_doubtful |= has_code(text, &DOUBTS) && !text.starts_with("ERR");
+            self.late_writes += usize::from(text.starts_with("READONLY"));
             let route = self.route(unit.slot);
             unit.importer = None;
             match (
