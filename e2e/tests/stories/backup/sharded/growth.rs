@@ -143,7 +143,17 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
         |first: &str, last: &str| from.ask::<()>(&["EVAL", CHANGE_ALL_TYPES, "0", first, last]);
     change("1", "400")?;
     let has_ended = AtomicBool::new(false);
-    std::thread::scope(|scope| {
+    let sent_bytes =
+        || -> Result<u64> { Ok(from.info("stats")?["total_net_output_bytes"].parse()?) };
+    // Returns what the source has sent since the comparison, by which time each key has changed.
+    let hand_over = || -> Result<u64> {
+        let copying = Copying::start_in(old.directory(), from, to, &["--hand-over"])?;
+        copying.wait_for("keys, and copied")?;
+        let before = sent_bytes()?;
+        copying.ends_with(0, &["handed over:"])?;
+        Ok(sent_bytes()? - before)
+    };
+    let late_bytes = std::thread::scope(|scope| {
         scope.spawn(|| {
             for number in (401..1000).map(|it: u32| it.to_string()) {
                 if has_ended.load(Ordering::Relaxed) || change(&number, &number).is_err() {
@@ -152,10 +162,16 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
                 std::thread::sleep(std::time::Duration::from_millis(20));
             }
         });
-        let copied = succeeds(to, &format!("copy {} --hand-over", from.address()));
+        let copied = hand_over();
         has_ended.store(true, Ordering::Relaxed);
         copied
     })?;
+    // Each change takes about 5 kB, and a copy of all keys 1.6 MB.
+    let change_count = ask::<u64>(to, "HLEN hash")? - 400;
+    ensure!(
+        late_bytes < 100_000 + 10_000 * change_count,
+        "{late_bytes} bytes for {change_count} changes"
+    );
     ask::<()>(from, "TANDEM HANDOVER UNDO")?;
     succeeds(to, &format!("compare {}", from.address()))?;
     ensure!(ask::<u64>(to, "BF.CARD bloom")? == ask::<u64>(from, "BF.CARD bloom")?);
