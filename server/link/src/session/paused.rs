@@ -34,7 +34,7 @@ impl Premise {
 pub struct Paused {
     pub(super) full: FullResync,
     pub(super) premise: Premise,
-    /// Uptime at its last progress.
+    /// Uptime at the last progress of any resync of its connection.
     pub(super) moved_ms: u64,
     /// Size of the objects that were sent so far.
     pub(super) bytes: u64,

@@ -19,10 +19,15 @@ impl Drop for ReceiverSession {
         if !self.may_pause {
             return;
         }
-        for incoming in self.databases.values_mut() {
-            if let Some(paused) = incoming.full_resync.take().and_then(|it| it.pause()) {
-                self.endpoint.paused.keep(paused);
-            }
+        let databases = self.databases.values_mut();
+        let all: Vec<Paused> = databases
+            .filter_map(|it| it.full_resync.take()?.pause())
+            .collect();
+        // A database may have waited for hours while others were scanned.
+        let moved_ms = all.iter().map(|it| it.moved_ms).max().unwrap_or(0);
+        for mut paused in all {
+            paused.moved_ms = moved_ms;
+            self.endpoint.paused.keep(paused);
         }
     }
 }

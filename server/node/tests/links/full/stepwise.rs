@@ -3,11 +3,16 @@
 use std::io;
 use std::sync::Arc;
 
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lead, frame_length};
+use tandem_link::message::{
+    FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, HelloDatabase, Lead, frame_length,
+};
+use tandem_link::receiver::held_databases;
 use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases, scan_inline};
 use tandem_link::{
-    Endpoint, Hello, Host, Message, Now, ReceiverSession, ReservationTable, SourceSession, Welcome,
+    Endpoint, FullMode, Hello, Host, Message, Now, ReceiverSession, ReservationTable,
+    SourceSession, Welcome,
 };
+use tandem_proto::status::LinkKind;
 use tandem_store::Store;
 use tandem_store::database::Retention;
 use tempfile::TempDir;
@@ -57,6 +62,8 @@ struct Connection {
     receiver: Arc<Receiver>,
     sending: SourceSession,
     receiving: ReceiverSession,
+    /// The clock of the receiving side.
+    now: Now,
 }
 
 fn messages(mut bytes: &[u8]) -> impl Iterator<Item = Message<'_>> {
@@ -80,12 +87,17 @@ impl Pair {
     }
 
     fn connect(&self) -> Connection {
+        self.connect_with(Vec::new())
+    }
+
+    fn connect_with(&self, databases: Vec<HelloDatabase>) -> Connection {
         let store = &self.primary.instance.store;
         let endpoint = &self.endpoint;
         let hello = Arc::new(Hello {
             format: FORMAT,
             compares: true,
             resumes: true,
+            databases,
             ..crate::unauthenticated::hello("")
         });
         let welcome = Welcome {
@@ -118,6 +130,7 @@ impl Pair {
             receiver,
             sending: sending.expect("begins"),
             receiving: receiving.expect("begins"),
+            now: NOW,
         }
     }
 
@@ -127,6 +140,7 @@ impl Pair {
             receiver,
             sending,
             receiving,
+            now,
         } = connection;
         for _ in 0..steps {
             let mut sent = Vec::new();
@@ -136,11 +150,11 @@ impl Pair {
             let mut answers = Vec::new();
             for message in messages(&sent) {
                 receiving
-                    .message(self, message, NOW, &mut answers)
+                    .message(self, message, *now, &mut answers)
                     .expect("receives");
             }
             receiving
-                .work_off_backlog(self, NOW, &mut answers)
+                .work_off_backlog(self, *now, &mut answers)
                 .expect("applies");
             for answer in messages(&answers) {
                 receiver
@@ -209,4 +223,25 @@ async fn a_paused_resync_becomes_a_remnant_after_some_minutes() {
     let database = pair.replica.database(0);
     assert!(!database.is_resyncing());
     assert!(database.remnant_bytes() > 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_database_that_has_waited_long_for_another_is_paused_with_it() {
+    let pair = Pair::start().await;
+    pair.primary.set(1, "other", "v");
+    let held = held_databases(pair.store(), LinkKind::Replica, Some(FullMode::Overwrite));
+    let mut connection = pair.connect_with(held);
+    let has_begun = |number| pair.replica.database(number).is_resyncing();
+    let have_both_begun = (0..1_000).any(|_| {
+        assert!(!pair.run(&mut connection, 1));
+        has_begun(0) && has_begun(1)
+    });
+    assert!(have_both_begun);
+    assert!(!pair.run(&mut connection, 5));
+    connection.now.uptime_ms += 3_600_000;
+    assert!(!pair.run(&mut connection, 5));
+    let now = connection.now;
+    drop(connection);
+    assert!(pair.endpoint.paused.take_outdated(1, now).is_empty());
+    assert!(has_begun(0) && has_begun(1));
 }
