@@ -44,6 +44,8 @@ pub struct FullResync {
     scanned: VersionVector,
     /// Reads the local log from the LSN of the floor on.
     pub(super) own: LogReader,
+    /// LSN up to which the local log belongs to the backlog. It is fixed once the spool is empty, so the backlog ends.
+    backlog_end: u64,
     map: Arc<OriginMap>,
 }
 
@@ -176,6 +178,7 @@ impl FullResync {
             expected_bytes: bytes,
             chunk_bytes: 0,
             own,
+            backlog_end: 0,
             map: Arc::new(map.clone()),
         })
     }
@@ -274,7 +277,14 @@ impl FullResync {
         side.begin(*floor, std::mem::take(&mut self.scanned));
         side.learn(&self.database.commit().history.origins);
         self.stage = Stage::Records(Box::new(side));
+        self.add_local_log_to_backlog();
         Ok(())
+    }
+
+    fn add_local_log_to_backlog(&mut self) {
+        if self.mode != Mode::Replace {
+            self.backlog_end = self.database.log.written();
+        }
     }
 
     /// Whether the scan is complete.
@@ -339,14 +349,18 @@ impl FullResync {
         room::check(&self.database, spooled.saturating_add(unscanned)).is_ok()
     }
 
-    /// Whether [`apply_spooled`](Self::apply_spooled) has work.
+    /// Whether [`apply_backlog`](Self::apply_backlog) has work.
     pub fn has_backlog(&self) -> bool {
-        self.is_scanned() && !self.spool.is_empty()
+        self.is_scanned() && (!self.spool.is_empty() || self.own.lsn() < self.backlog_end)
     }
 
-    /// Applies at least this many bytes of the backlog, or all of it.
-    pub fn apply_spooled(&mut self, mut bytes: usize) -> Result<(), StoreError> {
+    /// Applies at least this many bytes of the backlog, or all of it: first the spool, then the local log.
+    pub fn apply_backlog(&mut self, mut bytes: usize) -> Result<(), StoreError> {
         while bytes > 0 && self.has_backlog() {
+            if self.spool.is_empty() {
+                let stop = self.own.lsn().saturating_add(bytes as u64);
+                return self.replay_step(stop);
+            }
             let block = self.spool.pop();
             let block = block.map_err(StoreError::io("read the records of a full resync"))?;
             let mut records = Reader::new(&block);
@@ -356,6 +370,7 @@ impl FullResync {
                 self.apply(&header, effects, record.len())?;
             }
             bytes = bytes.saturating_sub(block.len());
+            self.add_local_log_to_backlog();
         }
         Ok(())
     }
@@ -363,24 +378,35 @@ impl FullResync {
     /// Whether the new state has all records that have arrived, and covers `vv`, which has local origin indexes. Unless
     /// the state is replaced, this first replays the local log to its end.
     pub fn holds(&mut self, vv: &VersionVector) -> Result<bool, StoreError> {
-        if !self.is_scanned() || self.has_backlog() {
+        if !self.is_scanned() || !self.spool.is_empty() {
             return Ok(false);
         }
         if self.mode != Mode::Replace {
-            let mut side = self.take_side()?;
-            let replayed = self.replay_local_log(&mut side);
-            self.put_back(side);
-            replayed?;
+            self.replay_step(u64::MAX)?;
         }
         Ok(vv.within(&self.side()?.history.vv))
     }
 
+    fn replay_step(&mut self, stop: u64) -> Result<(), StoreError> {
+        let mut side = self.take_side()?;
+        let replayed = self.replay_until(&mut side, stop);
+        self.put_back(side);
+        replayed.map(drop)
+    }
+
     /// Writes the local log, and replays it to its end. Returns the number of bytes replayed.
     pub(super) fn replay_local_log(&mut self, side: &mut Side) -> Result<u64, StoreError> {
+        self.replay_until(side, u64::MAX)
+    }
+
+    /// Like [`replay_local_log`](Self::replay_local_log), but leaves the entries that begin at or after `stop`.
+    fn replay_until(&mut self, side: &mut Side, stop: u64) -> Result<u64, StoreError> {
         self.database.flush_all()?;
         let limit = self.database.log.written();
         let from = self.own.lsn();
-        while let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)? {
+        while self.own.lsn() < stop
+            && let Some(entry) = self.own.next(limit).map_err(ResyncError::ReadLog)?
+        {
             if entry.class != Class::Record {
                 continue;
             }

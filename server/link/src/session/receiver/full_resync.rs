@@ -207,7 +207,7 @@ impl ReceiverSession {
         let resync = self.full_resync(number)?;
         let lsn = resync.lsn;
         let full = begun(resync)?;
-        full.apply_spooled(added_bytes + BACKLOG_STEP_BYTES)?;
+        full.apply_backlog(added_bytes + BACKLOG_STEP_BYTES)?;
         let has_room = full.has_room_for_records();
         if full.is_scanned() {
             resync.moved_ms = now.uptime_ms;

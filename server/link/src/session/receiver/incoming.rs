@@ -117,7 +117,7 @@ impl Resync {
     /// Whether the new state contains everything that the source had at the end of its scan.
     pub(super) fn is_ready(&mut self) -> Result<bool, StoreError> {
         match (&mut self.full, &self.goal) {
-            (Some(full), Some(goal)) => full.holds(goal),
+            (Some(full), Some(goal)) if !full.has_backlog() => full.holds(goal),
             _ => Ok(false),
         }
     }

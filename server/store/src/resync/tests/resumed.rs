@@ -24,7 +24,7 @@ fn resume(resync: &mut Resync, from: &Site, to: &Site) -> bool {
 
 fn finish(mut resync: Resync, to: &Site) {
     resync.records(to, u64::MAX);
-    resync.receiver.apply_spooled(usize::MAX).expect("applies");
+    resync.receiver.apply_backlog(usize::MAX).expect("applies");
     assert!(resync.is_ready());
     resync.receiver.switch().expect("switches");
 }
@@ -102,10 +102,29 @@ fn a_resync_does_not_switch_while_records_wait() {
     primary.act_often(60);
     resync.records(&replica, u64::MAX);
     while resync.scan(&replica, 1 << 16) {}
-    resync.receiver.apply_spooled(1).expect("applies");
+    resync.receiver.apply_backlog(1).expect("applies");
     assert!(resync.receiver.has_backlog(), "one step is bounded");
     assert!(!resync.is_ready());
     primary.act_often(10);
     finish(resync, &replica);
     assert_eq!(replica.digest(), primary.digest());
+}
+
+#[test]
+fn a_master_replays_its_own_writes_in_steps_that_end_under_load() {
+    let (a, mut b) = diverged(1);
+    let mut resync = Resync::begin(&a, &b, Mode::Merge);
+    for _ in 0..20 {
+        b.act_often(6);
+    }
+    b.database.flush_all().expect("writes the log");
+    while resync.scan(&b, 1 << 16) {}
+    let last_step = (0..200).find(|_| {
+        b.act_often(3);
+        resync.receiver.apply_backlog(1).expect("applies");
+        !resync.receiver.has_backlog()
+    });
+    assert!(last_step > Some(2), "{last_step:?}");
+    finish(resync, &b);
+    assert_eq!(b.digest(), oracle([&a, &b]).digest());
 }
