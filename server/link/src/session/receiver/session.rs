@@ -389,7 +389,11 @@ impl ReceiverSession {
                 last,
                 vv,
                 packed,
-            } => self.full_slice(database, Chunk { first, last, vv }, packed, now),
+            } => {
+                self.full_slice(database, Chunk { first, last, vv }, packed, now)?;
+                // An ack that was withheld for lack of room may be due now.
+                self.catch_up(host, database, 0, now, out)
+            }
             Message::FullEnd { database, vv } => self.full_end(host, database, &vv, now, out),
             _ => Err(ReceiveError::Unexpected(
                 "a message that a source does not send",
