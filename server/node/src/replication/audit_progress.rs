@@ -20,6 +20,8 @@ const NAME_BYTES_MAX: usize = 200;
 const REST_MS_MIN: u64 = 5 * 60_000;
 /// Length of a rest relative to the pass before it.
 const REST_FACTOR: u64 = 3;
+/// Failed steps in a row after which a pass continues with the next database.
+const FAILURES_MAX: u32 = 30;
 /// Time after which an absent receiver is forgotten.
 const KEPT_MS: u64 = 30 * 24 * 3_600_000;
 
@@ -30,28 +32,55 @@ struct Findings {
     skipped: u64,
 }
 
+/// The audit of one database of a receiver.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct DatabaseAudit {
+    cursor: Cursor,
+    /// What was found before the cursor.
+    current: Findings,
+    /// What the last complete comparison has found.
+    previous: Findings,
+    obstacle: Option<Obstacle>,
+}
+
+/// The reason why the latest steps have failed, and their number.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+struct Obstacle {
+    reason: String,
+    failures: u32,
+}
+
 /// The audit of one receiver. Databases are compared in the order of their stored numbers.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) database: u32,
-    pub(super) cursor: Cursor,
     /// Time that the current pass has taken.
     pub(super) worked_ms: u64,
     /// The rest after the last pass, in Unix time.
     pub(super) rest_ms: std::ops::Range<u64>,
-    /// The reason why the last step has failed.
-    #[serde(skip)]
-    pub(super) obstacle: Option<String>,
-    current: Findings,
-    previous: Findings,
+    /// The databases that are unfinished or have findings.
+    databases: BTreeMap<u32, DatabaseAudit>,
     equal_at_ms: Option<u64>,
     updated_ms: u64,
 }
 
 impl Progress {
+    /// Moves on to a database, and returns the place in it. Forgets those in between, which are no longer served.
+    pub(super) fn enter(&mut self, number: u32) -> Cursor {
+        let gone = self.database..number;
+        self.databases.retain(|other, _| !gone.contains(other));
+        self.database = number;
+        self.entered().cursor.clone()
+    }
+
+    fn entered(&mut self) -> &mut DatabaseAudit {
+        self.databases.entry(self.database).or_default()
+    }
+
     /// Adds the result of a step in the database that clients select by this number.
     pub(super) fn note(&mut self, selected_as: u32, outcome: Outcome) {
-        let findings = &mut self.current;
+        let audit = self.entered();
+        let findings = &mut audit.current;
         findings.differing += outcome.differing.len() as u64;
         findings.skipped += outcome.skipped;
         let room = NAMED_MAX.saturating_sub(findings.named.len());
@@ -62,45 +91,82 @@ impl Progress {
                 key: key.escape_ascii().to_string(),
             });
         }
-        self.obstacle = None;
-        self.cursor = outcome.cursor;
-        if self.cursor.is_at_end() {
-            self.begin_database(self.database + 1);
+        audit.obstacle = None;
+        audit.cursor = outcome.cursor;
+        if audit.cursor.is_at_end() {
+            self.end_database();
         }
     }
 
-    pub(super) fn begin_database(&mut self, number: u32) {
-        self.database = number;
-        self.cursor = Cursor::default();
+    fn end_database(&mut self) {
+        let audit = self.entered();
+        audit.cursor = Cursor::default();
+        audit.previous = std::mem::take(&mut audit.current);
+        if audit.previous.differing == 0 && audit.previous.skipped == 0 {
+            self.databases.remove(&self.database);
+        }
+        self.database += 1;
     }
 
+    /// Notes a step without a result. A database that keeps failing is left to the next pass, with its place.
+    pub(super) fn note_failure(&mut self, reason: String) {
+        let obstacle = self.entered().obstacle.get_or_insert_default();
+        obstacle.reason = reason;
+        obstacle.failures = obstacle.failures.saturating_add(1);
+        if obstacle.failures >= FAILURES_MAX {
+            self.database += 1;
+        }
+    }
+
+    /// Ends a pass because no further database is served. The copies count as equal only if it has finished all.
     pub(super) fn end_pass(&mut self, now_ms: u64) {
-        self.previous = std::mem::take(&mut self.current);
+        self.databases.retain(|number, _| *number < self.database);
+        let status = self.status();
         let mut rest_ms = REST_MS_MIN;
-        if self.previous.differing == 0 {
+        if status.differing_keys == 0 && status.obstacle.is_none() {
             self.equal_at_ms = Some(now_ms);
             rest_ms = rest_ms.max(self.worked_ms * REST_FACTOR);
         }
         self.rest_ms = now_ms..now_ms + rest_ms;
         self.worked_ms = 0;
-        self.obstacle = None;
-        self.begin_database(0);
+        self.database = 0;
     }
 
-    /// Returns the status. A difference shows at once, and until a whole pass has not found it.
-    pub(super) fn status(&self) -> AuditStatus {
-        let worse = if self.current.differing > self.previous.differing {
-            &self.current
-        } else {
-            &self.previous
+    /// Forgets the differences in a database whose data is being replaced, so that its comparison begins again.
+    pub(super) fn note_full_resync(&mut self, number: u32) {
+        let Some(audit) = self.databases.get_mut(&number) else {
+            return;
         };
-        AuditStatus {
-            equal_at_ms: self.equal_at_ms,
-            differing_keys: worse.differing,
-            keys: worse.named.clone(),
-            skipped_keys: self.previous.skipped,
-            obstacle: self.obstacle.clone(),
+        if audit.current.differing > 0 || audit.previous.differing > 0 {
+            *audit = DatabaseAudit::default();
+            // Keeps a pass that is already beyond the database from finding the copies equal.
+            audit.obstacle = Some(Obstacle {
+                reason: "a database was not compared since its full resync".to_owned(),
+                failures: 0,
+            });
         }
+    }
+
+    /// Returns the status. A difference shows at once, and until a whole comparison of its database has not found it.
+    pub(super) fn status(&self) -> AuditStatus {
+        let mut status = AuditStatus {
+            equal_at_ms: self.equal_at_ms,
+            ..AuditStatus::default()
+        };
+        for audit in self.databases.values() {
+            let worse = if audit.current.differing > audit.previous.differing {
+                &audit.current
+            } else {
+                &audit.previous
+            };
+            status.differing_keys += worse.differing;
+            let room = NAMED_MAX - status.keys.len();
+            status.keys.extend(worse.named.iter().take(room).cloned());
+            status.skipped_keys += audit.previous.skipped;
+        }
+        let obstacle = self.databases.values().find_map(|it| it.obstacle.as_ref());
+        status.obstacle = obstacle.map(|it| it.reason.clone());
+        status
     }
 }
 
@@ -167,24 +233,76 @@ impl Audits {
 mod tests {
     use super::*;
 
+    const END: u64 = u64::MAX;
+
+    /// Notes a step up to a hash that finds this many differences.
+    fn step(progress: &mut Progress, number: u32, reached: u64, differing: u8) {
+        let cursor = serde_json::json!({"reached": reached, "large": []});
+        let outcome = Outcome {
+            cursor: serde_json::from_value(cursor).unwrap(),
+            differing: (0..differing).map(|byte| vec![byte]).collect(),
+            ..Outcome::default()
+        };
+        progress.enter(number);
+        progress.note(number, outcome);
+    }
+
+    fn equal_at(ms: u64) -> AuditStatus {
+        AuditStatus {
+            equal_at_ms: Some(ms),
+            ..AuditStatus::default()
+        }
+    }
+
     #[test]
     fn a_difference_shows_at_once_and_until_a_clean_pass() {
         let mut progress = Progress::default();
-        let outcome = Outcome {
-            differing: (0..30u8).map(|byte| vec![byte]).collect(),
-            ..Outcome::default()
-        };
-        progress.note(3, outcome);
+        step(&mut progress, 3, 7, 30);
         let found = progress.status();
         assert_eq!((found.differing_keys, found.keys.len()), (30, NAMED_MAX));
         assert_eq!(found.keys[0].key, "\\x00");
+        step(&mut progress, 3, END, 0);
         progress.end_pass(1);
+        step(&mut progress, 3, 7, 0);
         assert_eq!(progress.status(), found);
+        step(&mut progress, 3, END, 0);
         progress.end_pass(2);
-        let clean = AuditStatus {
-            equal_at_ms: Some(2),
-            ..AuditStatus::default()
-        };
-        assert_eq!(progress.status(), clean);
+        assert_eq!(progress.status(), equal_at(2));
+    }
+
+    #[test]
+    fn a_failing_database_keeps_its_place_and_holds_up_no_other() {
+        let mut progress = Progress::default();
+        step(&mut progress, 0, 7, 0);
+        for _ in 0..FAILURES_MAX {
+            assert_eq!(progress.database, 0);
+            progress.note_failure("damaged".to_owned());
+        }
+        assert_eq!(progress.database, 1);
+        step(&mut progress, 1, END, 0);
+        progress = checked_json::decode(&checked_json::encode(&progress).unwrap()).unwrap();
+        progress.end_pass(1);
+        assert_eq!(progress.status().equal_at_ms, None);
+        assert_eq!(progress.status().obstacle.as_deref(), Some("damaged"));
+        let cursor = serde_json::to_value(progress.enter(0)).unwrap();
+        assert_eq!(cursor["reached"], 7);
+        step(&mut progress, 0, END, 0);
+        step(&mut progress, 1, END, 0);
+        progress.end_pass(2);
+        assert_eq!(progress.status(), equal_at(2));
+    }
+
+    #[test]
+    fn differences_are_forgotten_only_for_a_database_that_is_replaced_or_gone() {
+        let mut progress = Progress::default();
+        for number in 0..3 {
+            step(&mut progress, number, END, 1);
+        }
+        progress.note_full_resync(1);
+        progress.end_pass(1);
+        assert_eq!(progress.status().differing_keys, 2);
+        step(&mut progress, 1, END, 0);
+        progress.end_pass(2);
+        assert_eq!(progress.status(), equal_at(2));
     }
 }

@@ -27,13 +27,11 @@ pub(crate) async fn run(shared: &Shared, downstream: &Downstream, welcome: &Welc
     }
     let instance_id = &downstream.receiver.instance_id;
     let mut progress = shared.audits.progress(instance_id);
-    let is_resynced = welcome
-        .databases
-        .iter()
-        .any(|it| matches!(it.verdict, Verdict::Full(_)));
-    if is_resynced && progress.status().differing_keys > 0 {
-        // The findings describe data that is being replaced.
-        progress = Progress::default();
+    if progress.status().differing_keys > 0 {
+        let answers = welcome.databases.iter();
+        for answer in answers.filter(|it| matches!(it.verdict, Verdict::Full(_))) {
+            progress.note_full_resync(answer.number);
+        }
         shared.audits.update(instance_id, progress.clone());
     }
     let mut rate = rate_of(shared);
@@ -74,9 +72,10 @@ fn rate_of(shared: &Shared) -> u64 {
 /// Returns the first database from this number on that has records and is served here.
 fn next_database(shared: &Shared, from: u32) -> Option<Arc<Database>> {
     let opened = shared.instance.store.opened();
-    let served = opened.filter(|it| it.number >= from && it.place().is_served());
-    let written = served.filter(|it| !it.commit().history.vv.is_empty());
-    written.min_by_key(|it| it.number).cloned()
+    let mut served = opened.filter(|it| it.number >= from && it.place().is_served());
+    served
+        .find(|it| !it.commit().history.vv.is_empty())
+        .cloned()
 }
 
 /// Takes one step, or ends the pass. Returns the uptime at which the next step is due.
@@ -91,17 +90,15 @@ async fn advance(
         progress.end_pass(wall_ms());
         return begun_ms;
     };
-    if database.number != progress.database {
-        progress.begin_database(database.number);
-    }
+    let cursor = progress.enter(database.number);
     let now = shared.instance.clock.now();
-    let compared = compare(downstream, &database, progress.cursor.clone(), now).await;
+    let compared = compare(downstream, &database, cursor, now).await;
     let numbering = shared.instance.store.numberings().current();
     let selected_as = numbering.number_of(database.number);
     let outcome = match compared {
         Ok(outcome) => outcome,
         Err(error) => {
-            progress.obstacle = Some(format!("database {selected_as}: {error}"));
+            progress.note_failure(format!("database {selected_as}: {error}"));
             return uptime_ms() + RETRY_MS;
         }
     };
