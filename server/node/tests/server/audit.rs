@@ -12,18 +12,60 @@ fn audit(source: &Site) -> AuditStatus {
         .unwrap_or_default()
 }
 
-/// Runs `write` until a pass has found no difference.
-fn await_equal(source: &Site, mut write: impl FnMut()) {
+/// Keeps the audit running until its status is as wanted.
+fn audit_until(source: &Site, what: &str, mut holds: impl FnMut(&AuditStatus) -> bool) {
     let mut client = source.client();
     let mut rate = 100_000_000_u64;
-    until("the copies are found equal", || {
-        write();
+    until(what, || {
         // Another rate ends any pause.
         rate += 1;
         client.ok(&["CONFIG", "SET", "audit-rate", &rate.to_string()]);
-        let found = audit(source);
+        holds(&audit(source))
+    });
+}
+
+/// Runs `write` until a pass has found no difference.
+fn await_equal(source: &Site, mut write: impl FnMut()) {
+    audit_until(source, "the copies are found equal", |found| {
+        write();
         assert_eq!(found.differing_keys, 0, "{found:?}");
         found.equal_at_ms.is_some()
+    });
+}
+
+/// Makes a replica count all records of its primary as held, without applying them.
+fn skip_records(primary: &Site, replica: &Site) {
+    let history = primary.database(0).commit().history.clone();
+    let database = replica.database(0);
+    let mut commit = database.commit();
+    for (index, row) in history.vv.rows() {
+        let origin = history.origins.origin(index).expect("is known");
+        let local = commit.history.origins.get(&origin).expect("has arrived");
+        commit.history.vv.raise(local, row.high);
+    }
+}
+
+#[test]
+fn a_lost_write_is_named_until_its_key_is_written_again() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut writer = primary.client();
+    let mut reader = replica.client();
+    writer.ok(&["MSET", "equal", "value", "key", "old"]);
+    reader.wait_for_value("key", "old");
+    reader.ok(&["DEBUG", "CUT-LINKS", "60000"]);
+    writer.ok(&["SET", "key", "lost"]);
+    skip_records(&primary, &replica);
+    reader.ok(&["DEBUG", "CUT-LINKS", "0"]);
+
+    audit_until(&primary, "the key is named", |found| {
+        found.differing_keys == 1 && found.keys[0].key == "key"
+    });
+    assert_eq!(audit(&primary).equal_at_ms, None);
+    assert_eq!(reader.text(&["GET", "key"]), "old");
+
+    writer.ok(&["SET", "key", "new"]);
+    audit_until(&primary, "the difference is gone", |found| {
+        found.differing_keys == 0 && found.equal_at_ms.is_some()
     });
 }
 
