@@ -166,6 +166,8 @@ fn discard_tails(
     }
     let mut needs_resync = false;
     for (database, kept) in tails {
+        // A paused full resync would prevent the rewind.
+        drop(endpoint.paused.take_if(database.number, |_| true));
         needs_resync |= !database.rewind(&kept).unwrap_or_else(|error| {
             let error = &error as &dyn std::error::Error;
             tracing::warn!(error, database = database.number, "failed to rewind");
