@@ -230,6 +230,11 @@ impl Tree {
         assert!(is_first, "only recovery refuses keys, and only once");
     }
 
+    /// Whether recovery has refused keys.
+    pub(crate) fn refuses_keys(&self) -> bool {
+        self.health.unknown.get().is_some()
+    }
+
     /// Returns the error for a read of a refused key.
     pub(crate) fn unknown_key_error(&self) -> TreeError {
         self.health.unknown_key_error()

@@ -37,7 +37,9 @@ impl Baseline {
         let has_holes = [&history.vv, &theirs.vv]
             .into_iter()
             .any(VersionVector::has_holes);
-        if has_holes || history.lost != theirs.lost || database.check_complete().is_err() {
+        // A record that recovery has left out is still in the log, and no checkpoint has followed it.
+        let is_complete = database.check_complete().is_ok() || database.cells.tree().refuses_keys();
+        if has_holes || history.lost != theirs.lost || !is_complete {
             return Err(RepairError::Incomplete);
         }
         if upkeep.tree_changed {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
+use std::sync::atomic::Ordering;
 
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER};
@@ -180,6 +181,21 @@ fn damaged_masters_repair_each_other_while_each_waits_to_apply_a_write_to_a_lost
     send(&one, &two);
     send(&two, &one);
     assert_survives_a_crash(&one, two.digest(), KEYS - 1);
+}
+
+#[test]
+fn a_source_whose_recovery_has_left_out_a_record_copies_its_keys_from_the_log() {
+    let (mut source, site) = pair();
+    set(&mut source, 0..KEYS);
+    send(&source, &site);
+    save(&site);
+    let expected = site.digest();
+    let keys = (0..KEYS).map(|key| name(key).into_bytes());
+    source.database.cells.tree().refuse_keys(keys.collect());
+    source.database.lacks_record.store(true, Ordering::Release);
+    damage(&site.database, |bytes| bytes[1_000] ^= 1);
+    assert!(repair(&site.database, &source).unwrap() > 0);
+    assert_survives_a_crash(&site, expected, KEYS);
 }
 
 #[test]
