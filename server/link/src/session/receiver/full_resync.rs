@@ -40,18 +40,25 @@ fn begun(resync: &mut Resync) -> Result<&mut FullResync, ReceiveError> {
     ))
 }
 
-/// Marks an empty instance as unfinished until its first full resync is complete, so that it is not
-/// promoted. An instance with older data can be promoted until the switch.
-fn mark_unfinished_if_empty(host: &dyn Host) -> Result<(), ReceiveError> {
-    let holds_nothing = |database: &Arc<Database>| database.commit().history.vv.is_empty();
-    if host.has_unfinished_resync() || !host.store().opened().all(holds_nothing) {
-        return Ok(());
-    }
-    host.set_unfinished_resync(true)
-        .map_err(|error| ReceiveError::role(&error))
-}
-
 impl ReceiverSession {
+    /// Marks an empty instance as unfinished until its first full resync is complete, so that it is not
+    /// promoted. An instance with older data can be promoted until the switch.
+    pub(super) fn mark_unfinished_if_empty(&self, host: &dyn Host) -> Result<(), ReceiveError> {
+        let databases = self.databases.values();
+        let mut resyncs = databases.filter_map(|it| it.full_resync.as_deref());
+        let replaces = resyncs.any(|it| it.mode == FullMode::Replace);
+        // A voter that has caught up before is only behind. A promotion may need its ballot.
+        if !replaces || self.endpoint.quorum.synced() != Term::default() {
+            return Ok(());
+        }
+        let holds_nothing = |database: &Arc<Database>| database.commit().history.vv.is_empty();
+        if host.has_unfinished_resync() || !host.store().opened().all(holds_nothing) {
+            return Ok(());
+        }
+        host.set_unfinished_resync(true)
+            .map_err(|error| ReceiveError::role(&error))
+    }
+
     pub(super) fn full_resync(&mut self, number: u32) -> Result<&mut Resync, ReceiveError> {
         let incoming = self.incoming(number)?;
         incoming.full_resync.as_deref_mut().ok_or(NOT_AGREED)
@@ -74,10 +81,7 @@ impl ReceiverSession {
         resync.offered = None;
         drop(self.endpoint.paused.take_if(number, |_| true));
         let history = History::decode(&mut Reader::new(history)).map_err(StoreError::from)?;
-        // A voter that has caught up before is only behind. A promotion may need its ballot.
-        if mode == FullMode::Replace && self.endpoint.quorum.synced() == Term::default() {
-            mark_unfinished_if_empty(host)?;
-        }
+        self.mark_unfinished_if_empty(host)?;
         let kept = match mode {
             FullMode::Merge => Mode::Merge,
             FullMode::Replace | FullMode::Overwrite => Mode::Replace,

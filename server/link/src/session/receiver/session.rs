@@ -126,6 +126,8 @@ impl ReceiverSession {
         {
             return Err(refusal.clone().into());
         }
+        // Records of a small database may arrive before the scan of a large one begins.
+        session.mark_unfinished_if_empty(host)?;
         session.drop_needless_resyncs(hello.kind);
         session.update_status();
         Ok(session)

@@ -245,3 +245,13 @@ async fn a_database_that_has_waited_long_for_another_is_paused_with_it() {
     assert!(pair.endpoint.paused.take_outdated(1, now).is_empty());
     assert!(has_begun(0) && has_begun(1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_replica_is_not_eligible_from_the_handshake_until_the_switch() {
+    let pair = Pair::start().await;
+    let mut connection = pair.connect();
+    assert!(pair.replica.instance.not_eligible().is_some());
+
+    assert!(pair.run(&mut connection, 10_000));
+    assert_eq!(pair.replica.instance.not_eligible(), None);
+}
