@@ -318,6 +318,8 @@ impl Quorum {
             *standing = Standing::default();
             Ok(())
         })?;
+        // From now on every record counts as committed, also one that a resync will still discard.
+        self.begin_generation();
         self.set_member(store, false);
         Ok(())
     }

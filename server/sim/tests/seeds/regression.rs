@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 12] = [
+const FOUND: [(u64, &str); 13] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -45,6 +45,10 @@ const FOUND: [(u64, &str); 12] = [
     (
         9259,
         "a replica that was ahead connected during an earlier handover, which ended before its writes",
+    ),
+    (
+        202_007,
+        "a replica that left quorum mode released a reply with writes that it then discarded",
     ),
     (
         1_000_000_346,
