@@ -182,7 +182,13 @@ fn endless_scripts_on_the_replicas_do_not_stop_the_primary() {
             site.client().line("GET other").contains("BUSY")
         });
     }
-    primary.client().ok(&["SET", "key", "1"]);
+    // A script counts as busy just before it locks its key, so one write may pass it.
+    for site in [&second, &third] {
+        until("the script is stopped", || {
+            primary.client().ok(&["SET", "key", "1"]);
+            !site.client().line("GET other").contains("BUSY")
+        });
+    }
     for reader in &mut readers {
         assert!(reader.next_line().contains("held up the replication"));
     }
