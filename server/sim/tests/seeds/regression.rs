@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 13] = [
+const FOUND: [(u64, &str); 14] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -49,6 +49,10 @@ const FOUND: [(u64, &str); 13] = [
     (
         202_007,
         "a replica that left quorum mode released a reply with writes that it then discarded",
+    ),
+    (
+        202_186,
+        "a primary closed the origin of a replica that it had refused for being ahead, and an expired key returned",
     ),
     (
         1_000_000_346,

@@ -177,6 +177,9 @@ pub struct Receiver {
     progress: Mutex<BTreeMap<u32, DatabaseProgress>, order::Progress>,
     /// Partitions that the receiver still had at the handshake, although this instance no longer has them.
     leftovers: Mutex<Vec<u32>>,
+    /// Databases in which the receiver has records that no view shows, because the session has not begun or has
+    /// refused them.
+    untracked: Mutex<Vec<u32>>,
     last_received_ms: AtomicU64,
     /// When the receiver last made progress, or was not behind.
     moved_ms: AtomicU64,
@@ -219,6 +222,7 @@ pub struct MessageOutcome {
 impl Receiver {
     /// Creates a receiver from its hello. Others can reach it at `host`.
     pub fn new(hello: &Hello, host: String, owner: Option<Owner>, now: Now) -> Self {
+        let filled = hello.databases.iter().filter(|it| !it.vv.is_empty());
         Self {
             kind: hello.kind,
             host,
@@ -232,6 +236,7 @@ impl Receiver {
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             leftovers: Mutex::default(),
+            untracked: Mutex::new(filled.map(|it| it.number).collect()),
             last_received_ms: AtomicU64::new(now.uptime_ms),
             moved_ms: AtomicU64::new(now.uptime_ms),
             is_spare: AtomicBool::new(false),
@@ -242,6 +247,11 @@ impl Receiver {
     pub(super) fn enter(&self, progress: DatabaseProgress) {
         let number = progress.database.number;
         self.progress.lock().insert(number, progress);
+    }
+
+    /// Notes that the session has begun, without the `refused` databases.
+    pub(super) fn note_begun(&self, refused: &[u32]) {
+        self.untracked.lock().retain(|it| refused.contains(it));
     }
 
     /// Runs `with` on the progress in one database.
@@ -421,8 +431,11 @@ impl Receiver {
             .unwrap_or_else(|| vv.rows().next().is_none())
     }
 
-    /// Whether this instance holds everything that the receiver holds of a database.
+    /// Whether this instance is known to hold everything that the receiver holds of a database.
     pub fn is_within(&self, database: &Database) -> bool {
+        if self.untracked.lock().contains(&database.number) {
+            return false;
+        }
         let vv = database.commit().history.vv.clone();
         self.progress(database.number, |progress| {
             progress.view.lock().is_within(&vv)

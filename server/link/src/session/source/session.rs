@@ -103,12 +103,13 @@ impl SourceSession {
         {
             count(&endpoint.served.partial);
         }
+        let mut refused = Vec::new();
         for answer in &welcome.databases {
             if state_of(&answer.verdict) == LinkState::LostPlace {
                 count(&endpoint.served.lost_places);
             }
             if matches!(answer.verdict, Verdict::Refused(_)) {
-                session.refused.insert(answer.number);
+                refused.push(answer.number);
             } else if is_placeholder(store, hello, answer) {
                 if !answer.origins.is_empty() {
                     session.placeholders.insert(answer.number);
@@ -129,6 +130,8 @@ impl SourceSession {
                 }
             }
         }
+        receiver.note_begun(&refused);
+        session.refused.extend(refused);
         Ok(session)
     }
 
