@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 14] = [
+const FOUND: [(u64, &str); 15] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -45,6 +45,10 @@ const FOUND: [(u64, &str); 14] = [
     (
         9259,
         "a replica that was ahead connected during an earlier handover, which ended before its writes",
+    ),
+    (
+        108_057,
+        "a primary wrote settled heartbeats while it refused a replica that was ahead, and an extended TTL was lost",
     ),
     (
         202_007,
