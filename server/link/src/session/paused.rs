@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use tandem_lock::Mutex;
 use tandem_merge::OriginIndex;
-use tandem_store::Database;
 use tandem_store::resync::FullResync;
+use tandem_store::{Database, Place};
 
 use crate::clock::Now;
 
@@ -20,12 +20,14 @@ const WAIT_MS: u64 = 5 * 60 * 1_000;
 pub(super) struct Premise {
     run: u64,
     own: Option<OriginIndex>,
+    place: Place,
 }
 
 impl Premise {
     pub(super) fn of(database: &Database, run: u64) -> Self {
         let own = database.own();
-        Self { run, own }
+        let place = database.place();
+        Self { run, own, place }
     }
 }
 
@@ -102,8 +104,12 @@ impl PausedResyncs {
         };
         let outdated = databases.iter().filter_map(|database| {
             let is_in_the_way = database.needs_space_of_resync();
+            let is_intact = database.damage().is_none();
+            let held = database.commit().history.vv.clone();
             self.take_if(database.number, |it| {
-                is_in_the_way || it.is_outdated(run, now)
+                // Another connection may have brought the records before this one had ended.
+                let is_overtaken = is_intact && it.full.is_covered_by(&held);
+                is_in_the_way || is_overtaken || it.is_outdated(run, now)
             })
         });
         outdated.collect()

@@ -255,3 +255,15 @@ async fn an_empty_replica_is_not_eligible_from_the_handshake_until_the_switch() 
     assert!(pair.run(&mut connection, 10_000));
     assert_eq!(pair.replica.instance.not_eligible(), None);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_resync_is_given_up_once_its_records_have_arrived_otherwise() {
+    let pair = Pair::start().await;
+    assert!(!pair.run(&mut pair.connect(), 40));
+    let paused = &pair.endpoint.paused;
+    assert!(paused.take_outdated(1, NOW).is_empty());
+    let history = pair.primary.database(0).commit().history.clone();
+    let database = pair.replica.database(0);
+    database.commit().history.join_state(&history);
+    assert_eq!(paused.take_outdated(1, NOW).len(), 1);
+}
