@@ -85,7 +85,7 @@ fn each_fault_of_the_shell_is_found() {
         (Sabotage::AnswerBeforeWritten, 2168),
         (Sabotage::AnswerBeforeDurable, 26),
         (Sabotage::SyncThatLies, 2),
-        (Sabotage::SameOrigin, 10),
+        (Sabotage::SameOrigin, 48),
         (Sabotage::ViewOutlivesRun, 37),
         (Sabotage::BlindView, 13),
         (Sabotage::AlwaysPartial, 2),
