@@ -148,8 +148,14 @@ impl Cluster {
 
     fn await_phase(&self, partition: u32, phase: ArrivalPhase) {
         let to = self.map.partitions[partition as usize].to.expect("a move");
+        let mut last_reason = String::new();
         until(&format!("partition {partition} is {phase:?}"), || {
-            self.status(to).arrivals[&partition].phase == phase
+            let arrival = &self.status(to).arrivals[&partition];
+            if arrival.reason != last_reason {
+                eprintln!("partition {partition} at shard {to}: {arrival:?}");
+                last_reason.clone_from(&arrival.reason);
+            }
+            arrival.phase == phase
         });
     }
 

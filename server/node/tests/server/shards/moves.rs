@@ -94,7 +94,7 @@ fn travel(home: &[Site], away: &[Site]) {
             .for_each(|other| converged(&shard[0], other));
     }
     for site in away {
-        until("the old copy is gone", || {
+        until("the log of the old copy is gone", || {
             site.database(0).log.bytes() < 4096
         });
         assert_eq!(site.database(0).cells.keys(), 0);
