@@ -2,7 +2,7 @@
 
 use super::state::Quorum;
 use crate::Rule;
-use tandem_proto::status::quorum::{Ballot, Voters};
+use tandem_proto::status::quorum::{Ballot, Term, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.
 #[derive(Debug)]
@@ -32,7 +32,11 @@ impl<A: PartialEq> Campaign<A> {
 
     /// Adds a ballot that has just arrived. A voter that is synced in a later term than the candidate does not count:
     /// the candidate may have records that were discarded in that term.
-    pub(super) fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
+    ///
+    /// A voter that was never synced has acknowledged nothing. A synced candidate needs only its promise, so it counts
+    /// even during its first full resync.
+    pub(super) fn add(&mut self, address: A, mut ballot: Ballot, now_ms: u64) {
+        ballot.is_complete |= ballot.synced == Term::default() && ballot.synced < self.own.synced;
         self.sealed.push(ballot.id.clone());
         if ballot.synced <= self.own.synced && ballot.id != self.own.id {
             let end_ms = now_ms + ballot.lease_left_ms;
@@ -84,5 +88,37 @@ impl<A: PartialEq> Campaign<A> {
             "{answered} of {seats} voters have answered, and {usable} can vouch for this instance, which is not enough \
              to have every acknowledged write; start the others, or promote the one that is most up to date"
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether `a` wins with the incomplete voter `b`, and without `c`. The epochs are those in which they are synced.
+    fn wins(own_epoch: u64, voter_epoch: u64) -> bool {
+        let ballot = |id: &str, epoch| Ballot {
+            id: id.to_owned(),
+            synced: Term { epoch, round: 0 },
+            is_complete: id == "a",
+            has_records: true,
+            ..Ballot::default()
+        };
+        let voters = Voters {
+            current: ["a", "b", "c"].map(String::from).into(),
+            ..Voters::default()
+        };
+        let quorum = Quorum::default();
+        let mut campaign = Campaign::new(&quorum, voters, ballot("a", own_epoch), 0);
+        campaign.add("b", ballot("b", voter_epoch), 0);
+        assert!(campaign.sources(&quorum).is_empty());
+        campaign.is_won()
+    }
+
+    #[test]
+    fn an_incomplete_voter_counts_only_if_it_has_acknowledged_nothing() {
+        assert!(wins(4, 0));
+        assert!(!wins(4, 4), "it may have lost committed writes");
+        assert!(!wins(0, 0), "it may have lost writes of Async mode");
     }
 }

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 15] = [
+const FOUND: [(u64, &str); 16] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -37,6 +37,10 @@ const FOUND: [(u64, &str); 15] = [
     (
         3515,
         "the position of a new database without origins broke the link",
+    ),
+    (
+        5595,
+        "a voter stopped counting when its first full resync began, and a switchover could not end",
     ),
     (
         20799,

@@ -245,3 +245,26 @@ instances:
     let blocked = message(&hopeless, "FailoverBlocked");
     assert!(blocked.contains("spec.sync.mode: Async"), "{hopeless}");
 }
+
+#[test]
+fn a_voter_in_its_first_full_resync_counts_for_a_promotion() {
+    let plan = |has_voted: bool| {
+        single_plan_of(&format!(
+            "
+spec: {{}}
+claims: {{a: {{epoch: 2, instance: sm-a-2, age: 50, voters: [sm-a-0, sm-a-1, sm-a-2]}}}}
+instances:
+  sm-a-0: {{directory: new-0, members: [1]}}
+  sm-a-1: {{role: replica, epoch: 1, votes: {has_voted}, members: [1], follows: sm-a-0, not_eligible: unfinished}}
+  sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}}}
+"
+        ))
+    };
+    let promotes = |has_voted| {
+        let planned = plan(has_voted);
+        let all = steps(&planned);
+        all.iter().any(|it| it.starts_with("promote sm-a-2"))
+    };
+    assert!(promotes(false));
+    assert!(!promotes(true), "it may have lost committed writes");
+}
