@@ -63,6 +63,8 @@ pub struct Tenure {
     vouched_ms: Option<u64>,
     /// Start and result of the latest check that had a result.
     check: Option<(u64, Finding)>,
+    /// Until then, TCP may still repeat the requests of a gap that a check has ended.
+    repeats_until_ms: u64,
 }
 
 impl Default for Tenure {
@@ -72,6 +74,7 @@ impl Default for Tenure {
             contacts_ms: None,
             vouched_ms: None,
             check: None,
+            repeats_until_ms: 0,
         }
     }
 }
@@ -106,6 +109,9 @@ impl Tenure {
     /// Notes the result of a check that began at `asked_ms`.
     pub fn checked(&mut self, asked_ms: u64, finding: Finding) {
         let before_ms = self.vouched_ms;
+        if before_ms.is_some() && !self.is_current(asked_ms) {
+            self.repeats_until_ms = asked_ms + self.timeout_ms;
+        }
         self.check = Some((asked_ms, finding));
         match finding {
             Finding::Confirmed => self.vouched_ms = self.vouched_ms.max(Some(asked_ms)),
@@ -134,6 +140,14 @@ impl Tenure {
     /// Whether the instance cannot have been replaced.
     pub fn is_current(&self, now_ms: u64) -> bool {
         now_ms < self.current_until_ms()
+    }
+
+    /// Whether a request that arrives now may be forwarded to another master, which cannot tell its age.
+    ///
+    /// A check ends a gap at once, but only shows that this group has no newer primary. Clients may have moved to
+    /// another group, so forwarding resumes a timeout later, as it does if contacts end the gap.
+    pub fn may_forward(&self, now_ms: u64) -> bool {
+        self.is_current(now_ms) && now_ms >= self.repeats_until_ms
     }
 
     /// Whether the latest check has found a successor.
@@ -198,6 +212,20 @@ mod tests {
         assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Wait);
         tenure.checked(5000, Finding::Confirmed);
         assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Run);
+    }
+
+    #[test]
+    fn forwarding_resumes_a_timeout_after_a_check_has_ended_a_gap() {
+        let mut tenure = Tenure::default();
+        tenure.checked(1000, Finding::Confirmed);
+        assert!(tenure.may_forward(1001));
+        assert!(!tenure.may_forward(4999));
+        tenure.checked(5000, Finding::Confirmed);
+        assert!(tenure.is_current(5001));
+        assert!(!tenure.may_forward(5001));
+        tenure.checked(5400, Finding::Confirmed);
+        assert!(!tenure.may_forward(5599));
+        assert!(tenure.may_forward(5600));
     }
 
     #[test]

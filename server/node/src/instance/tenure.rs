@@ -73,6 +73,11 @@ impl SharedTenure {
         self.is_managed() && now_ms >= self.current_until_ms.load(Relaxed)
     }
 
+    /// Whether a request that arrives now may be forwarded to the holder of the `rw-port`.
+    pub(crate) fn may_forward(&self, now_ms: u64) -> bool {
+        !self.is_managed() || self.tenure.lock().may_forward(now_ms)
+    }
+
     /// Judges a write in doubt, and asks for a check if it has to wait.
     pub(crate) fn judge(&self, doubt: Doubt, has_left: bool, now_ms: u64) -> WriteVerdict {
         let verdict = self.tenure.lock().judge(doubt, has_left, now_ms);

@@ -138,7 +138,7 @@ async fn relay_requests(
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = client.read(&mut buffer).await?;
-        if count == 0 || server.instance.tenure.has_lapsed(uptime_ms()) {
+        if count == 0 || !server.instance.tenure.may_forward(uptime_ms()) {
             return Ok(());
         }
         holder.write_all(&buffer[..count]).await?;

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 16] = [
+const FOUND: [(u64, &str); 17] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -41,6 +41,10 @@ const FOUND: [(u64, &str); 16] = [
     (
         5595,
         "a voter stopped counting when its first full resync began, and a switchover could not end",
+    ),
+    (
+        5661,
+        "a former holder of -rw forwarded a write that TCP repeated just after an isolation",
     ),
     (
         20799,

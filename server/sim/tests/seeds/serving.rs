@@ -139,7 +139,9 @@ impl World {
             let holder = self.instances[at].front.routing.holder();
             let holder = holder.map(|holder| index(holder.port));
             let is_holder = self.network.open.get(&onward).map(|one| one.to) == holder;
-            let is_old = self.has_lapsed(at) && self.sabotage != Sabotage::NoDoubt;
+            let tenure = &self.instances[at].front.tenure;
+            let may_forward = !self.is_managed(at) || tenure.may_forward(self.uptime_ms(at));
+            let is_old = !may_forward && self.sabotage != Sabotage::NoDoubt;
             let mut is_over = !is_holder || self.uptime_ms(at) >= until_ms;
             if let Some((request, arrival)) = connection.input.take() {
                 is_over |= is_old;
