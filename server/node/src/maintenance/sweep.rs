@@ -96,6 +96,7 @@ impl Sweeper {
                 absence_ms: absence.as_millis() as u64,
                 dirty_bytes_max,
                 is_writer: instance.is_writable(),
+                is_replaced: instance.tenure.is_replaced(),
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();
@@ -173,6 +174,8 @@ struct ExpiryPass<'a> {
     /// Size of the loaded and changed objects above which no more keys are loaded until a checkpoint has succeeded.
     dirty_bytes_max: usize,
     is_writer: bool,
+    /// Whether this writer knows of a newer primary in its group.
+    is_replaced: bool,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
     is_passive: bool,
@@ -345,7 +348,7 @@ impl ExpiryPass<'_> {
         swept: &mut SweepResult,
     ) -> bool {
         let (key, passed_ms) = (ended.expired(), self.passed_ms(ended));
-        if key.is_only_here || passed_ms > self.absence_ms {
+        if passed_ms > self.absence_ms {
             return true;
         }
         let is_own = |group: u32| group == self.meta.server_id;
@@ -355,11 +358,16 @@ impl ExpiryPass<'_> {
         if sweep.owes_heartbeat(&key) {
             swept.awaited.insert(self.database.number);
         }
+        // The successor may have written to the key, and the other members confirm the expiry until they hear of it.
+        // Without members, a promoted replica may be an independent copy, which must not hold up expiry.
+        if self.is_replaced {
+            return false;
+        }
         let set_here = ended.by.iter().any(|dot| {
             let origin = commit.history.origins.origin(dot.origin);
             origin.is_some_and(|origin| is_own(origin.server_id))
         });
-        sweep.may_remove(&key) && (set_here || passed_ms > GRACE_MS)
+        sweep.may_remove(&key) && (key.is_only_here || set_here || passed_ms > GRACE_MS)
     }
 
     /// Removes expired fields of a hash with one record. If more are left, the key is found again.
@@ -438,5 +446,61 @@ impl ExpiryPass<'_> {
             event: Event::EXPIRED,
             key,
         }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::machine::Machine;
+    use smallvec::SmallVec;
+    use tandem_config::Config;
+    use tandem_merge::stamp::stamp_of_ms;
+    use tandem_store::tree::Engine;
+    use tandem_store::{Options, Store};
+
+    #[test]
+    fn a_member_that_knows_its_successor_keeps_expired_keys_until_the_absence_bound() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let machine = Machine::default();
+        let disk = Arc::clone(&machine.disk);
+        let engine = Engine::new(8 << 20, 64);
+        let store = Store::open(root, 1, disk, engine, Options::default(), |_, _| {});
+        let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
+        instance.join_group(1, &[]).unwrap();
+        let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
+        let notifier = Notifier::new(Arc::default());
+        let meta = instance.meta();
+        let ended = Ended {
+            key: b"k".to_vec(),
+            end: 0,
+            by: SmallVec::new(),
+            is_only_here: true,
+            is_shown: false,
+            is_unread: false,
+        };
+        let removes = |members: &[u32], is_replaced: bool, passed_ms: u64| {
+            let pass = ExpiryPass {
+                database: &database,
+                notifier: &notifier,
+                meta: &meta,
+                members: members.to_vec(),
+                overdue: Vec::new(),
+                now: stamp_of_ms(passed_ms),
+                absence_ms: 1_000,
+                dirty_bytes_max: 0,
+                is_writer: true,
+                is_replaced,
+                is_passive: false,
+            };
+            let commit = database.commit();
+            let sweep = pass.sweep_of(&commit);
+            pass.may_remove(&commit, &sweep, &ended, &mut SweepResult::default())
+        };
+        assert!(removes(&[1, 2], false, 1));
+        assert!(!removes(&[1, 2], true, 1_000));
+        assert!(removes(&[1, 2], true, 1_001));
+        assert!(removes(&[1], true, 1), "it has no other member");
     }
 }

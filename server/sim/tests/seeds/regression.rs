@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 17] = [
+const FOUND: [(u64, &str); 18] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -57,6 +57,10 @@ const FOUND: [(u64, &str); 17] = [
     (
         108_057,
         "a primary wrote settled heartbeats while it refused a replica that was ahead, and an extended TTL was lost",
+    ),
+    (
+        108_084,
+        "without an operator, a primary that knew its successor removed an expired key, which returned",
     ),
     (
         202_007,

@@ -32,7 +32,9 @@ impl World {
             return Ok(());
         }
         // A replaced primary's successor may have extended a key, or passed it on to a master that has.
-        let is_held = self.is_hub(at) || self.has_lapsed(at);
+        let has_members = identity.members.iter().any(|it| *it != identity.server_id);
+        let is_replaced = has_members && instance.front.tenure.is_replaced();
+        let is_held = self.is_hub(at) || self.has_lapsed(at) || is_replaced;
         let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
         {
             let (commit, group) = (database.commit(), identity.server_id);
