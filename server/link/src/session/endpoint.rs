@@ -10,6 +10,17 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
 
+/// Difference between consecutive run ids of a process. Other instances rely on it.
+const RUN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+/// Largest number of steps between two runs that count as those of one process.
+const RUN_STEPS_MAX: u64 = 1_024;
+
+/// Whether two run ids belong to one process. Those of different processes are a random distance apart.
+pub fn is_same_process(run: u64, other: u64) -> bool {
+    let distances = [run.wrapping_sub(other), other.wrapping_sub(run)];
+    (0..=RUN_STEPS_MAX).any(|steps| distances.contains(&RUN_STEP.wrapping_mul(steps)))
+}
+
 /// One process as an endpoint of all its links, in both directions.
 #[derive(Debug)]
 pub struct Endpoint {
@@ -73,7 +84,7 @@ impl Endpoint {
     /// Begins another run, because data was discarded. Messages in flight refer to the previous run.
     pub fn begin_run(&self) {
         // No id repeats within a process, and the first one is random.
-        self.run.fetch_add(0x9e37_79b9_7f4a_7c15, Ordering::AcqRel);
+        self.run.fetch_add(RUN_STEP, Ordering::AcqRel);
     }
 
     /// Returns the view of a database of another instance in one of that instance's runs.

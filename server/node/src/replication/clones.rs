@@ -6,8 +6,12 @@
 //! ```text
 //! hello of run 1 ─▶ hello of run 2: a restart, or a clone ─▶ hello of run 1: a clone
 //! ```
+//!
+//! A process also begins a run when it discards data. Its hellos use different connections, so one can overtake
+//! another. Such runs do not count as a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_link::endpoint::is_same_process;
 
 /// Largest number of remembered instances. Beyond it, all are forgotten.
 const INSTANCES_MAX: usize = 1_024;
@@ -46,7 +50,7 @@ impl Runs {
             if other == run {
                 return true;
             }
-        } else if known.last != run && known.last != 0 {
+        } else if known.last != 0 && !is_same_process(known.last, run) {
             if known.earlier.len() >= EARLIER_MAX {
                 known.earlier.clear();
             }
@@ -60,6 +64,22 @@ impl Runs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_link::{Endpoint, ReservationTable};
+
+    #[test]
+    fn a_late_hello_from_before_a_discard_is_not_a_clone() {
+        let endpoint = Endpoint::new(1, ReservationTable::default(), 1);
+        let before = endpoint.run();
+        endpoint.begin_run();
+        let after = endpoint.run();
+        let mut runs = Runs::default();
+        for run in [before, after, before, after] {
+            assert!(!runs.is_clone("a", run, Some(before)), "{run}");
+        }
+        assert!(!runs.is_clone("a", 2, Some(after)), "it may be a restart");
+        assert!(!runs.is_clone("a", after, Some(after)));
+        assert!(runs.is_clone("a", 2, Some(after)), "another process");
+    }
 
     #[test]
     fn a_restart_is_not_a_clone() {
