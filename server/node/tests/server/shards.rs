@@ -13,7 +13,7 @@ mod nodes;
 mod scanning;
 mod sharing;
 
-use crate::support::{Client, Site, until};
+use crate::support::{Client, Site, TIMEOUT, until, until_within};
 use std::collections::BTreeMap;
 use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
@@ -149,7 +149,9 @@ impl Cluster {
     fn await_phase(&self, partition: u32, phase: ArrivalPhase) {
         let to = self.map.partitions[partition as usize].to.expect("a move");
         let mut last_reason = String::new();
-        until(&format!("partition {partition} is {phase:?}"), || {
+        let what = format!("partition {partition} is {phase:?}");
+        // Up to three instances get a full resync in turn, on threads of low priority.
+        until_within(3 * TIMEOUT, &what, || {
             let arrival = &self.status(to).arrivals[&partition];
             if arrival.reason != last_reason {
                 eprintln!("partition {partition} at shard {to}: {arrival:?}");

@@ -15,12 +15,17 @@ use tandem_store::Database;
 use tandem_support::client;
 use tempfile::TempDir;
 
-/// Timeout for every wait.
+/// Usual timeout of a wait.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Waits until `holds`; fails with `what` after [`TIMEOUT`].
-pub(crate) fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
+pub(crate) fn until(what: &str, holds: impl FnMut() -> bool) {
+    until_within(TIMEOUT, what, holds);
+}
+
+/// Like [`until`], with another timeout.
+pub(crate) fn until_within(timeout: Duration, what: &str, mut holds: impl FnMut() -> bool) {
+    let deadline = Instant::now() + timeout;
     while !holds() {
         assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         std::thread::sleep(Duration::from_millis(5));
