@@ -4,7 +4,7 @@ use crate::message::{
     FullMode, Hello, HelloDatabase, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
 };
 use tandem_proto::status::LinkKind;
-use tandem_store::Store;
+use tandem_store::{Database, Store};
 
 /// Returns the version vector of each database, and the full resync to request for it.
 pub fn held_databases(
@@ -36,8 +36,19 @@ pub fn held_databases(
 /// Whether the receiver has any objects that a full resync might send again.
 pub fn has_objects_to_compare(store: &Store) -> bool {
     let mut databases = store.opened().chain(store.leftovers());
-    databases
-        .any(|it| it.is_resyncing() || it.remnant_bytes() > 0 || !it.commit().history.vv.is_empty())
+    databases.any(|it| has_objects(it))
+}
+
+fn has_objects(database: &Database) -> bool {
+    database.is_resyncing()
+        || database.remnant_bytes() > 0
+        || !database.commit().history.vv.is_empty()
+}
+
+/// Limits a hello to one database. If that is empty, it gets whole chunks, which need no round trips.
+pub fn limit_to_database(store: &Store, hello: &mut Hello, number: u32) {
+    hello.databases.retain(|held| held.number == number);
+    hello.compares = store.get(number).is_some_and(|it| has_objects(it));
 }
 
 /// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.
