@@ -5,6 +5,7 @@ pub(crate) mod index;
 mod large;
 mod refill;
 mod resumed;
+mod spool;
 pub(crate) mod world;
 
 use super::{Mode, Source};

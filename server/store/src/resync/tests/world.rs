@@ -11,7 +11,7 @@ use fastrand::Rng;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Barrier};
-use tandem_lock::Mutex;
+use tandem_lock::{Mutex, order};
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
@@ -27,6 +27,8 @@ pub(crate) struct Images {
     pub(crate) armed: std::sync::atomic::AtomicBool,
     /// The next manifest waits at this barrier twice, so that a test can act in between.
     pub(crate) pause: Mutex<Option<Arc<Barrier>>>,
+    /// Replaces the space of the real volume.
+    pub(crate) space: Mutex<Option<Space>, order::Innermost>,
 }
 
 /// Returns a temporary copy of a directory.
@@ -69,7 +71,8 @@ impl Disk for Images {
         self.real.create_dir(path)
     }
     fn space(&self, path: &Path) -> io::Result<Space> {
-        self.real.space(path)
+        let space = *self.space.lock();
+        space.map_or_else(|| self.real.space(path), Ok)
     }
     fn read(&self, path: &Path) -> io::Result<Option<Vec<u8>>> {
         self.real.read(path)
