@@ -369,12 +369,24 @@ impl Cells {
         applied
     }
 
-    /// Adds a part to an object that has none of its elements yet.
-    pub(crate) fn absorb(&self, hash: u64, part: Object) -> Result<(), StoreError> {
-        if part.has_contributions() {
+    fn note_contributions_of(&self, object: &Object) {
+        if object.has_contributions() {
             self.contributors.store(OriginSet::ALL.0, Ordering::Release);
             self.remembers.store(true, Ordering::Release);
         }
+    }
+
+    /// Inserts an object in place of one of the tree's [`OldRoots`](crate::tree::OldRoots).
+    pub(crate) fn replace_root(&self, hash: u64, object: Object) -> Result<(), StoreError> {
+        self.note_contributions_of(&object);
+        let mut stripe = self.stripes[stripe_of(hash)].lock();
+        ReadScope::run(|scope| stripe.replace_root(scope, hash, object))?;
+        Ok(())
+    }
+
+    /// Adds a part to an object that has none of its elements yet.
+    pub(crate) fn absorb(&self, hash: u64, part: Object) -> Result<(), StoreError> {
+        self.note_contributions_of(&part);
         let mut stripe = self.stripes[stripe_of(hash)].lock();
         self.load(&mut stripe, hash, part.key())?;
         ReadScope::run(|scope| stripe.join(scope, hash, part, Object::absorb))?;

@@ -41,8 +41,8 @@ impl Remnant {
         Some(Self::new(Arc::new(largest)))
     }
 
-    /// Whether it stays in place of that of a later attempt, which began with its keys but not with its large
-    /// collections. A damaged one always takes its place, so that the next attempt does not fail in the same way.
+    /// Whether it stays in place of that of a later attempt, which may lack its large collections.
+    /// A damaged one always takes its place, so that the next attempt does not fail in the same way.
     pub(crate) fn is_ahead_of(&self, later: &Self) -> bool {
         self.has_pages && self.bytes > later.bytes && !later.is_damaged
     }

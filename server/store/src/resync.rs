@@ -30,6 +30,7 @@ mod full_resync;
 mod image;
 mod ingest;
 mod large;
+mod old_collection;
 mod outline;
 mod packed;
 mod part;

@@ -25,6 +25,7 @@ mod index_state;
 mod list;
 mod memory;
 mod newest_rows;
+mod old_roots;
 mod pages;
 mod piece;
 mod piece_rows;
@@ -50,6 +51,7 @@ pub use engine::Engine;
 pub use error::TreeError;
 pub(crate) use gap::{Contents, Filling, Gap};
 pub(crate) use index_cursor::IndexCursor;
+pub(crate) use old_roots::OldRoots;
 pub(crate) use revision::Revision;
 pub(crate) use row_key::RowKey;
 pub(crate) use salvage::Salvage;
@@ -324,6 +326,14 @@ impl Tree {
     /// Returns the loader of the leaves of large collections.
     pub(crate) fn pages(&self) -> &Arc<Pages> {
         &self.pages
+    }
+
+    /// Returns a loader of the current pages, which later runs do not affect.
+    pub(crate) fn snapshot_of_pages(&self) -> Arc<Pages> {
+        match self.rows.get() {
+            Some(rows) => pages::snapshot(rows, &self.health),
+            None => Arc::clone(&self.pages),
+        }
     }
 
     /// Returns the numbers of all pages, in order.

@@ -13,7 +13,7 @@ use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{hash_key, stripe_of};
 use crate::scan_step::ScanStep;
-use crate::tree::{IndexEdits, Revision, Tree};
+use crate::tree::{IndexEdits, OldRoots, Revision, Tree};
 use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
@@ -147,8 +147,9 @@ fn run(
     let early = || StoreError::from(ResyncError::EndedEarly);
     // Each attempt adds a run.
     room::compact(database, tree)?;
+    let mut roots = OldRoots::new(tree);
     tree.ingest(|_, sink| {
-        let mut revision = Revision::new(tree, sink);
+        let mut revision = Revision::new(tree, sink, &mut roots);
         while merging.next.is_some() {
             match waiting.recv() {
                 Ok(Job::Chunk { chunk, packed, map }) => {
@@ -167,12 +168,13 @@ fn run(
     if merging.next.is_some() {
         return Err(early());
     }
+    roots.settle_dangling(tree)?;
     let contents = TreeContents {
         counts: merging.counts,
         has_counters: merging.counted,
     };
     let side = Side::new(Arc::clone(tree), contents, database.options.large_bytes);
-    let mut large = LargeObjects::new(database, mode, side);
+    let mut large = LargeObjects::new(database, mode, side, roots);
     for Postponed { key, theirs, vv } in merging.large {
         large.merge(&key, None, None, theirs.as_ref(), &vv)?;
     }

@@ -26,7 +26,7 @@ pub(super) fn new_tree(
     bytes: u64,
 ) -> Result<Arc<Tree>, StoreError> {
     let base = choose_base(database, mode, bytes);
-    let shared_bytes = base.as_ref().map_or(0, |it| it.key_bytes());
+    let shared_bytes = base.as_ref().map_or(0, |it| it.shareable_bytes());
     let outgrown_at = *database.outgrown_at.lock();
     let needed = if outgrown_at.is_some_and(|at| at.elapsed() < CAUTIOUS_TIME) {
         let own_bytes = if mode == Mode::Merge {
@@ -47,7 +47,7 @@ pub(super) fn new_tree(
     let tree = database.fresh_tree();
     let mut prepared = tree.mark_as_remnant();
     if let Some(base) = base {
-        prepared = prepared.and_then(|()| tree.share_keys_of(&base));
+        prepared = prepared.and_then(|()| tree.share_rows_of(&base));
     }
     prepared.inspect_err(|_| tree.delete_when_unused())?;
     if check(database, needed).is_err() {
@@ -62,10 +62,10 @@ fn choose_base(database: &Database, mode: Mode, bytes: u64) -> Option<Arc<Tree>>
     let base = match database.remnant() {
         // The last attempt could not read a table, although it drops those with a wrong checksum.
         Some(remnant) if remnant.damage().is_some() => return None,
-        Some(remnant) if remnant.key_bytes() >= own.key_bytes() / 2 => remnant,
+        Some(remnant) if remnant.shareable_bytes() >= own.shareable_bytes() / 2 => remnant,
         _ => own,
     };
-    let is_useful = mode == Mode::Merge || base.key_bytes() / OVERSIZE_FACTOR < bytes;
+    let is_useful = mode == Mode::Merge || base.shareable_bytes() / OVERSIZE_FACTOR < bytes;
     is_useful.then_some(base)
 }
 

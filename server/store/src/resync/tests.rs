@@ -5,6 +5,7 @@ pub(crate) mod index;
 mod large;
 mod refill;
 mod resumed;
+mod shared_pages;
 mod spool;
 pub(crate) mod world;
 

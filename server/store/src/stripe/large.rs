@@ -75,6 +75,20 @@ impl Stripe {
         Some(copy)
     }
 
+    /// Inserts a dirty object whose key has a root in the tree, which neither the counts nor the index include.
+    pub(crate) fn replace_root(&mut self, _: &ReadScope, hash: u64, object: Object) {
+        let key = object.key().to_vec();
+        assert!(
+            self.bucket(hash, &key).is_none(),
+            "an old root is never loaded"
+        );
+        self.insert(hash, object);
+        let object = self.get_mut(hash, &key).expect("inserted above");
+        // A removal has to leave a tombstone.
+        object.set_flags(object.flags() | flags::IN_TREE);
+        self.paged.entry(hash).or_default();
+    }
+
     /// Adds `part` to the resident object of its key with `join`, or inserts it if there is none.
     pub(crate) fn join(
         &mut self,

@@ -1,4 +1,4 @@
-//! Begins a tree with the keys of another one. Tables never change, so both use the same files, by hard links.
+//! Begins a tree with the keys and pages of another one. Tables never change, so both use them, by hard links.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use lsm_tree::{Slice, TableId};
-use tandem_merge::PageId;
 
 use super::files::Files;
 use super::guide::Guide;
 use super::list::Cursor;
+use super::pages;
 use super::piece::Piece;
-use super::row_key::{PAGE_HASH, RowKey};
+use super::row_key::PAGE_HASH;
 use super::rows::Rows;
 use super::version::{Run, Version};
 use super::{Tree, TreeError};
@@ -21,11 +21,35 @@ use crate::disk::{Disk, RealDisk};
 /// An empty file that tells the next start to keep the tree, although no manifest names it.
 const REMNANT_FILE: &str = "REMNANT";
 
-/// Iterates over the parts of a run with the rows of keys, without stubs, index and pages. Skips unreadable ones.
-fn key_pieces(run: &Run) -> impl Iterator<Item = Piece> {
-    let end = Slice::from(&PAGE_HASH.to_be_bytes()[..]);
-    let pieces = run.pieces.iter();
-    pieces.filter_map(move |piece| piece.below(&end).ok()?)
+/// Iterates over the parts of a run with keys and, if wanted, pages. Stubs and the index lie between the two.
+fn shared_pieces(run: &Run, with_pages: bool) -> impl Iterator<Item = lsm_tree::Result<Piece>> {
+    let keys_end = Slice::from(&PAGE_HASH.to_be_bytes()[..]);
+    let first_page = pages::first_row();
+    let of_keys = run.pieces.iter().map(move |it| it.below(&keys_end));
+    let of_pages = run.pieces.iter().map(move |it| it.starting_at(&first_page));
+    let of_pages = with_pages.then_some(of_pages).into_iter().flatten();
+    of_keys.chain(of_pages).filter_map(Result::transpose)
+}
+
+/// Returns the table of each piece that has pages.
+pub(super) fn page_tables(version: &Version) -> Vec<Arc<Guide>> {
+    let first_page = pages::first_row();
+    let pieces = version.runs.iter().flat_map(|run| &run.pieces);
+    let with_pages = pieces.filter(|piece| piece.keys.end > first_page);
+    with_pages.map(|piece| Arc::clone(&piece.guide)).collect()
+}
+
+/// Removes the pages from runs. Reads no table, so a trimmed piece keeps its estimated size.
+fn trim_pages(runs: &mut [Run]) {
+    let first_page = pages::first_row();
+    for run in runs {
+        run.pieces.retain(|piece| piece.keys.start < first_page);
+        if let Some(last) = run.pieces.last_mut()
+            && last.keys.end > first_page
+        {
+            last.keys.end = pages::first_row();
+        }
+    }
 }
 
 impl Tree {
@@ -37,30 +61,37 @@ impl Tree {
         }
     }
 
-    /// Returns the size of the rows that [`share_keys_of`](Self::share_keys_of) would take from this tree.
-    pub(crate) fn key_bytes(&self) -> u64 {
+    /// Returns the size of the rows that [`share_rows_of`](Self::share_rows_of) would take from this tree.
+    pub(crate) fn shareable_bytes(&self) -> u64 {
         let Some(files) = self.files() else {
             return self.disk_bytes();
         };
         let version = files.version();
-        let pieces = version.runs.iter().flat_map(key_pieces);
-        pieces.map(|piece| piece.bytes()).sum()
+        let with_pages = self.damage().is_none();
+        let runs = version.runs.iter();
+        let pieces = runs.flat_map(|run| shared_pieces(run, with_pages));
+        pieces.flatten().map(|piece| piece.bytes()).sum()
     }
 
-    /// Fills an empty tree with the rows of the keys in `base`.
+    /// Fills an empty tree with the rows of the keys in `base`, and with its pages if all tables can be shared.
     ///
     /// A table that cannot be linked is left out, so rows may be missing or outdated. Only a [`Revision`](super::Revision)
     /// of all keys makes the tree usable.
-    pub(crate) fn share_keys_of(&self, base: &Self) -> Result<(), TreeError> {
+    pub(crate) fn share_rows_of(&self, base: &Self) -> Result<(), TreeError> {
         assert!(self.is_empty(), "only a new tree shares tables");
         let rows = self.created()?;
+        let with_pages = base.damage().is_none();
         match (rows, base.rows.get()) {
             (Rows::Files { files, .. }, Some(Rows::Files { files: theirs, .. })) => {
-                let linked = link_all(files, &theirs.version());
+                let linked = link_all(files, &theirs.version(), with_pages);
                 linked.map_err(|error| self.error("register tables of", error.into()))?;
             }
             (Rows::Memory(tree), Some(Rows::Memory(theirs))) => {
-                let pairs = theirs.range(..PAGE_HASH.to_be_bytes().to_vec()).into_iter();
+                let keys_end = Slice::from(&PAGE_HASH.to_be_bytes()[..]);
+                let first_page = pages::first_row();
+                let pairs = theirs.range(..).into_iter();
+                let pairs =
+                    pairs.filter(|(key, _)| *key < keys_end || (with_pages && *key >= first_page));
                 tree.ingest(
                     pairs
                         .map(|(key, state)| (key.to_vec(), Some(state)))
@@ -79,11 +110,34 @@ impl Tree {
         self.shares_tables.load(Ordering::Acquire)
     }
 
-    /// Whether any large collection was written to the tree. Its pages cannot be shared.
+    /// Whether the tree has rows of pages. If not, its roots may refer to those of another tree. Reads no table.
     pub(crate) fn has_pages(&self) -> bool {
-        let RowKey(first) = RowKey::of_page(PageId::MIN);
-        let mut rows = self.rows_between(&first, &[u8::MAX; 16]);
-        rows.next().is_some_and(|row| row.is_ok())
+        match self.rows.get() {
+            None => false,
+            Some(Rows::Files { files, .. }) => !page_tables(&files.version()).is_empty(),
+            Some(Rows::Memory(tree)) => {
+                tree.last_key().is_some_and(|key| key >= pages::first_row())
+            }
+        }
+    }
+
+    /// Removes all pages at once. Only for a tree that has no readers yet.
+    pub(crate) fn drop_pages(&self) -> Result<(), TreeError> {
+        match self.created()? {
+            Rows::Files { files, .. } => {
+                let dropped = files.commit(|version| {
+                    let mut runs = version.runs.clone();
+                    trim_pages(&mut runs);
+                    Version::new(runs, version.cursor.clone())
+                });
+                dropped.map_err(|error| self.error("register tables of", error.into()))
+            }
+            Rows::Memory(tree) => {
+                let pairs = tree.range(pages::first_row().to_vec()..).into_iter();
+                tree.ingest(pairs.map(|(key, _)| (key.to_vec(), None)).collect());
+                Ok(())
+            }
+        }
     }
 
     /// Marks the tree as the remnant of a full resync. Losing the mark only loses the progress of that resync.
@@ -109,24 +163,35 @@ impl Tree {
     }
 }
 
-fn link_all(files: &Files, base: &Version) -> io::Result<()> {
+fn link_all(files: &Files, base: &Version, with_pages: bool) -> io::Result<()> {
     let mut linked = BTreeMap::<TableId, Option<Arc<Guide>>>::new();
+    let mut link = |piece: Piece| {
+        let entry = linked.entry(piece.guide.table.id());
+        let guide = entry
+            .or_insert_with(|| files.link_table(&piece.guide).ok())
+            .clone()?;
+        Some(Piece { guide, ..piece })
+    };
     let mut runs = Vec::new();
+    let mut is_complete = true;
     for run in base.runs.iter().rev() {
-        let pieces = key_pieces(run).filter_map(|piece| {
-            let entry = linked.entry(piece.guide.table.id());
-            let guide = entry
-                .or_insert_with(|| files.link_table(&piece.guide).ok())
-                .clone()?;
-            Some(Piece { guide, ..piece })
-        });
+        let mut pieces = Vec::new();
+        for piece in shared_pieces(run, with_pages) {
+            match piece.ok().and_then(&mut link) {
+                Some(piece) => pieces.push(piece),
+                None => is_complete = false,
+            }
+        }
         runs.push(Run {
             id: files.new_run(),
-            pieces: pieces.collect(),
+            pieces,
             is_draining: false,
         });
     }
     runs.reverse();
+    if !is_complete {
+        trim_pages(&mut runs);
+    }
     files.sync_table_names()?;
     files.commit(|_| Version::new(runs, Cursor::default()))
 }

@@ -17,7 +17,7 @@ const VALUE_BYTES: usize = 200;
 const DATA_BYTES: usize = KEYS * VALUE_BYTES;
 const CHUNK_BYTES: usize = 1 << 16;
 
-fn noise(random: &mut Rng) -> [u8; VALUE_BYTES] {
+pub(super) fn noise(random: &mut Rng) -> [u8; VALUE_BYTES] {
     let mut value = [0; VALUE_BYTES];
     random.fill(&mut value);
     value
@@ -58,7 +58,7 @@ fn master_with_large_collections() -> Site {
 }
 
 /// Returns a copy on disk that numbers the origins differently.
-fn copy(source: &Site) -> Site {
+pub(super) fn copy(source: &Site) -> Site {
     let mut site = Site::new(2, 0).write_as_master();
     site.command(|draft| draft.set(b"key-1", b"gone", NEVER));
     site.command(|draft| {
@@ -81,12 +81,12 @@ fn unshared_bytes(tree: &Path) -> usize {
         .sum()
 }
 
-struct Cost {
-    sent_bytes: usize,
-    written_bytes: usize,
+pub(super) struct Cost {
+    pub(super) sent_bytes: usize,
+    pub(super) written_bytes: usize,
 }
 
-fn finish(source: &Site, receiver: &Site, mode: Mode) -> Cost {
+pub(super) fn finish(source: &Site, receiver: &Site, mode: Mode) -> Cost {
     let resync = Resync::scanned(source, receiver, mode);
     let cost = Cost {
         sent_bytes: resync.sent_bytes,
@@ -108,7 +108,7 @@ fn transfer(source: &Site, receiver: &Site, bytes: usize) -> Resync {
     resync
 }
 
-fn crash(site: &mut Site) {
+pub(super) fn crash(site: &mut Site) {
     let directory = copy_of(site.directory.path());
     site.database = open(directory.path());
     site.directory = directory;
@@ -163,6 +163,7 @@ fn shared_rows_without_their_pages_do_not_count_as_damage() {
     let receiver = copy(&source);
     drop(transfer(&source, &receiver, 0));
     let remnant = receiver.database.remnant().unwrap();
+    remnant.drop_pages().unwrap();
     finish(&source, &receiver, Mode::Replace);
     assert_eq!(remnant.damage(), None);
 }
