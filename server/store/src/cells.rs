@@ -34,7 +34,7 @@ use crate::prefetch::TableHint;
 use crate::readers::Readers;
 use crate::record_info::RecordInfo;
 use crate::stripe::{Bucket, Changes, Stripe, WARMED};
-use crate::tree::{ReadScope, Tree};
+use crate::tree::{ReadScope, RowKey, Tree};
 use crate::usage::{Snapshot, Usage};
 use smallvec::SmallVec;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -65,6 +65,8 @@ pub struct Cells {
     last_large: Mutex<Option<(u64, Instant)>>,
     /// Minimum size of a collection that is stored leaf by leaf.
     large_bytes: usize,
+    /// Whether these are the objects of a replay, which needs the outdated rows that the tree refuses to others.
+    pub(crate) reads_refused_keys: bool,
     snapshots: snapshots::Snapshots,
     /// The counts of the last report.
     reported: Mutex<Counts>,
@@ -109,6 +111,7 @@ impl Cells {
             observer: OnceLock::new(),
             last_large: Mutex::new(None),
             large_bytes,
+            reads_refused_keys: false,
             snapshots: snapshots::Snapshots::default(),
             reported: Mutex::default(),
             copies: Mutex::default(),
@@ -268,7 +271,7 @@ impl Cells {
             let tree = self.tree();
             let version = tree.version();
             let stored = MutexGuard::unlocked(stripe, || {
-                ReadScope::try_run(|scope| read_from(scope, &tree, hash, key))
+                ReadScope::try_run(|scope| self.read_from(scope, &tree, hash, key))
             })?;
             is_read = true;
             // Meanwhile another thread may have loaded, changed, checkpointed and unloaded the key.
@@ -296,7 +299,24 @@ impl Cells {
         hash: u64,
         key: &[u8],
     ) -> Result<Option<Object>, StoreError> {
-        read_from(scope, &self.tree(), hash, key)
+        self.read_from(scope, &self.tree(), hash, key)
+    }
+
+    fn read_from(
+        &self,
+        scope: &ReadScope,
+        tree: &Tree,
+        hash: u64,
+        key: &[u8],
+    ) -> Result<Option<Object>, StoreError> {
+        let state = if self.reads_refused_keys {
+            tree.row(&RowKey::of_key(hash, key))?
+        } else {
+            tree.get(hash, key)?
+        };
+        Ok(state
+            .map(|state| tree.load(scope, key, &state))
+            .transpose()?)
     }
 
     /// Makes sure that a key's object is in memory; its stripe must be among the guards.
@@ -481,16 +501,4 @@ impl Cells {
         }
         self.replace_tree(other.tree())
     }
-}
-
-fn read_from(
-    scope: &ReadScope,
-    tree: &Tree,
-    hash: u64,
-    key: &[u8],
-) -> Result<Option<Object>, StoreError> {
-    let state = tree.get(hash, key)?;
-    Ok(state
-        .map(|state| tree.load(scope, key, &state))
-        .transpose()?)
 }

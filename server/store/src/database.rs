@@ -15,6 +15,7 @@ mod evict_keys;
 mod forget;
 mod key;
 mod keyspace;
+mod left_out;
 mod locked;
 mod open;
 mod partition;

@@ -74,6 +74,7 @@ use row_key::HASH_BYTES;
 use rows::{Purpose, Rows};
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -228,13 +229,22 @@ impl Tree {
 
     /// Makes reads of these keys fail, because their rows are outdated and damage prevents their update.
     pub(crate) fn refuse_keys(&self, keys: BTreeSet<Vec<u8>>) {
-        let is_first = self.health.unknown.set(keys).is_ok();
-        assert!(is_first, "only recovery refuses keys, and only once");
+        self.health.refuse(keys);
     }
 
-    /// Whether recovery has refused keys.
+    /// Whether the keys that recovery has refused are still unreadable.
     pub(crate) fn refuses_keys(&self) -> bool {
-        self.health.unknown.get().is_some()
+        self.health.refuses_keys()
+    }
+
+    /// Allows reads of those keys again. Their current objects must be in memory.
+    pub(crate) fn end_refusal(&self) {
+        self.health.end_refusal();
+    }
+
+    /// Fails if a refused key has one of these hashes.
+    pub(crate) fn check_known_range(&self, hashes: RangeInclusive<u64>) -> Result<(), TreeError> {
+        self.health.check_known_range(hashes)
     }
 
     /// Returns the error for a read of a refused key.

@@ -174,7 +174,7 @@ pub(crate) fn log_recovery(database: u32, report: &OpenReport) {
         tracing::error!(
             database,
             keys = report.unknown_keys,
-            "recent writes need a damaged data file: read-only, and without their keys, until a refill from another instance"
+            "recent writes need a damaged data file: read-only, and without their keys, until a repair from another instance"
         );
     }
     if report.given_up > 0 {

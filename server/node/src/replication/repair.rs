@@ -118,6 +118,8 @@ fn sources(shared: &Shared) -> Vec<Target> {
     let mut targets: Vec<Target> = meta.follow.into_iter().collect();
     targets.extend(shared.repair.replicas());
     targets.extend(meta.siblings.into_iter().filter_map(|it| it.target));
+    // Without a primary, voters know each other only from this list.
+    targets.extend_from_slice(&shared.instance.config.read().sync_voters);
     targets.extend(meta.peers.into_iter().map(|it| it.target));
     let mut seen = BTreeSet::new();
     targets.retain(|target| seen.insert(target.clone()));

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tandem_store::database::{Retention, ScrubStage};
 
 use crate::healing::saved_table;
-use crate::quorum::group;
+use crate::quorum::{await_voters, group};
 use crate::support::{Site, bulk, converged, pair, until};
 
 const KEYS: usize = 1_000;
@@ -198,4 +198,59 @@ fn a_master_whose_log_needs_a_damaged_block_starts_with_its_other_keys() {
     assert_eq!(unreadable(&one), BTreeSet::new());
     assert_eq!(one.client().text(&["GET", "count"]), "new");
     converged(&one, &two);
+}
+
+/// Sets all keys on the first instance, and waits for the others.
+fn set_all(sites: &[Site], value: &str) {
+    let mut all = vec!["MSET".to_owned()];
+    for key in 0..KEYS {
+        all.extend([format!("key:{key}"), value.to_owned()]);
+    }
+    sites[0].client().ok(&all);
+    for site in sites {
+        converged(&sites[0], site);
+    }
+}
+
+/// Restarts all instances with different bad blocks that their replays need, and waits until they have healed.
+fn heal_after_damaged_start(sites: &mut [Site]) {
+    set_all(sites, &"older".repeat(40));
+    for site in &*sites {
+        site.database(0).begin_segment();
+        site.database(0).sync().expect("syncs");
+    }
+    let tables: Vec<PathBuf> = sites.iter().map(saved_table).collect();
+    set_all(sites, &value());
+    for ((site, table), percent) in sites.iter_mut().zip(&tables).zip([20, 50, 80]) {
+        let purged = site.database(0).purge(u64::MAX, Retention::default());
+        assert!(purged.expect("purges").0 > 0);
+        site.end();
+        flip(table, percent);
+    }
+    sites.iter_mut().for_each(Site::begin);
+    for site in &*sites {
+        until("it is intact", || site.status().eligible);
+        assert_eq!(site.database(0).cells.keys(), KEYS as i64);
+    }
+}
+
+#[test]
+fn masters_whose_logs_all_need_a_bad_block_heal() {
+    let mut sites: [Site; 2] = pair(&["--scrub-rate", "0"]).into();
+    heal_after_damaged_start(&mut sites);
+    for site in &sites {
+        until("it is writable", || site.status().writable);
+        assert_eq!(unreadable(site), BTreeSet::new());
+    }
+    set_all(&sites, "later");
+}
+
+#[test]
+fn voters_whose_logs_all_need_a_bad_block_heal() {
+    let mut sites = group(&["--scrub-rate", "0"]);
+    heal_after_damaged_start(&mut sites);
+    await_voters(&sites[0], 3);
+    assert_eq!(unreadable(&sites[0]), BTreeSet::new());
+    converged(&sites[0], &sites[1]);
+    converged(&sites[0], &sites[2]);
 }

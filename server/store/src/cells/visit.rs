@@ -138,6 +138,7 @@ impl<'c> Visit<'c> {
         let batch = self.read_current(&mut stripe, from)?;
         self.tombstones += batch.tombstones;
         let last = batch.next.map_or(id.last(), |next| next - 1);
+        self.cells.tree().check_known_range(from..=last)?;
         let stored = batch.stored.into_iter().map(Ok);
         let each = |hash, object: &Object| each(hash, object, &stripe.origins);
         let wants_more = ReadScope::try_run(|scope| {
@@ -235,6 +236,7 @@ impl Cells {
         each: impl FnMut(u64, &Object) -> bool,
     ) -> Result<bool, StoreError> {
         let first = id.first().max(from);
+        self.tree().check_known_range(first..=id.last())?;
         let scan = || self.tree().scan(first, id.last());
         let stored = self.needs_tree(stripe, id).then(scan).into_iter().flatten();
         self.visit_merged(scope, stripe, first..=id.last(), stored, each)

@@ -31,6 +31,9 @@ impl Database {
         let Some(cut) = self.set_aside(kept)? else {
             return Ok(false);
         };
+        if self.cells.tree().refuses_keys() {
+            return Ok(false);
+        }
         let Some((replay, counts)) = self.replay_up_to(cut)? else {
             return Ok(false);
         };
@@ -44,7 +47,7 @@ impl Database {
     }
 
     /// Builds the state at an LSN, unless the checkpoint is of no use for that. Also returns the counts of the tree.
-    fn replay_up_to(&self, cut: u64) -> Result<Option<(Replay, Counts)>, StoreError> {
+    pub(super) fn replay_up_to(&self, cut: u64) -> Result<Option<(Replay, Counts)>, StoreError> {
         let tree = self.cells.tree();
         let manifest = Manifest::load(&*self.disk, &self.directory);
         let Ok(Some((mut manifest, _))) = manifest.map_err(StoreError::io("read the manifest"))?
@@ -61,11 +64,14 @@ impl Database {
         if let Some(summary) = summary {
             (manifest.counts, copies) = (summary.counts, summary.copies);
         }
-        let origins = Arc::new(self.commit().history.origins.clone());
+        manifest.history.origins = self.commit().history.origins.clone();
+        // An origin that is complete now may not have been at the time of a record (rule 9).
+        manifest.history.find_complete(None, None);
+        let origins = Arc::new(manifest.history.origins.clone());
         let (contents, large_bytes) = (manifest.contents(), self.options.large_bytes);
-        let cells = Cells::new(tree, &origins, contents, large_bytes);
+        let mut cells = Cells::new(tree, &origins, contents, large_bytes);
+        cells.reads_refused_keys = true;
         cells.restore_copies(copies);
-        manifest.history.origins = (*origins).clone();
         let fresh = super::open::fresh_trees(&self.engine, &self.directory, &self.next_tree);
         let mut replay = Replay::new(cells, manifest.history, fresh, Repair::Refuse);
         let mut reader = LogReader::open(Arc::clone(&self.log), manifest.replay_from)

@@ -1,7 +1,7 @@
 //! Keys whose value recovery cannot determine, because one of their records needs a damaged part of the tree.
 //!
 //! Such a record is left out, and reads of its keys fail. All other keys keep their exact values. The database takes no
-//! records and writes no checkpoint until a full resync has replaced it, so the log keeps the record.
+//! records and writes no checkpoint until a repair or a full resync has healed it, so the log keeps the record.
 
 use crate::cells::Cells;
 use crate::error::StoreError;

@@ -7,7 +7,9 @@ use tandem_merge::{History, RecordHeader, VersionVector};
 use super::error::RepairError;
 use crate::background::yield_core;
 use crate::database::{Database, Upkeep};
+use crate::error::StoreError;
 use crate::log::{Class, LogReader};
+use crate::manifest::Manifest;
 use crate::tree::Tree;
 
 /// A consistent view of a database. The tree has the effects of all records up to `replay_from`, and none after `head`.
@@ -18,7 +20,7 @@ pub(super) struct Baseline {
     /// The other side's history, with local indexes.
     pub(super) theirs: History,
     pub(super) replay_from: u64,
-    pub(super) head: u64,
+    head: u64,
     log: LogReader,
 }
 
@@ -37,9 +39,7 @@ impl Baseline {
         let has_holes = [&history.vv, &theirs.vv]
             .into_iter()
             .any(VersionVector::has_holes);
-        // A record that recovery has left out is still in the log, and no checkpoint has followed it.
-        let is_complete = database.check_complete().is_ok() || database.cells.tree().refuses_keys();
-        if has_holes || history.lost != theirs.lost || !is_complete {
+        if has_holes || history.lost != theirs.lost || !is_recoverable(database) {
             return Err(RepairError::Incomplete);
         }
         if upkeep.tree_changed {
@@ -66,6 +66,15 @@ impl Baseline {
         })
     }
 
+    /// Returns the LSN after which the tree has no effect of a record. No checkpoint may have followed the view.
+    pub(super) fn newest_in_tree(&self) -> u64 {
+        match self.tree.summary() {
+            Ok(Some(summary)) => summary.last_record.max(self.replay_from),
+            Ok(None) => self.replay_from,
+            Err(_) => self.head,
+        }
+    }
+
     /// Calls `each` with the end, header and effects of all records that the tree or the other side may lack.
     pub(super) fn read_log(
         &mut self,
@@ -80,4 +89,26 @@ impl Baseline {
         }
         Ok(())
     }
+}
+
+/// Whether the tree and the log together have the effects of all records that are held.
+pub(super) fn is_recoverable(database: &Database) -> bool {
+    // A record that recovery has left out is still in the log, and no checkpoint has followed it.
+    database.check_complete().is_ok() || database.cells.tree().refuses_keys()
+}
+
+/// Returns the history of the last checkpoint, with all origins that are known now.
+pub(super) fn saved_history(database: &Database, upkeep: &Upkeep) -> Result<History, RepairError> {
+    let loaded = Manifest::load(&*database.disk, &database.directory);
+    let Ok(Some((manifest, _))) = loaded.map_err(StoreError::io("read the manifest"))? else {
+        return Err(RepairError::Incomplete);
+    };
+    if manifest.tree != database.cells.tree().name() || manifest.replay_from != upkeep.replay_from {
+        return Err(RepairError::Replaced);
+    }
+    let mut history = manifest.history;
+    history
+        .origins
+        .clone_from(&database.commit().history.origins);
+    Ok(history)
 }

@@ -6,6 +6,8 @@ use std::ops::Range;
 use tandem_merge::{Admission, Effect, EffectReader, History, Object, RecordHeader};
 
 use super::error::RepairError;
+use crate::counts::Counts;
+use crate::due::Due;
 use crate::hash::hash_key;
 use crate::record_info::RecordInfo;
 use crate::tree::RowKey;
@@ -18,6 +20,7 @@ const OBJECT_BYTES_MAX: usize = 32 << 20;
 const ENTRY_BYTES: usize = 96;
 
 /// The state of a key in a copy.
+#[derive(Clone)]
 pub(super) enum State {
     Known(Object),
     /// The key is large, or has the effect of a record that the receiver lacks.
@@ -39,6 +42,7 @@ pub(super) fn row_of(key: &[u8]) -> Vec<u8> {
 }
 
 /// All keys of a range as of a history.
+#[derive(Clone)]
 pub(super) struct RangeCopy {
     pub(super) rows: Range<Vec<u8>>,
     pub(super) history: History,
@@ -118,6 +122,34 @@ impl RangeCopy {
             self.put(row, state);
         }
         Ok(())
+    }
+
+    /// Makes those keys of a record unknown that are counted or indexed differently in `later`.
+    pub(super) fn keep_equivalent(
+        &mut self,
+        later: &Self,
+        effects: &[u8],
+    ) -> Result<(), RepairError> {
+        let mut reader = EffectReader::new(effects);
+        while let Some(effect) = reader.next_effect()? {
+            let row = row_of(effect.key().ok_or(RepairError::Replaced)?);
+            if self.accounting(&row) != later.accounting(&row) {
+                self.put(row, State::Unknown);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns a row's share of the key counts and its place in the index by time, if they are known.
+    fn accounting(&self, row: &[u8]) -> Option<(Counts, Due)> {
+        if row >= self.rows.end.as_slice() {
+            return None;
+        }
+        match self.states.get(row) {
+            Some(State::Known(object)) => Some((Counts::of(object), Due::of(object.summary()))),
+            Some(State::Unknown | State::Unsaved) => None,
+            None => Some((Counts::default(), Due::NEVER)),
+        }
     }
 
     /// Replaces the states of the keys that a record changes.

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use tandem_merge::codec::{Reader, put_prefixed};
 use tandem_merge::{History, Object, OriginIndex, VersionVector};
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, is_recoverable, saved_history};
 use super::error::RepairError;
 use super::range_copy::{RangeCopy, State, row_of};
 use crate::database::Database;
@@ -50,22 +50,29 @@ impl LostRange {
 }
 
 impl Database {
-    /// Runs the next step of a repair, which writes at most the rows of one table. Blocks; for one thread at a time.
+    /// Runs the next step of a repair, which writes at most the rows of one table, or repeats the replay of recovery.
+    /// Blocks; for one thread at a time.
     pub fn repair_step(&self) -> Result<RepairStep, RepairError> {
         let tree = self.cells.tree();
         if tree.damage().is_none() {
             return Ok(RepairStep::Done);
         }
-        if self.has_holes() || self.check_complete().is_err() {
+        if self.has_holes() || !is_recoverable(self) {
             return Err(RepairError::Incomplete);
         }
         let gap = match tree.salvage_step()? {
             Salvage::Advanced => return Ok(RepairStep::Advanced),
+            Salvage::NeedsReplay => {
+                if !self.replay_left_out()? {
+                    return Err(RepairError::Replaced);
+                }
+                return Ok(RepairStep::Advanced);
+            }
             Salvage::Unlocated => return Err(RepairError::Unlocated),
             Salvage::Blocked(gap) => *gap,
         };
         let filling = match gap.contents {
-            Contents::Keys => return Ok(RepairStep::Needs(Box::new(self.lost_range(tree, gap)))),
+            Contents::Keys => return Ok(RepairStep::Needs(Box::new(self.lost_range(tree, gap)?))),
             Contents::Summary => self.renew_summary(&tree, &gap)?,
             // A string need not have a stub.
             Contents::Stubs => Filling::empty(&gap),
@@ -80,18 +87,23 @@ impl Database {
         Ok(RepairStep::Advanced)
     }
 
-    fn lost_range(&self, tree: Arc<Tree>, gap: Gap) -> LostRange {
-        let history = self.commit().history.clone();
+    fn lost_range(&self, tree: Arc<Tree>, gap: Gap) -> Result<LostRange, RepairError> {
+        let history = if tree.refuses_keys() {
+            // No checkpoint can hide the rows of changed keys, so they are needed as they were.
+            saved_history(self, &self.upkeep.lock())?
+        } else {
+            self.commit().history.clone()
+        };
         let mut request = Vec::new();
         put_prefixed(&mut request, &gap.rows.start);
         put_prefixed(&mut request, &gap.rows.end);
         history.encode(&mut request);
-        LostRange {
+        Ok(LostRange {
             tree,
             gap,
             held: history.vv,
             request,
-        }
+        })
     }
 
     /// Hides a lost summary behind that of a new checkpoint.
@@ -182,6 +194,10 @@ impl Database {
             };
             copy.put(row_of(key), state);
         }
+        if lost.tree.refuses_keys() {
+            advance_for_replay(&mut copy, &mut baseline)?;
+            return Ok(copy);
+        }
         let saved = baseline.replay_from;
         baseline.read_log(|lsn, header, effects| {
             if lsn <= saved {
@@ -192,4 +208,24 @@ impl Database {
         })?;
         Ok(copy)
     }
+}
+
+/// Brings all keys of a copy to the start of the last checkpoint, including those that have changed since.
+///
+/// A lost row may also have had the effects of records that arrived during that checkpoint. The replay repeats those,
+/// but it would not correct the key counts or the index by time, so they must not depend on such a record.
+fn advance_for_replay(copy: &mut RangeCopy, baseline: &mut Baseline) -> Result<(), RepairError> {
+    let saved = baseline.replay_from;
+    let newest = baseline.newest_in_tree();
+    let mut later: Option<RangeCopy> = None;
+    baseline.read_log(|lsn, header, effects| {
+        if lsn <= saved {
+            copy.apply(header, effects)?;
+        } else if lsn <= newest {
+            let later = later.get_or_insert_with(|| copy.clone());
+            later.apply(header, effects)?;
+            copy.keep_equivalent(later, effects)?;
+        }
+        Ok(())
+    })
 }

@@ -9,12 +9,10 @@ use lsm_tree::Slice;
 use tandem_merge::codec::{Reader, put_prefixed};
 use tandem_merge::{Dot, History, Object, is_paged};
 
-use super::baseline::Baseline;
+use super::baseline::{Baseline, saved_history};
 use super::error::RepairError;
 use super::range_copy::{RangeCopy, State};
 use crate::database::Database;
-use crate::error::StoreError;
-use crate::manifest::Manifest;
 use crate::resync::pack_object;
 use crate::tree::{RowKey, TreeError};
 
@@ -31,14 +29,9 @@ impl Database {
 
         let upkeep = self.upkeep.lock();
         let mut baseline = Baseline::take(self, &upkeep, &theirs)?;
-        let saved = self.saved_history(&baseline)?;
+        let saved = saved_history(self, &upkeep)?;
         let stored = baseline.tree.rows_between(start, end);
-        // The tree has no effect of a record after this LSN.
-        let newest = match baseline.tree.summary() {
-            Ok(Some(summary)) => summary.last_record.max(baseline.replay_from),
-            Ok(None) => baseline.replay_from,
-            Err(_) => baseline.head,
-        };
+        let newest = baseline.newest_in_tree();
         drop(upkeep);
 
         let mut copy = RangeCopy::new(start.to_vec()..end.to_vec(), saved);
@@ -58,20 +51,6 @@ impl Database {
             }
         })?;
         Ok(encode(&copy))
-    }
-
-    /// Returns the history of the last checkpoint.
-    fn saved_history(&self, baseline: &Baseline) -> Result<History, RepairError> {
-        let loaded = Manifest::load(&*self.disk, &self.directory);
-        let Ok(Some((manifest, _))) = loaded.map_err(StoreError::io("read the manifest"))? else {
-            return Err(RepairError::Incomplete);
-        };
-        if manifest.tree != baseline.tree.name() || manifest.replay_from != baseline.replay_from {
-            return Err(RepairError::Replaced);
-        }
-        let mut history = manifest.history;
-        history.origins.clone_from(&baseline.history.origins);
-        Ok(history)
     }
 }
 

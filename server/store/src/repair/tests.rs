@@ -1,18 +1,24 @@
 //! Repairs between databases with damaged tables.
 
+mod interrupted;
+mod left_out;
+
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, NEVER};
+use tempfile::TempDir;
 
 use super::{RepairError, RepairStep};
-use crate::database::Database;
+use crate::database::{Database, Options, Repair, Retention};
+use crate::disk::{Disk, RealDisk};
 use crate::due::Lane;
-use crate::resync::tests::world::{LATE_MS, Link, Site, digest, open, unload_all};
-use crate::tree::IndexKey;
+use crate::resync::tests::world::{LATE_MS, Link, Site, copy_of, digest, open, unload_all};
+use crate::tree::{Engine, IndexKey};
 
 const KEYS: usize = 200;
 
@@ -33,7 +39,8 @@ fn set(site: &mut Site, keys: Range<usize>) {
 }
 
 fn send(from: &Site, to: &Site) {
-    Link::new(&from.database, 0).apply(&to.database, u64::MAX);
+    let oldest = from.database.log.oldest_lsn();
+    Link::new(&from.database, oldest).apply(&to.database, u64::MAX);
 }
 
 fn save(site: &Site) {
@@ -50,6 +57,55 @@ fn pair() -> (Site, Site) {
     save(&one);
     save(&two);
     (one, two)
+}
+
+/// Like [`save`], so that the log so far can be purged.
+fn save_in_new_segment(site: &Site) {
+    site.database.begin_segment();
+    site.database.sync().unwrap();
+    save(site);
+}
+
+fn purge(database: &Database) {
+    assert!(database.purge(u64::MAX, Retention::default()).unwrap().0 > 0);
+}
+
+/// Returns masters with the same keys, which are no longer in their logs.
+fn purged_sites<const COUNT: usize>() -> [Site; COUNT] {
+    let mut sites: [Site; COUNT] =
+        std::array::from_fn(|at| Site::new(at as u32 + 1, 0).write_as_master());
+    set(&mut sites[0], 0..KEYS);
+    for site in &sites[1..] {
+        send(&sites[0], site);
+    }
+    for site in &sites {
+        save_in_new_segment(site);
+        purge(&site.database);
+    }
+    sites
+}
+
+/// Like [`Site::after_crash`], for an instance that others can repair.
+fn recovered(site: &Site) -> (TempDir, Arc<Database>) {
+    site.database.flush_all().unwrap();
+    let directory = copy_of(site.directory.path());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let options = Options {
+        repair: Repair::Fill,
+        ..site.database.options.clone()
+    };
+    let engine = Engine::new(4 << 20, 64);
+    let (database, _) = Database::open(0, directory.path(), &disk, &engine, options).unwrap();
+    (directory, database)
+}
+
+/// Restarts with a bad byte that the replay needs.
+fn restart_with_damage(site: &mut Site, at: usize) {
+    damage(&site.database, |bytes| bytes[at] ^= 1);
+    let (directory, database) = recovered(site);
+    assert!(database.check_complete().is_err());
+    site.database = database;
+    site.directory = directory;
 }
 
 fn newest_table(database: &Database) -> PathBuf {

@@ -3,14 +3,16 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use lsm_tree::TableId;
 use tandem_lock::{Mutex, order};
 
 use super::TreeError;
+use crate::hash::hash_key;
 
 const FILE: &str = "DAMAGED";
 /// The progress of an unfinished scrub.
@@ -18,14 +20,21 @@ const SCRUB_FILE: &str = "SCRUB";
 /// The id of the table that a repair has last begun to replace.
 const REPAIR_FILE: &str = "REPAIR";
 
+/// Keys whose rows lack a record that could not be replayed.
+#[derive(Debug)]
+struct Refusal {
+    keys: BTreeSet<Vec<u8>>,
+    hashes: BTreeSet<u64>,
+    has_ended: AtomicBool,
+}
+
 #[derive(Debug)]
 pub(super) struct Health {
     pub(super) directory: PathBuf,
     damage: Mutex<Option<String>, order::Innermost>,
     /// Number of times that this process has found damage.
     findings: AtomicU64,
-    /// Keys whose rows lack a record that could not be replayed.
-    pub(super) unknown: OnceLock<BTreeSet<Vec<u8>>>,
+    refusal: OnceLock<Refusal>,
 }
 
 impl Health {
@@ -34,7 +43,7 @@ impl Health {
             directory: directory.to_path_buf(),
             damage: Mutex::default(),
             findings: AtomicU64::new(0),
-            unknown: OnceLock::new(),
+            refusal: OnceLock::new(),
         }
     }
 
@@ -71,10 +80,52 @@ impl Health {
         written.map_err(|error| self.error("repair", error.into()))
     }
 
+    pub(super) fn refuse(&self, keys: BTreeSet<Vec<u8>>) {
+        let hashes = keys.iter().map(|key| hash_key(key)).collect();
+        let refusal = Refusal {
+            keys,
+            hashes,
+            has_ended: AtomicBool::new(false),
+        };
+        let is_first = self.refusal.set(refusal).is_ok();
+        assert!(is_first, "only recovery refuses keys, and only once");
+    }
+
+    #[inline]
+    fn current_refusal(&self) -> Option<&Refusal> {
+        self.refusal
+            .get()
+            .filter(|it| !it.has_ended.load(Ordering::Acquire))
+    }
+
+    pub(super) fn refuses_keys(&self) -> bool {
+        self.current_refusal().is_some()
+    }
+
+    pub(super) fn end_refusal(&self) {
+        if let Some(refusal) = self.refusal.get() {
+            refusal.has_ended.store(true, Ordering::Release);
+        }
+    }
+
+    /// Fails if the value of a key with one of these hashes is unknown.
+    pub(super) fn check_known_range(&self, hashes: RangeInclusive<u64>) -> Result<(), TreeError> {
+        if let Some(refusal) = self.current_refusal()
+            && !hashes.is_empty()
+            && refusal.hashes.range(hashes).next().is_some()
+        {
+            return Err(self.unknown_key_error());
+        }
+        Ok(())
+    }
+
     /// Fails for a key whose value is unknown.
     #[inline]
     pub(super) fn check_known(&self, key: &[u8]) -> Result<(), TreeError> {
-        if self.unknown.get().is_none_or(|keys| !keys.contains(key)) {
+        if self
+            .current_refusal()
+            .is_none_or(|it| !it.keys.contains(key))
+        {
             return Ok(());
         }
         Err(self.unknown_key_error())
@@ -115,9 +166,10 @@ impl Health {
     }
 
     /// Removes the mark after a scrub or repair that began at this number of findings, unless there have been more.
+    /// The mark also stays while keys are refused, so that the repair continues.
     pub(super) fn clear(&self, findings: u64) {
         let mut damage = self.damage.lock();
-        if self.findings() != findings {
+        if self.findings() != findings || self.refuses_keys() {
             return;
         }
         drop(std::fs::remove_file(self.directory.join(FILE)));

@@ -35,6 +35,8 @@ pub(crate) enum Salvage {
     Advanced,
     /// The next rows cannot be read.
     Blocked(Box<Gap>),
+    /// No table is known to be damaged, but keys are still refused.
+    NeedsReplay,
     /// The damage is in no known table.
     Unlocated,
 }
@@ -53,6 +55,9 @@ impl Tree {
         let mut pieces = version.runs.iter().rev().flat_map(|run| &run.pieces);
         let damaged = pieces.find(|it| it.guide.is_suspect() || Some(it.guide.table.id()) == begun);
         let Some(piece) = damaged.cloned() else {
+            if self.refuses_keys() {
+                return Ok(Salvage::NeedsReplay);
+            }
             if begun.is_none() || files.check_list().is_err() {
                 return Ok(Salvage::Unlocated);
             }

@@ -19,6 +19,8 @@ use tandem_merge::{
 };
 use tempfile::TempDir;
 
+type Action = Box<dyn FnOnce() + Send>;
+
 /// A real disk that keeps a copy of the directory from right before and right after each manifest.
 #[derive(Default)]
 pub(crate) struct Images {
@@ -29,6 +31,8 @@ pub(crate) struct Images {
     pub(crate) pause: Mutex<Option<Arc<Barrier>>>,
     /// Replaces the space of the real volume.
     pub(crate) space: Mutex<Option<Space>, order::Innermost>,
+    /// Runs when the next file has been opened.
+    pub(crate) after_open: Mutex<Option<Action>, order::Innermost>,
 }
 
 /// Returns a temporary copy of a directory.
@@ -56,7 +60,12 @@ impl Disk for Images {
         self.real.create(path)
     }
     fn open(&self, path: &Path) -> io::Result<Arc<dyn DiskFile>> {
-        self.real.open(path)
+        let file = self.real.open(path)?;
+        let action = self.after_open.lock().take();
+        if let Some(action) = action {
+            action();
+        }
+        Ok(file)
     }
     fn list(&self, directory: &Path) -> io::Result<Vec<PathBuf>> {
         self.real.list(directory)
