@@ -53,7 +53,7 @@ impl Database {
         manifest.store(&*self.disk, &self.directory)
     }
 
-    /// Records that a stored manifest names `tree`, and releases the retired trees.
+    /// Records that a stored manifest names `tree`, and releases the trees that it has replaced.
     pub(crate) fn manifest_stored(&self, upkeep: &mut Upkeep, tree: &Arc<Tree>, replay_from: u64) {
         upkeep.replay_from = replay_from;
         upkeep.tree_changed = false;
@@ -68,6 +68,9 @@ impl Database {
                 "the tree of the manifest is never deleted"
             );
             old.delete_when_unused();
+        }
+        if !self.has_holes() {
+            upkeep.remove_abandoned(&self.engine);
         }
     }
 

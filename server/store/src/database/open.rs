@@ -290,25 +290,24 @@ fn find_remnant(engine: &Engine, trees: &[(u64, PathBuf)], current: &str) -> Opt
     Remnant::find(engine, newer.map(|(_, path)| path))
 }
 
-/// Removes the segments that were set aside, and all trees except the current one and the remnant. Errors are ignored,
-/// because the next start tries again.
-fn remove_others(
-    disk: &dyn Disk,
-    directory: &Path,
-    engine: &Engine,
-    trees: &[(u64, PathBuf)],
+/// Returns the directories of all trees except the current one and the remnant.
+fn abandoned_trees(
+    trees: Vec<(u64, PathBuf)>,
     current: &str,
     remnant: Option<&Remnant>,
-) {
+) -> Vec<PathBuf> {
+    let is_remnant = |path: &Path| remnant.is_some_and(|it| path.ends_with(it.tree.name()));
+    let paths = trees.into_iter().map(|(_, path)| path);
+    paths
+        .filter(|path| !path.ends_with(current) && !is_remnant(path))
+        .collect()
+}
+
+/// Removes the segments that were set aside. Errors are ignored, because the next start tries again.
+fn remove_damaged_segments(disk: &dyn Disk, directory: &Path) {
     for path in disk.list(directory).unwrap_or_default() {
         if path.extension().is_some_and(|it| it == SET_ASIDE_EXTENSION) {
             drop(disk.remove(&path));
-        }
-    }
-    for (_, path) in trees {
-        let is_remnant = remnant.is_some_and(|it| path.ends_with(it.tree.name()));
-        if !path.ends_with(current) && !is_remnant {
-            drop(engine.remove(path));
         }
     }
 }
@@ -375,21 +374,22 @@ impl Database {
         let report = replay.settle(&recovered, damage, &point);
         let report = report.inspect_err(|_| tree.delete_when_unused())?;
         let remnant = find_remnant(engine, &trees, &manifest.tree);
+        let mut upkeep = Upkeep {
+            tree_counts: manifest.counts,
+            replay_from: manifest.replay_from,
+            abandoned: abandoned_trees(trees, &manifest.tree, remnant.as_ref()),
+            ..Upkeep::default()
+        };
         // With holes, those files may have the only copy of the missing data.
         if !replay.history.vv.has_holes() {
-            let kept = remnant.as_ref();
-            remove_others(&**disk, directory, engine, &trees, &manifest.tree, kept);
+            remove_damaged_segments(&**disk, directory);
+            upkeep.remove_abandoned(engine);
         }
         let (mut history, serve_from) = (replay.history, manifest.serve_from);
         exclude_unservable(&mut history, &recovered, serve_from);
         let misses_damage = (recovered.unannounced.iter()).any(|it| it.contains(&serve_from));
         let segment_bytes = options.segment_bytes;
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
-        let upkeep = Upkeep {
-            tree_counts: manifest.counts,
-            replay_from: manifest.replay_from,
-            ..Upkeep::default()
-        };
         let holes = AtomicBool::new(history.vv.has_holes());
         let has_records = history.vv.rows().next().is_some();
         let point_of_commit = CommitPoint::new(if has_records { frame.head() } else { 0 });

@@ -1,7 +1,8 @@
 //! The state that checkpoints and the switch of a full resync share.
 
 use crate::counts::Counts;
-use crate::tree::Tree;
+use crate::tree::{Engine, Tree};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -20,8 +21,19 @@ pub(crate) struct Upkeep {
     pub(crate) replay_from: u64,
     /// Replaced trees that the current manifest may still name.
     pub(crate) retired: Vec<Arc<Tree>>,
+    /// Trees that the start has found and not used. They stay for as long as the database has holes.
+    pub(crate) abandoned: Vec<PathBuf>,
     /// Whether the manifest names a tree other than the current one.
     pub(crate) tree_changed: bool,
     /// When the next checkpoint may begin, if the last one has failed.
     pub(crate) rests_until: Option<Instant>,
+}
+
+impl Upkeep {
+    /// Removes the abandoned trees. Errors are ignored, because the next start tries again.
+    pub(super) fn remove_abandoned(&mut self, engine: &Engine) {
+        for directory in self.abandoned.drain(..) {
+            drop(engine.remove(&directory));
+        }
+    }
 }

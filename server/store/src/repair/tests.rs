@@ -17,7 +17,8 @@ use super::{RepairError, RepairStep};
 use crate::database::{Database, Options, Repair, Retention};
 use crate::disk::{Disk, RealDisk};
 use crate::due::Lane;
-use crate::resync::tests::world::{LATE_MS, Link, Site, copy_of, digest, open, unload_all};
+use crate::resync::Mode;
+use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, copy_of, digest, open, unload_all};
 use crate::tree::{Engine, IndexKey};
 
 const KEYS: usize = 200;
@@ -289,4 +290,22 @@ fn a_source_that_has_given_up_its_data_deletes_no_keys() {
         matches!(refused, Err(RepairError::EmptyCopy)),
         "{refused:?}"
     );
+}
+
+#[test]
+fn a_tree_that_the_start_has_given_up_goes_when_its_replacement_is_complete() {
+    for mode in [Mode::Merge, Mode::Replace] {
+        let [source, mut site] = purged_sites::<2>();
+        fs::remove_file(site.directory.path().join("tree-1/current")).unwrap();
+        let (directory, database) = recovered(&site);
+        site.database = database;
+        site.directory = directory;
+        let abandoned = site.directory.path().join("tree-1");
+        save(&site);
+        let resync = Resync::scanned(&source, &site, mode);
+        assert!(abandoned.exists());
+        resync.receiver.switch().unwrap();
+        assert!(!abandoned.exists());
+        assert_eq!(site.digest(), source.digest());
+    }
 }
