@@ -3,6 +3,7 @@
 use super::{fill, loaded, slowly, took};
 use crate::support::{Node, Setup, converged, until};
 use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
+use tandem_store::tree::{Engine, Tree};
 
 /// Waits until a part of the state has arrived.
 async fn begun(node: &Node) {
@@ -138,4 +139,43 @@ async fn an_instance_without_data_is_not_promoted_during_a_resync() {
         replica.instance.not_eligible().is_none()
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_refill_continues_after_its_source_stops() {
+    let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
+    let primary = loaded(dirs[0].path(), 1).await;
+    let again = Setup::small(1).on(primary.port);
+    let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
+    replica.links.follow(1, primary.target()).expect("follows");
+    converged(0, &[&primary, &replica]).await;
+    replica.wait_for(Streaming).await;
+    until("the copy is complete", || {
+        replica.instance.not_eligible().is_none()
+    })
+    .await;
+    let name = replica.database(0).cells.tree().name();
+    replica.stop();
+    // No table is left to repair, and the refill has to transfer all keys.
+    let tree = dirs[1].path().join("db0").join(name);
+    std::fs::remove_dir_all(&tree).expect("removes");
+    Tree::create(&Engine::new(1 << 20, 8), &tree).expect("creates");
+    std::fs::write(tree.join("DAMAGED"), "lost").expect("writes");
+
+    let replica = Node::start(dirs[1].path(), &Setup::small(0).with(slowly)).await;
+    begun(&replica).await;
+    until("some keys have arrived", || {
+        replica
+            .link()
+            .transfer
+            .is_none_or(|it| it.received_bytes > 100_000)
+    })
+    .await;
+    primary.stop();
+    replica.wait_for(Connecting).await;
+    replica.instance.config.write().throttle_bytes_per_second = 0;
+    let primary = Node::start(dirs[0].path(), &again).await;
+    until("it is refilled", || replica.instance.damage().is_none()).await;
+    assert_eq!(primary.digest(0), replica.digest(0));
+    assert_eq!(primary.links.served().0, 0, "no scan has begun again");
 }
