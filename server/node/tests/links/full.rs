@@ -95,8 +95,10 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
         primary.delete(0, &format!("k{n}"));
     }
     primary.lose_log(0);
+    let held = primary.hold_full_resyncs();
     let replica = Node::start(dirs[1].path(), &setup).await;
     assert!(replica.get(0, "k0").is_some(), "the old data serve");
+    drop(held);
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
     assert_eq!(replica.get(0, "k0"), None);

@@ -175,6 +175,12 @@ impl Node {
         done.expect("is accepted");
     }
 
+    /// Keeps it from beginning to send a full resync, until the result is dropped.
+    pub(crate) fn hold_full_resyncs(&self) -> impl Sized + use<> {
+        let slots = &self.links.endpoint().full_resyncs;
+        std::iter::from_fn(|| slots.take()).collect::<Vec<_>>()
+    }
+
     /// Makes `other` its peer.
     pub(crate) fn pair_with(&self, other: &Self) {
         self.exchange_with(&[other]);

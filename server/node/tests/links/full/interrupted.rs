@@ -72,6 +72,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     a.pair_with(&b);
     b.pair_with(&a);
     b.wait_for(LostPlace).await;
+    let held = a.hold_full_resyncs();
     // Simulate a crash between the switches of two databases.
     b.instance
         .update(|meta| meta.unfinished_resync = true)
@@ -79,6 +80,7 @@ async fn a_partly_discarded_state_is_replaced_after_a_restart() {
     b.stop();
     let b = Node::start_as_it_may(dirs[1].path(), &setup).await;
     assert!(!b.instance.is_writable(), "its data is incomplete");
+    drop(held);
     converged(0, &[&a, &b]).await;
     until("it writes again", || b.instance.is_writable()).await;
     assert!(!b.instance.meta().unfinished_resync);

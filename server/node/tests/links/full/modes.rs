@@ -186,6 +186,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
 async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let a = Arc::new(loaded(dirs[0].path(), 1).await);
+    a.set(0, "only a", "v");
     let slow = Setup::small(2).with(slowly);
     let b = Arc::new(Node::start(dirs[1].path(), &slow).await);
     b.promote();
@@ -215,7 +216,7 @@ async fn both_masters_keep_writing_and_no_acknowledged_write_is_lost() {
         .into();
     b.slaveof(&a);
     b.wait_for_reason(FullResync, "bytes received").await;
-    assert_eq!(b.get(0, "k1200"), None, "the old state serves");
+    assert_eq!(b.get(0, "only a"), None, "the old state serves");
     b.wait_for(Streaming).await;
     let at_switch: Vec<u64> = writers
         .iter()
