@@ -4,7 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
-use tandem_e2e::story::{Server, Story};
+use tandem_e2e::story::ports::LINK_OFFSET;
+use tandem_e2e::story::{Instance, Proxy, Server, Story};
 
 use super::writers::{Numbers, Routed};
 use super::{Cluster, PARTITIONS, load_library};
@@ -145,9 +146,19 @@ fn large_keys_of_all_types_are_handed_over_while_they_change() -> Result<()> {
     let has_ended = AtomicBool::new(false);
     let sent_bytes =
         || -> Result<u64> { Ok(from.info("stats")?["total_net_output_bytes"].parse()?) };
+    let proxy = Proxy::to_port(old.port())?;
+    let source = Instance::at(proxy.port() + LINK_OFFSET);
     // Returns what the source has sent since the comparison, by which time each key has changed.
     let hand_over = || -> Result<u64> {
-        let copying = Copying::start_in(old.directory(), from, to, &["--hand-over"])?;
+        // The scan must not end before the first change that the tool can see.
+        proxy.throttle(100_000);
+        let copying = Copying::start_in(old.directory(), source, to, &["--hand-over"])?;
+        copying.wait_for("following changes")?;
+        let length = ask::<u64>(from, "HLEN hash")?;
+        wait_for("a change during the scan", TIMEOUT, || {
+            Ok((ask::<u64>(from, "HLEN hash")? > length).then_some(()))
+        })?;
+        proxy.throttle(0);
         copying.wait_for("keys, and copied")?;
         let before = sent_bytes()?;
         copying.ends_with(0, &["handed over:"])?;
