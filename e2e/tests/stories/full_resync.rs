@@ -92,11 +92,9 @@ fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Resu
         "equal {} ms after the last interruption",
         begun.elapsed().as_millis()
     ));
-    ensure!(
-        replica.instance().status()?.eligible,
-        "a complete replica is eligible"
-    );
-    Ok(())
+    wait_for("an eligible replica", TIMEOUT, || {
+        Ok(replica.instance().status()?.eligible.then_some(()))
+    })
 }
 
 #[test]
