@@ -110,12 +110,15 @@ struct ReportedState {
 }
 
 impl ReportedState {
-    fn current_transfer(&self) -> Option<TransferStatus> {
-        let mut transfer = self.transfer?;
-        if uptime_ms() > self.estimated_ms + ESTIMATE_AGE_MS_MAX {
+    /// Removes the time left of a stalled transfer, also from the reason, which quotes it.
+    fn expire_estimate(&mut self, now_ms: u64) {
+        if let Some(transfer) = &mut self.transfer
+            && now_ms > self.estimated_ms + ESTIMATE_AGE_MS_MAX
+        {
+            let outdated = transfer.to_string();
             transfer.seconds_left = None;
+            self.reason = self.reason.replace(&outdated, &transfer.to_string());
         }
-        Some(transfer)
     }
 }
 
@@ -271,7 +274,8 @@ impl Upstream {
     }
 
     pub(crate) fn status(&self) -> LinkStatus {
-        let shown = self.shown.lock();
+        let mut shown = self.shown.lock();
+        shown.expire_estimate(uptime_ms());
         let last_ms = self.last_received_ms.load(Ordering::Relaxed);
         // After a disconnect, the source may have written more records.
         let behind_since = match self.behind_since_ms.load(Ordering::Relaxed) {
@@ -296,7 +300,37 @@ impl Upstream {
             lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
             full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),
             partial_resyncs: self.counts.partial_resyncs.load(Ordering::Relaxed),
-            transfer: shown.current_transfer(),
+            transfer: shown.transfer,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_reason_of_a_stalled_transfer_has_no_time_left() {
+        let transfer = TransferStatus {
+            total_bytes: 100,
+            done_bytes: 42,
+            received_bytes: 7,
+            seconds_left: Some(5),
+        };
+        let mut shown = ReportedState {
+            state: LinkState::FullResync,
+            reason: format!("{transfer}; 7 bytes received"),
+            server_id: 1,
+            instance_id: String::new(),
+            run: 1,
+            epoch: 1,
+            transfer: Some(transfer),
+            estimated_ms: 0,
+        };
+        shown.expire_estimate(ESTIMATE_AGE_MS_MAX);
+        assert_eq!(shown.transfer, Some(transfer));
+        shown.expire_estimate(ESTIMATE_AGE_MS_MAX + 1);
+        assert_eq!(shown.transfer.unwrap().seconds_left, None);
+        assert_eq!(shown.reason, "42 %; 7 bytes received");
     }
 }
