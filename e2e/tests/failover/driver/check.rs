@@ -46,12 +46,12 @@ pub(super) fn heals(world: &World, is_quiet: bool) -> Result<()> {
 pub(super) fn is_reported(world: &World) -> Result<()> {
     wait_for("a status that is not Ready", REPORT_LIMIT, || {
         std::thread::sleep(PAUSE);
-        Ok(world
-            .units()?
-            .iter()
-            .any(|it| !it.report.is("Ready"))
-            .then_some(()))
+        Ok(admits_fault(world)?.then_some(()))
     })
+}
+
+pub(super) fn admits_fault(world: &World) -> Result<bool> {
+    Ok(world.units()?.iter().any(|it| !it.report.is("Ready")))
 }
 
 /// Waits until every instance has this user, and no other one but the default.

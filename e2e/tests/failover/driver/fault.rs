@@ -1,6 +1,7 @@
 //! The faults and edits. Each leaves the copies that the mode needs.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
+use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -324,14 +325,14 @@ fn fill_volume(world: &mut World, unit: &Unit, victim: &Victim<'_>) -> Result<()
         check::heals(world, false)?;
     }
     let ballast = data.join("ballast");
-    let mut fill = Command::new("dd");
-    fill.args([
-        "if=/dev/zero",
-        "bs=1M",
-        &format!("of={}", ballast.display()),
-    ])
-    .output()?;
-    let served = check::is_reported(world).and_then(|()| is_served(world, unit));
+    let mut file = File::create(&ballast)?;
+    // The instance makes room by purging its log, which could end the fault before the status shows it.
+    let reported = wait_for("the report of a full volume", REPORT_LIMIT, || {
+        let full = io::copy(&mut io::repeat(0), &mut file).unwrap_err();
+        assert_eq!(full.kind(), io::ErrorKind::StorageFull);
+        Ok(check::admits_fault(world)?.then_some(()))
+    });
+    let served = reported.and_then(|()| is_served(world, unit));
     std::fs::remove_file(ballast)?;
     served
 }
