@@ -15,7 +15,7 @@ use crate::clock::Now;
 /// Time after its last progress for which a resync waits.
 const WAIT_MS: u64 = 5 * 60 * 1_000;
 
-/// What must stay the same on the receiver throughout a full resync.
+/// The facts about the receiver that must stay the same throughout a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Premise {
     run: u64,

@@ -2,6 +2,9 @@
 //!
 //! Any source can, if it holds every record that the receiver has seen, and still has the log that the receiver lacks.
 //! Each chunk is then a state between the floor and that source's history, as in a scan without interruption.
+//!
+//! A master that merges does not lack the records that it holds itself. It can therefore continue with a source that
+//! has got those by a full resync in the other direction, and has no log of them.
 
 use std::collections::VecDeque;
 
@@ -16,7 +19,7 @@ const NAME_BYTES_MAX: usize = 12 << 20;
 /// Upper bound of the bytes that encode the length of a name.
 const LENGTH_BYTES: usize = 4;
 
-/// What remains of a scan.
+/// The rest of a scan.
 #[derive(Debug, Clone)]
 pub(super) struct Remainder {
     /// First hash of the next chunk; `None` when only large objects remain.
@@ -101,11 +104,18 @@ impl Bookmark {
     }
 
     /// Encodes it with the origin indexes of a source. Returns `None` if that source does not know all origins.
-    pub(super) fn encode_for(&self, map: &OriginMap) -> Option<Vec<u8>> {
+    /// The source need not send the records in `local`.
+    pub(super) fn encode_for(&self, map: &OriginMap, local: &VersionVector) -> Option<Vec<u8>> {
         let indexes = map.inverse();
         let translate = |index: OriginIndex| indexes.get(&index).copied();
+        let mut logged = self.logged.clone();
+        for (index, row) in local.rows() {
+            if indexes.contains_key(&index) && row.holes.is_empty() {
+                logged.raise(index, row.high);
+            }
+        }
         let mut out = Vec::new();
-        for vv in [&self.logged, &self.seen] {
+        for vv in [&logged, &self.seen] {
             let mut translated = VersionVector::new();
             for (index, row) in vv.rows() {
                 translated.raise(translate(index)?, row.high);
@@ -116,9 +126,9 @@ impl Bookmark {
         out.push(next.is_some().into());
         put_varint(&mut out, next.unwrap_or(0));
         // Decoding is the only way to translate the position in a list.
-        let mut local = Vec::new();
-        PartEnd::encode(from.as_ref(), &mut local);
-        let from = PartEnd::decode(&mut Reader::new(&local), &translate).ok()?;
+        let mut position = Vec::new();
+        PartEnd::encode(from.as_ref(), &mut position);
+        let from = PartEnd::decode(&mut Reader::new(&position), &translate).ok()?;
         PartEnd::encode(from.as_ref(), &mut out);
         for key in large {
             put_prefixed(&mut out, key);

@@ -46,6 +46,9 @@ pub struct FullResync {
     pub(super) own: LogReader,
     /// LSN up to which the local log belongs to the backlog. It is fixed once the spool is empty, so the backlog ends.
     backlog_end: u64,
+    /// LSN up to which the local log precedes the spool. After a bookmark, the source leaves out these records, although
+    /// the ones that it sends may depend on them.
+    prelude_end: u64,
     map: Arc<OriginMap>,
 }
 
@@ -179,6 +182,7 @@ impl FullResync {
             chunk_bytes: 0,
             own,
             backlog_end: 0,
+            prelude_end: 0,
             map: Arc::new(map.clone()),
         })
     }
@@ -200,7 +204,11 @@ impl FullResync {
 
     /// Describes the progress for [`Source::skip_to`](super::Source::skip_to) of the source with this origin map.
     pub fn bookmark(&self, map: &OriginMap) -> Option<Vec<u8>> {
-        self.bookmark.as_ref()?.encode_for(map)
+        let local = match self.mode {
+            Mode::Merge => self.database.commit().history.vv.clone(),
+            Mode::Refill | Mode::Replace => VersionVector::new(),
+        };
+        self.bookmark.as_ref()?.encode_for(map, &local)
     }
 
     /// Whether an instance with this version vector is known to hold all that has arrived.
@@ -215,6 +223,13 @@ impl FullResync {
         self.comparison = Comparison::after(part_end);
         self.map = Arc::new(map.clone());
         self.learn(map);
+        if self.mode == Mode::Merge {
+            self.prelude_end = self.database.commit().head();
+        }
+    }
+
+    fn has_prelude(&self) -> bool {
+        self.own.lsn() < self.prelude_end
     }
 
     /// Updates the origin map after the source has announced more origins.
@@ -317,7 +332,7 @@ impl FullResync {
         if let Some(bookmark) = &mut self.bookmark {
             bookmark.pass_record(header.origin, header.sequence);
         }
-        if self.is_scanned() && self.spool.is_empty() {
+        if self.is_scanned() && self.spool.is_empty() && !self.has_prelude() {
             return self.apply(&header, effects, record.len());
         }
         let mut translated = Vec::with_capacity(record.len());
@@ -351,15 +366,21 @@ impl FullResync {
 
     /// Whether [`apply_backlog`](Self::apply_backlog) has work.
     pub fn has_backlog(&self) -> bool {
-        self.is_scanned() && (!self.spool.is_empty() || self.own.lsn() < self.backlog_end)
+        let has_local_log = self.has_prelude() || self.own.lsn() < self.backlog_end;
+        self.is_scanned() && (has_local_log || !self.spool.is_empty())
     }
 
-    /// Applies at least this many bytes of the backlog, or all of it: first the spool, then the local log.
+    /// Applies at least this many bytes of the backlog, or all of it: the prelude, the spool, then the local log.
     pub fn apply_backlog(&mut self, mut bytes: usize) -> Result<(), StoreError> {
         while bytes > 0 && self.has_backlog() {
-            if self.spool.is_empty() {
+            if self.has_prelude() || self.spool.is_empty() {
                 let stop = self.own.lsn().saturating_add(bytes as u64);
-                return self.replay_step(stop);
+                let replayed = self.replay_step(stop)?;
+                if replayed == 0 {
+                    break;
+                }
+                bytes = bytes.saturating_sub(replayed as usize);
+                continue;
             }
             let block = self.spool.pop();
             let block = block.map_err(StoreError::io("read the records of a full resync"))?;
@@ -387,11 +408,11 @@ impl FullResync {
         Ok(vv.within(&self.side()?.history.vv))
     }
 
-    fn replay_step(&mut self, stop: u64) -> Result<(), StoreError> {
+    fn replay_step(&mut self, stop: u64) -> Result<u64, StoreError> {
         let mut side = self.take_side()?;
         let replayed = self.replay_until(&mut side, stop);
         self.put_back(side);
-        replayed.map(drop)
+        replayed
     }
 
     /// Writes the local log, and replays it to its end. Returns the number of bytes replayed.

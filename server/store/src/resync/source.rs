@@ -148,8 +148,11 @@ impl Source {
     ) -> Result<Chunk, StoreError> {
         let buffers = std::mem::take(&mut self.buffers);
         let image = Image::take(&self.database, first, end, bytes_max, buffers)?;
-        let (vv, mut last) = (self.vector(&image.vv)?, image.last);
-        let (begun, mut packed, large) = (out.len(), None, &mut self.remainder.large);
+        let vv = self.vector(&image.vv)?;
+        let mut last = image.last;
+        let begun = out.len();
+        let mut packed = None;
+        let large = &mut self.remainder.large;
         let full = 2 * bytes_max + image.copied();
         self.buffers = image.visit(|hash, key, state| {
             if out.len() - begun >= full && packed != Some(hash) {
@@ -194,7 +197,8 @@ impl Source {
             self.database.note_failed_scan(step, error);
         })?;
         pack_part(out, key, part.object.as_ref(), part.end.as_ref());
-        let (hash, vv) = (hash_key(key), self.vector(&part.vv)?);
+        let hash = hash_key(key);
+        let vv = self.vector(&part.vv)?;
         self.remainder.pass_part(part.end);
         Ok(Some(Chunk {
             first: hash,

@@ -308,18 +308,19 @@ impl ReceiverSession {
                 .values()
                 .filter_map(|one| one.full_resync.as_deref())
         };
-        let count = all().count();
-        if count == 0 {
-            return None;
-        }
+        let databases = match all().count() {
+            0 => return None,
+            1 => "1 database".to_owned(),
+            count => format!("{count} databases"),
+        };
         if all().all(|one| one.full.is_none()) {
             return Some(format!(
-                "full resync of {count} databases is queued at the source"
+                "full resync of {databases} is queued at the source"
             ));
         }
         let transfer = self.estimate.status()?;
         Some(format!(
-            "full resync of {count} databases: {transfer}; {} bytes received",
+            "full resync of {databases}: {transfer}; {} bytes received",
             transfer.received_bytes
         ))
     }

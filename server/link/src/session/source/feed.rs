@@ -43,7 +43,7 @@ pub enum FeedError {
     #[error(transparent)]
     Store(#[from] StoreError),
     /// The state was replaced by another full resync during the scan.
-    #[error("the state of the source was replaced; the full resync starts again")]
+    #[error("the state of the source was replaced during the full resync")]
     Replaced,
     /// A partition that was absent at the handshake is arriving.
     #[error("a partition has returned to the source")]

@@ -1,7 +1,7 @@
 //! Full resyncs that take records during the scan, and continue on other connections.
 
 use fastrand::Rng;
-use tandem_merge::Kind;
+use tandem_merge::{Kind, NEVER};
 
 use super::world::{Link, Resync, Site};
 use super::{diverged, oracle};
@@ -45,6 +45,34 @@ fn a_merge_that_is_cut_often_equals_merging_the_logs() {
         }
         finish(resync, &b);
         assert_eq!(b.digest(), oracle([&a, &b]).digest(), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_merge_continues_after_the_switch_of_the_opposite_one() {
+    for seed in 1..=6 {
+        let (mut a, mut b) = diverged(seed);
+        let mut resync = Resync::begin(&a, &b, Mode::Merge);
+        for _ in 0..10 {
+            assert!(resync.scan(&b, 1_000));
+            a.act_often(3);
+            b.act_often(3);
+        }
+        resync.records(&b, 5);
+        let is_scanned = seed % 2 == 0;
+        while is_scanned && resync.scan(&b, 1 << 16) {}
+        b.command(|draft| draft.set(b"key-1", b"deleted on a", NEVER));
+        finish(Resync::scanned(&b, &a, Mode::Merge), &a);
+        a.act_often(20);
+        a.command(|draft| {
+            draft.delete(b"key-1");
+        });
+
+        assert!(resume(&mut resync, &a, &b), "seed {seed}");
+        while !is_scanned && resync.scan(&b, 1 << 16) {}
+        finish(resync, &b);
+        assert_eq!(b.string("key-1"), None, "seed {seed}");
+        assert_eq!(b.digest(), a.digest(), "seed {seed}");
     }
 }
 
