@@ -26,7 +26,8 @@ import redis
 
 # Generous, because a Java program can take a minute to start on a busy machine.
 TIMEOUT = 180
-OUTAGE_SECONDS_MAX = 15
+# Most clients need under ten seconds, but one that asks the silent Sentinel again waits for another timeout each time.
+OUTAGE_SECONDS_MAX = 30
 HOST = "127.0.0.1"
 # The Service `-rw`, in a cluster that of the first shard.
 BASE_PORT = int(os.environ["BASE_PORT"])
