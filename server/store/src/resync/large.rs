@@ -4,12 +4,12 @@
 //! Nothing is written while the merged parts match the collection that the new tree began with. If all of them do, it
 //! keeps its pages.
 
-use super::Mode;
 use super::old_collection::OldCollection;
 use super::packed::{PackedObjects, part_of};
 use super::part::{Part, PartRange, copy_part};
 use super::side::Side;
 use super::source::Chunk;
+use super::{Mode, room};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
@@ -50,7 +50,11 @@ impl<'d> LargeObjects<'d> {
         if self.open.is_some() {
             return Err(ResyncError::Protocol("the scan ended within an object").into());
         }
-        self.roots.settle(&self.side.cells.tree())?;
+        let tree = self.side.cells.tree();
+        while !self.roots.is_empty() {
+            self.roots.settle_step(&tree)?;
+            room::compact(self.database, &tree)?;
+        }
         Ok(self.side)
     }
 

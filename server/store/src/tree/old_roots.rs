@@ -19,6 +19,8 @@ use super::{Stored, Tree, TreeError};
 
 /// Bytes of small states that may wait in memory to replace roots. Beyond that, the tree gives up its pages.
 const WAITING_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+/// Number of removed pages after which a run takes no further root. Their numbers are sorted in memory.
+const STEP_PAGES: usize = if cfg!(test) { 8 } else { 4 << 20 };
 
 /// Rows that are still in a tree, although neither its counts nor its index include them.
 pub(crate) struct OldRoots {
@@ -67,8 +69,8 @@ impl OldRoots {
 
     /// Settles the roots if they have lost their pages. Must follow the revision, and precede the first new page.
     pub(crate) fn settle_dangling(&mut self, tree: &Tree) -> Result<(), TreeError> {
-        if !self.has_pages {
-            self.settle(tree)?;
+        while !self.has_pages && !self.is_empty() {
+            self.settle_step(tree)?;
         }
         Ok(())
     }
@@ -91,15 +93,18 @@ impl OldRoots {
         self.successors.remove(&(hash, key.to_vec())).is_some()
     }
 
-    /// Replaces the remaining roots, and removes their pages in the same run.
-    pub(crate) fn settle(&mut self, tree: &Tree) -> Result<(), TreeError> {
-        let successors = std::mem::take(&mut self.successors);
-        if successors.is_empty() {
-            return Ok(());
-        }
+    /// Whether all roots are taken or settled.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.successors.is_empty()
+    }
+
+    /// Replaces some of the remaining roots, and removes their pages in the same run.
+    pub(crate) fn settle_step(&mut self, tree: &Tree) -> Result<(), TreeError> {
         tree.ingest(|scope, sink| {
             let mut pages = Vec::new();
-            for ((hash, key), successor) in successors {
+            while pages.len() < STEP_PAGES
+                && let Some(((hash, key), successor)) = self.successors.pop_first()
+            {
                 if self.has_pages {
                     pages.extend(pages_of(scope, tree, hash, &key)?);
                 }

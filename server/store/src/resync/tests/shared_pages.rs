@@ -108,3 +108,21 @@ fn a_damaged_page_is_not_shared() {
     finish(&source, &receiver, Mode::Replace);
     assert_eq!(receiver.database.damage(), None);
 }
+
+#[test]
+fn the_pages_of_deleted_collections_are_removed_in_several_runs() {
+    let mut source = master();
+    let receiver = copy(&source);
+    let keys = [HASH, SET, SORTED_SET, LIST];
+    source.command(|draft| {
+        for key in keys {
+            draft.delete(key);
+        }
+    });
+    let resync = Resync::scanned(&source, &receiver, Mode::Merge);
+    let written_runs = resync.receiver.tree.version();
+    assert!(written_runs >= keys.len() as u64, "{written_runs}");
+    resync.receiver.switch().unwrap();
+    assert_eq!(receiver.digest(), source.digest());
+    assert_no_page_is_lost_or_leaked(&receiver.database);
+}
