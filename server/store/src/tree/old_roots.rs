@@ -17,8 +17,10 @@ use tandem_merge::{PageId, is_paged};
 use super::scope::ReadScope;
 use super::{Stored, Tree, TreeError};
 
-/// Bytes of small states that may wait in memory to replace roots. Beyond that, the tree gives up its pages.
-const WAITING_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 32 << 20 };
+/// Approximate memory for one root, besides its key and its successor.
+const ENTRY_BYTES: usize = 128;
+/// Memory for the keys of the roots and the small states that replace them. Beyond that, the tree gives up its pages.
+const WAITING_BYTES_MAX: usize = if cfg!(test) { 4 << 10 } else { 64 << 20 };
 /// Number of removed pages after which a run takes no further root. Their numbers are sorted in memory.
 const STEP_PAGES: usize = if cfg!(test) { 8 } else { 4 << 20 };
 
@@ -44,13 +46,13 @@ impl OldRoots {
         if !self.has_pages || !is_paged(row.state()) {
             return false;
         }
-        self.waiting_bytes += successor.map_or(0, <[u8]>::len);
+        self.waiting_bytes += ENTRY_BYTES + row.key().len() + successor.map_or(0, <[u8]>::len);
         let place = (row.hash, row.key().to_vec());
         self.successors.insert(place, successor.map(Slice::from));
         true
     }
 
-    /// Gives up the pages if too many states are waiting.
+    /// Gives up the pages if the waiting roots take too much memory.
     pub(super) fn bound_memory(&mut self, tree: &Tree) -> Result<(), TreeError> {
         if self.waiting_bytes > WAITING_BYTES_MAX {
             self.give_up_pages(tree)?;

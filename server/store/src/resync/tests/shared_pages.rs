@@ -126,3 +126,26 @@ fn the_pages_of_deleted_collections_are_removed_in_several_runs() {
     assert_eq!(receiver.digest(), source.digest());
     assert_no_page_is_lost_or_leaked(&receiver.database);
 }
+
+#[test]
+fn collections_whose_names_take_too_much_memory_are_written_again() {
+    let mut source = Site::new(1, 0).write_as_master();
+    for key in 0..40u8 {
+        source.command(|draft| {
+            for field in 0..130u8 {
+                draft.put(&[key], Kind::Hash, &[field], &[field; 16]);
+            }
+        });
+    }
+    let receiver = copy(&source);
+    let mut resync = Resync::begin(&source, &receiver, Mode::Merge);
+    assert!(resync.receiver.tree.has_pages());
+    while resync.receiver.tree.has_pages() {
+        assert!(resync.scan(&receiver, 1 << 16), "the pages were kept");
+        resync.receiver.settle();
+    }
+    while resync.scan(&receiver, 1 << 16) {}
+    resync.receiver.switch().unwrap();
+    assert_eq!(receiver.digest(), source.digest());
+    assert_no_page_is_lost_or_leaked(&receiver.database);
+}
