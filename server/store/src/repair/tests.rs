@@ -309,3 +309,19 @@ fn a_tree_that_the_start_has_given_up_goes_when_its_replacement_is_complete() {
         assert_eq!(site.digest(), source.digest());
     }
 }
+
+#[test]
+fn a_start_does_not_return_to_a_tree_that_a_merge_has_replaced() {
+    let [mut source, mut site] = purged_sites::<2>();
+    let intact = copy_of(&site.directory.path().join("tree-1"));
+    fs::remove_file(site.directory.path().join("tree-1/current")).unwrap();
+    let (directory, database) = recovered(&site);
+    site.database = database;
+    site.directory = directory;
+    set(&mut source, 0..KEYS);
+    let resync = Resync::scanned(&source, &site, Mode::Merge);
+    resync.receiver.switch().unwrap();
+    // A crash or an error has prevented its removal, and it can be opened again.
+    fs::rename(intact.path(), site.directory.path().join("tree-1")).unwrap();
+    assert_survives_a_crash(&site, source.digest(), KEYS);
+}

@@ -85,7 +85,7 @@ impl FullResync {
             counted: side.cells.counted(),
             stamp: database.commit().clock.last,
             serve_from: database.serve_from(),
-            hollow: database.lacks_most_data(),
+            hollow: database.lacks_most_data() && side.history.vv.has_holes(),
         };
 
         // The manifest may name the new tree from here on, even if storing it fails.
