@@ -1,9 +1,14 @@
 //! Full resyncs that are interrupted on either side.
 
 use super::{fill, loaded, slowly, took};
-use crate::support::{Node, Setup, converged, until};
+use crate::support::{Node, Setup, TIMEOUT, converged, listen, until};
+use std::net::Ipv4Addr;
+use tandem_config::LINK_PORT_OFFSET;
 use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
 use tandem_store::tree::{Engine, Tree};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 /// Waits until a part of the state has arrived.
 async fn begun(node: &Node) {
@@ -143,6 +148,31 @@ async fn an_instance_without_data_is_not_promoted_during_a_resync() {
     .await;
 }
 
+/// Passes links on to the source with this client port, until it has cut one after `bytes_max` from the source.
+async fn relay(listener: &TcpListener, port: u16, bytes_max: u64) {
+    loop {
+        let (mut receiver, _) = listener.accept().await.expect("accepts");
+        let address = (Ipv4Addr::LOCALHOST, port + LINK_PORT_OFFSET);
+        let mut source = TcpStream::connect(address).await.expect("connects");
+        let (mut from_receiver, mut to_receiver) = receiver.split();
+        let (from_source, mut to_source) = source.split();
+        let mut from_source = from_source.take(bytes_max);
+        let answering = async {
+            drop(copy(&mut from_source, &mut to_receiver).await);
+            drop(to_receiver.shutdown().await);
+            // Closing before the receiver could discard bytes that it has not read.
+            std::future::pending::<()>().await;
+        };
+        tokio::select! {
+            ended = copy(&mut from_receiver, &mut to_source) => drop(ended),
+            () = answering => {}
+        }
+        if from_source.limit() == 0 {
+            return;
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_refill_continues_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
@@ -157,6 +187,9 @@ async fn a_refill_continues_after_its_source_stops() {
     })
     .await;
     let name = replica.database(0).cells.tree().name();
+    let (listener, relayed) = listen().await;
+    let stored = replica.instance.update(|meta| meta.follow = Some(relayed));
+    stored.expect("is stored");
     replica.stop();
     // No table is left to repair, and the refill has to transfer all keys.
     let tree = dirs[1].path().join("db0").join(name);
@@ -165,19 +198,18 @@ async fn a_refill_continues_after_its_source_stops() {
     std::fs::write(tree.join("DAMAGED"), "lost").expect("writes");
 
     let replica = Node::start(dirs[1].path(), &Setup::small(0).with(slowly)).await;
-    begun(&replica).await;
-    until("some keys have arrived", || {
-        replica
-            .link()
-            .transfer
-            .is_none_or(|it| it.received_bytes > 100_000)
-    })
-    .await;
+    let port = primary.port;
+    let cut = timeout(TIMEOUT, relay(&listener, port, 400_000)).await;
+    cut.expect("the transfer is cut");
+    let paused = &replica.links.endpoint().paused;
+    until("the refill is paused", || paused.moved_ms(0).is_some()).await;
+    assert!(replica.instance.damage().is_some());
     primary.stop();
-    replica.wait_for(Connecting).await;
     replica.instance.config.write().throttle_bytes_per_second = 0;
     let primary = Node::start(dirs[0].path(), &again).await;
+    let relaying = tokio::spawn(async move { relay(&listener, port, u64::MAX).await });
     until("it is refilled", || replica.instance.damage().is_none()).await;
     assert_eq!(primary.digest(0), replica.digest(0));
     assert_eq!(primary.links.served().0, 0, "no scan has begun again");
+    relaying.abort();
 }
