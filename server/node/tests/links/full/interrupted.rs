@@ -24,19 +24,23 @@ async fn a_resync_continues_after_its_source_stops() {
     let again = Setup::small(1).on(primary.port);
     let slow = Setup::small(0).with(slowly);
     let replica = Node::start(dirs[1].path(), &slow).await;
-    replica.links.follow(1, primary.target()).expect("follows");
-    begun(&replica).await;
+    let (listener, relayed) = listen().await;
+    replica.links.follow(1, relayed).expect("follows");
+    let port = primary.port;
+    cut_in_the_middle(&listener, port, &replica).await;
     primary.stop();
     replica.wait_for(Connecting).await;
     assert_eq!(replica.link().transfer, None);
     assert!(replica.all(0).is_empty(), "the old state is intact");
     replica.instance.config.write().throttle_bytes_per_second = 0;
     let primary = Node::start(dirs[0].path(), &again).await;
+    let relaying = tokio::spawn(async move { relay(&listener, port, u64::MAX).await });
     primary.set(0, "back", "v");
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
     took(&replica, 1).await;
     assert_eq!(primary.links.served().0, 0, "no scan has begun again");
+    relaying.abort();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
@@ -173,6 +177,14 @@ async fn relay(listener: &TcpListener, port: u16, bytes_max: u64) {
     }
 }
 
+/// Relays a part of a full resync, and waits until the receiver has paused it.
+async fn cut_in_the_middle(listener: &TcpListener, port: u16, receiver: &Node) {
+    let cut = timeout(TIMEOUT, relay(listener, port, 400_000)).await;
+    cut.expect("the transfer is cut");
+    let paused = &receiver.links.endpoint().paused;
+    until("the resync is paused", || paused.moved_ms(0).is_some()).await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_refill_continues_after_its_source_stops() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
@@ -199,10 +211,7 @@ async fn a_refill_continues_after_its_source_stops() {
 
     let replica = Node::start(dirs[1].path(), &Setup::small(0).with(slowly)).await;
     let port = primary.port;
-    let cut = timeout(TIMEOUT, relay(&listener, port, 400_000)).await;
-    cut.expect("the transfer is cut");
-    let paused = &replica.links.endpoint().paused;
-    until("the refill is paused", || paused.moved_ms(0).is_some()).await;
+    cut_in_the_middle(&listener, port, &replica).await;
     assert!(replica.instance.damage().is_some());
     primary.stop();
     replica.instance.config.write().throttle_bytes_per_second = 0;
