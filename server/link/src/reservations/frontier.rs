@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
-use tandem_merge::{Origin, Origins, VersionVector};
-use tandem_store::Database;
+use tandem_merge::{Origin, Origins, Stamp, VersionVector};
+use tandem_store::{Database, StoreError};
 
 /// The highest sequence of each origin in a set of records: a version vector with full origins and without holes. A
 /// receiver that has reached a frontier needs only the log after it.
@@ -51,6 +51,16 @@ impl Frontier {
     pub fn of(database: &Database) -> Self {
         let history = &database.commit().history;
         Self::new(&history.vv, &history.origins)
+    }
+
+    /// Writes a heartbeat, and returns a frontier that no other instance has reached before. Its records are durable:
+    /// if a power failure took one of them, no instance could ever reach it.
+    pub fn after_heartbeat(database: &Database, now: Stamp) -> Result<Self, StoreError> {
+        database.append_heartbeat(now, false, &[])?;
+        let frontier = Self::of(database);
+        database.flush_all()?;
+        database.sync()?;
+        Ok(frontier)
     }
 
     /// Returns the highest sequence of an origin, or 0 if the frontier includes none of its records.

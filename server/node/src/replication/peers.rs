@@ -123,9 +123,8 @@ impl Links {
         let instance = &self.shared.instance;
         let mut frontiers = BTreeMap::new();
         for database in instance.store.opened() {
-            let receipt = database.append_heartbeat(instance.clock.now(), false, &[])?;
-            database.flush(receipt.lsn)?;
-            frontiers.insert(database.number, Frontier::of(database));
+            let frontier = Frontier::after_heartbeat(database, instance.clock.now())?;
+            frontiers.insert(database.number, frontier);
         }
         instance.announce_log();
         Ok(frontiers)

@@ -335,10 +335,8 @@ fn refuse_from_now_on(
 ) -> Result<(), tandem_store::StoreError> {
     let mut positions = BTreeMap::new();
     for database in instance.databases() {
-        database.sync()?;
-        let receipt = database.append_heartbeat(instance.now(now_ms), false, &[])?;
-        database.flush(receipt.lsn)?;
-        positions.insert(database.number, Frontier::of(database));
+        let frontier = Frontier::after_heartbeat(database, instance.now(now_ms))?;
+        positions.insert(database.number, frontier);
     }
     let reservations = &instance.endpoint.reservations;
     reservations.remove_member(server_id, positions);

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 18] = [
+const FOUND: [(u64, &str); 19] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -29,6 +29,10 @@ const FOUND: [(u64, &str); 18] = [
     (
         1340,
         "a write that TCP repeated just after an isolation undid its retry",
+    ),
+    (
+        1557,
+        "a power failure took the record that marked a removal, so the member could never join again",
     ),
     (
         2479,
