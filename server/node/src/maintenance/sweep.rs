@@ -44,6 +44,8 @@ pub struct SweepResult {
     pub wrote: bool,
     /// Whether the time did not suffice for the keys on disk.
     pub is_behind: bool,
+    /// Whether a key waits only for a message from each replica.
+    awaits_replicas: bool,
 }
 
 /// Removes expired keys, one database at a time.
@@ -55,15 +57,19 @@ pub struct Sweeper {
     recalls: HashMap<u32, (Instant, Instant)>,
     /// By database: the origins whose group may still have unreplicated writes, and since when that is known.
     unsettled: HashMap<u32, Vec<(Origin, Instant)>>,
+    /// Databases with keys that wait for the replicas, whose pings do not count as news.
+    awaiting_replicas: BTreeSet<u32>,
 }
 
 impl Sweeper {
-    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk.
+    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk. A replica may have been
+    /// promoted unnoticed within the last `unconfirmed_ms`.
     pub fn round(
         &mut self,
         instance: &Instance,
         notifier: &Notifier,
         budget: Duration,
+        unconfirmed_ms: u64,
     ) -> SweepResult {
         let mut end = Instant::now() + budget;
         let mut disk_budget = budget;
@@ -97,6 +103,7 @@ impl Sweeper {
                 dirty_bytes_max,
                 is_writer: instance.is_writable(),
                 is_replaced: instance.tenure.is_replaced(),
+                unconfirmed_ms,
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();
@@ -122,6 +129,9 @@ impl Sweeper {
                     );
                 }
             }
+            if expired.awaits_replicas {
+                self.awaiting_replicas.insert(database.number);
+            }
             swept.expired += expired.expired;
             swept.awaited.extend(expired.awaited);
             swept.wrote |= expired.wrote;
@@ -136,7 +146,11 @@ impl Sweeper {
         let latest = RECHECK.1.min(absence / 4);
         let times = self.recalls.entry(database.number);
         let times = times.or_insert((now, now + latest));
-        if now < times.0 || (now < times.1 && !database.take_news()) {
+        if now < times.0 {
+            return;
+        }
+        let awaits_replicas = self.awaiting_replicas.remove(&database.number);
+        if now < times.1 && !awaits_replicas && !database.take_news() {
             return;
         }
         let stayed = database.recall();
@@ -176,6 +190,8 @@ struct ExpiryPass<'a> {
     is_writer: bool,
     /// Whether this writer knows of a newer primary in its group.
     is_replaced: bool,
+    /// Time since this writer was last known to be the only one in its group.
+    unconfirmed_ms: u64,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
     is_passive: bool,
@@ -363,6 +379,11 @@ impl ExpiryPass<'_> {
         if self.is_replaced {
             return false;
         }
+        // No other master confirms the expiry of such a key, but the replicas have it.
+        if key.is_only_here && passed_ms < self.unconfirmed_ms {
+            swept.awaits_replicas = true;
+            return false;
+        }
         let set_here = ended.by.iter().any(|dot| {
             let origin = commit.history.origins.origin(dot.origin);
             origin.is_some_and(|origin| is_own(origin.server_id))
@@ -460,7 +481,7 @@ mod tests {
     use tandem_store::{Options, Store};
 
     #[test]
-    fn a_member_that_knows_its_successor_keeps_expired_keys_until_the_absence_bound() {
+    fn a_member_that_may_have_a_successor_keeps_expired_keys_until_the_absence_bound() {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let machine = Machine::default();
@@ -480,7 +501,7 @@ mod tests {
             is_shown: false,
             is_unread: false,
         };
-        let removes = |members: &[u32], is_replaced: bool, passed_ms: u64| {
+        let removes = |members: &[u32], is_replaced: bool, unconfirmed_ms: u64, passed_ms: u64| {
             let pass = ExpiryPass {
                 database: &database,
                 notifier: &notifier,
@@ -492,15 +513,19 @@ mod tests {
                 dirty_bytes_max: 0,
                 is_writer: true,
                 is_replaced,
+                unconfirmed_ms,
                 is_passive: false,
             };
             let commit = database.commit();
             let sweep = pass.sweep_of(&commit);
             pass.may_remove(&commit, &sweep, &ended, &mut SweepResult::default())
         };
-        assert!(removes(&[1, 2], false, 1));
-        assert!(!removes(&[1, 2], true, 1_000));
-        assert!(removes(&[1, 2], true, 1_001));
-        assert!(removes(&[1], true, 1), "it has no other member");
+        assert!(removes(&[1, 2], false, 0, 1));
+        assert!(!removes(&[1, 2], false, 500, 499), "a replica is silent");
+        assert!(removes(&[1, 2], false, 500, 501));
+        assert!(removes(&[1, 2], false, u64::MAX, 1_001));
+        assert!(!removes(&[1, 2], true, 0, 1_000));
+        assert!(removes(&[1, 2], true, 0, 1_001));
+        assert!(removes(&[1], true, 500, 1), "it has no other member");
     }
 }

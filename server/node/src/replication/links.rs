@@ -213,6 +213,19 @@ impl Links {
         self.replica_satisfies(instance_id, Receiver::is_within)
     }
 
+    /// Returns the longest time since a message from any other instance of the group. One without a link is silent.
+    pub(crate) fn longest_silence_ms(&self) -> u64 {
+        let meta = self.shared.instance.meta();
+        let receivers = self.shared.receivers.lock();
+        let silences = meta.siblings.iter().map(|sibling| {
+            let all = receivers.iter().map(|downstream| &*downstream.receiver);
+            let replicas = all.filter(|it| it.kind == LinkKind::Replica);
+            let links = replicas.filter(|it| it.instance_id == sibling.instance_id);
+            links.map(|it| it.idle_ms(now())).min().unwrap_or(u64::MAX)
+        });
+        silences.max().unwrap_or(0)
+    }
+
     /// Evaluates a predicate on a linked replica. Returns false if the replica is not linked.
     fn replica_satisfies(
         &self,

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 19] = [
+const FOUND: [(u64, &str); 21] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -57,6 +57,14 @@ const FOUND: [(u64, &str); 19] = [
     (
         9259,
         "a replica that was ahead connected during an earlier handover, which ended before its writes",
+    ),
+    (
+        5972,
+        "an isolated primary without an operator removed a key that only its group had, and its counter was lost",
+    ),
+    (
+        6053,
+        "an isolated primary without an operator removed a key whose TTL its successor had extended",
     ),
     (
         108_057,

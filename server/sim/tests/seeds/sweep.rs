@@ -5,8 +5,11 @@ use crate::failure::Failure;
 use crate::link::Link;
 use crate::workload::answered;
 use crate::world::World;
+use std::sync::Arc;
+use tandem_link::source::Receiver;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
+use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
@@ -35,6 +38,11 @@ impl World {
         let has_members = identity.members.iter().any(|it| *it != identity.server_id);
         let is_replaced = has_members && instance.front.tenure.is_replaced();
         let is_held = self.is_hub(at) || self.has_lapsed(at) || is_replaced;
+        let unconfirmed_ms = if has_members && !self.is_managed(at) {
+            self.longest_silence_ms(at)
+        } else {
+            0
+        };
         let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
         {
             let (commit, group) = (database.commit(), identity.server_id);
@@ -43,7 +51,9 @@ impl World {
             let sweep = Sweep::new(&commit.history, commit.own(), group, members, &is_alone);
             for ended in found.iter().flat_map(|one| &one.ended) {
                 is_awaited |= sweep.owes_heartbeat(&ended.expired());
-                if sweep.may_remove(&ended.expired()) && !is_held {
+                let passed_ms = ms_of(now).saturating_sub(ms_of(ended.end));
+                let awaits_replicas = ended.is_only_here && passed_ms < unconfirmed_ms;
+                if sweep.may_remove(&ended.expired()) && !is_held && !awaits_replicas {
                     due.push(&ended.key);
                 }
             }
@@ -85,12 +95,26 @@ impl World {
         Ok(())
     }
 
-    /// Whether a replica is linked, and is known to hold nothing that its primary lacks.
-    fn holds_all_of(&self, at: usize, instance_id: &str) -> bool {
+    /// Returns the longest time since a message from any other instance of the group.
+    fn longest_silence_ms(&self, at: usize) -> u64 {
+        let instance = &self.instances[at];
+        let now = instance.clocks(self.now_ms);
+        let silences = instance.identity.siblings.iter().map(|id| {
+            let replica = self.linked_replica(at, id);
+            replica.map_or(u64::MAX, |it| it.idle_ms(now))
+        });
+        silences.max().unwrap_or(0)
+    }
+
+    fn linked_replica(&self, at: usize, instance_id: &str) -> Option<&Arc<Receiver>> {
         let served = self.links.iter().filter(|link| link.source == at);
         let mut receivers = served.rev().filter_map(Link::attached);
-        let replica =
-            receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id);
+        receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id)
+    }
+
+    /// Whether a replica is linked, and is known to hold nothing that its primary lacks.
+    fn holds_all_of(&self, at: usize, instance_id: &str) -> bool {
+        let replica = self.linked_replica(at, instance_id);
         replica.is_some_and(|replica| {
             let mut databases = self.instances[at].databases();
             databases.all(|database| replica.is_within(database))
