@@ -37,7 +37,9 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
     }
     last.check(hub, &[])?;
 
-    // An administrator restarts the old volume, and adds it to the hub.
+    // An administrator restarts the old volume, and adds it to the hub. The member remembers its former line,
+    // over which it would learn of its removal before the write.
+    star.cut(2);
     let mut gone = star.members.remove(2);
     gone.restart()?;
     let (hub_port, hub_id) = (hub.port.to_string(), HUB_ID.to_string());
