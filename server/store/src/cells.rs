@@ -482,11 +482,18 @@ impl Cells {
         }
     }
 
-    /// Exchanges the contents of two states of the same database.
-    pub(crate) fn swap(&self, guards: &mut Guards<'_>, other: &mut Self) -> Arc<Tree> {
+    /// Exchanges the contents of two states of the same database, and gives this one `origins`. Returns the old tree.
+    pub(crate) fn swap(
+        &self,
+        guards: &mut Guards<'_>,
+        other: &mut Self,
+        origins: &Origins,
+    ) -> Arc<Tree> {
+        let origins = Arc::new(origins.clone());
         for (mine, theirs) in guards.stripes_mut().zip(&mut other.stripes) {
             let theirs = theirs.get_mut();
             std::mem::swap(mine, theirs);
+            mine.origins = Arc::clone(&origins);
             // Watches and blocked clients belong to the database, not to its state.
             std::mem::swap(&mut mine.interests, &mut theirs.interests);
             mine.interests.replaced();

@@ -2,7 +2,6 @@
 //!
 //! The replay is repeated beside the current objects, and writes no file. After a crash, recovery does the same.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::Database;
@@ -28,11 +27,8 @@ impl Database {
         if !held.within(&replay.history.vv) || !replay.history.vv.within(held) {
             return Ok(false);
         }
-        self.cells.swap(&mut guards, &mut replay.cells);
-        let origins = Arc::new(commit.history.origins.clone());
-        for stripe in guards.stripes_mut() {
-            stripe.origins = Arc::clone(&origins);
-        }
+        self.cells
+            .swap(&mut guards, &mut replay.cells, &commit.history.origins);
         upkeep.tree_counts = counts;
         tree.end_refusal();
         self.lacks_record.store(false, Ordering::Release);

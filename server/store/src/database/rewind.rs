@@ -99,11 +99,8 @@ impl Database {
         history.origins = commit.history.origins.clone();
         history.seen = history.seen.max(commit.history.seen);
         history.base = history.vv.clone();
-        self.cells.swap(&mut guards, &mut replay.cells);
-        let origins = Arc::new(history.origins.clone());
-        for stripe in guards.stripes_mut() {
-            stripe.origins = Arc::clone(&origins);
-        }
+        self.cells
+            .swap(&mut guards, &mut replay.cells, &history.origins);
         commit.history = history;
         self.note_numbering(&mut commit);
         self.serve_from.store(head, Ordering::Release);

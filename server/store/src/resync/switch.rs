@@ -202,11 +202,9 @@ fn exchange(
     upkeep: &mut Upkeep,
 ) {
     database.note_numbering(&mut commit);
-    let old = database.cells.swap(&mut guards, &mut side.cells);
-    let origins = Arc::new(commit.history.origins.clone());
-    for stripe in guards.stripes_mut() {
-        stripe.origins = Arc::clone(&origins);
-    }
+    let old = database
+        .cells
+        .swap(&mut guards, &mut side.cells, &commit.history.origins);
     let has_holes = commit.history.vv.has_holes();
     database.holes.store(has_holes, Ordering::Release);
     database.hollow.fetch_and(has_holes, Ordering::AcqRel);
