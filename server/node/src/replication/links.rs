@@ -218,9 +218,7 @@ impl Links {
         let meta = self.shared.instance.meta();
         let receivers = self.shared.receivers.lock();
         let silences = meta.siblings.iter().map(|sibling| {
-            let all = receivers.iter().map(|downstream| &*downstream.receiver);
-            let replicas = all.filter(|it| it.kind == LinkKind::Replica);
-            let links = replicas.filter(|it| it.instance_id == sibling.instance_id);
+            let links = links_of_replica(&receivers, &sibling.instance_id);
             links.map(|it| it.idle_ms(now())).min().unwrap_or(u64::MAX)
         });
         silences.max().unwrap_or(0)
@@ -233,9 +231,7 @@ impl Links {
         is_so: impl Fn(&Receiver, &Database) -> bool,
     ) -> bool {
         let receivers = self.shared.receivers.lock();
-        let mut receivers = receivers.iter().map(|downstream| &*downstream.receiver);
-        let replica =
-            receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id);
+        let replica = links_of_replica(&receivers, instance_id).next();
         replica.is_some_and(|one| {
             let mut opened = self.shared.instance.store.opened();
             opened.all(|database| is_so(one, database))
@@ -315,4 +311,13 @@ impl Links {
     pub fn duplicates(&self) -> u64 {
         self.shared.duplicates.load(Ordering::Relaxed)
     }
+}
+
+/// Iterates over the links that serve an instance as a replica.
+fn links_of_replica<'a>(
+    receivers: &'a [Arc<Downstream>],
+    instance_id: &'a str,
+) -> impl Iterator<Item = &'a Receiver> {
+    let all = receivers.iter().map(|downstream| &*downstream.receiver);
+    all.filter(move |one| one.kind == LinkKind::Replica && one.instance_id == instance_id)
 }
