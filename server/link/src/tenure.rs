@@ -142,6 +142,11 @@ impl Tenure {
         now_ms < self.current_until_ms()
     }
 
+    /// Returns the time before which TCP may repeat the requests of a gap that a check has ended (exclusive).
+    pub fn repeats_until_ms(&self) -> u64 {
+        self.repeats_until_ms
+    }
+
     /// Whether a request that arrives now may be forwarded to another master, which cannot tell its age.
     ///
     /// A check ends a gap at once, but only shows that this group has no newer primary. Clients may have moved to

@@ -1,6 +1,7 @@
 //! The [`Tenure`] of this instance, shared between threads.
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::Ordering::{Acquire, Relaxed, Release};
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use tandem_link::tenure::{Doubt, HANG_TIMEOUT_MS, Tenure, WriteVerdict};
 use tandem_lock::Mutex;
 use tokio::sync::Notify;
@@ -16,6 +17,7 @@ pub struct SharedTenure {
     /// Copies from `tenure`, which every turn reads.
     timeout_ms: AtomicU64,
     current_until_ms: AtomicU64,
+    repeats_until_ms: AtomicU64,
     is_replaced: AtomicBool,
     /// Notified when a write waits for a check.
     pub(crate) check_wanted: Notify,
@@ -29,6 +31,7 @@ impl SharedTenure {
             is_replaceable: AtomicBool::new(false),
             timeout_ms: AtomicU64::new(HANG_TIMEOUT_MS),
             current_until_ms: AtomicU64::new(0),
+            repeats_until_ms: AtomicU64::new(0),
             is_replaced: AtomicBool::new(false),
             check_wanted: Notify::new(),
         }
@@ -39,8 +42,11 @@ impl SharedTenure {
         let mut tenure = self.tenure.lock();
         let result = change(&mut tenure);
         self.timeout_ms.store(tenure.timeout_ms(), Relaxed);
+        self.repeats_until_ms
+            .store(tenure.repeats_until_ms(), Relaxed);
+        // A thread that sees the end of a gap must also see how long its requests may be repeated.
         self.current_until_ms
-            .store(tenure.current_until_ms(), Relaxed);
+            .store(tenure.current_until_ms(), Release);
         self.is_replaced.store(tenure.is_replaced(), Relaxed);
         result
     }
@@ -75,7 +81,8 @@ impl SharedTenure {
 
     /// Whether a request that arrives now may be forwarded to the holder of the `rw-port`.
     pub(crate) fn may_forward(&self, now_ms: u64) -> bool {
-        !self.is_managed() || self.tenure.lock().may_forward(now_ms)
+        let is_current = now_ms < self.current_until_ms.load(Acquire);
+        !self.is_managed() || (is_current && now_ms >= self.repeats_until_ms.load(Relaxed))
     }
 
     /// Judges a write in doubt, and asks for a check if it has to wait.
@@ -85,5 +92,24 @@ impl SharedTenure {
             self.check_wanted.notify_one();
         }
         verdict
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tandem_link::tenure::Finding;
+
+    #[test]
+    fn the_copies_permit_forwarding_exactly_when_the_tenure_does() {
+        let shared = SharedTenure::new(true);
+        shared.set_replaceable(true);
+        for asked_ms in [1000, 5000, 5400] {
+            shared.with(|it| it.checked(asked_ms, Finding::Confirmed));
+            let tenure = shared.tenure.lock().clone();
+            for now_ms in asked_ms..=asked_ms + HANG_TIMEOUT_MS {
+                assert_eq!(shared.may_forward(now_ms), tenure.may_forward(now_ms));
+            }
+        }
     }
 }
