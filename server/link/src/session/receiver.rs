@@ -22,8 +22,6 @@ pub use acks::{ACK_PERIOD_MS, Acks};
 pub use control::{Ended, control};
 pub use error::ReceiveError;
 pub(crate) use full_resync::CHUNK_BYTES_MAX;
-pub use hello::{
-    has_objects_to_compare, held_databases, limit_to_database, reason_to_redial, request_refills,
-};
+pub use hello::{has_objects_to_compare, held_databases, reason_to_redial, request_refills};
 pub use incoming::Switched;
 pub use session::{Progress, ReceiverSession};

@@ -13,7 +13,7 @@ use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
 use tandem_store::StoreError;
 
-/// Builds the receiver's hello in the common protocol version.
+/// Builds the receiver's hello in the common protocol version. `only` limits it to one database.
 pub(crate) fn hello(
     shared: &Shared,
     settings: &Settings,
@@ -21,6 +21,7 @@ pub(crate) fn hello(
     kind: LinkKind,
     by_hand: bool,
     requested: Option<FullMode>,
+    only: Option<u32>,
 ) -> Hello {
     // The run is read first, see `welcome`.
     let run = shared.endpoint.run();
@@ -28,6 +29,10 @@ pub(crate) fn hello(
     let own = shared.own();
     let password = settings.secrets.given.first();
     let password = password.filter(|_| format <= FORMAT_FORMER);
+    let mut databases = held_databases(&shared.instance.store, kind, requested);
+    if let Some(number) = only {
+        databases.retain(|held| held.number == number);
+    }
     Hello {
         format,
         kind,
@@ -44,12 +49,12 @@ pub(crate) fn hello(
         knows_swaps: true,
         answers_audits: true,
         knows_module_types: true,
-        compares: has_objects_to_compare(&shared.instance.store),
+        compares: has_objects_to_compare(&shared.instance.store, only),
         resumes: true,
         host: settings.announce_host.clone(),
         port: settings.announce_port,
         password: password.map_or_else(Vec::new, |secret| secret.expose().into()),
-        databases: held_databases(&shared.instance.store, kind, requested),
+        databases,
     }
 }
 

@@ -337,7 +337,15 @@ async fn exchange_hello(
     shared.check_not_cut()?;
     let by_hand = upstream.by_hand.load(Ordering::Relaxed);
     let kind = upstream.wanted.kind;
-    let mut hello = hello(shared, settings, source.format, kind, by_hand, requested);
+    let mut hello = hello(
+        shared,
+        settings,
+        source.format,
+        kind,
+        by_hand,
+        requested,
+        None,
+    );
     super::lost::request(&shared.instance.meta().lost_databases, &mut hello);
     let new = || Refill::new(kind, upstream.wanted.target.clone());
     upstream.refill.lock().get_or_insert_with(new).ask(

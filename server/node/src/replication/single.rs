@@ -17,7 +17,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
-use tandem_link::receiver::limit_to_database;
 use tandem_link::source::Receiver;
 use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
@@ -126,9 +125,17 @@ pub(crate) async fn receive(
 ) -> Result<()> {
     let settings = settings(shared);
     block_in_place(|| shared.instance.store.database(number))?;
-    let mut hello = hello(shared, &settings, FORMAT, LinkKind::Peer, false, *requested);
-    (hello.run, hello.merges_lost_place) = (run_of(shared, Some(number)), true);
-    limit_to_database(&shared.instance.store, &mut hello, number);
+    let mut hello = hello(
+        shared,
+        &settings,
+        FORMAT,
+        LinkKind::Peer,
+        false,
+        *requested,
+        Some(number),
+    );
+    hello.run = run_of(shared, Some(number));
+    hello.merges_lost_place = true;
     let message = Message::Hello(hello.clone().into());
     write_message(&mut pipe, &message, settings.timeout).await?;
     let mut buffer = Vec::new();

@@ -170,7 +170,7 @@ impl Link {
             // Worlds with a sabotage stand for the releases that neither resume nor compare.
             resumes: matches!(context.sabotage, Sabotage::None),
             compares: matches!(context.sabotage, Sabotage::None)
-                && has_objects_to_compare(running.store),
+                && has_objects_to_compare(running.store, None),
         };
         if let Some(number) = partition {
             hello.merges_lost_place = true;

@@ -33,8 +33,12 @@ pub fn held_databases(
     held.collect()
 }
 
-/// Whether the receiver has any objects that a full resync might send again.
-pub fn has_objects_to_compare(store: &Store) -> bool {
+/// Whether the receiver has any objects that a full resync might send again. If not, it gets whole chunks, which need
+/// no round trips. `only` names the database of a session that has just one.
+pub fn has_objects_to_compare(store: &Store, only: Option<u32>) -> bool {
+    if let Some(number) = only {
+        return store.get(number).is_some_and(|it| has_objects(it));
+    }
     let mut databases = store.opened().chain(store.leftovers());
     databases.any(|it| has_objects(it))
 }
@@ -43,12 +47,6 @@ fn has_objects(database: &Database) -> bool {
     database.is_resyncing()
         || database.remnant_bytes() > 0
         || !database.commit().history.vv.is_empty()
-}
-
-/// Limits a hello to one database. If that is empty, it gets whole chunks, which need no round trips.
-pub fn limit_to_database(store: &Store, hello: &mut Hello, number: u32) {
-    hello.databases.retain(|held| held.number == number);
-    hello.compares = store.get(number).is_some_and(|it| has_objects(it));
 }
 
 /// Requests a full resync of each damaged database, and returns their numbers. A master keeps its own writes.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tandem_link::message::{
     FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, HelloDatabase, Lead, frame_length,
 };
-use tandem_link::receiver::{held_databases, limit_to_database};
+use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases, scan_inline};
 use tandem_link::{
     Endpoint, FullMode, Hello, Host, Message, Now, ReceiverSession, ReservationTable,
@@ -251,12 +251,9 @@ async fn a_session_for_one_database_compares_only_if_that_one_has_data() {
     let directory = tempfile::tempdir().expect("a directory");
     let node = loaded(directory.path(), 1).await;
     let store = &node.instance.store;
-    let mut hello = crate::unauthenticated::hello("");
-    limit_to_database(store, &mut hello, 0);
-    assert!(hello.compares);
+    assert!(has_objects_to_compare(store, Some(0)));
     let empty = node.database(1);
-    limit_to_database(store, &mut hello, empty.number);
-    assert!(!hello.compares);
+    assert!(!has_objects_to_compare(store, Some(empty.number)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
