@@ -326,7 +326,7 @@ impl Applier {
             );
         }
         if let Some((state, reason)) = progress.status {
-            upstream.show_with_transfer(state, &reason, progress.transfer);
+            upstream.show_with_transfer(state, reason, progress.transfer);
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::instance::identity::Target;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_link::receiver::Reason;
 use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::transfer::TransferStatus;
@@ -98,7 +99,7 @@ impl Drop for Upstream {
 #[derive(Debug)]
 struct ReportedState {
     state: LinkState,
-    reason: String,
+    reason: Reason,
     server_id: u32,
     instance_id: String,
     run: u64,
@@ -110,15 +111,13 @@ struct ReportedState {
 }
 
 impl ReportedState {
-    /// Removes the time left of a stalled transfer, also from the reason, which quotes it.
-    fn expire_estimate(&mut self, now_ms: u64) {
-        if let Some(transfer) = &mut self.transfer
-            && now_ms > self.estimated_ms + ESTIMATE_AGE_MS_MAX
-        {
-            let outdated = transfer.to_string();
+    /// Returns the progress of the transfer, without the time left if it has stalled.
+    fn transfer_at(&self, now_ms: u64) -> Option<TransferStatus> {
+        let mut transfer = self.transfer?;
+        if now_ms > self.estimated_ms + ESTIMATE_AGE_MS_MAX {
             transfer.seconds_left = None;
-            self.reason = self.reason.replace(&outdated, &transfer.to_string());
         }
+        Some(transfer)
     }
 }
 
@@ -135,7 +134,7 @@ impl Upstream {
             by_hand: AtomicBool::new(false),
             shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,
-                reason: String::new(),
+                reason: Reason::Text(String::new()),
                 server_id: 0,
                 instance_id: String::new(),
                 run: 0,
@@ -161,14 +160,14 @@ impl Upstream {
 
     /// Updates the state and its reason, which can be empty. Logs a new refusal.
     pub(crate) fn show(&self, state: LinkState, reason: &str) {
-        self.show_with_transfer(state, reason, None);
+        self.show_with_transfer(state, Reason::Text(reason.to_owned()), None);
     }
 
     /// Like [`Self::show`], with the progress of a full resync.
     pub(super) fn show_with_transfer(
         &self,
         state: LinkState,
-        reason: &str,
+        reason: Reason,
         transfer: Option<TransferStatus>,
     ) {
         let mut shown = self.shown.lock();
@@ -177,22 +176,21 @@ impl Upstream {
                 kind = ?self.wanted.kind,
                 target = %self.wanted.target,
                 ?state,
-                reason,
+                reason = reason.render(transfer).as_str(),
                 "link refused"
             );
         }
         shown.state = state;
         shown.transfer = transfer;
         shown.estimated_ms = uptime_ms();
-        if shown.reason != reason {
-            reason.clone_into(&mut shown.reason);
-        }
+        shown.reason = reason;
     }
 
     /// Logs the end of a link, unless the reason is the same as before or [`Self::show`] logs it.
     pub(crate) fn tell(&self, state: LinkState, reason: &str) {
         let shown = self.shown.lock();
-        if !state.is_stopped() && (shown.state != state || shown.reason != reason) {
+        let is_new = shown.state != state || shown.reason.render(shown.transfer) != reason;
+        if !state.is_stopped() && is_new {
             tracing::info!(
                 kind = ?self.wanted.kind,
                 target = %self.wanted.target,
@@ -274,8 +272,8 @@ impl Upstream {
     }
 
     pub(crate) fn status(&self) -> LinkStatus {
-        let mut shown = self.shown.lock();
-        shown.expire_estimate(uptime_ms());
+        let shown = self.shown.lock();
+        let transfer = shown.transfer_at(uptime_ms());
         let last_ms = self.last_received_ms.load(Ordering::Relaxed);
         // After a disconnect, the source may have written more records.
         let behind_since = match self.behind_since_ms.load(Ordering::Relaxed) {
@@ -293,14 +291,14 @@ impl Upstream {
             },
             instance_id: shown.instance_id.clone(),
             state: shown.state,
-            reason: shown.reason.clone(),
+            reason: shown.reason.render(transfer),
             last_contact_ms: (last_ms > 0).then(|| uptime_ms().saturating_sub(last_ms)),
             is_source_gone: self.is_source_gone.load(Ordering::Relaxed),
             lag_records: self.lag_records.load(Ordering::Relaxed),
             lag_ms: behind_since.map_or(0, |since| uptime_ms().saturating_sub(since)),
             full_resyncs: self.counts.full_resyncs.load(Ordering::Relaxed),
             partial_resyncs: self.counts.partial_resyncs.load(Ordering::Relaxed),
-            transfer: shown.transfer,
+            transfer,
         }
     }
 }
@@ -317,9 +315,9 @@ mod tests {
             received_bytes: 7,
             seconds_left: Some(5),
         };
-        let mut shown = ReportedState {
+        let shown = ReportedState {
             state: LinkState::FullResync,
-            reason: format!("{transfer}; 7 bytes received"),
+            reason: Reason::Resyncing(1),
             server_id: 1,
             instance_id: String::new(),
             run: 1,
@@ -327,10 +325,12 @@ mod tests {
             transfer: Some(transfer),
             estimated_ms: 0,
         };
-        shown.expire_estimate(ESTIMATE_AGE_MS_MAX);
-        assert_eq!(shown.transfer, Some(transfer));
-        shown.expire_estimate(ESTIMATE_AGE_MS_MAX + 1);
-        assert_eq!(shown.transfer.unwrap().seconds_left, None);
-        assert_eq!(shown.reason, "42 %; 7 bytes received");
+        assert_eq!(shown.transfer_at(ESTIMATE_AGE_MS_MAX), Some(transfer));
+        let stalled = shown.transfer_at(ESTIMATE_AGE_MS_MAX + 1);
+        assert_eq!(stalled.unwrap().seconds_left, None);
+        assert_eq!(
+            shown.reason.render(stalled),
+            "full resync of 1 database: 42 %; 7 bytes received"
+        );
     }
 }

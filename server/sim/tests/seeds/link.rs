@@ -432,8 +432,9 @@ impl Link {
         let dial = receiver.dials.get_mut(&self.source);
         if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
             dial.heard_ms = Some(now.uptime_ms);
-            if let Some(status) = progress.status {
-                (dial.state, dial.reason) = status;
+            if let Some((state, reason)) = progress.status {
+                dial.state = state;
+                dial.reason = reason.render(progress.transfer);
             }
             if !progress.switched.is_empty() && !session.is_resyncing() {
                 dial.requested_resync = None;
@@ -477,8 +478,9 @@ impl Link {
                 .refresh()
                 .map_err(|error| LinkEnd::at_store(&error))?;
         }
-        let status = begun.as_mut().ok().and_then(|it| it.take_progress().status);
-        self.state = status.as_ref().map_or(self.state, |it| it.0);
+        let progress = begun.as_mut().map(ReceiverSession::take_progress);
+        let progress = progress.unwrap_or_default();
+        self.state = progress.status.as_ref().map_or(self.state, |it| it.0);
         let dial = receiver.dials.get_mut(&self.source);
         if let Some(dial) = dial.filter(|dial| dial.kind == self.kind) {
             if self.progress.diverged == Some(true) {
@@ -489,8 +491,9 @@ impl Link {
             if begun.is_ok() {
                 (dial.heard_ms, dial.source_id) =
                     (Some(now.uptime_ms), welcome.instance_id.clone());
-                if let Some(status) = status {
-                    (dial.state, dial.reason) = status;
+                if let Some((state, reason)) = progress.status {
+                    dial.state = state;
+                    dial.reason = reason.render(progress.transfer);
                 }
             }
         }

@@ -13,6 +13,7 @@
 
 use super::error::ReceiveError;
 use super::incoming::Resync;
+use super::reason::Reason;
 use super::session::ReceiverSession;
 use crate::clock::Now;
 use crate::message::{FullMode, Message, PackedRecords};
@@ -301,27 +302,17 @@ impl ReceiverSession {
         Ok(())
     }
 
-    /// Returns the progress of full resyncs for the status of the link.
-    pub(super) fn full_resync_text(&self) -> Option<String> {
+    /// Describes the full resyncs for the status of the link.
+    pub(super) fn full_resync_reason(&self) -> Reason {
         let all = || {
             self.databases
                 .values()
                 .filter_map(|one| one.full_resync.as_deref())
         };
-        let databases = match all().count() {
-            0 => return None,
-            1 => "1 database".to_owned(),
-            count => format!("{count} databases"),
-        };
-        if all().all(|one| one.full.is_none()) {
-            return Some(format!(
-                "full resync of {databases} is queued at the source"
-            ));
+        match all().count() {
+            0 => Reason::Text(String::new()),
+            count if all().all(|one| one.full.is_none()) => Reason::Queued(count),
+            count => Reason::Resyncing(count),
         }
-        let transfer = self.estimate.status()?;
-        Some(format!(
-            "full resync of {databases}: {transfer}; {} bytes received",
-            transfer.received_bytes
-        ))
     }
 }

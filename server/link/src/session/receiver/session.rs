@@ -4,6 +4,7 @@ use super::acks::Acks;
 use super::error::ReceiveError;
 use super::estimate::Estimate;
 use super::incoming::{Incoming, Resync, Switched};
+use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
 use crate::message::{
@@ -39,7 +40,7 @@ pub struct Progress {
     /// Whether a commit point has moved.
     pub has_committed: bool,
     /// New status of the link.
-    pub status: Option<(LinkState, String)>,
+    pub status: Option<(LinkState, Reason)>,
     /// Progress of the full resyncs that run. It is set together with `status`.
     pub transfer: Option<TransferStatus>,
 }
@@ -229,8 +230,8 @@ impl ReceiverSession {
             .map(|refusal| state_of(&Verdict::Refused(refusal.clone())));
         let state = states.chain(refusals).max_by_key(|one| state_weight(*one));
         let reason = self.refused.values().next().map_or_else(
-            || self.full_resync_text().unwrap_or_default(),
-            |refusal| refusal.reason.clone(),
+            || self.full_resync_reason(),
+            |refusal| Reason::Text(refusal.reason.clone()),
         );
         self.progress.status = Some((state.unwrap_or(LinkState::Streaming), reason));
         self.progress.transfer = if self.is_resyncing() {
