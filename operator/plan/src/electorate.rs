@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::status::quorum::{Ballot, Seats, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, Seats, Voters};
 
 /// The voters in a claim.
 ///
@@ -65,11 +65,7 @@ impl Electorate {
     ) -> bool {
         let synced = candidate.ballot().synced;
         let ballots = answering.map(InstanceStatus::ballot);
-        let mut ballots: Vec<Ballot> = ballots.filter(|it| it.synced <= synced).collect();
-        for ballot in &mut ballots {
-            // A voter that was never synced has acknowledged nothing, so a synced candidate needs none of its data.
-            ballot.is_complete |= ballot.synced == Term::default() && ballot.synced < synced;
-        }
+        let ballots: Vec<Ballot> = ballots.filter_map(|it| it.counted_for(synced)).collect();
         self.voters().are_covered_by(&ballots)
     }
 

@@ -2,7 +2,7 @@
 
 use super::state::Quorum;
 use crate::Rule;
-use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.
 #[derive(Debug)]
@@ -30,15 +30,12 @@ impl<A: PartialEq> Campaign<A> {
         }
     }
 
-    /// Adds a ballot that has just arrived. A voter that is synced in a later term than the candidate does not count:
-    /// the candidate may have records that were discarded in that term.
-    ///
-    /// A voter that was never synced has acknowledged nothing. A synced candidate needs only its promise, so it counts
-    /// even during its first full resync.
-    pub(super) fn add(&mut self, address: A, mut ballot: Ballot, now_ms: u64) {
-        ballot.is_complete |= ballot.synced == Term::default() && ballot.synced < self.own.synced;
+    /// Adds a ballot that has just arrived, if it [counts](Ballot::counted_for).
+    pub(super) fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
         self.sealed.push(ballot.id.clone());
-        if ballot.synced <= self.own.synced && ballot.id != self.own.id {
+        if let Some(ballot) = ballot.counted_for(self.own.synced)
+            && ballot.id != self.own.id
+        {
             let end_ms = now_ms + ballot.lease_left_ms;
             self.leases.push((ballot.lease_holder.clone(), end_ms));
             self.others.push((address, ballot));
@@ -94,6 +91,7 @@ impl<A: PartialEq> Campaign<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::status::quorum::Term;
 
     /// Whether `a` wins with the incomplete voter `b`, and without `c`. The epochs are those in which they are synced.
     fn wins(own_epoch: u64, voter_epoch: u64) -> bool {

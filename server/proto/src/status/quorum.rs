@@ -84,6 +84,18 @@ pub struct Ballot {
     pub lease_left_ms: u64,
 }
 
+impl Ballot {
+    /// Returns the ballot as it counts for a candidate that is synced in the term `candidate`. A voter that is synced in
+    /// a later term does not count: the candidate may have records that were discarded in that term.
+    ///
+    /// A voter that was never synced has acknowledged nothing. A synced candidate needs only its promise, so it counts
+    /// as complete even during its first full resync.
+    pub fn counted_for(mut self, candidate: Term) -> Option<Self> {
+        self.is_complete |= self.synced == Term::default() && self.synced < candidate;
+        (self.synced <= candidate).then_some(self)
+    }
+}
+
 /// State of an instance in quorum mode.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QuorumStatus {
