@@ -1,15 +1,19 @@
 //! Definition of the keys: name, parser, formatter, and whether `CONFIG SET` can change them.
 
+mod access;
 mod command_log;
 mod eviction;
 mod feed;
 mod index;
+mod network;
+mod operation;
 mod process;
 mod quorum;
 mod read;
+mod replication;
 mod resources;
 mod show;
-mod table;
+mod storage;
 mod words;
 
 pub(crate) use index::{all, find};

@@ -1,13 +1,17 @@
 //! Finds keys in the tables.
 
-use super::{Change, Key, process, table};
+use super::{Change, Key};
 
 /// Returns all keys, in the order of a new configuration file.
 pub(crate) fn all() -> impl Iterator<Item = &'static Key> {
-    table::KEYS
+    super::network::KEYS
         .iter()
+        .chain(super::storage::KEYS)
+        .chain(super::access::KEYS)
+        .chain(super::replication::KEYS)
+        .chain(super::operation::KEYS)
         .chain(super::command_log::KEYS)
-        .chain(process::KEYS)
+        .chain(super::process::KEYS)
         .chain(super::quorum::KEYS)
         .chain(super::eviction::KEYS)
         .chain(super::feed::KEYS)
