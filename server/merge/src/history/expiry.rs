@@ -11,6 +11,10 @@
 //!
 //! The settled record is required even if no other origin is known: a failed master may have written records that no
 //! other instance has received.
+//!
+//! A group can also lose records that it has already sent, with its disk or in a power failure. Its settled record does
+//! not cover them. So a confirmation counts only if its writer had observed the newest origin of that group, and with
+//! it the end of what the earlier ones could send.
 
 use super::History;
 use crate::origin::{Dot, Origin, OriginIndex};
@@ -33,7 +37,9 @@ pub struct Expired<'a> {
 pub struct Sweep<'h> {
     history: &'h History,
     own: Option<OriginIndex>,
-    /// The newest origin of each other member; `None` if a member has no known origin, or a group is not settled.
+    /// Whether the last local record is older than the news of a member's newest origin.
+    is_own_outdated: bool,
+    /// The newest origin of each other member; `None` if one is unknown or outdated, or a group is not settled.
     witnesses: Option<Vec<OriginIndex>>,
 }
 
@@ -51,16 +57,22 @@ impl<'h> Sweep<'h> {
             history.is_settled(*writer) || is_presumed_settled(history.named(*writer))
         };
         let others = members.iter().filter(|member| **member != own_group);
-        let newest: Option<Vec<OriginIndex>> = others
-            .map(|member| history.newest_origin(*member))
-            .collect();
+        let newest = others.map(|member| history.newest_origin(*member));
+        let current: Vec<OriginIndex> = newest.clone().flatten().chain(own).collect();
+        let is_outdated = |writer: &OriginIndex| {
+            let mut origins = current.iter();
+            origins.any(|origin| history.knew_only_predecessors(*writer, *origin))
+        };
+        let can_confirm = |writer: &OriginIndex| is_settled(writer) && !is_outdated(writer);
+        let newest: Option<Vec<OriginIndex>> = newest.collect();
         let witnesses = newest.filter(|writers| {
             off(Rule::Unclosed)
-                || (own.as_ref().is_some_and(is_settled) && writers.iter().all(is_settled))
+                || (own.as_ref().is_some_and(is_settled) && writers.iter().all(can_confirm))
         });
         Self {
             history,
             own,
+            is_own_outdated: own.as_ref().is_some_and(is_outdated),
             witnesses,
         }
     }
@@ -74,7 +86,8 @@ impl<'h> Sweep<'h> {
 
     /// Whether other members wait for a record of this writer before they may remove the key.
     pub fn owes_heartbeat(&self, key: &Expired<'_>) -> bool {
-        !key.is_only_here && self.own.is_some_and(|own| !self.has_passed(own, key))
+        let is_unconfirmed = self.own.is_some_and(|own| !self.has_passed(own, key));
+        !key.is_only_here && (is_unconfirmed || self.is_own_outdated)
     }
 
     /// Whether an origin's last record was written after the expiry time, by a writer that had observed the expiry.
@@ -88,6 +101,21 @@ impl<'h> Sweep<'h> {
 }
 
 impl History {
+    /// Whether the last record of `writer` had observed the group of `origin`, but not yet `origin` itself. This never
+    /// holds for the source of a one-way duplication, which observes nothing of its target.
+    fn knew_only_predecessors(&self, writer: OriginIndex, origin: OriginIndex) -> bool {
+        let last = self.last.get(writer.at());
+        let Some(context) = last.and_then(|last| last.context.as_ref()) else {
+            return false;
+        };
+        if writer == origin || context.high(origin) > 0 {
+            return false;
+        }
+        let group = self.named(origin).server_id;
+        let mut origins = self.origins.iter();
+        origins.any(|(index, other)| other.server_id == group && context.high(index) > 0)
+    }
+
     /// Whether an origin has written a settled record that covers all other unclosed origins of its group. Until then,
     /// another instance of the group may have writes that were never replicated.
     pub fn is_settled(&self, writer: OriginIndex) -> bool {

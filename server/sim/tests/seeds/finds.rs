@@ -99,7 +99,7 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, 10),
-        (Rule::Contexts, 214),
+        (Rule::Contexts, 397),
         (Rule::Watermarks, 93),
     ] {
         println!("without {rule:?}");

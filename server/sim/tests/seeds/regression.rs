@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 21] = [
+const FOUND: [(u64, &str); 23] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -43,6 +43,10 @@ const FOUND: [(u64, &str); 21] = [
         "the position of a new database without origins broke the link",
     ),
     (
+        3413,
+        "a rebuilt master removed a key before it had fetched its own extension of the TTL from its peer",
+    ),
+    (
         5595,
         "a voter stopped counting when its first full resync began, and a switchover could not end",
     ),
@@ -65,6 +69,10 @@ const FOUND: [(u64, &str); 21] = [
     (
         6053,
         "an isolated primary without an operator removed a key whose TTL its successor had extended",
+    ),
+    (
+        20_380,
+        "a master removed a key whose last write it had sent and then lost in a power failure, and the key returned",
     ),
     (
         108_057,

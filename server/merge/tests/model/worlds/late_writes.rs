@@ -70,6 +70,8 @@ fn keys_after_the_return(creator: usize, sweeper: usize) -> Vec<(String, u64)> {
     let failed = story.0[FAILED].origin().unwrap();
     story.heartbeat(SUCCESSOR, 400, true, &[failed]);
     story.exchange(SUCCESSOR, OTHER);
+    story.heartbeat(OTHER, 450, true, &[]);
+    story.exchange(SUCCESSOR, OTHER);
     story.sweep(sweeper, 500);
     let objects = story.0[OTHER].data.objects.iter();
     objects
@@ -90,4 +92,25 @@ fn expired_keys_wait_for_a_failed_master_of_any_group_even_an_unknown_one() {
             assert_eq!(keys, ["session"], "{creator}, {sweeper}");
         }
     }
+}
+
+#[test]
+fn expired_keys_wait_for_writes_that_their_group_has_sent_and_lost() {
+    let mut story = Story([1, 1, 2].map(|group| Site::new(group, &[1, 2])));
+    story.write(FAILED, 1, |draft| {
+        draft.put(b"lease", Kind::Hash, b"user", b"ann");
+        draft.expire(b"lease", END);
+    });
+    story.exchange(FAILED, OTHER);
+    // The other master's clock is ahead, so it confirms the expiry before the extension arrives.
+    story.heartbeat(OTHER, 200, true, &[]);
+    story.exchange(SUCCESSOR, OTHER);
+    story.write(FAILED, 2, |draft| {
+        draft.expire(b"lease", EXTENDED);
+    });
+    story.exchange(FAILED, OTHER);
+
+    story.0[SUCCESSOR].epoch = 1;
+    story.heartbeat(SUCCESSOR, 300, true, &[]);
+    assert!(story.0[SUCCESSOR].due(400).is_empty());
 }
