@@ -1,0 +1,396 @@
+//! One pass over the expired keys of a database.
+
+use crate::instance::identity::Meta;
+use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
+use std::collections::BTreeSet;
+use std::time::Instant;
+use tandem_merge::draft::direct;
+use tandem_merge::history::Sweep;
+use tandem_merge::stamp::ms_of;
+use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
+use tandem_store::database::{Commit, Ended, Found, Garbage};
+use tandem_store::hash::{STRIPES, hash_key};
+use tandem_store::{Access, Database, StoreError};
+
+/// Number of keys that one record removes.
+const BATCH_KEYS: usize = 64;
+/// Time after the expiry during which only the writer that has set it removes the key.
+const GRACE_MS: u64 = 5_000;
+/// Time after the expiry at which a key that an absent member may need is moved to disk.
+const AWAY_MS: u64 = 10_000;
+
+/// Result of a round.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SweepResult {
+    /// Number of expired keys that were removed.
+    pub expired: u64,
+    /// Databases in which other members need a heartbeat.
+    pub awaited: BTreeSet<u32>,
+    /// Whether any log was written.
+    pub wrote: bool,
+    /// Whether the time did not suffice for the keys on disk.
+    pub is_behind: bool,
+    /// Whether a key waits only for a message from each replica.
+    pub(super) awaits_replicas: bool,
+}
+
+/// Decides which expired keys of one database may be removed, and removes them.
+pub(super) struct ExpiryPass<'a> {
+    pub(super) database: &'a Database,
+    pub(super) notifier: &'a Notifier,
+    pub(super) meta: &'a Meta,
+    pub(super) members: Vec<u32>,
+    /// Origins that have waited for an instance of their group for longer than the absence bound.
+    pub(super) overdue: Vec<Origin>,
+    pub(super) now: Stamp,
+    pub(super) absence_ms: u64,
+    /// Size of the loaded and changed objects above which no more keys are loaded until a checkpoint has succeeded.
+    pub(super) dirty_bytes_max: usize,
+    pub(super) is_writer: bool,
+    /// Whether this writer knows of a newer primary in its group.
+    pub(super) is_replaced: bool,
+    /// Time since this writer was last known to be the only one in its group.
+    pub(super) unconfirmed_ms: u64,
+    /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
+    /// removes them.
+    pub(super) is_passive: bool,
+}
+
+impl ExpiryPass<'_> {
+    /// Handles expired keys in memory, starting with stripe `hand`.
+    pub(super) fn sweep_memory(
+        &self,
+        hand: usize,
+        end: Instant,
+        swept: &mut SweepResult,
+    ) -> Result<(), StoreError> {
+        for step in 0..STRIPES {
+            loop {
+                let found = self.database.look((hand + step) % STRIPES, self.now);
+                if found.is_empty() {
+                    break;
+                }
+                self.try_remove(&found, swept)?;
+                if Instant::now() >= end {
+                    self.database.note_round(self.now, false);
+                    return Ok(());
+                }
+            }
+        }
+        self.database.note_round(self.now, true);
+        Ok(())
+    }
+
+    /// Handles expired keys that are only on disk.
+    pub(super) fn sweep_disk(
+        &self,
+        end: Instant,
+        swept: &mut SweepResult,
+    ) -> Result<(), StoreError> {
+        if !self.database.expiry_lag(self.now).is_zero() {
+            let (_, unsaved) = self.database.memory();
+            if unsaved.dirty.min(unsaved.read) > self.dirty_bytes_max {
+                return Ok(());
+            }
+        }
+        let garbage = if self.is_writer {
+            Garbage::All
+        } else {
+            Garbage::Leftovers
+        };
+        while Instant::now() < end {
+            let Some(found) = self.database.look_on_disk(self.now, garbage) else {
+                return Ok(());
+            };
+            self.try_remove(&found, swept)?;
+        }
+        swept.is_behind = true;
+        Ok(())
+    }
+
+    /// Removes keys if possible. After an error, they are checked again later.
+    fn try_remove(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
+        let done = self.remove_found(found, swept);
+        if done.is_err() {
+            let left = found.hollow.iter().chain(&found.dead).chain(&found.fields);
+            self.database.keep(left.map(Vec::as_slice));
+        }
+        done
+    }
+
+    fn remove_found(&self, found: &Found, swept: &mut SweepResult) -> Result<(), StoreError> {
+        let mut keys: Vec<&[u8]> = Vec::new();
+        let mut unread = Vec::new();
+        // A key that fails does not hold up the others.
+        let mut result = Ok(());
+        if self.is_writer {
+            let mut stays = Vec::new();
+            {
+                let commit = self.database.commit();
+                let sweep = self.sweep_of(&commit);
+                for ended in &found.ended {
+                    if self.may_remove(&commit, &sweep, ended, swept) && !self.is_passive {
+                        if ended.is_unread {
+                            unread.push(ended);
+                        } else {
+                            keys.push(&ended.key);
+                        }
+                    } else if self.passed_ms(ended) > AWAY_MS {
+                        stays.push(&ended.key);
+                    }
+                }
+            }
+            for key in stays {
+                self.database.unload_expired(key);
+            }
+        }
+        if self.is_writer && !self.is_passive {
+            keys.extend(found.hollow.iter().map(Vec::as_slice));
+            for key in &found.fields {
+                result = result.and(self.remove_fields(key, swept));
+            }
+        } else {
+            let left = found.hollow.iter().chain(&found.fields);
+            self.database.keep(left.map(Vec::as_slice));
+        }
+        for batch in keys.chunks(BATCH_KEYS) {
+            result = result.and(self.remove_batch(batch, swept));
+        }
+        for ended in unread {
+            result = result.and(self.remove_unread(ended, swept));
+        }
+        for key in &found.dead {
+            result = result.and(self.drop_dead(key, swept));
+        }
+        result
+    }
+
+    /// Removes keys with one record if possible, and otherwise one by one.
+    fn remove_batch(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+        match self.remove(keys, swept) {
+            Err(StoreError::TooLarge { .. }) => self.remove_in_parts(keys, swept),
+            Err(StoreError::Tree(_)) if keys.len() > 1 => {
+                let mut result = Ok(());
+                for key in keys {
+                    result = result.and(self.remove_batch(&[key], swept));
+                }
+                result
+            }
+            done => done,
+        }
+    }
+
+    /// Removes a long string without reading it. If a client has loaded it meanwhile, it is found again in memory.
+    fn remove_unread(&self, ended: &Ended, swept: &mut SweepResult) -> Result<(), StoreError> {
+        let key = ended.key.as_slice();
+        let mut locked = self
+            .database
+            .lock_key(hash_key(key), key, Access::Replace, self.now)?;
+        if locked.expire_unread(ended.end)? {
+            self.report_expired(&[key], swept);
+        }
+        Ok(())
+    }
+
+    fn drop_dead(&self, key: &[u8], swept: &mut SweepResult) -> Result<(), StoreError> {
+        let dropped = self.database.drop_dead(key, &self.members)?;
+        if dropped.is_left {
+            self.database.keep(std::iter::once(key));
+        }
+        if dropped.is_awaited && self.is_writer {
+            swept.awaited.insert(self.database.number);
+        }
+        Ok(())
+    }
+
+    /// Returns the origins that have to confirm an expiry.
+    fn sweep_of<'c>(&self, commit: &'c Commit) -> Sweep<'c> {
+        let group = self.meta.server_id;
+        let is_presumed_settled = |origin: Origin| {
+            let is_alone = origin.server_id == group && self.meta.siblings.is_empty();
+            is_alone || self.overdue.contains(&origin)
+        };
+        let (history, own) = (&commit.history, commit.own());
+        Sweep::new(history, own, group, &self.members, &is_presumed_settled)
+    }
+
+    fn passed_ms(&self, ended: &Ended) -> u64 {
+        ms_of(self.now).saturating_sub(ms_of(ended.end))
+    }
+
+    /// Whether an expired key may be removed now.
+    fn may_remove(
+        &self,
+        commit: &Commit,
+        sweep: &Sweep,
+        ended: &Ended,
+        swept: &mut SweepResult,
+    ) -> bool {
+        let (key, passed_ms) = (ended.expired(), self.passed_ms(ended));
+        if passed_ms > self.absence_ms {
+            return true;
+        }
+        let is_own = |group: u32| group == self.meta.server_id;
+        if self.members.iter().all(|member| is_own(*member)) {
+            return sweep.may_remove(&key);
+        }
+        if sweep.owes_heartbeat(&key) {
+            swept.awaited.insert(self.database.number);
+        }
+        // The successor may have written to the key, and the other members confirm the expiry until they hear of it.
+        // Without members, a promoted replica may be an independent copy, which must not hold up expiry.
+        if self.is_replaced {
+            return false;
+        }
+        // No other master confirms the expiry of such a key, but the replicas have it.
+        if key.is_only_here && passed_ms < self.unconfirmed_ms {
+            swept.awaits_replicas = true;
+            return false;
+        }
+        let set_here = ended.by.iter().any(|dot| {
+            let origin = commit.history.origins.origin(dot.origin);
+            origin.is_some_and(|origin| is_own(origin.server_id))
+        });
+        sweep.may_remove(&key) && (key.is_only_here || set_here || passed_ms > GRACE_MS)
+    }
+
+    /// Removes expired fields of a hash with one record. If more are left, the key is found again.
+    fn remove_fields(&self, key: &[u8], swept: &mut SweepResult) -> Result<(), StoreError> {
+        let mut locked = self.database.lock_one(key, self.now)?;
+        let (has_expired, effects) = locked.draft(|draft| draft.sweep_fields(key))?;
+        let receipt = match locked.commit(&effects) {
+            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key)? => {
+                locked.remove_in_batches([(key, Stamp::MAX)])?
+            }
+            receipt => receipt?,
+        };
+        swept.wrote |= receipt.is_some();
+        if has_expired {
+            let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
+            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
+            let database = self.database.number;
+            self.notifier.publish(events.map(|event| KeyEvent {
+                database,
+                event,
+                key,
+            }));
+        }
+        Ok(())
+    }
+
+    /// Removes keys whose counters do not fit in one record: first the counters, then each key.
+    fn remove_in_parts(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+        for key in keys {
+            let shed = {
+                let mut locked = self.database.lock_one(key, self.now)?;
+                let hidden = locked.read(|view| {
+                    view.object(key)
+                        .map_or(0, |object| object.hidden_upto(view.now()))
+                })?;
+                locked.remove_in_batches([(*key, hidden)])?
+            };
+            swept.wrote |= shed.is_some();
+            self.remove(&[key], swept)?;
+        }
+        Ok(())
+    }
+
+    /// Removes those keys that are still expired or empty, with one record.
+    fn remove(&self, keys: &[&[u8]], swept: &mut SweepResult) -> Result<(), StoreError> {
+        let mut locked = self.database.lock_keys(keys.iter().copied(), self.now)?;
+        let now = locked.now();
+        let mut effects = EffectWriter::default();
+        let mut expired = Vec::new();
+        locked.read(|view| {
+            for key in keys {
+                let Some(object) = view.object(key).filter(|object| !object.is_void()) else {
+                    continue;
+                };
+                let is_past = object.hidden_upto(now) > 0;
+                if is_past || !object.holds_content() {
+                    if is_past && object.has_content() {
+                        expired.push(*key);
+                    }
+                    direct::sweep(object, now, view.origins(), &mut effects);
+                }
+            }
+        })?;
+        if locked.commit(&effects)?.is_some() {
+            self.report_expired(&expired, swept);
+        }
+        Ok(())
+    }
+
+    /// Counts a record that has removed these keys, and publishes their events.
+    fn report_expired(&self, keys: &[&[u8]], swept: &mut SweepResult) {
+        swept.wrote = true;
+        swept.expired += keys.len() as u64;
+        self.notifier.publish(keys.iter().map(|key| KeyEvent {
+            database: self.database.number,
+            event: Event::EXPIRED,
+            key,
+        }));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::base::machine::Machine;
+    use crate::instance::Instance;
+    use smallvec::SmallVec;
+    use std::sync::Arc;
+    use tandem_config::Config;
+    use tandem_merge::stamp::stamp_of_ms;
+    use tandem_store::tree::Engine;
+    use tandem_store::{Options, Store};
+
+    #[test]
+    fn a_member_that_may_have_a_successor_keeps_expired_keys_until_the_absence_bound() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let machine = Machine::default();
+        let disk = Arc::clone(&machine.disk);
+        let engine = Engine::new(8 << 20, 64);
+        let store = Store::open(root, 1, disk, engine, Options::default(), |_, _| {});
+        let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
+        instance.join_group(1, &[]).unwrap();
+        let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
+        let notifier = Notifier::new(Arc::default());
+        let meta = instance.meta();
+        let ended = Ended {
+            key: b"k".to_vec(),
+            end: 0,
+            by: SmallVec::new(),
+            is_only_here: true,
+            is_shown: false,
+            is_unread: false,
+        };
+        let removes = |members: &[u32], is_replaced: bool, unconfirmed_ms: u64, passed_ms: u64| {
+            let pass = ExpiryPass {
+                database: &database,
+                notifier: &notifier,
+                meta: &meta,
+                members: members.to_vec(),
+                overdue: Vec::new(),
+                now: stamp_of_ms(passed_ms),
+                absence_ms: 1_000,
+                dirty_bytes_max: 0,
+                is_writer: true,
+                is_replaced,
+                unconfirmed_ms,
+                is_passive: false,
+            };
+            let commit = database.commit();
+            let sweep = pass.sweep_of(&commit);
+            pass.may_remove(&commit, &sweep, &ended, &mut SweepResult::default())
+        };
+        assert!(removes(&[1, 2], false, 0, 1));
+        assert!(!removes(&[1, 2], false, 500, 499), "a replica is silent");
+        assert!(removes(&[1, 2], false, 500, 501));
+        assert!(removes(&[1, 2], false, u64::MAX, 1_001));
+        assert!(!removes(&[1, 2], true, 0, 1_000));
+        assert!(removes(&[1, 2], true, 0, 1_001));
+        assert!(removes(&[1], true, 500, 1), "it has no other member");
+    }
+}
