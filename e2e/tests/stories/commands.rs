@@ -93,10 +93,10 @@ fn keys_expire_alike_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
         p.ask::<i64>(&["INCR", &key])?;
         long.push(key);
     }
-    p.ask::<String>(&["SETEX", "short", "3", "1"])?;
+    p.ask::<String>(&["SETEX", "short", "5", "1"])?;
     p.ask::<i64>(&["INCR", "short"])?;
     p.ask::<String>(&["SET", "millis", "1"])?;
-    p.ask::<i64>(&["PEXPIRE", "millis", "3000"])?;
+    p.ask::<i64>(&["PEXPIRE", "millis", "5000"])?;
     let ends: [i64; 2] = [
         p.ask(&["PEXPIRETIME", "short"])?,
         p.ask(&["PEXPIRETIME", "millis"])?,
@@ -120,16 +120,24 @@ fn keys_expire_alike_and_large_ttls_do_not_drift_under_delay() -> Result<()> {
         );
     }
     for (key, ends) in ["short", "millis"].into_iter().zip(ends) {
+        let since_end_ms = || jiff::Timestamp::now().as_millisecond() - ends;
+        // Only a request that still finds the key shows that it is late. A slow reply does not.
+        let mut found_ms = i64::MIN;
         wait_for("the end of a key on both", TIMEOUT, || {
+            let asked_ms = since_end_ms();
             let left: (i64, i64) = (p.ask(&["EXISTS", key])?, r.ask(&["EXISTS", key])?);
-            Ok((left == (0, 0)).then_some(()))
+            if left == (0, 0) {
+                return Ok(Some(()));
+            }
+            found_ms = asked_ms;
+            Ok(None)
         })?;
-        let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH)?;
-        let late = now.as_millis() as i64 - ends;
+        let late = since_end_ms();
         story.says(format_args!("`{key}` gone on both {late} ms after its end"));
+        ensure!(late >= 0, "`{key}` went before its end");
         ensure!(
-            (0..1000).contains(&late),
-            "`{key}` went {late} ms after its end"
+            found_ms < 1000,
+            "`{key}` was there {found_ms} ms after its end"
         );
     }
     wait_for("a sweep of the expired keys", TIMEOUT, || {

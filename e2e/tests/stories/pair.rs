@@ -127,19 +127,17 @@ fn delayed_writes_of_the_same_keys_end_equal_and_the_later_one_wins() -> Result<
     let masters = pair.instances();
     both_write(&story, masters, &masters, 2, scaled(200_000), true)?;
     // The writes are concurrent, so the later timestamp wins.
-    pair.delay(Duration::from_millis(400));
+    pair.cut();
     for index in 0..20 {
         let key = format!("late:{index}");
         let (first, second) = (masters[index % 2], masters[1 - index % 2]);
         first.ask::<String>(&["SET", &key, "earlier"])?;
         std::thread::sleep(Duration::from_millis(5));
         let unseen: Option<String> = second.ask(&["GET", &key])?;
-        ensure!(
-            unseen.is_none(),
-            "the delay is too short to make the writes concurrent"
-        );
+        ensure!(unseen.is_none(), "the writes are not concurrent");
         second.ask::<String>(&["SET", &key, "later"])?;
     }
+    pair.heal();
     wait_until_equal(&masters, EQUAL_TIMEOUT)?;
     for index in 0..20 {
         wait_for_value(masters[0], &format!("late:{index}"), "later")?;

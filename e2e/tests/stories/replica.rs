@@ -163,20 +163,32 @@ fn wait_counts_the_replicas_that_have_applied_and_times_out() -> Result<()> {
         replica_of(primary.port(), &[])?,
     ];
     let mut connection = primary.instance().connect()?;
-    let mut set_and_wait = |count: u32, timeout_ms: u32| -> Result<(u32, Duration)> {
-        redis::cmd("INCR").arg("n").query::<i64>(&mut connection)?;
+    let write = redis::cmd("INCR").arg("n").clone();
+    let wait = |connection: &mut redis::Connection,
+                count: u32,
+                timeout_ms: u32|
+     -> Result<(u32, Duration)> {
         let begun = Instant::now();
         let seen = redis::cmd("WAIT")
             .arg(count)
             .arg(timeout_ms)
-            .query::<u32>(&mut connection)?;
+            .query::<u32>(connection)?;
         Ok((seen, begun.elapsed()))
     };
-    let (both, took) = set_and_wait(2, 10_000)?;
+    write.exec(&mut connection)?;
+    let (both, took) = wait(&mut connection, 2, 10_000)?;
     ensure!(both == 2, "{both} of 2 replicas");
     story.says(format_args!("two replicas after {} us", took.as_micros()));
     replicas[1].pause()?;
-    let (one, took) = set_and_wait(2, 300)?;
+    write.exec(&mut connection)?;
+    let (enough, took) = wait(&mut connection, 1, 10_000)?;
+    ensure!(enough >= 1, "one replica is enough");
+    ensure!(
+        took < Duration::from_secs(5),
+        "it does not wait for the paused one"
+    );
+    // The running replica has this write already, so the count does not depend on its speed.
+    let (one, took) = wait(&mut connection, 2, 300)?;
     ensure!(one == 1, "{one} of 2 replicas, one of them paused");
     ensure!(took >= Duration::from_millis(300), "{took:?} is too short");
     ensure!(took < Duration::from_secs(5), "{took:?} is too long");
@@ -184,21 +196,16 @@ fn wait_counts_the_replicas_that_have_applied_and_times_out() -> Result<()> {
         "one replica at the timeout, after {} ms",
         took.as_millis()
     ));
-    let (enough, took) = set_and_wait(1, 10_000)?;
-    ensure!(enough >= 1, "one replica is enough");
-    ensure!(
-        took < Duration::from_secs(5),
-        "it does not wait for the paused one"
-    );
     replicas[1].resume()?;
-    let (both, _) = set_and_wait(2, 10_000)?;
+    write.exec(&mut connection)?;
+    let (both, _) = wait(&mut connection, 2, 10_000)?;
     ensure!(
         both == 2,
         "{both} of 2 replicas after the paused one has resumed"
     );
     for replica in &replicas {
         let value: i64 = replica.instance().ask(&["GET", "n"])?;
-        ensure!(value == 4, "what WAIT counted is applied, not {value}");
+        ensure!(value == 3, "what WAIT counted is applied, not {value}");
     }
     Ok(())
 }

@@ -203,9 +203,10 @@ fn no_switchover_begins_while_the_new_writer_is_far_behind() -> Result<()> {
     let [east, west] = Site::two(&[])?;
     begin(&east, &west)?;
     west.run("CONFIG SET write-throttling 100*delay*10")?;
+    // The limit is two seconds. The rest is time for `west` to hear that it was exceeded.
     wait_for("a backlog", TIMEOUT, || {
         Load::new("k", 0..100).write(east.at(), 1)?;
-        Ok((east.status()?.lag_ms > 3_000).then_some(()))
+        Ok((east.status()?.lag_ms > 6_000).then_some(()))
     })?;
     for site in [&east, &west] {
         site.refuses("DUP WRITER 0 west", "west is behind")?;
