@@ -24,7 +24,6 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
     let mut hub = Hub::with_members(3, 1)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     let port = replica.port().to_string();
-    hub.wait_for_info(0, "server_id:1,", 1)?;
     hub.nodes[2].kill();
     // The other running node would be left without a majority.
     hub.admin[0].refuses(&["REMOVE", &hub.addresses[1]], "nothing was changed")?;
@@ -53,7 +52,6 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
 fn a_stale_node_keeps_a_member_that_it_does_not_know() -> Result<()> {
     let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
-    hub.wait_for_info(0, "server_id:2,", 1)?;
     hub.nodes[0].kill();
     hub.add(3)?;
     hub.exchange("three")?;
@@ -137,7 +135,6 @@ fn a_stale_node_that_recovers_the_hub_stops_a_replaced_master() -> Result<()> {
     let mut hub = Hub::with_members(3, 2)?;
     let replica = replica_of(hub.member(0).port, &[])?;
     let transfer = ["TRANSFER", "1", "127.0.0.1", &replica.port().to_string()];
-    hub.wait_for_info(2, "server_id:", 2)?;
     hub.nodes[2].kill();
     hub.members[0].kill();
     hub.admin[0].ask::<String>(&transfer)?;
@@ -211,7 +208,6 @@ fn a_change_whose_node_has_crashed_takes_effect_without_another_command() -> Res
     let _story = Story::begin();
     let mut hub = Hub::with_members(3, 1)?;
     let replica = replica_of(hub.member(0).port, &[])?;
-    hub.wait_for_info(0, "server_id:1,", 1)?;
     hub.members[0].kill();
     // Simulate a node that has accepted a `TRANSFER` whose proposing node then crashed.
     hub.nodes[2].kill();

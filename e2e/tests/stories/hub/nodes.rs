@@ -25,6 +25,7 @@ fn two_empty_members(nodes: usize) -> Result<Hub> {
     let mut hub = Hub::start(nodes, None)?;
     hub.add(1)?;
     hub.add(2)?;
+    hub.wait_until_registered()?;
     hub.wait_until_streaming()?;
     Ok(hub)
 }

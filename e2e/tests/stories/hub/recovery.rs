@@ -12,7 +12,6 @@ use crate::stage::{TIMEOUT, shrink_log, wait_for_value};
 fn the_last_node_with_a_disk_recovers_the_hub() -> Result<()> {
     let _story = Story::begin();
     let mut hub = Hub::with_members(3, 2)?;
-    hub.wait_for_info(2, "server_id:", 2)?;
     for at in [0, 1] {
         lose_disk(&mut hub.nodes[at])?;
     }

@@ -99,7 +99,13 @@ impl Hub {
         let mut hub = Self::start(nodes, None)?;
         (1..=members).try_for_each(|id| hub.add(id))?;
         hub.exchange("first")?;
+        hub.wait_until_registered()?;
         Ok(hub)
+    }
+
+    /// Waits until each node knows the address of each member. A node learns of a change after the command's reply.
+    pub(super) fn wait_until_registered(&self) -> Result<()> {
+        (0..self.nodes.len()).try_for_each(|at| self.wait_for_info(at, ", ip:", self.members.len()))
     }
 
     /// Writes on each member, and waits until all members have these writes.
