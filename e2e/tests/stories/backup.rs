@@ -22,7 +22,9 @@ use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, Writers, scaled, wait_until_equal};
 
 use crate::duplication::site::{Site, ask};
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, fails, replica_of, succeeds, tool};
+use crate::stage::{
+    EQUAL_TIMEOUT, Pair, TIMEOUT, fails, replica_of, succeeds, tool, wait_for_database,
+};
 
 fn store_of(server: &Server) -> String {
     server.directory().join("backups").display().to_string()
@@ -77,9 +79,12 @@ fn all_types_and_the_functions_reach_every_instance_of_a_new_pair() -> Result<()
     pair.masters[0].kill();
     pair.masters[0].start_again()?;
     wait_until_equal(&[a, b, replica.instance()], EQUAL_TIMEOUT)?;
+    wait_for_database([a, b], 3)?;
     ensure!([b.digest(0)?, b.digest(3)?] == [at.digest(0)?, at.digest(3)?]);
     ensure!(ask::<u8>(b, "INCR n")? == 6);
-    ask::<()>(b, "FCALL fill 1 other")?;
+    wait_for("the function on the other master", TIMEOUT, || {
+        ask::<()>(b, "FCALL fill 1 other").map(Some)
+    })?;
     ask::<()>(a, "FLUSHALL")?;
     succeeds(a, &format!("restore {store} --if-missing"))?;
     fails(a, &format!("restore {store}"), "nothing was restored")

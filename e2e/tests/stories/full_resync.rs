@@ -10,6 +10,7 @@ use tandem_proto::status::{LinkKind, LinkState};
 
 use crate::stage::{
     EQUAL_TIMEOUT, SHORT_LOG, TIMEOUT, primary_with_short_log, replica_of, wait_for_purge,
+    wait_until_eligible,
 };
 
 const CLIENTS: usize = 8;
@@ -92,9 +93,7 @@ fn an_interrupted_full_resync_finishes_by_itself_and_is_never_promoted() -> Resu
         "equal {} ms after the last interruption",
         begun.elapsed().as_millis()
     ));
-    wait_for("an eligible replica", TIMEOUT, || {
-        Ok(replica.instance().status()?.eligible.then_some(()))
-    })
+    wait_until_eligible(replica.instance())
 }
 
 #[test]
@@ -162,6 +161,8 @@ fn masters_killed_while_they_merge_a_state_keep_both_sides_writes() -> Result<()
     let proxy = Proxy::to_links_of(own[0])?;
     let mut pair = Server::pair(own, [proxy.port(), own[1]], SHORT_LOG)?;
     let [a, b] = [pair[0].instance(), pair[1].instance()];
+    // A connection that is just being opened could escape the cut.
+    b.wait_for_links(LinkKind::Peer, LinkState::Streaming, 1)?;
     proxy.cut();
     let of_b = Load::new("of-b", 0..5000);
     of_b.write(b, 1)?;

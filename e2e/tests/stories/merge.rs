@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use tandem_e2e::client::wait_for;
 use tandem_e2e::story::instance::command;
 use tandem_e2e::story::{Instance, Story, wait_until_equal};
 
-use crate::stage::{EQUAL_TIMEOUT, Pair};
+use crate::stage::{EQUAL_TIMEOUT, Pair, wait_for_database};
 
 /// The shared initial state, the concurrent commands of both sites (the second one later), and the expected result
 /// after replication. Several commands are separated by `;`.
@@ -211,9 +210,7 @@ fn check(row: &Row, instance: Instance) -> Result<()> {
 /// The rows use databases 0 and 3.
 fn wait_until_both_databases_are_equal([a, b]: [Instance; 2]) -> Result<()> {
     wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
-    wait_for("an equal database 3", EQUAL_TIMEOUT, || {
-        Ok((a.digest(3)? == b.digest(3)?).then_some(()))
-    })
+    wait_for_database([a, b], 3)
 }
 
 #[test]

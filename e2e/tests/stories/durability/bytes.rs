@@ -7,7 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Instance, Server, Story, wait_until_equal};
 
-use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of};
+use crate::stage::{EQUAL_TIMEOUT, Pair, TIMEOUT, replica_of, wait_until_eligible};
 
 /// Writes a load, waits until it is durable on both instances, and then writes more, so that both logs record that the
 /// load was synced.
@@ -78,7 +78,7 @@ fn flipped_bytes_are_detected_not_applied_and_repaired() -> Result<()> {
     wait_until_equal(&[a, b], EQUAL_TIMEOUT)?;
     for instance in [a, b] {
         load.check(instance, &[])?;
-        ensure!(instance.status()?.eligible, "whole again");
+        wait_until_eligible(instance)?;
     }
     wait_for("writes on both again", TIMEOUT, || {
         Ok(b.status()?.writable.then_some(()))
@@ -109,6 +109,5 @@ fn a_replica_with_flipped_bytes_repairs_itself() -> Result<()> {
         "repaired {} ms after its start",
         took.as_millis()
     ));
-    ensure!(both[1].status()?.eligible, "whole again");
-    Ok(())
+    wait_until_eligible(both[1])
 }

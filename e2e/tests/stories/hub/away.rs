@@ -72,8 +72,7 @@ fn a_member_beyond_the_log_merges_automatically() -> Result<()> {
     star.heal(2);
     let begun = Instant::now();
     check_merged(&star, &old, &alone)?;
-    let full = star.link_of(2)?.full_resyncs;
-    ensure!(full > 0, "it continued from the log");
+    star.wait_for_full_resync(2)?;
     let others = star.link_of(0)?.full_resyncs + star.link_of(1)?.full_resyncs;
     ensure!(others == 0, "{others} full resyncs of the others");
     story.says(format_args!(

@@ -144,6 +144,13 @@ impl Star {
         link.ok_or_else(|| anyhow::anyhow!("member {} has no link", at + 1))
     }
 
+    /// Waits until a member has counted a full resync. It shows the new data before that.
+    pub(super) fn wait_for_full_resync(&self, at: usize) -> Result<()> {
+        wait_for("a completed full resync", TIMEOUT, || {
+            Ok((self.link_of(at)?.full_resyncs > 0).then_some(()))
+        })
+    }
+
     /// No record was received twice, or sent to the master that wrote it.
     pub(super) fn check_that_nothing_travelled_twice(&self) -> Result<()> {
         for instance in self.all() {

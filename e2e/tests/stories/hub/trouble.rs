@@ -102,7 +102,7 @@ fn a_damaged_log_of_the_hub_is_reported_and_the_state_is_merged() -> Result<()> 
     star.heal(2);
     let lag = star.wait_until_equal()?;
     unread.check(star.member(2), &[])?;
-    ensure!(star.link_of(2)?.full_resyncs > 0, "it read damaged log");
+    star.wait_for_full_resync(2)?;
     let output = star.hub.output();
     let told = output.lines().find(|line| line.contains("log damaged"));
     let told = told.context("the damage is not reported")?;
