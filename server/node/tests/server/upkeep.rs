@@ -34,7 +34,7 @@ fn a_standalone_primary_sweeps_expired_keys() {
     until("all are swept", || {
         keyspace(&site).as_deref() == Some("keys=1,expires=0,avg_ttl=0")
     });
-    assert_eq!(site.number("stats", "expired_keys"), 301);
+    client.wait_for_info("stats", "expired_keys", "301");
     site.restart();
     assert_eq!(site.client().integer(&["DBSIZE"]), 1);
 }
@@ -86,7 +86,7 @@ fn an_idle_master_writes_heartbeats_while_the_other_waits_to_sweep_and_then_is_s
     assert_eq!(one.client().integer(&["PEXPIRE", "k", "100"]), 1);
     wait_until_forgotten(&[&one, &two], "k");
     assert!(two.number("tandem", "heartbeats_written") >= 1);
-    assert_eq!(one.number("stats", "expired_keys"), 1);
+    one.client().wait_for_info("stats", "expired_keys", "1");
     assert_eq!(
         two.number("stats", "expired_keys"),
         0,
@@ -114,9 +114,10 @@ fn keys_kept_for_an_absent_master_are_swept_past_the_bound() {
     two.client().ok(&["SET", "theirs", "v"]);
     until("the write arrives", || keyspace(&one).is_some());
     let mut client = one.client();
-    client.ok(&["SET", "k", "v", "PX", "300"]);
+    client.ok(&["SET", "k", "v"]);
     converged(&one, &two);
     two.end();
+    assert_eq!(client.integer(&["PEXPIRE", "k", "300"]), 1);
     until("the key is hidden", || {
         client.call(&["GET", "k"]) == Value::Null
     });
