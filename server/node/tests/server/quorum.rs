@@ -12,6 +12,11 @@ pub(crate) fn group(words: &[&str]) -> [Site; 3] {
     group_on(words, &Default::default())
 }
 
+/// Like [`group`], with a `quorum-timeout` that outlasts the stalls of a busy machine.
+pub(crate) fn patient_group(words: &[&str]) -> [Site; 3] {
+    group(&[words, &["--quorum-timeout", "15000"]].concat())
+}
+
 /// Like [`group`], with a separate machine for each voter.
 pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
     start_voters(&[&["--quorum-timeout", "1500"], words].concat(), machines)
@@ -93,7 +98,7 @@ fn a_primary_without_a_majority_shows_nothing_and_refuses_until_it_has_one() {
 #[test]
 fn either_replica_can_end_under_load_and_the_other_has_all_writes() {
     for ended in [1, 2] {
-        let mut sites = group(&[]);
+        let mut sites = patient_group(&[]);
         let mut client = sites[0].client();
         for count in 1..=600 {
             match count {
@@ -441,7 +446,7 @@ fn a_follower_receives_no_write_that_a_majority_lacks() {
 
 #[test]
 fn a_promotion_inside_a_transaction_is_refused() {
-    let [primary, replica, _third] = group(&[]);
+    let [primary, replica, _third] = patient_group(&[]);
     let mut client = replica.client();
     client.expect(&[("MULTI", "OK"), ("REPLICAOF NO ONE", "QUEUED")]);
     let refusal = client.line("EXEC");

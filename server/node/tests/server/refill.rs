@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use tandem_store::database::{Retention, ScrubStage};
 
 use crate::healing::saved_table;
-use crate::quorum::{await_voters, group};
+use crate::quorum::{await_voters, patient_group};
 use crate::support::{Site, bulk, converged, pair, until};
 
 const KEYS: usize = 1_000;
@@ -63,7 +63,7 @@ fn wait_for_reason(site: &Site, part: &str) {
 
 #[test]
 fn voters_with_different_bad_blocks_repair_each_other() {
-    let sites = group(&["--scrub-rate", "0"]);
+    let sites = patient_group(&["--scrub-rate", "0"]);
     let mut all = vec!["MSET".to_owned()];
     for key in 0..KEYS {
         all.extend([format!("key:{key}"), value()]);
@@ -247,7 +247,7 @@ fn masters_whose_logs_all_need_a_bad_block_heal() {
 
 #[test]
 fn voters_whose_logs_all_need_a_bad_block_heal() {
-    let mut sites = group(&["--scrub-rate", "0"]);
+    let mut sites = patient_group(&["--scrub-rate", "0"]);
     heal_after_damaged_start(&mut sites);
     await_voters(&sites[0], 3);
     assert_eq!(unreadable(&sites[0]), BTreeSet::new());

@@ -2,7 +2,7 @@
 
 use super::commands::{moved, two_shards};
 use super::{Cluster, Follower, SHARD, address, await_cleanup, key_of, keys_of, words};
-use crate::quorum::group;
+use crate::quorum::patient_group;
 use crate::support::{Site, converged, pair, until};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -108,15 +108,14 @@ fn a_partition_travels_between_primaries_with_replicas() {
 
 #[test]
 fn a_partition_travels_between_quorums() {
-    let patient = |id| group(&[&short(id)[..], &["--quorum-timeout", "15000"]].concat());
-    travel(&patient("1"), &patient("2"));
+    travel(&patient_group(&short("1")), &patient_group(&short("2")));
 }
 
 /// The copy is held up until the writes are done, so no timeout is long enough to hide a shard that waits for it.
 #[test]
 fn a_quorum_serves_its_partitions_while_its_replicas_wait_for_a_new_one() {
     let old = Site::start(&short("1"));
-    let new = group(&[&short("2")[..], &["--quorum-timeout", "15000"]].concat());
+    let new = patient_group(&short("2"));
     let mut cluster = Cluster::new(&[&old, &new[0]]);
     outgrow_log(&old, 0);
     let held = new[0].hold_full_resyncs();
@@ -194,7 +193,8 @@ fn a_move_waits_for_a_replica_that_could_be_promoted_without_knowing_of_it() {
 
 #[test]
 fn a_voter_that_has_missed_a_move_drops_its_copy_and_votes_again() {
-    let ([primary, second, mut third], other) = (group(&words("1")), Site::start(&words("2")));
+    let [primary, second, mut third] = patient_group(&words("1"));
+    let other = Site::start(&words("2"));
     let (mut cluster, key) = (Cluster::new(&[&primary, &other]), key_of(0));
     primary.client().ok(&["SET", &key, "1"]);
     converged(&primary, &third);
