@@ -342,13 +342,13 @@ fn retries_that_claim_nothing_do_not_extend_the_timeout() {
     let site = Site::start(&[]);
     let (mut admin, mut reader) = (deliver_entry(&site, "block"), site.client());
     let begun = Instant::now();
-    reader.ask_line("XREADGROUP GROUP block streams BLOCK 1500 CLAIM 3600000 STREAMS s >");
+    reader.ask_line("XREADGROUP GROUP block streams BLOCK 4000 CLAIM 3600000 STREAMS s >");
     site.wait_for_blocked(1);
     // Each round schedules a retry, and renews the entry before that is due.
     until("the reader times out", || {
-        admin.line("XCLAIM s block ann 0 1 IDLE 3599000 JUSTID");
+        admin.line("XCLAIM s block ann 0 1 IDLE 3597000 JUSTID");
         admin.info("clients", "blocked_clients").as_deref() == Some("0")
-            && begun.elapsed() >= Duration::from_millis(1500)
+            && begun.elapsed() >= Duration::from_secs(4)
     });
     assert_eq!(reader.reply(), admin.call_line("XREAD STREAMS nothing 0"));
 }

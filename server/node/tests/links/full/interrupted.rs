@@ -1,6 +1,6 @@
 //! Full resyncs that are interrupted on either side.
 
-use super::{fill, loaded, slowly, took};
+use super::{SLOW, fill, loaded, slowly, took};
 use crate::support::{Node, Setup, TIMEOUT, converged, listen, until};
 use std::net::Ipv4Addr;
 use tandem_config::LINK_PORT_OFFSET;
@@ -10,9 +10,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
-/// Waits until a part of the state has arrived.
+/// Waits until a part of the state has arrived, and slows the rest down so that it outlasts the stop of a node.
 async fn begun(node: &Node) {
     node.wait_for_reason(FullResync, "bytes received").await;
+    node.instance.config.write().throttle_bytes_per_second = SLOW / 4;
     assert!(node.database(0).is_resyncing());
     assert!(node.link().transfer.is_some());
 }
