@@ -1,6 +1,6 @@
 //! The connection limit, the exception for administrators, and the cleanup after clients disconnect.
 
-use super::support::{Client, Site, simple};
+use super::support::{Client, Site, simple, until};
 use std::net::Shutdown;
 use tandem_proto::value::Value;
 
@@ -77,15 +77,18 @@ fn idle_connections_are_probed_by_the_kernel() {
         let site = Site::start(&["--tcp-keepalive", seconds]);
         let mut client = site.client();
         client.ok(&["SET", "k", "v"]);
-        let table = std::fs::read_to_string("/proc/net/tcp").expect("the table of sockets");
-        let local = format!(":{:04X}", site.port);
-        let established = table
-            .lines()
-            .map(|line| line.split_whitespace().collect::<Vec<_>>());
-        let timers: Vec<bool> = established
-            .filter(|fields| fields[1].ends_with(&local) && fields[3] == "01")
-            .map(|fields| fields[5].starts_with(KEEPALIVE))
-            .collect();
-        assert_eq!(timers, [is_probed], "{table}");
+        // The table can skip or repeat a line while other sockets change.
+        until(&format!("the timer for {seconds} seconds"), || {
+            let table = std::fs::read_to_string("/proc/net/tcp").expect("the table of sockets");
+            let local = format!(":{:04X}", site.port);
+            let established = table
+                .lines()
+                .map(|line| line.split_whitespace().collect::<Vec<_>>());
+            let timers: Vec<bool> = established
+                .filter(|fields| fields[1].ends_with(&local) && fields[3] == "01")
+                .map(|fields| fields[5].starts_with(KEEPALIVE))
+                .collect();
+            timers == [is_probed]
+        });
     }
 }

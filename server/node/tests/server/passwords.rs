@@ -141,9 +141,11 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn files_of_the_server_are_readable_only_by_its_user() {
-    let site = Site::start(&[]);
+    let mut site = Site::start(&[]);
     site.client().ok(&["SET", "k", "v"]);
     site.client().ok(&["DEBUG", "CHECKPOINT"]);
+    // A running server renames files while they are listed.
+    site.end();
     let (mut directories, mut files) = (vec![site.directory()], 0);
     while let Some(directory) = directories.pop() {
         assert_eq!(mode(&directory), 0o700, "{}", directory.display());
