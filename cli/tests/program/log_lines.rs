@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Command};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -34,15 +34,15 @@ fn connect(port: u16) -> std::io::Result<TcpStream> {
 /// Starts a server whose standard error is closed, and connects to it.
 fn start(directory: &Path, options: &[&str]) -> (Server, TcpStream) {
     let port = free_port();
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
     let mut command = Command::new(env!("CARGO_BIN_EXE_tandem"));
     command
         .args(["server", "--port", &port.to_string(), "--dir"])
         .arg(directory)
         .args(options)
-        .stderr(Stdio::piped());
+        .stderr(writer);
     let mut server = Server(command.spawn().unwrap());
-    // Close the pipe before the first line.
-    drop(server.0.stderr.take());
 
     let deadline = Instant::now() + TIMEOUT;
     let socket = loop {
