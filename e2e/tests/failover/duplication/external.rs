@@ -3,12 +3,12 @@
 use std::time::Instant;
 
 use rustix::process::Signal;
-use tandem_e2e::story::Story;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::Report;
+use tandem_e2e::story::{Story, wait_until_equal};
 
 use super::{Site, nothing_is_lost};
-use crate::support::{wait_for_report, wait_until_restored};
+use crate::support::{HEAL_TIMEOUT, wait_for_report, wait_until_restored};
 
 const EXTERNAL: &str = ", {name: tj, external: {secretName: invitation}}";
 
@@ -64,5 +64,7 @@ fn an_external_member_joins_follows_a_failover_of_the_hub_and_hands_over_its_wri
     let begun = Instant::now();
     hub.wait_until_alone();
     story.says(format_args!("removed after {:.1?}", begun.elapsed()));
+    // The hub has the backlog, but may still be passing it on.
+    wait_until_equal(&hub.local.instances().unwrap(), HEAL_TIMEOUT).unwrap();
     backlog.check(hub.rw, &[]).unwrap();
 }

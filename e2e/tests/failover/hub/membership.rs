@@ -6,7 +6,7 @@ use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::Report;
-use tandem_e2e::story::{Ledger, Local, Story, Writers};
+use tandem_e2e::story::{Ledger, Local, Story, Writers, wait_until_equal};
 
 use super::{MEMBERS, cluster, manifest, of_group};
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, set_cut, wait_for_report};
@@ -32,7 +32,12 @@ fn a_new_member_has_all_data_before_it_has_clients() {
     let story = Story::begin();
     let mut local = cluster();
     let load = Load::new("before", 0..20_000);
-    load.write(local.service("rw").unwrap(), 2).unwrap();
+    // A new member may lack the hub's latest 1,000 records, and one percent of all.
+    let latest = Load::new("latest", 0..2_000);
+    for part in [load, latest] {
+        part.write(local.service("rw").unwrap(), 2).unwrap();
+    }
+    wait_until_equal(&local.instances().unwrap(), HEAL_TIMEOUT).unwrap();
     let writers = writers(&local, "load", &MEMBERS);
     writers.wait_for_more(500).unwrap();
 
