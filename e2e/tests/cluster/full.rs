@@ -31,8 +31,11 @@ fn a_replica_with_a_full_volume_blocks_no_writes_and_resumes_after_expansion() {
         let before = pair.status().unwrap().epochs;
         let clients = start_load(pair, "replica");
 
-        let filled = fill(pair, &slot, &replica.name).unwrap();
-        let status = told_full(pair, &replica.name).unwrap();
+        let mut filled = Vec::new();
+        let status = fill_until(pair, &replica, &mut filled, || {
+            told_full(pair, &replica.name)
+        })
+        .unwrap();
         let since = Instant::now();
         assert!(status.holds("Writable"), "both masters write");
         std::thread::sleep(FULL_FOR);
@@ -81,24 +84,29 @@ fn a_master_with_a_full_volume_loses_rw_and_writes_again_after_expansion() {
         let clients = start_load(pair, "master");
 
         let since = Instant::now();
-        let filled = fill(pair, &slot, &master.name).unwrap();
+        let mut filled = Vec::new();
+        fill(pair, &slot, &master.name, &mut filled).unwrap();
         let full = Instant::now();
-        let status = told_full(pair, &master.name).unwrap();
+        let status =
+            fill_until(pair, &master, &mut filled, || told_full(pair, &master.name)).unwrap();
         let shown = member(&status, &master.name).unwrap();
         assert!(
             !shown.writable && shown.reason.contains("no space left"),
             "{shown:?}"
         );
         assert!(status.holds("Writable"), "its peer writes");
-        pair.wait_until("-rw is at the peer", HEAL_LIMIT, |status| {
-            target(status, "rw").as_ref() == Some(&peer.name)
+        fill_until(pair, &master, &mut filled, || {
+            let behind = target(&pair.status()?, "rw");
+            ensure!(behind.as_ref() == Some(&peer.name), "-rw is on {behind:?}");
+            Ok(())
         })
         .unwrap();
         switched_for_a_reason(stage, &master.name).unwrap();
         let moved = full.elapsed();
         clients.rw().wait_for_more(SOME).unwrap();
         let endpoint = pair.service(&slot).unwrap();
-        let refusal = endpoint.refusal(&["SET", "full:refused", "x"]).unwrap();
+        let refuse = || endpoint.refusal(&["SET", "full:refused", "x"]);
+        let refusal = fill_until(pair, &master, &mut filled, refuse).unwrap();
         assert!(
             refusal.contains("MISCONF") && refusal.contains("no space left"),
             "{refusal}"
@@ -156,15 +164,27 @@ fn writer_with_small_volume(stage: &Stage, pair: &Pair) -> Result<MemberStatus> 
     Ok(writer)
 }
 
-/// Writes to a slot until an instance reports a full volume, and returns the acknowledged keys.
-fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
+/// Keeps the volume of an instance full until `look` succeeds. The instance makes room by purging its log.
+fn fill_until<T>(
+    pair: &Pair,
+    instance: &MemberStatus,
+    filled: &mut Vec<String>,
+    look: impl Fn() -> Result<T>,
+) -> Result<T> {
+    wait_until("the full volume has its effect", HEAL_LIMIT, || {
+        fill(pair, &instance.slot, &instance.name, filled).unwrap();
+        look()
+    })
+}
+
+/// Writes to a slot until an instance reports a full volume, and adds the acknowledged keys to `filled`.
+fn fill(pair: &Pair, slot: &str, until_full: &str, filled: &mut Vec<String>) -> Result<()> {
     let endpoint = pair.service(slot)?;
     let watched = pair.instance(until_full)?;
-    let mut filled = Vec::new();
     let limit = usize::try_from(SMALL)? * 1_000_000 * 2 / (VALUE * BATCH);
-    for batch in 0..limit {
+    for batch in filled.len() / BATCH..limit {
         if watched.status()?.volume_full {
-            return Ok(filled);
+            return Ok(());
         }
         let mut connection = endpoint.connect_with(Duration::from_secs(3))?;
         let keys = (0..BATCH).map(|key| format!("fill:{}", batch * BATCH + key));
@@ -176,10 +196,12 @@ fn fill(pair: &Pair, slot: &str, until_full: &str) -> Result<Vec<String>> {
         // The primary does not answer the batch that fills its volume.
         match pipeline.query::<()>(&mut connection) {
             Ok(()) => filled.extend(keys),
-            Err(error) if watched.status()?.volume_full => {
+            Err(error)
+                if error.to_string().contains("no space left") || watched.status()?.volume_full =>
+            {
                 pair.stage()
                     .says(format_args!("the filling ended with: {error}"));
-                return Ok(filled);
+                return Ok(());
             }
             Err(error) => return Err(error).context("the slot does not accept writes"),
         }
@@ -226,15 +248,16 @@ fn all_read(pair: &Pair, filled: &[String]) -> Result<()> {
     Ok(())
 }
 
-/// Waits until the status reports the instance's volume as full.
+/// Returns the status, and fails unless it reports the instance's volume as full.
 fn told_full(pair: &Pair, name: &str) -> Result<DoubleMasterStatus> {
-    pair.wait_until("the status reports a full volume", HEAL_LIMIT, |status| {
-        status.conditions.iter().any(|one| {
-            (one.kind.as_str(), one.reason.as_str()) == ("Ready", "VolumeFull")
-                && one.status == tandem_api::ConditionStatus::False
-                && one.message.contains(name)
-        })
-    })
+    let status = pair.status()?;
+    let is_told = status.conditions.iter().any(|one| {
+        (one.kind.as_str(), one.reason.as_str()) == ("Ready", "VolumeFull")
+            && one.status == tandem_api::ConditionStatus::False
+            && one.message.contains(name)
+    });
+    ensure!(is_told, "the conditions are {:?}", status.conditions);
+    Ok(status)
 }
 
 /// Checks that an Event names the master that `-rw` has left, and the reason.
