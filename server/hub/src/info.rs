@@ -1,9 +1,9 @@
 //! `INFO` of a node: which node relays, the other nodes, and the links with the members.
 
-use crate::node::Node;
+use crate::node::{Node, REQUEST_TIMEOUT};
 use crate::registry::{Member, Registry};
 use crate::relay::plan::is_writer;
-use crate::topology::fetch_status;
+use crate::topology::status_within;
 use futures::future::{join, join_all};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -57,8 +57,12 @@ pub(crate) async fn render(node: &Node) -> String {
 /// Describes the members, the leaving members, and the server ids that only the instances know.
 async fn members(node: &Node, registry: &Registry, relay: Option<Member>, out: &mut Lines) {
     let asked = registry.members.values();
-    let asked = join_all(asked.map(|member| fetch_status(node, member)));
-    let relay = async { fetch_status(node, relay.as_ref()?).await.ok() };
+    let asked = join_all(asked.map(|member| status_within(node, member, REQUEST_TIMEOUT)));
+    let relay = async {
+        status_within(node, relay.as_ref()?, REQUEST_TIMEOUT)
+            .await
+            .ok()
+    };
     let (relay, answers) = join(relay, asked).await;
     for ((id, member), found) in registry.members.iter().zip(answers) {
         let (host, port) = (&member.target.host, member.target.port);

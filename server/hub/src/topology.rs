@@ -24,11 +24,20 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a command checks whether its change is complete.
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
+/// Returns the status of an instance without which a command fails.
+async fn fetch_status(node: &Node, member: &Member) -> Result<InstanceStatus, String> {
+    status_within(node, member, OFFLINE_AFTER).await
+}
+
 /// Returns the status of an instance. The error is the text of the reply.
-pub(crate) async fn fetch_status(node: &Node, member: &Member) -> Result<InstanceStatus, String> {
+pub(crate) async fn status_within(
+    node: &Node,
+    member: &Member,
+    timeout: Duration,
+) -> Result<InstanceStatus, String> {
     let target = &member.target;
     let mut caller = Caller::new(target.clone(), member.password.clone());
-    let answer = caller.status(&node.instance, REQUEST_TIMEOUT).await;
+    let answer = caller.status(&node.instance, timeout).await;
     let answer = answer.map_err(|error| format!("ERR {target} does not answer: {error}"))?;
     answer.ok_or_else(|| format!("ERR {target} is not a Tandem server"))
 }
@@ -184,7 +193,7 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
         let member = member.ok_or_else(|| {
             format!("ERR another command has changed server_id {id} meanwhile; see INFO")
         })?;
-        if let Ok(found) = fetch_status(node, member).await {
+        if let Ok(found) = status_within(node, member, REQUEST_TIMEOUT).await {
             // A relay of an earlier release expects the command to promote the replica, and records nothing.
             let is_mixed = node.others().iter().any(|one| one.accepted.is_none());
             if found.server_id == id && is_writer(&found) {
