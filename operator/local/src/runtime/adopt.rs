@@ -14,7 +14,7 @@ use crate::process::child::terminate;
 use crate::process::table::{ProcessId, arguments, runs_this_program, servers_on};
 
 /// A process that does not answer in this time is replaced instead of adopted.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 const END_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The expected process of an instance.
