@@ -160,6 +160,12 @@ fn begin(near: TcpStream, to: SocketAddr, shared: &Arc<Shared>) -> std::io::Resu
         stream.set_nodelay(true)?;
         shared.open().push(stream.try_clone()?);
     }
+    // A cut since the connection was accepted may have missed both streams.
+    if shared.is_cut.load(Ordering::Relaxed) {
+        return near
+            .shutdown(Shutdown::Both)
+            .and(far.shutdown(Shutdown::Both));
+    }
     shared.connections.fetch_add(1, Ordering::Relaxed);
     let directions = [(near.try_clone()?, far.try_clone()?), (far, near)];
     for (from, into) in directions {
