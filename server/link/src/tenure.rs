@@ -175,7 +175,8 @@ impl Tenure {
         if doubt.is_late && has_left {
             return WriteVerdict::Discard;
         }
-        let is_checked = self.check.is_some_and(|(at_ms, _)| at_ms >= doubt.since_ms);
+        // A check of the same millisecond may be much older, if the clock was frozen with the machine.
+        let is_checked = self.check.is_some_and(|(at_ms, _)| at_ms > doubt.since_ms);
         if !is_checked && now_ms < doubt.since_ms + self.timeout_ms {
             return WriteVerdict::Wait;
         }
@@ -216,6 +217,8 @@ mod tests {
         assert_eq!(tenure.current_until_ms(), 5599);
         assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Wait);
         tenure.checked(5000, Finding::Confirmed);
+        assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Wait);
+        tenure.checked(5001, Finding::Confirmed);
         assert_eq!(tenure.judge(LATE, false, 5001), WriteVerdict::Run);
     }
 
@@ -236,7 +239,7 @@ mod tests {
     #[test]
     fn a_late_write_of_a_client_that_has_left_is_discarded_whatever_the_role() {
         let mut tenure = Tenure::default();
-        tenure.checked(5000, Finding::Confirmed);
+        tenure.checked(5001, Finding::Confirmed);
         assert_eq!(tenure.judge(LATE, true, 5001), WriteVerdict::Discard);
         let timely = Doubt {
             is_late: false,
