@@ -92,9 +92,7 @@ impl StallWatch {
         } else if !has_input {
             session.writer.doubt.take_if(|doubt| is_old(doubt.since_ms));
         }
-        // A client that closes a new connection with its first request has not waited for a reply.
-        let has_given_up =
-            has_closed && !session.writer.has_left && session.activity.last_command.is_some();
+        let has_given_up = has_closed && !session.writer.has_left;
         if has_given_up && self.is_replaceable {
             session.writer.doubt.get_or_insert(doubt(false));
         }

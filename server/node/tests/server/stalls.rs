@@ -122,6 +122,7 @@ fn without_an_operator_a_replaced_primary_discards_the_write_of_a_client_that_ha
         .text(&["TANDEM", "STATUS", "PROBE", "3000"]);
     let mut gone = used(&primary);
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_a_last_write_is_discarded(&mut primary.client(), &primary);
     assert_a_last_write_is_discarded(&mut gone, &primary);
 }
 

@@ -75,7 +75,7 @@ fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
 #[test]
 fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions() {
     let _without = without(Rule::Unclosed);
-    assert_found(Sabotage::None, "expired key returns", 338);
+    assert_found(Sabotage::None, "expired key returns", 418);
     assert_found(Sabotage::None, "extended TTL lost", 401);
 }
 

@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 23] = [
+const FOUND: [(u64, &str); 24] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -45,6 +45,10 @@ const FOUND: [(u64, &str); 23] = [
     (
         3413,
         "a rebuilt master removed a key before it had fetched its own extension of the TTL from its peer",
+    ),
+    (
+        4972,
+        "a frozen master ran the first request of a connection unchecked, although its client had left",
     ),
     (
         5595,

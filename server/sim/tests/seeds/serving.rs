@@ -251,7 +251,7 @@ impl World {
         if (is_in_doubt || may_be_repeated) && since_ms > seen_ms + front.tenure.timeout_ms() {
             connection.doubt = Some(doubt(true));
         }
-        let has_given_up = connection.has_closed && !connection.has_left && connection.has_written;
+        let has_given_up = connection.has_closed && !connection.has_left;
         if has_given_up && self.instances[at].identity.is_replaceable() {
             connection.doubt.get_or_insert(doubt(false));
         }
