@@ -17,6 +17,7 @@
 mod cell;
 pub mod codec;
 mod collection;
+mod concurrency;
 pub mod context;
 mod cursor;
 pub mod draft;
@@ -37,6 +38,7 @@ pub mod vv;
 
 pub use cell::counter::{json_number, split_json};
 pub use codec::DecodeError;
+pub use concurrency::Concurrency;
 pub use context::Context;
 pub use cursor::Cursors;
 pub use draft::{AddError, Draft, Elements, Objects, direct};
