@@ -9,6 +9,7 @@
 mod address;
 pub mod admin;
 pub mod command;
+pub mod conflict;
 pub mod error;
 pub mod glob;
 pub mod number;
