@@ -288,3 +288,18 @@ fn xadd_announces_trimming_but_no_duplicate() {
         "xadd xadd xtrim xgroup-create xgroup-createconsumer",
     );
 }
+
+#[test]
+fn a_primary_with_a_replica_does_not_announce_repeated_members() {
+    let (primary, _replica) = primary_with_replica(&["--notify-keyspace-events", "KA"]);
+    let lines = [
+        "SADD s a",
+        "SADD s a",
+        "DEL s",
+        "ZADD s 1 a",
+        "ZADD s CH 1 a",
+        "ZADD s 2 a",
+        "DEL s",
+    ];
+    assert_stream_events(&primary, &lines, "sadd del zadd zadd del");
+}

@@ -70,6 +70,9 @@ impl<'k> Ran<'_, 'k> {
             {
                 continue;
             }
+            if before.members.is_some() && before.members == after.members {
+                continue;
+            }
             let (existed, exists) = (before.exists, after.exists);
             let event = event(self.spec.id, self.args, access);
             if exists && !takes(access) && (!existed || recreates(self.spec.id)) {

@@ -1,8 +1,9 @@
 //! State of the keys of a command. It is compared before and after the command to find events.
 
 use smallvec::SmallVec;
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use tandem_execute::{count_named_fields, has_consumer, stream_additions, stream_length};
-use tandem_merge::Draft;
+use tandem_merge::{Draft, Kind};
 use tandem_proto::command::CommandId;
 use tandem_store::{KeyView, LockedView};
 
@@ -20,6 +21,8 @@ pub struct KeyState {
     pub entries: Option<usize>,
     /// Number of entries that were ever added. Read only for `XADD`.
     pub additions: Option<u64>,
+    /// Digest of the members that `SADD` or `ZADD` names. These commands can write a record without changing any.
+    pub members: Option<u64>,
 }
 
 /// States of the keys of a command, in order.
@@ -28,6 +31,20 @@ pub type KeyStates = SmallVec<[KeyState; 2]>;
 /// Read access to the keys of a command.
 pub trait View {
     fn state(&self, id: CommandId, args: &[&[u8]], key: &[u8]) -> KeyState;
+}
+
+/// See [`KeyState::members`].
+fn digest_members(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) -> Option<u64> {
+    let (kind, step) = match id {
+        CommandId::SAdd => (Kind::Set, 1),
+        CommandId::ZAdd => (Kind::Zset, 2),
+        _ => return None,
+    };
+    let mut digest = DefaultHasher::new();
+    for member in args.get(2..)?.iter().rev().step_by(step) {
+        draft.element(key, kind, member).hash(&mut digest);
+    }
+    Some(digest.finish())
 }
 
 impl View for Draft<'_> {
@@ -40,6 +57,7 @@ impl View for Draft<'_> {
             entries: matches!(id, CommandId::XAdd | CommandId::XDelEx | CommandId::XAckDel)
                 .then(|| stream_length(key, self)),
             additions: (id == CommandId::XAdd).then(|| stream_additions(key, self)),
+            members: digest_members(id, args, key, self),
         }
     }
 }
