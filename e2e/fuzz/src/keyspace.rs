@@ -87,6 +87,7 @@ impl Keyspace {
         let mut env = Env {
             now,
             wall_ms: WALL_MS,
+            concurrency: tandem_merge::Concurrency::Always,
             writer: 1,
             style: tandem_execute::Style::USUAL,
             random: &mut || 0,

@@ -2,7 +2,7 @@
 
 use crate::expiry::Present;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{Draft, Stamp};
+use tandem_merge::{Concurrency, Draft, Stamp};
 
 /// Circumstances under which Redis gives a command another result.
 #[derive(Debug, Clone, Copy)]
@@ -28,8 +28,10 @@ pub struct Env<'e> {
     pub now: Stamp,
     /// Wall clock in Unix milliseconds, for absolute times in arguments and replies.
     pub wall_ms: u64,
-    /// Nonzero number derived from the origin of this instance if several masters write to the data, and otherwise 0.
-    /// It keeps the stream ids of different masters apart.
+    /// The concurrent writes that the command has to expect.
+    pub concurrency: Concurrency,
+    /// Nonzero number derived from the origin of this instance if concurrent writes are possible, and otherwise 0. It
+    /// keeps the stream ids of different writers apart.
     pub writer: u32,
     /// The caller and the settings that affect the result.
     pub style: Style,
@@ -38,18 +40,11 @@ pub struct Env<'e> {
 }
 
 impl Env<'_> {
-    /// Whether several masters write to the data. In that case even a write that changes nothing produces a record, so
-    /// that it wins over a concurrent removal.
-    pub(crate) fn is_shared(&self) -> bool {
-        self.writer != 0
-    }
-
-    /// Like [`Self::writer`], but also tells apart masters that were each the only one. They are merged too: after a
-    /// failover, or when a duplication begins. The number repeats after 16 epochs, so that restarts do not add writers
-    /// without end.
+    /// Like [`Self::writer`], but also tells apart masters that are alone, which a duplication can merge later. Among
+    /// successive writers the number repeats after 16 epochs, so that restarts do not add writers without end.
     pub(crate) fn distinct_writer(&self, draft: &Draft<'_>) -> u32 {
         match draft.origin() {
-            Some(origin) if !self.is_shared() => {
+            Some(origin) if self.concurrency.has_successive_writers() => {
                 origin.server_id.rotate_left(4) ^ (origin.epoch % 16) as u32
             }
             _ => self.writer,
@@ -80,6 +75,7 @@ impl std::fmt::Debug for Env<'_> {
         f.debug_struct("Env")
             .field("now", &self.now)
             .field("wall_ms", &self.wall_ms)
+            .field("concurrency", &self.concurrency)
             .field("writer", &self.writer)
             .finish_non_exhaustive()
     }

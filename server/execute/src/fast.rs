@@ -35,7 +35,7 @@ pub fn fast(
         origins,
         now: env.now,
         present: env.present(),
-        is_shared: env.is_shared(),
+        concurrency: env.concurrency,
     };
     let done = match spec.group {
         Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),

@@ -50,7 +50,7 @@ fn admit_copy(source: &[u8], target: &[u8], draft: &Draft<'_>) -> Done {
 
 /// Renames an existing key, in constant time if possible.
 fn move_key(source: &[u8], target: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> Done {
-    if env.is_shared() || !draft.refer(source, target, true) {
+    if !env.concurrency.allows_references() || !draft.refer(source, target, true) {
         admit_copy(source, target, draft)?;
         draft.rename(source, target);
     }

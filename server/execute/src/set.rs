@@ -44,7 +44,7 @@ pub(crate) fn has_member(draft: &Draft<'_>, key: &[u8], member: &[u8]) -> bool {
 /// Adds a member to a set, which is created if necessary. Returns whether the member is new.
 fn add(key: &[u8], member: &[u8], draft: &mut Draft<'_>, env: &Env<'_>) -> bool {
     let is_new = !has_member(draft, key, member);
-    if is_new || env.is_shared() {
+    if is_new || env.concurrency.records_repeated_writes() {
         draft.put(key, Kind::Set, member, &[]);
     }
     is_new

@@ -6,7 +6,8 @@ use crate::refusal::Refusal;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_merge::{
-    EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp, direct,
+    Concurrency, EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp,
+    direct,
 };
 
 /// Number of elements that a command can handle without allocating.
@@ -19,8 +20,7 @@ pub(crate) struct SingleKey<'a> {
     pub(crate) origins: &'a Origins,
     pub(crate) now: Stamp,
     pub(crate) present: Present,
-    /// Whether several masters write to the data.
-    pub(crate) is_shared: bool,
+    pub(crate) concurrency: Concurrency,
 }
 
 impl SingleKey<'_> {
@@ -100,8 +100,9 @@ impl SingleKey<'_> {
             if old.is_none() {
                 added.push((index, name));
             }
-            // With several masters, a repeated write is recorded, so that it wins over a concurrent removal.
-            if self.is_shared || old.is_none_or(|old| !stays(&old, value)) {
+            if self.concurrency.records_repeated_writes()
+                || old.is_none_or(|old| !stays(&old, value))
+            {
                 written.push((name, value));
             }
         }

@@ -32,6 +32,7 @@ mod refuse;
 mod release;
 mod removal;
 mod request;
+mod retire;
 mod set_id;
 mod source;
 mod state;

@@ -4,8 +4,8 @@ use crate::{Env, execute, fast};
 use std::collections::BTreeMap;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
-    Clock, Context, Dot, Draft, EffectReader, EffectWriter, Object, Objects, Origin, OriginIndex,
-    Origins, Stamp,
+    Clock, Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Object, Objects, Origin,
+    OriginIndex, Origins, Stamp,
 };
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command, words};
@@ -33,8 +33,7 @@ pub struct Site {
     pub clock: Clock,
     pub wall_ms: u64,
     pub protocol: Protocol,
-    /// Whether another group writes to the same data.
-    pub is_shared: bool,
+    pub concurrency: Concurrency,
     /// State of the random numbers.
     pub seed: u64,
     /// How many commands took the hot path.
@@ -66,7 +65,7 @@ impl Site {
             clock: Clock::default(),
             wall_ms: WALL_MS,
             protocol: Protocol::Resp2,
-            is_shared: false,
+            concurrency: Concurrency::Excluded,
             seed: 0x9E37_79B9_7F4A_7C15,
             fast_count: 0,
             effects: Vec::new(),
@@ -161,7 +160,8 @@ impl Site {
         Env {
             now,
             wall_ms: self.wall_ms,
-            writer: self.is_shared.into(),
+            concurrency: self.concurrency,
+            writer: self.concurrency.is_possible().into(),
             style: crate::Style::USUAL,
             random,
         }

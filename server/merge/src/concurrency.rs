@@ -19,4 +19,39 @@ impl Concurrency {
     pub fn is_possible(self) -> bool {
         self != Self::Excluded
     }
+
+    /// Whether a write that changes nothing needs a record, so that it wins over a concurrent removal.
+    #[inline]
+    pub fn records_repeated_writes(self) -> bool {
+        self.is_possible()
+    }
+
+    /// Whether `RENAME` and `COPY` may write a reference (rule 19). One that meets a concurrent write costs a full
+    /// resync, but no data, which is acceptable once per failover.
+    pub fn allows_references(self) -> bool {
+        self != Self::Always
+    }
+
+    /// Whether a list without room for an insertion may be rewritten, which repeats or undoes concurrent changes. That
+    /// takes hundreds of insertions at one place, and rarely meets a failover; the alternative is to refuse them.
+    pub fn allows_renumbering(self) -> bool {
+        self != Self::Always
+    }
+
+    /// Whether a JSON number may be overwritten if a counter would round its last digit differently from Redis.
+    /// Clients see that digit all the time, but a concurrent increment only after a failover.
+    pub fn allows_exact_floats(self) -> bool {
+        self != Self::Always
+    }
+
+    /// Whether one writer may fill a whole layer of a Bloom filter. The last additions of a failed primary raise the
+    /// error rate only slightly, and none is lost.
+    pub fn allows_full_layers(self) -> bool {
+        self != Self::Always
+    }
+
+    /// Whether writers succeed each other, so that the earlier ones have stopped.
+    pub fn has_successive_writers(self) -> bool {
+        self != Self::Always
+    }
 }

@@ -98,7 +98,7 @@ impl<'k> Filter<'k> {
         }
         let mut last = self.last();
         // Two masters that cannot reach each other must not overfill a layer.
-        let has_used_share = env.is_shared()
+        let has_used_share = !env.concurrency.allows_full_layers()
             && last.plan.expansion > 0
             && self.own_items >= last.plan.capacity.div_ceil(2);
         if last.items >= last.plan.capacity || has_used_share {

@@ -161,7 +161,8 @@ impl Changes {
                     let is_added = draft.add(key, Kind::Json, name, *delta).is_ok();
                     let shown = draft.element(key, Kind::Json, name).unwrap_or_default();
                     // A counter adds floats as decimals. With one master, the last digit matters more than merging.
-                    let is_near = env.is_shared() && split_json(&shown).0 == split_json(expected).0;
+                    let is_near = !env.concurrency.allows_exact_floats()
+                        && split_json(&shown).0 == split_json(expected).0;
                     if !is_added || !(is_near || *shown == **expected) {
                         draft.put(key, Kind::Json, name, expected);
                     }

@@ -101,8 +101,9 @@ pub(crate) fn copy(
     if may_write {
         super::admit_copy(request.source, request.target, draft)?;
     }
-    let refers =
-        may_write && !env.is_shared() && draft.refer(request.source, request.target, false);
+    let refers = may_write
+        && env.concurrency.allows_references()
+        && draft.refer(request.source, request.target, false);
     reply.integer((refers || may_write && draft.copy(request.source, request.target)).into());
     Ok(())
 }

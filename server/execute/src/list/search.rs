@@ -101,8 +101,7 @@ pub(crate) fn linsert(
     if index == count {
         draft.push(key, Side::Right, element);
     } else if let Err(too_deep) = draft.insert(key, index, element) {
-        // Rewriting the list would repeat or undo the concurrent changes of another master.
-        if env.is_shared() || !draft.renumber(key) {
+        if !env.concurrency.allows_renumbering() || !draft.renumber(key) {
             return Err(too_deep.into());
         }
         draft.insert(key, index, element)?;

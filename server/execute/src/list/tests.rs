@@ -79,9 +79,11 @@ fn a_command_that_changes_nothing_writes_no_record() {
 
 #[test]
 fn insertions_at_one_position_are_limited_only_with_several_masters() {
-    for is_shared in [false, true] {
+    use tandem_merge::Concurrency::{AfterFailover, Always};
+    for concurrency in [AfterFailover, Always] {
+        let is_shared = concurrency == Always;
         let mut site = Site::new();
-        site.is_shared = is_shared;
+        site.concurrency = concurrency;
         site.run("RPUSH l 0 end");
         site.run("PEXPIRE l 5000");
         for n in 1..1100 {

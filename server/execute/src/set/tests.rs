@@ -15,7 +15,7 @@ fn an_existing_member_is_written_again_only_with_several_masters() {
     site.run("SADD s a");
     assert_eq!(shown(&site.run("SADD s a")), ":0");
     assert_eq!(site.sequence, 1, "a single master writes no record");
-    site.is_shared = true;
+    site.concurrency = tandem_merge::Concurrency::AfterFailover;
     assert_eq!(shown(&site.run("SADD s a")), ":0");
     assert_eq!(site.sequence, 2, "one of several masters writes a record");
 }

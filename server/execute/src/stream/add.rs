@@ -5,6 +5,7 @@ use super::id::StreamId;
 use super::idempotence::Idempotence;
 use super::layout::{Name, Writer};
 use super::producers::{Receipt, Tally};
+use super::retire::{is_retirement_due, retire_writers};
 use super::source::Source;
 use super::state::State;
 use super::trim::{Trim, TrimOptions};
@@ -184,6 +185,9 @@ pub(super) fn xadd(
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }
+    if is_retirement_due(&state, env) {
+        retire_writers(key, &state, env, draft);
+    }
     let fields = (!trimmed.has_new).then_some(request.fields);
     append(&mut state, env, id, fields, |name, value| {
         draft.put(key, Kind::Stream, name, value);
@@ -213,7 +217,7 @@ pub(crate) fn xadd_fast(
         .ok()
         .filter(|request| request.trim.is_none() && request.idempotence.is_none())?;
     let mut state = State::read(&Stream(target.elements(Kind::Stream)?), env.writer);
-    if state.numbers.is_empty() {
+    if state.numbers.is_empty() || is_retirement_due(&state, env) {
         return None;
     }
     let id = request

@@ -29,9 +29,26 @@ impl Cursor {
     }
 
     /// Whether this cursor has passed all entries that `other` has passed.
-    fn includes(&self, other: &Self) -> bool {
+    fn includes(&self, other: &Self, stream: &Stream<'_>) -> bool {
         let mut seen = other.seen.iter();
-        other.last <= self.last && seen.all(|(writer, number)| *number <= self.seen_of(*writer))
+        other.last <= self.last
+            && seen.all(|(writer, number)| {
+                *number <= self.seen_of(*writer) || stream.is_retired(*writer)
+            })
+    }
+
+    /// Moves back to the earliest concurrent position in the element of a group. Servers that were alone before a merge
+    /// have not numbered their entries, so the position of one would skip those that the other has yet to deliver.
+    fn rewind_to_earliest(&mut self, stream: &Stream<'_>, group: &[u8]) {
+        for value in stream.0.concurrent_values(&Name::group(group)) {
+            let mut fields = FieldReader::of(value);
+            let _generation = fields.number();
+            let other = Self::read_from(&mut fields);
+            if other.seen.is_empty() && other.last < self.last {
+                self.last = other.last;
+                self.read = None;
+            }
+        }
     }
 
     fn read_from(fields: &mut FieldReader<'_>) -> Self {
@@ -67,7 +84,10 @@ impl Group {
     fn read(stream: &Stream<'_>, name: &[u8], value: &[u8]) -> Self {
         let mut fields = FieldReader::of(value);
         let generation = fields.number();
-        let start = (None, Cursor::read_from(&mut fields));
+        let mut start = Cursor::read_from(&mut fields);
+        if start.seen.is_empty() {
+            start.rewind_to_earliest(stream, name);
+        }
         let cursors = stream.starting_with(Name::cursors(name));
         let cursors = cursors.filter_map(|(name, value)| {
             let mut fields = FieldReader::of(value);
@@ -76,7 +96,7 @@ impl Group {
         });
         Self {
             generation,
-            cursors: [start].into_iter().chain(cursors).collect(),
+            cursors: [(None, start)].into_iter().chain(cursors).collect(),
         }
     }
 
@@ -92,10 +112,19 @@ impl Group {
         furthest.unwrap_or(&self.cursors[0].1)
     }
 
-    /// Whether a cursor has passed the entry with this id, writer and number. For writer 0, only the id counts.
-    pub(super) fn has_passed(&self, id: StreamId, writer: Writer, number: u64) -> bool {
-        self.cursors()
-            .any(|cursor| id <= cursor.last && (writer == 0 || number <= cursor.seen_of(writer)))
+    /// Whether a cursor has passed the entry with this id, writer and number. For writer 0 and retired writers,
+    /// only the id counts.
+    pub(super) fn has_passed(
+        &self,
+        stream: &Stream<'_>,
+        id: StreamId,
+        writer: Writer,
+        number: u64,
+    ) -> bool {
+        self.cursors().any(|cursor| {
+            id <= cursor.last
+                && (writer == 0 || number <= cursor.seen_of(writer) || stream.is_retired(writer))
+        })
     }
 
     /// Stores the cursor of the local writer, and removes the cursors that it includes.
@@ -114,9 +143,10 @@ impl Group {
             draft.put(key, Kind::Stream, &Name::cursor(name, env.writer), &value);
         }
         for (writer, other) in &self.cursors {
-            if let Some(writer) = writer.filter(|writer| *writer != env.writer)
-                && cursor.includes(other)
-            {
+            let Some(writer) = writer.filter(|writer| *writer != env.writer) else {
+                continue;
+            };
+            if cursor.includes(other, &Stream::of(draft, key)) {
                 draft.remove(key, Kind::Stream, &Name::cursor(name, writer));
             }
         }

@@ -94,7 +94,7 @@ pub(super) fn xcfgset(
         if value != before {
             forget_all(key, draft)?;
         }
-        if value != before || env.is_shared() {
+        if value != before || env.concurrency.records_repeated_writes() {
             limit.write(key, value, draft);
         }
     }

@@ -47,7 +47,7 @@ enum Part {
 /// Initial capacity of names and values, which is enough for most.
 const USUAL_BYTES: usize = 64;
 
-/// Identifies a writer. It is 0 if there is only one master.
+/// Identifies a writer. It is 0 if no write can be concurrent.
 pub(super) type Writer = u32;
 
 /// Identifies a consumer group: the key of its stream, and its name there.

@@ -81,6 +81,18 @@ impl Tally {
         let value = FieldWriter::default().number(sum.added);
         draft.put(key, Kind::Stream, &name, &value.number(sum.duplicates).0);
     }
+
+    /// Moves the tally of a writer to that of writer 0.
+    pub(super) fn retire(key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
+        let name = Name::tally(writer);
+        let tally = Stream::of(draft, key)
+            .value(&name)
+            .map(|value| Self::default().plus(value));
+        if let Some(tally) = tally {
+            tally.count(key, 0, draft);
+            draft.remove(key, Kind::Stream, &name);
+        }
+    }
 }
 
 /// Proof that a message of a producer was added as an entry.

@@ -81,7 +81,7 @@ impl Removal {
     ) -> bool {
         let (writer, number) = entry.map_or((0, 0), |entry| (entry.writer, entry.number));
         let is_kept = self.guards().any(|(name, group)| {
-            !group.has_passed(id, writer, number) || stream.pending(name, id).is_some()
+            !group.has_passed(stream, id, writer, number) || stream.pending(name, id).is_some()
         });
         if is_kept {
             return false;

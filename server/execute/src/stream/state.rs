@@ -65,8 +65,9 @@ impl State {
                 state.own = share;
             }
         }
-        // A concurrent RENAME onto the stream can replace the share of a writer whose entries stay.
-        if state.masters().next().is_some()
+        // A concurrent RENAME onto the stream can replace the share of a writer whose entries stay. So can a merge of
+        // servers that were alone.
+        if (writer != 0 || state.masters().next().is_some())
             && let Some((_, last)) = stream.ends()
         {
             state.last = state.last.max(last);
@@ -74,15 +75,32 @@ impl State {
         state
     }
 
-    /// Returns the last number of each writer that is one of several masters.
+    /// Returns the last number of each writer that numbers its entries.
     pub(super) fn masters(&self) -> impl Iterator<Item = (Writer, u64)> {
         let numbers = self.numbers.iter().copied();
         numbers.filter(|(writer, _)| *writer != 0)
     }
 
+    /// Whether the local writer numbers its entries, and has not added any yet.
+    pub(super) fn is_new_writer(&self) -> bool {
+        self.writer != 0 && self.own.number == 0
+    }
+
+    /// Moves the share of a writer to that of writer 0.
+    pub(super) fn retire(key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
+        let name = Name::writer(writer);
+        let share = Share::read(Stream::of(draft, key).value(&name).unwrap_or_default());
+        let mut heir = Self::read(&Stream::of(draft, key), 0);
+        heir.own.last = heir.own.last.max(share.last);
+        heir.own.removed = heir.own.removed.max(share.removed);
+        heir.own.added = heir.own.added.wrapping_add(share.added);
+        heir.write(key, draft);
+        draft.remove(key, Kind::Stream, &name);
+    }
+
     /// Records a new entry, and returns its number.
     pub(super) fn add(&mut self, id: StreamId, now: Stamp) -> u64 {
-        if self.writer != 0 && self.own.number == 0 && !off(Rule::EntryNumbers) {
+        if self.is_new_writer() && !off(Rule::EntryNumbers) {
             // A cursor can outlive a deletion of the stream, and would skip numbers that are used again.
             self.own.number = now;
         }
@@ -133,6 +151,11 @@ impl State {
 }
 
 impl Stream<'_> {
+    /// Whether a writer has no share any more, so that the numbers of its entries mean nothing.
+    pub(super) fn is_retired(&self, writer: Writer) -> bool {
+        self.value(&Name::writer(writer)).is_none()
+    }
+
     /// Returns the number of entries.
     pub(super) fn length(&self) -> usize {
         self.prefixed(&Name::entries()).len()

@@ -1,7 +1,7 @@
 //! Tests of streams that the comparison with Redis does not cover.
 
 use crate::testing::{Site, WALL_MS, run_cases, shown, split};
-use tandem_merge::Kind;
+use tandem_merge::{Concurrency, Kind};
 
 /// Creates a site with a stream `s` of `count` entries, all of which are pending for `ann` in the group `g`.
 fn site_with_pending(count: u64) -> Site {
@@ -73,7 +73,7 @@ fn a_stream_without_entries_remembers_its_last_id() {
 #[test]
 fn ids_of_several_masters_differ_in_the_same_millisecond() {
     let mut site = Site::new();
-    site.is_shared = true;
+    site.concurrency = Concurrency::Always;
     let first = shown(&site.run("XADD s * f v"));
     let second = shown(&site.run("XADD s * f v"));
     let number = |id: &str| {

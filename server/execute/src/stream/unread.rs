@@ -26,7 +26,7 @@ pub(super) struct Unread {
 
 /// Returns the range, in the index of a writer, of the entries that arrived after the group had read others with
 /// greater ids. Takes logarithmic time.
-fn late_indexes(stream: &Stream<'_>, group: &Group, writer: Writer) -> Range<usize> {
+pub(super) fn late_indexes(stream: &Stream<'_>, group: &Group, writer: Writer) -> Range<usize> {
     let last = group.furthest().last;
     let written = Name::all_written(writer);
     let end_of = |cursor: &Cursor| {

@@ -129,7 +129,7 @@ pub(crate) fn put(
             continue;
         }
         sum = Some(new);
-        if old == Some(new) && !env.is_shared() {
+        if old == Some(new) && !env.concurrency.records_repeated_writes() {
             continue;
         }
         if options.adds {

@@ -44,14 +44,14 @@ fn scores_are_written_in_their_shortest_form() {
 }
 
 #[test]
-fn an_unchanged_score_is_written_again_only_with_several_masters() {
+fn an_unchanged_score_is_written_again_only_if_concurrency_is_possible() {
     let mut site = Site::new();
     site.run("ZADD z 1 a");
     for line in ["ZADD z 1 a", "ZADD z CH 1 a", "ZADD z INCR 0 a"] {
         site.run(line);
         assert_eq!(site.sequence, 1, "{line}");
     }
-    site.is_shared = true;
+    site.concurrency = tandem_merge::Concurrency::AfterFailover;
     site.run("ZADD z 1 a");
     assert_eq!(site.sequence, 2);
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::world::shown;
+use crate::world::{Topology, shown};
 use tandem_execute::testing::split;
 use tandem_execute::{Env, execute};
 use tandem_merge::site::Site;
@@ -15,6 +15,9 @@ const START_MS: u64 = 1_700_000_000_000;
 
 struct World {
     sites: [Site; 2],
+    topology: Topology,
+    /// Whether the sites have exchanged data.
+    has_met: bool,
     /// See [`Env::writer`].
     writers: [u32; 2],
     wall_ms: u64,
@@ -22,10 +25,11 @@ struct World {
 }
 
 impl World {
-    fn new(writers: [u32; 2]) -> Self {
-        let site = |id| Site::new(id, &[1, 2]);
+    fn new(topology: Topology, writers: [u32; 2]) -> Self {
         Self {
-            sites: [site(1), site(2)],
+            sites: topology.sites([1, 2]),
+            topology,
+            has_met: false,
             writers,
             wall_ms: START_MS,
             drawn: 0,
@@ -40,13 +44,20 @@ impl World {
         self.wall_ms += 1;
         let wall_ms = self.wall_ms;
         self.drawn += 1;
-        let (life, writer) = (self.drawn, self.writers[at]);
+        let life = self.drawn;
+        let concurrency = self.topology.concurrency(self.has_met);
+        let writer = if concurrency.is_possible() {
+            self.writers[at]
+        } else {
+            0
+        };
         let mut out = Vec::new();
         let mut commands = |draft: &mut tandem_merge::Draft<'_>, _: &_| {
             let mut random = || 4;
             let mut env = Env {
                 now: stamp_of_ms(wall_ms),
                 wall_ms,
+                concurrency,
                 writer,
                 style: tandem_execute::Style::USUAL,
                 random: &mut random,
@@ -79,6 +90,7 @@ impl World {
 
     /// Replicates the missing records from the other site's log.
     fn pull(&mut self, to: usize) {
+        self.has_met = true;
         let held = self.sites[to].data.held();
         let records = self.sites[1 - to].serve(&held).expect("nothing was purged");
         for record in &records {
@@ -111,13 +123,15 @@ fn conflicts_end_as_documented_on_both_sites() {
         };
         // The result must not depend on the order of the exchange, or on whether it uses the log or the state.
         let exchanges = [(0, false), (1, false), (0, true), (1, true)];
+        let answers: BTreeSet<_> = answer.split(" or ").map(str::to_owned).collect();
         let mut seen = BTreeSet::new();
         // A server draws its writer's number at random, so either master can have the lower one.
-        for writers in [[1, 2], [2, 1]] {
+        let worlds = Topology::ALL.map(|topology| [(topology, [1, 2]), (topology, [2, 1])]);
+        for (topology, writers) in worlds.concat() {
             let mut replies = BTreeSet::new();
             for (first, by_state) in exchanges {
                 let exchange = if by_state { World::merge } else { World::pull };
-                let mut sites = World::new(writers);
+                let mut sites = World::new(topology, writers);
                 sites.run_all(0, start);
                 sites.pull(1);
                 sites.run_all(0, one);
@@ -126,12 +140,14 @@ fn conflicts_end_as_documented_on_both_sites() {
                 exchange(&mut sites, 1 - first);
                 replies.extend([0, 1].map(|at| sites.run(at, question)));
             }
-            if replies.len() > 1 {
-                wrong.push(format!("{case}\n  with writers {writers:?}: {replies:?}"));
+            if replies.len() > 1 || !replies.is_subset(&answers) {
+                wrong.push(format!(
+                    "{case}\n  {topology:?} with writers {writers:?}: {replies:?}"
+                ));
             }
             seen.append(&mut replies);
         }
-        if seen != answer.split(" or ").map(str::to_owned).collect() {
+        if seen != answers {
             wrong.push(format!("{case}\n  gives {seen:?}"));
         }
         count += 1;

@@ -38,7 +38,11 @@ fn an_array_behaves_like_a_vector() {
         site.run("JSON.SET j $ [0,1,2]");
         for value in 3..300 {
             let index = random.usize(..=model.len());
-            site.is_shared = random.bool();
+            site.concurrency = if random.bool() {
+                tandem_merge::Concurrency::Always
+            } else {
+                tandem_merge::Concurrency::Excluded
+            };
             if index < model.len() && random.u8(..5) < 2 {
                 let popped = run(&mut site, &format!("JSON.ARRPOP j . {index}"));
                 assert_eq!(popped, model.remove(index).to_string(), "seed {seed}");

@@ -1,14 +1,56 @@
-//! Three masters in memory, with clocks that differ.
+//! Three writers in memory, with clocks that differ.
 
 use std::fmt::Write as _;
 use tandem_execute::{Env, execute};
-use tandem_merge::Draft;
 use tandem_merge::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
+use tandem_merge::{Concurrency, Draft};
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command};
 
 pub(crate) const SITES: usize = 3;
+
+/// A way in which writes come to be concurrent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Topology {
+    Masters,
+    /// The primaries of one group in Async mode.
+    Failover,
+    /// Servers that are alone until they first exchange data.
+    FirstMerge,
+    /// Primaries of separate groups in Async mode, until they first exchange data.
+    Duplication,
+}
+
+impl Topology {
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Masters,
+        Self::Failover,
+        Self::FirstMerge,
+        Self::Duplication,
+    ];
+
+    /// Returns what a site expects, before or after its first exchange.
+    pub(crate) fn concurrency(self, has_met: bool) -> Concurrency {
+        match (self, has_met) {
+            (Self::Failover, _) | (Self::Duplication, false) => Concurrency::AfterFailover,
+            (Self::FirstMerge, false) => Concurrency::Excluded,
+            _ => Concurrency::Always,
+        }
+    }
+
+    /// Creates a site for each of the numbers, which are epochs in a failover, and otherwise server ids.
+    pub(crate) fn sites<const COUNT: usize>(self, numbers: [u32; COUNT]) -> [Site; COUNT] {
+        numbers.map(|number| {
+            if self != Self::Failover {
+                return Site::new(number, &numbers);
+            }
+            let mut site = Site::new(1, &[1]);
+            site.epoch = number.into();
+            site
+        })
+    }
+}
 
 pub(crate) struct World {
     pub(crate) random: fastrand::Rng,
@@ -16,8 +58,9 @@ pub(crate) struct World {
     pub(crate) now_ms: u64,
     skews_ms: [u64; SITES],
     lives: [u32; SITES],
-    /// Whether the masters know of each other.
-    is_shared: bool,
+    topology: Topology,
+    /// Whether each site has exchanged data with another.
+    has_met: [bool; SITES],
     /// A trace of all events, for failure messages.
     pub(crate) story: String,
 }
@@ -40,14 +83,24 @@ pub(crate) fn shown(value: &Value) -> String {
 
 impl World {
     pub(crate) fn new(seed: u64) -> Self {
+        Self::of(Topology::Masters, seed)
+    }
+
+    /// Returns a world whose topology follows from the seed. Each gets both even and odd seeds.
+    pub(crate) fn of_any_topology(seed: u64) -> Self {
+        Self::of(Topology::ALL[seed as usize / 2 % Topology::ALL.len()], seed)
+    }
+
+    pub(crate) fn of(topology: Topology, seed: u64) -> Self {
         let mut random = fastrand::Rng::with_seed(seed);
         Self {
-            sites: [1, 2, 3].map(|id| Site::new(id, &[1, 2, 3])),
+            sites: topology.sites([1, 2, 3]),
             now_ms: 1000,
             skews_ms: [(); SITES].map(|()| random.u64(..20)),
             lives: [1, 2, 3],
-            is_shared: true,
-            story: format!("\nseed {seed}\n"),
+            topology,
+            has_met: [false; SITES],
+            story: format!("\n{topology:?}, seed {seed}\n"),
             random,
         }
     }
@@ -59,7 +112,8 @@ impl World {
         for (site, master) in world.sites.iter_mut().zip(masters) {
             (site.server_id, site.epoch) = master;
         }
-        (world.is_shared, world.skews_ms) = (false, [0; SITES]);
+        world.topology = Topology::Failover;
+        world.skews_ms = [0; SITES];
         world
     }
 
@@ -80,7 +134,9 @@ impl World {
     ) {
         self.note(at, event);
         let (wall_ms, life) = (self.now_ms + self.skews_ms[at], self.lives[at]);
-        let writer = if self.is_shared { life } else { 0 };
+        let incarnation = (at as u64) << 32 | u64::from(life);
+        let concurrency = self.topology.concurrency(self.has_met[at]);
+        let writer = if concurrency.is_possible() { life } else { 0 };
         let mut commands = |draft: &mut Draft<'_>, _: &_| {
             let (now, random) = (draft.now(), &mut || 0);
             change(
@@ -88,6 +144,7 @@ impl World {
                 &mut Env {
                     now,
                     wall_ms,
+                    concurrency,
                     writer,
                     style: tandem_execute::Style::USUAL,
                     random,
@@ -95,7 +152,7 @@ impl World {
             );
         };
         let now = stamp_of_ms(wall_ms);
-        self.sites[at].write(now, &mut || life.into(), Some(&mut commands), false, &[]);
+        self.sites[at].write(now, &mut || incarnation, Some(&mut commands), false, &[]);
     }
 
     pub(crate) fn run(&mut self, at: usize, line: &str) -> Value {
@@ -121,11 +178,7 @@ impl World {
         let from = (to + self.random.usize(1..SITES)) % SITES;
         match self.random.usize(..20) {
             0 => self.merge(to, from),
-            1 => {
-                self.note(to, "restart");
-                self.sites[to].own = None;
-                self.lives[to] += SITES as u32;
-            }
+            1 => self.restart(to),
             count @ 2..6 => self.pull(to, from, count - 1),
             6..12 => self.pull(to, from, usize::MAX),
             _ => {}
@@ -133,7 +186,19 @@ impl World {
         self.random.usize(..SITES)
     }
 
+    pub(crate) fn restart(&mut self, at: usize) {
+        self.note(at, "restart");
+        self.sites[at].own = None;
+        self.lives[at] += SITES as u32;
+    }
+
+    fn meet(&mut self, one: usize, other: usize) {
+        self.has_met[one] = true;
+        self.has_met[other] = true;
+    }
+
     fn pull(&mut self, to: usize, from: usize, count: usize) {
+        self.meet(to, from);
         let Some(mut records) = self.sites[from].serve(&self.sites[to].data.held()) else {
             return self.merge(to, from);
         };
@@ -145,6 +210,7 @@ impl World {
     }
 
     fn merge(&mut self, to: usize, from: usize) {
+        self.meet(to, from);
         self.note(to, &format!("state from {from}"));
         let [to, from] = self.sites.get_disjoint_mut([to, from]).expect("two sites");
         let merged = to.side_tree(from);

@@ -43,6 +43,13 @@ impl<'a> Elements<'a> {
         self.rows().value(&Target::new(self.order, name, &[]))
     }
 
+    /// Like [`Self::value`], but returns the values of all concurrent writes.
+    pub fn concurrent_values(&self, name: &[u8]) -> Vec<&[u8]> {
+        let row = self.rows().find(&Target::new(self.order, name, &[]));
+        let cell = row.map(|row| row.cell()).unwrap_or_default();
+        cell.dots.iter().map(|one| one.value).collect()
+    }
+
     /// Returns the number of elements before a name, which need not exist. Must not be used in the order by score.
     pub fn count_before(&self, name: &[u8]) -> usize {
         let (Ok(count) | Err(count)) = self.rows().rank(&Target::new(self.order, name, &[]));

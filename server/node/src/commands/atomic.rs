@@ -492,6 +492,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         let mut env = Env {
             now: draft.now(),
             wall_ms: self.turn.wall_ms,
+            concurrency: self.turn.concurrency,
             writer: self.turn.writer_tag,
             style: self.turn.style,
             random: &mut draw,

@@ -76,6 +76,7 @@ pub(super) fn run(
         let mut env = Env {
             now: view.now(),
             wall_ms: turn.wall_ms,
+            concurrency: turn.concurrency,
             writer: turn.writer_tag,
             style: turn.style,
             random: &mut draw,
@@ -205,6 +206,7 @@ pub(super) fn run_on(
     let mut env = Env {
         now,
         wall_ms: turn.wall_ms,
+        concurrency: turn.concurrency,
         writer: turn.writer_tag,
         style: turn.style,
         random: &mut draw,

@@ -107,6 +107,7 @@ fn read(server: &Server, client: u64, database: &Database, words: &[Vec<u8>]) ->
         let mut env = Env {
             now: time.now,
             wall_ms: time.wall_ms,
+            concurrency: tandem_merge::Concurrency::Excluded,
             writer: 0,
             style: Style::USUAL,
             random: &mut || fastrand::u64(..),

@@ -99,6 +99,7 @@ impl<'s> Writer<'s> {
         let mut env = Env {
             now: present.now,
             wall_ms: present.wall_ms,
+            concurrency: self.server.instance.concurrency(),
             writer: self.server.instance.writer_tag(),
             style: tandem_execute::Style::USUAL,
             random: &mut || fastrand::u64(..),

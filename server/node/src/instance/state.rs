@@ -26,6 +26,7 @@ use tandem_link::quorum::{Quorum, StandingFile};
 use tandem_link::routing::Routing;
 use tandem_link::shards::Shards;
 use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
+use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
 use tandem_proto::status::quorum::Term;
 use tandem_store::reserve::Reserve;
@@ -81,6 +82,9 @@ pub struct Instance {
     pub(super) writable: AtomicBool,
     /// Whether the cluster has other groups.
     has_members: AtomicBool,
+    /// Whether the group may have instances that the identity does not list: an operator runs it, or a replica has
+    /// connected since the start.
+    expects_failover: AtomicBool,
     /// A non-zero number derived from the incarnation.
     writer_tag: AtomicU32,
     /// Incremented by every change of role, peers or primary, so that links notice it.
@@ -159,6 +163,7 @@ impl Instance {
         let instance = Arc::new(Self {
             // Only the operator sets this port.
             tenure: SharedTenure::new(config.rw_port.is_some()),
+            expects_failover: AtomicBool::new(config.rw_port.is_some()),
             routing: SharedRouting::new(routing),
             quorum: Arc::new(quorum),
             promoting: tokio::sync::Mutex::default(),
@@ -247,11 +252,30 @@ impl Instance {
         self.has_members.load(Ordering::Relaxed) || self.catalog.is_in_use()
     }
 
-    /// Returns a number that distinguishes the current origin from other writers, or 0 if no other group writes to the
-    /// data set.
+    /// Decides which concurrent writes the writes of this instance can meet. A promoted replica still lists its former
+    /// primary, and so expects that one's last writes.
+    #[inline]
+    pub fn concurrency(&self) -> Concurrency {
+        let can_fail_over =
+            self.tenure.is_replaceable() || self.expects_failover.load(Ordering::Relaxed);
+        if self.is_shared() {
+            Concurrency::Always
+        } else if can_fail_over && !self.quorum.is_member() {
+            Concurrency::AfterFailover
+        } else {
+            Concurrency::Excluded
+        }
+    }
+
+    /// Notes that a replica is about to receive data, with which it can be promoted.
+    pub(crate) fn expect_failover(&self) {
+        self.expects_failover.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns a number that distinguishes the current origin from other writers, or 0 if no write can be concurrent.
     #[inline]
     pub fn writer_tag(&self) -> u32 {
-        if self.is_shared() {
+        if self.concurrency().is_possible() {
             self.writer_tag.load(Ordering::Relaxed)
         } else {
             0

@@ -288,6 +288,7 @@ fn attempt(
     let mut env = Env {
         now: view.now(),
         wall_ms: instance.clock.present().wall_ms,
+        concurrency: instance.concurrency(),
         writer: instance.writer_tag(),
         style: tandem_execute::Style::USUAL,
         random: &mut draw,

@@ -109,6 +109,7 @@ async fn serve(
         hello.host.clone()
     };
     if hello.kind == LinkKind::Replica {
+        shared.instance.expect_failover();
         shared.repair.note_replica(Target {
             host: host.clone(),
             port: hello.port,

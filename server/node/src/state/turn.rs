@@ -10,7 +10,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::quorum::Gate;
-use tandem_merge::{EffectWriter, Stamp};
+use tandem_merge::{Concurrency, EffectWriter, Stamp};
 use tandem_store::Receipt;
 
 /// Limits of replies that wait for a client (`client-output-buffer-limit`).
@@ -108,6 +108,8 @@ pub struct Turn {
     pub wall_ms: u64,
     /// Tag of the current origin; see [`Instance::writer_tag`](crate::instance::Instance::writer_tag).
     pub writer_tag: u32,
+    /// The concurrent writes that commands have to expect.
+    pub concurrency: Concurrency,
     /// Buffer for the effects of a command.
     pub effects: EffectWriter,
     /// Time after which the turn counts as a stall, and runs no more writes.
@@ -145,6 +147,7 @@ impl Turn {
             now: 0,
             wall_ms: 0,
             writer_tag: 0,
+            concurrency: Concurrency::Excluded,
             effects: EffectWriter::default(),
             allowance: Allowance::default(),
             traffic: Traffic::default(),

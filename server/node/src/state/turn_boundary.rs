@@ -15,6 +15,7 @@ pub(crate) fn read_clocks(server: &Server, turn: &mut Turn) {
 /// Reads the clocks and the settings for a turn.
 pub(crate) fn begin_turn(server: &Server, turn: &mut Turn) {
     read_clocks(server, turn);
+    turn.concurrency = server.instance.concurrency();
     turn.writer_tag = server.instance.writer_tag();
     turn.timing.clock = Instant::now();
     turn.timing.long_reads = Duration::ZERO;

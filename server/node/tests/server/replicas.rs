@@ -143,3 +143,19 @@ fn a_read_blocks_on_a_replica_until_its_timeout_or_an_entry() {
     primary.client().expect(&[("XADD s 1-1 f v", "1-1")]);
     assert_eq!(reader.next_line(), "[[s [[1-1 [f v]]]]]");
 }
+
+#[test]
+fn a_primary_and_its_promoted_replica_generate_different_stream_ids() {
+    let (primary, replica) = primary_with_replica(&[]);
+    let mut old = primary.client();
+    old.expect(&[("SET k v", "OK"), ("WAIT 1 60000", "1")]);
+    let first = old.line("XADD a 5-* f v");
+    let mut new = replica.client();
+    new.ok(&["REPLICAOF", "NO", "ONE"]);
+    let ids = [first, new.line("XADD b 5-* f v")];
+    assert!(
+        ids.iter().all(|id| id.starts_with("5-") && id != "5-0"),
+        "{ids:?}"
+    );
+    assert_ne!(ids[0], ids[1]);
+}

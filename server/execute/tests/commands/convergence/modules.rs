@@ -33,7 +33,7 @@ fn agreed(world: &mut World, line: &str) -> Value {
 #[test]
 fn random_commands_leave_one_valid_document() {
     for seed in 0..seeds(500) {
-        let mut world = World::new(seed);
+        let mut world = World::of_any_topology(seed);
         for _ in 0..STEPS {
             let at = world.disturb();
             let commands = if world.random.u8(..12) == 0 {
@@ -78,7 +78,7 @@ fn random_commands_leave_one_valid_document() {
 #[test]
 fn concurrent_members_elements_and_increments_all_count() {
     for seed in 0..seeds(100) {
-        let mut world = World::new(seed);
+        let mut world = World::of_any_topology(seed);
         world.run(0, r#"JSON.SET k $ {"sum":0,"array":[-1],"object":{}}"#);
         world.converge();
         for step in 0..STEPS {
@@ -152,7 +152,7 @@ fn items(prefix: &str, count: usize) -> String {
 #[test]
 fn filters_that_grow_apart_have_no_false_negative() {
     for seed in 0..seeds(100) {
-        let (mut world, mut all) = (World::new(seed), Vec::new());
+        let (mut world, mut all) = (World::of_any_topology(seed), Vec::new());
         for step in 0..STEPS {
             let (at, capacity, expansion) = (
                 world.disturb(),

@@ -78,7 +78,7 @@ fn random_writes_end_in_one_order_that_overwrites_keep() {
         "RENAME g h",
     ];
     for seed in 0..400 {
-        let world = &mut World::new(seed);
+        let world = &mut World::of_any_topology(seed);
         for _ in 0..30 {
             let (at, mut line) = (world.disturb(), world.pick(COMMANDS).to_owned());
             while line.contains('@') {

@@ -1,7 +1,8 @@
 //! Streams converge, a group skips no entry, and all views of the pending entries agree (merge-model.md, rule 17).
 
-use crate::world::{SITES, World, list};
+use crate::world::{SITES, Topology, World, list};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_merge::Kind;
 use tandem_merge::rules::{Rule, without};
 use tandem_proto::value::Value;
 
@@ -39,6 +40,7 @@ const RESETS: &[&str] = &[
     "XGROUP DESTROY s g",
     "DEL s",
 ];
+const READ: &str = "XREADGROUP GROUP g ann NOACK STREAMS s >";
 const CREATE: &str = "XGROUP CREATE s g 0 MKSTREAM";
 
 fn text(value: &Value) -> String {
@@ -62,7 +64,7 @@ fn delivered_by(reply: &Value) -> Vec<String> {
 }
 
 fn run(seed: u64) {
-    let mut world = World::new(seed);
+    let mut world = World::of_any_topology(seed);
     let has_resets = seed % 2 == 1;
     let commands = [COMMANDS, if has_resets { RESETS } else { &[] }].concat();
     world.run(0, CREATE);
@@ -172,7 +174,7 @@ fn acked_removes_no_entry_before_it_is_delivered() {
         "XTRIM s MAXLEN 0 ACKED",
     ];
     for seed in 0..WORLDS / 10 {
-        let mut world = World::new(seed);
+        let mut world = World::of_any_topology(seed);
         world.run(0, CREATE);
         let mut ids = vec![text(&world.run(0, "XADD s * f first"))];
         world.converge();
@@ -247,7 +249,7 @@ fn claim_delivers_what_another_master_has_released_or_left_idle() {
 #[test]
 fn every_master_recognizes_a_message_that_any_has_added() {
     for seed in 0..WORLDS / 20 {
-        let mut world = World::new(seed);
+        let mut world = World::of_any_topology(seed);
         world.run(0, CREATE);
         world.converge();
         let mut ids = BTreeMap::<_, BTreeSet<_>>::new();
@@ -321,4 +323,73 @@ fn a_group_reads_entries_that_survive_a_rename_onto_their_stream() {
     world.run(0, "XADD s 4 f d");
     let reply = world.run(0, "XREADGROUP GROUP g ann STREAMS s >");
     assert_eq!(delivered_by(&reply), ["a", "b", "c", "d"]);
+}
+
+#[test]
+fn a_group_gets_every_entry_of_streams_that_grew_apart() {
+    for seed in 0..200 {
+        let mut world = World::of_any_topology(seed);
+        for at in 0..SITES {
+            world.run(at, CREATE);
+        }
+        let mut delivered = BTreeSet::new();
+        for step in 1..=STEPS {
+            world.now_ms += 1;
+            let at = world.random.usize(..SITES);
+            world.run(at, &format!("XADD s {step} f {step}"));
+            if world.random.bool() {
+                delivered.extend(delivered_by(&world.run(at, READ)));
+            }
+        }
+        world.converge();
+        world.run(0, "XTRIM s MAXLEN 0 ACKED");
+        delivered.extend(delivered_by(&world.run(0, READ)));
+        assert_eq!(delivered.len(), STEPS, "{}", world.story);
+        assert_eq!(world.run(0, READ), Value::Null, "{}", world.story);
+    }
+}
+
+/// Adds an entry as a new writer of site 0.
+fn add_after_restart(world: &mut World) {
+    world.now_ms += 100;
+    world.restart(0);
+    world.run(0, "XADD s * f new");
+}
+
+#[test]
+fn restarts_do_not_grow_a_stream() {
+    let mut world = World::of(Topology::Failover, 0);
+    world.run(0, CREATE);
+    let mut sizes = Vec::new();
+    for _ in 0..2 {
+        for _ in 0..15 {
+            add_after_restart(&mut world);
+            assert_eq!(delivered_by(&world.run(0, READ)), ["new"]);
+        }
+        assert_eq!(world.run(0, "XTRIM s MAXLEN 0 ACKED"), Value::Integer(15));
+        world.write(0, "count", |draft, _| {
+            sizes.push(draft.element_count(b"s", Kind::Stream));
+        });
+    }
+    assert_eq!(sizes[0], sizes[1]);
+    world.write(0, "count", |draft, _| {
+        assert_eq!(tandem_execute::stream_additions(b"s", draft), 30);
+    });
+}
+
+#[test]
+fn a_late_entry_waits_for_its_group_through_many_restarts() {
+    let mut world = World::of(Topology::Failover, 0);
+    world.run(0, CREATE);
+    world.converge();
+    world.run(1, "XADD s * f late");
+    add_after_restart(&mut world);
+    world.run(0, READ);
+    world.converge();
+    for _ in 0..15 {
+        add_after_restart(&mut world);
+    }
+    let delivered = delivered_by(&world.run(0, READ));
+    assert_eq!(delivered[0], "late");
+    assert_eq!(delivered.len(), 16);
 }
