@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use tandem_link::backup::{BackupError, Logged, Position, for_each_record};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::{
-    CellId, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score, split_json,
+    CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, Number, Stamp, score, split_json,
 };
 use tandem_operator_core::view;
 
@@ -215,6 +215,7 @@ fn describe(effect: &Effect<'_>) -> Option<String> {
             ..
         } => match End::decode(value)?.deadline {
             NEVER => format!("persist {key}"),
+            deadline if Deadline::of(deadline).is_repeated() => return None,
             deadline => format!("expire {key} at {}", time_at(ms_of(deadline))),
         },
         Effect::Put {

@@ -92,6 +92,7 @@ pub fn execute(
     if is_data_command(spec.id) && command::refuse_subcommand(spec, args, reply) {
         return;
     }
+    draft.set_concurrency(env.concurrency);
     let done = match spec.group {
         Group::Generic | Group::Server => keys::commands::run(spec.id, args, draft, env, reply),
         _ => types::run(spec, args, draft, env, reply),

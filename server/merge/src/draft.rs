@@ -19,12 +19,15 @@ mod pending;
 mod ranges;
 mod roster;
 mod string;
+mod ttl;
 
 pub use addition::AddError;
 pub use ordered::Elements;
+pub use ttl::ObservedTtl;
 
 use crate::cell::counter::Amount;
 use crate::collection::rows::Rows;
+use crate::concurrency::Concurrency;
 use crate::effect::{Kind, Number};
 use crate::object::Object;
 use crate::origin::{Origin, OriginIndex, Origins};
@@ -53,6 +56,7 @@ pub struct Draft<'o> {
     pub(crate) origins: &'o Origins,
     pub(crate) own: Option<OriginIndex>,
     pub(crate) now: Stamp,
+    pub(crate) concurrency: Concurrency,
     /// Whether the transaction ran `FLUSHDB`, which hides the base of every key.
     pub(crate) flushed: bool,
     pub(crate) flush_watermarks: Vec<u8>,
@@ -118,6 +122,7 @@ impl<'o> Draft<'o> {
             origins,
             own,
             now,
+            concurrency: Concurrency::Excluded,
             flushed: false,
             flush_watermarks: Vec::new(),
             keys: NameMap::new(),
@@ -129,11 +134,22 @@ impl<'o> Draft<'o> {
         }
     }
 
+    /// Sets the concurrent writes that the record has to expect. A new draft expects none.
+    pub fn set_concurrency(&mut self, concurrency: Concurrency) {
+        self.concurrency = concurrency;
+    }
+
+    /// Returns the concurrent writes that the record has to expect.
+    pub fn concurrency(&self) -> Concurrency {
+        self.concurrency
+    }
+
     /// Returns a separate draft in which these keys are as they are here, for writes that may have to be discarded.
     /// It lacks the pending writes to other keys, and must not be finished.
     #[must_use]
     pub fn trial<'k>(&self, keys: impl IntoIterator<Item = &'k [u8]>) -> Self {
         let mut trial = Self::new(self.objects, self.origins, self.own, self.now);
+        trial.concurrency = self.concurrency;
         trial.flushed = self.flushed;
         trial.changes = self.changes;
         trial.inserted = self.inserted;
@@ -342,7 +358,7 @@ impl<'o> Draft<'o> {
         pending.ttl = Some(deadline);
     }
 
-    /// `SET KEEPTTL`: replaces the value of a string without writing its type or TTL, so that a concurrent TTL change
+    /// `SET KEEPTTL`: replaces the value of a string without changing its type or TTL, so that a concurrent TTL change
     /// survives. Any other key becomes a string.
     pub fn replace(&mut self, key: &[u8], value: &[u8]) {
         if self.kind(key) == Some(Kind::String) {

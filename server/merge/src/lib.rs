@@ -20,6 +20,7 @@ mod collection;
 mod concurrency;
 pub mod context;
 mod cursor;
+mod deadline;
 pub mod draft;
 pub mod effect;
 pub mod history;
@@ -41,7 +42,8 @@ pub use codec::DecodeError;
 pub use concurrency::Concurrency;
 pub use context::Context;
 pub use cursor::Cursors;
-pub use draft::{AddError, Draft, Elements, Objects, direct};
+pub use deadline::Deadline;
+pub use draft::{AddError, Draft, Elements, Objects, ObservedTtl, direct};
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
 pub use history::{Admission, History, Last, Refused};
 pub use object::{

@@ -35,6 +35,8 @@ pub enum Rule {
     Unclosed,
     /// Rule 11: content stamped after the expiry time survives.
     LateContent,
+    /// Rule 11: a write of content repeats the deadline of its key.
+    RepeatedDeadline,
     /// Rule 12: a write removes the content of other types that it had observed.
     Types,
     /// A state is merged in a side tree, which then replaces the data atomically.
@@ -53,7 +55,7 @@ pub enum Rule {
 }
 
 impl Rule {
-    /// All rules of the data, except those of streams, which commands implement.
+    /// All rules of the data, except those of streams and repeated deadlines, which commands implement.
     pub const ALL: [Self; 16] = [
         Self::Dense,
         Self::ContextCheck,

@@ -1,7 +1,7 @@
 //! Stamps and deadlines (merge-model.md, rules 11 and 15).
 //!
-//! A stamp is 48 bits of Unix milliseconds and 16 bits of counter. A deadline is the last stamp of its millisecond, so
-//! one comparison tells whether content was written up to the deadline.
+//! A stamp is 48 bits of Unix milliseconds and 16 bits of counter. A deadline is at the end of its millisecond, so
+//! one comparison tells whether content was written up to the deadline. `deadline.rs` describes its counter bits.
 
 /// A reading of an instance's clock: `milliseconds << 16 | counter`.
 pub type Stamp = u64;

@@ -57,7 +57,7 @@ fn expire(
     if is_due(end_ms, target.now) {
         return None;
     }
-    let deadline = deadline_of_ms(end_ms as u64);
+    let deadline = target.ttl().replacement(deadline_of_ms(end_ms as u64));
     Some(direct::expire(
         target.object,
         key,

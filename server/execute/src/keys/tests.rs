@@ -2,6 +2,7 @@
 
 use crate::testing::{Site, run_cases, shown, split};
 use crate::{CopyRequest, copy_across};
+use tandem_merge::{Concurrency, Deadline, Objects};
 use tandem_proto::CommandId;
 
 #[test]
@@ -124,4 +125,34 @@ fn time_left_runs_down_and_rounds_as_in_redis() {
     }
     run("@500");
     assert_eq!(run("TTL k"), ":-2");
+}
+
+/// The site also checks that the fast path and the draft have the same effects.
+#[test]
+fn writes_repeat_the_deadline_only_if_concurrency_is_possible() {
+    let writes = [
+        "INCR k",
+        "APPEND k v",
+        "HSET k f v",
+        "HINCRBY k f 1",
+        "SADD k a",
+        "ZADD k 1 a",
+        "RPUSH k a",
+        "XADD k * f v",
+    ];
+    for concurrency in [Concurrency::Excluded, Concurrency::AfterFailover] {
+        for write in writes {
+            let mut site = Site::new();
+            site.concurrency = concurrency;
+            site.run_all(&[write, "EXPIRE k 100", "EXPIRE k 10", write]);
+            let object = site.table.object(b"k").expect("the key");
+            let is_repeated = Deadline::of(object.deadline()).is_repeated();
+            assert_eq!(is_repeated, concurrency.is_possible(), "{write}");
+            // Most of these are refused, and must then have no effect.
+            site.run_all(&writes);
+            site.check(&[("PTTL k", ":10000"), ("SET k v EX 5", "+OK")]);
+            site.run("@5001");
+            site.check(&[("EXISTS k", ":0")]);
+        }
+    }
 }

@@ -95,6 +95,7 @@ fn set(
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) {
+    let deadline = target.ttl().replacement(deadline);
     direct::set_string(target.object, key, value, deadline, target.origins, out);
     reply.ok();
 }

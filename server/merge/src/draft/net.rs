@@ -6,6 +6,7 @@ use super::Draft;
 use super::addition::Addition;
 use super::name_map::NameMap;
 use super::pending::{Pending, Reference, Touched};
+use super::ttl::ObservedTtl;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
@@ -31,9 +32,18 @@ impl Draft<'_> {
         }
         let mut watermarks = Vec::new();
         for (key, pending) in keys {
+            let ttl = ObservedTtl {
+                object: pending.reference.map_or(pending.base, |it| it.replaced),
+                now: self.now,
+                concurrency: self.concurrency,
+            };
+            if self.concurrency.is_possible() && pending.writes_under_stored_ttl() {
+                ttl.repeat(self.origins, out);
+            }
             let mut writer = KeyEffects {
                 key,
                 pending,
+                ttl,
                 origins: self.origins,
                 watermarks: &mut watermarks,
                 out,
@@ -66,6 +76,15 @@ impl Pending<'_> {
             .filter(|(_, cells)| !cells.is_empty())
     }
 
+    /// Whether content is written, while the TTL of the base stays.
+    fn writes_under_stored_ttl(&self) -> bool {
+        if self.is_cleared || self.ttl.is_some() {
+            return false;
+        }
+        let mut cells = self.cells.iter().flat_map(NameMap::iter);
+        !self.patches.is_empty() || cells.any(|(_, touched)| touched.has_value())
+    }
+
     /// Returns value and deadline if the net change is that of a single `SET`.
     fn is_set(&self) -> Option<(&[u8], Stamp)> {
         let strings = &self.cells[Kind::String as usize];
@@ -90,6 +109,7 @@ fn kinds(mut set: u16) -> impl Iterator<Item = Kind> {
 struct KeyEffects<'a, 'o> {
     key: &'a [u8],
     pending: &'a Pending<'o>,
+    ttl: ObservedTtl<'o>,
     origins: &'a Origins,
     watermarks: &'a mut Vec<u8>,
     out: &'a mut EffectWriter,
@@ -113,7 +133,7 @@ impl KeyEffects<'_, '_> {
             self.out.push(&Effect::SetString {
                 key,
                 value,
-                deadline,
+                deadline: self.ttl.replacement(deadline),
                 watermarks,
             });
             self.write_adds();
@@ -155,7 +175,7 @@ impl KeyEffects<'_, '_> {
         if let Some(deadline) = pending.ttl {
             let base = pending.base.filter(|_| !pending.is_cleared);
             let newest = base.map_or(0, Object::newest);
-            let (value, length) = End::of(deadline, newest).encode();
+            let (value, length) = End::of(self.ttl.replacement(deadline), newest).encode();
             let value = &value[..length];
             let watermarks = Watermarks::default();
             self.out.push(&Effect::Put {

@@ -1,12 +1,13 @@
 //! A key as clients see it at a given time (merge-model.md, rules 1, 9, 11 and 12).
 
-use super::general::{General, TypeDot};
+use super::general::{General, TtlDot, TypeDot};
 use super::small::Small;
 use super::table::{Table, TableBuilder};
 use super::{Form, Object, packed};
 use crate::cell::counter::Parts;
 use crate::cell::{Cell, Rank, rank};
 use crate::collection::leaf::Pair;
+use crate::deadline::Deadline;
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
@@ -15,18 +16,13 @@ use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 
 impl Object {
-    /// Returns the latest of the live deadlines, which may be [`NEVER`], or 0 if there is none.
+    /// Returns the winning deadline (rule 11), which may be [`NEVER`], or 0 if there is none.
     #[inline]
     pub fn deadline(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => packed::deadline(bytes),
             Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
-            Form::General(general) => general
-                .ttl
-                .iter()
-                .map(|one| one.deadline)
-                .max()
-                .unwrap_or(0),
+            Form::General(general) => general.deadline(),
         }
     }
 
@@ -45,7 +41,7 @@ impl Object {
 
     /// Returns the largest stamp in the TTL cell. Content that the writer of a deadline had observed expires with it,
     /// even if a faster clock has stamped it.
-    fn ttl_stamp(&self) -> Stamp {
+    pub(crate) fn ttl_stamp(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => packed::ttl_stamp(bytes),
             Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.stamp),
@@ -458,6 +454,16 @@ impl Object {
 }
 
 impl General {
+    /// Returns the latest deadline that no other supersedes, or 0 if there is none.
+    fn deadline(&self) -> Stamp {
+        let counts = |one: &&TtlDot| {
+            let mut all = self.ttl.iter().map(|other| Deadline::of(other.deadline));
+            !all.any(|other| other.supersedes(Deadline::of(one.deadline), one.stamp))
+        };
+        let deadlines = self.ttl.iter().filter(counts).map(|one| one.deadline);
+        deadlines.max().unwrap_or(0)
+    }
+
     fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
         self.table(kind).is_some_and(|table| table.is_visible(hide))
     }

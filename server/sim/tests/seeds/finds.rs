@@ -75,6 +75,8 @@ fn without_doubt_an_old_request_undoes_an_acknowledged_write() {
 #[test]
 fn a_sweep_that_ignores_unclosed_origins_brings_keys_back_and_loses_extensions() {
     let _without = without(Rule::Unclosed);
+    // Only a write that does not repeat the deadline, as in release 0.1.0, can bring a key back.
+    let _without_repeats = without(Rule::RepeatedDeadline);
     assert_found(Sabotage::None, "expired key returns", 418);
     assert_found(Sabotage::None, "extended TTL lost", 401);
 }

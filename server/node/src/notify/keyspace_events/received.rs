@@ -4,7 +4,7 @@
 use super::event::{Event, KeyEvent, class_of};
 use tandem_config::EventClasses;
 use tandem_execute::{Change, event_of};
-use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
+use tandem_merge::{CellId, Deadline, Effect, EffectReader, End, Kind, NEVER, RecordHeader};
 
 /// Returns the events of a record. An invalid record has none; the error is reported elsewhere.
 pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
@@ -45,6 +45,9 @@ fn event(effect: &Effect<'_>) -> Option<Event> {
             ..
         } => {
             let end = End::decode(value)?;
+            if Deadline::of(end.deadline).is_repeated() {
+                return None;
+            }
             let persists = end.deadline == NEVER;
             let persist = Event::new(EventClasses::GENERIC, "persist");
             return Some(if persists { persist } else { Event::EXPIRE });
