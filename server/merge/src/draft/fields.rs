@@ -8,10 +8,6 @@ use crate::object::fields::{expiry_name, schedule_name};
 use crate::origin::Origins;
 use crate::stamp::{End, NEVER, Stamp};
 
-/// Limits of one sweep: number of fields, and bytes.
-const SWEPT_FIELDS_MAX: usize = 512;
-const SWEPT_BYTES_MAX: usize = 1 << 20;
-
 impl Draft<'_> {
     /// Returns the deadline of a visible field.
     pub fn field_deadline(&self, key: &[u8], field: &[u8]) -> Option<Stamp> {
@@ -38,57 +34,51 @@ impl Draft<'_> {
         fields.filter_map(|(field, _)| expiring(field)).collect()
     }
 
-    /// HEXPIRE, and HPERSIST with [`NEVER`]. A deadline that has passed removes the field.
+    /// HEXPIRE, and HPERSIST with [`NEVER`]. A deadline that has passed removes the field. The value is not written
+    /// again, because that would undo a concurrent change to it.
     pub fn expire_field(&mut self, key: &[u8], field: &[u8], deadline: Stamp) {
         if deadline < self.now {
             self.remove(key, Kind::Hash, field);
             return;
         }
-        let Some(value) = self
-            .element(key, Kind::Hash, field)
-            .map(|value| value.to_vec())
-        else {
+        if self.element(key, Kind::Hash, field).is_none() {
             return;
-        };
+        }
         let origins = self.origins;
         let mut pending = self.pending(key);
         pending.prepare_write(Kind::Hash, origins);
-        // Rewrite the value, so that it survives a concurrent removal for the old deadline. A counter is not rewritten,
-        // because that would lose concurrent increments.
-        if pending.parts(Kind::Hash, field, origins).shares.is_empty() {
-            pending.put(Kind::Hash, field, &value, origins);
-        }
         pending.set_field_deadline(Kind::Hash, field, deadline, origins);
-    }
-
-    /// Removes some of the expired fields of a key, or the key if all have expired. Returns whether there were any.
-    pub fn sweep_fields(&mut self, key: &[u8]) -> bool {
-        let (now, origins) = (self.now, self.origins);
-        let Some(base) = self.base(key).filter(|_| !self.keys.contains(key)) else {
-            return false;
-        };
-        let mut pending = self.pending(key);
-        let pending = &mut *pending;
-        let mut has_removed = pending.is_cleared;
-        for (deadline, field) in base.due_fields(now).take(SWEPT_FIELDS_MAX) {
-            if pending.is_cleared || pending.bytes > SWEPT_BYTES_MAX {
-                break;
-            }
-            let actual = base.field_deadline(field, now, origins).unwrap_or(NEVER);
-            if actual < now {
-                has_removed = true;
-                pending.remove(Kind::Hash, field, origins);
-            } else {
-                // The schedule entry has lost to a concurrent write. Reschedule the field with the winner's deadline.
-                pending.set_field_deadline(Kind::Hash, field, actual, origins);
-            }
-            pending.remove(Kind::FieldExpiry, &schedule_name(deadline, field), origins);
-        }
-        has_removed
     }
 }
 
 impl Pending<'_> {
+    /// Leaves the expired fields of a hash to the sweep, even if it has no others: another master may have extended
+    /// them. Must precede any removal of the key.
+    #[inline]
+    pub(super) fn keep_expired_fields(&mut self) {
+        if let Some(base) = self.base
+            && base.next_field_expiry() < self.now
+            && self.hide == 0
+            && base.has_visible(Kind::Hash, 0)
+            && !base.has_other_type(Kind::Hash)
+        {
+            self.keeps_expired_fields = true;
+            self.is_cleared = false;
+        }
+    }
+
+    /// Whether more than `count` fields are visible, as far as that is known without checking the expired ones.
+    pub(super) fn surely_has_more_fields_than(&self, count: usize) -> bool {
+        let Some(needed) = count.checked_add_signed(-self.gain[Kind::Hash as usize]) else {
+            return true;
+        };
+        self.base_of(Kind::Hash).is_some_and(|base| {
+            let stored = base.count_after(Kind::Hash, self.hide);
+            let spare = stored.checked_sub(needed + 1);
+            spare.is_some_and(|spare| !base.has_more_due_than(spare, self.now))
+        })
+    }
+
     #[inline]
     fn has_field_expiry(&self) -> bool {
         !self.cells[Kind::FieldExpiry as usize].is_empty()

@@ -37,7 +37,12 @@ impl Pending<'_> {
             now: self.now,
             origins,
         };
-        stored.write_roster(key, self.count(kind, origins), stay, &added, out);
+        let count = if self.surely_has_more_fields_than(LISTED_MAX) {
+            LISTED_MAX + 1
+        } else {
+            self.count(kind, origins)
+        };
+        stored.write_roster(key, count, stay, &added, out);
     }
 }
 

@@ -22,6 +22,14 @@ impl<'a> CellId<'a> {
     const TYPE: u8 = 0x40;
     const TTL: u8 = 0x50;
 
+    /// Returns the field of a hash whose expiry this cell holds (rule 20).
+    pub fn expiring_field(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Element(Kind::FieldExpiry, [1, field @ ..]) => Some(field),
+            _ => None,
+        }
+    }
+
     /// Appends the encoded name.
     pub fn encode(&self, out: &mut Vec<u8>) {
         match self {

@@ -16,12 +16,12 @@
 //! not cover them. So a confirmation counts only if its writer had observed the newest origin of that group, and with
 //! it the end of what the earlier ones could send.
 
-use super::History;
+use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
 use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
 
-/// A key that is past its expiry.
+/// A key or field that is past its expiry.
 #[derive(Debug, Clone, Copy)]
 pub struct Expired<'a> {
     /// The expiry time.
@@ -90,14 +90,47 @@ impl<'h> Sweep<'h> {
         !key.is_only_here && (is_unconfirmed || self.is_own_outdated)
     }
 
-    /// Whether an origin's last record was written after the expiry time, by a writer that had observed the expiry.
-    fn has_passed(&self, writer: OriginIndex, key: &Expired<'_>) -> bool {
-        self.history.last.get(writer.at()).is_some_and(|last| {
-            let context = last.context.as_ref();
-            let knew = |dot: &Dot| dot.origin == writer || context.is_some_and(|c| c.covers(*dot));
-            last.stamp > key.end && key.by.iter().all(knew)
-        })
+    /// Returns a copy of what the other members have confirmed so far.
+    pub fn confirmations(&self) -> Confirmations {
+        let copy = |writer: &OriginIndex| {
+            let last = self.history.last.get(writer.at());
+            (*writer, last.cloned().unwrap_or_default())
+        };
+        let writers = self.witnesses.as_ref();
+        Confirmations {
+            witnesses: writers.map(|writers| writers.iter().map(copy).collect()),
+        }
     }
+
+    fn has_passed(&self, writer: OriginIndex, key: &Expired<'_>) -> bool {
+        let last = self.history.last.get(writer.at());
+        last.is_some_and(|last| confirms(writer, last, key))
+    }
+}
+
+/// The confirmations of a [`Sweep`], for a caller that reads from disk and must not hold up the history meanwhile.
+#[derive(Debug)]
+pub struct Confirmations {
+    witnesses: Option<Vec<(OriginIndex, Last)>>,
+}
+
+impl Confirmations {
+    /// Whether every other member has confirmed this expiry.
+    pub fn cover(&self, expired: &Expired<'_>) -> bool {
+        let Some(witnesses) = &self.witnesses else {
+            return false;
+        };
+        witnesses
+            .iter()
+            .all(|(writer, last)| confirms(*writer, last, expired))
+    }
+}
+
+/// Whether an origin's last record was written after the expiry time, by a writer that had observed the expiry.
+fn confirms(writer: OriginIndex, last: &Last, expired: &Expired<'_>) -> bool {
+    let context = last.context.as_ref();
+    let knew = |dot: &Dot| dot.origin == writer || context.is_some_and(|c| c.covers(*dot));
+    last.stamp > expired.end && expired.by.iter().all(knew)
 }
 
 impl History {

@@ -113,6 +113,12 @@ impl Object {
             .take_while(move |(deadline, _)| *deadline < now)
     }
 
+    /// Whether the schedule has more than `count` entries before `now`. It is sorted, so one entry tells.
+    pub(crate) fn has_more_due_than(&self, count: usize, now: Stamp) -> bool {
+        let entry = self.expiries().and_then(|table| table.shown().at(count));
+        entry.is_some_and(|(name, _)| scheduled(name).0 < now)
+    }
+
     /// Returns the elements of a type that have expired and were not removed yet.
     pub(crate) fn expired<'a>(
         &'a self,
@@ -128,14 +134,14 @@ impl Object {
     /// Whether the key is a hash whose fields have all expired.
     #[inline]
     pub(crate) fn has_only_expired_fields(&self, now: Stamp, origins: &Origins) -> bool {
-        self.expiries().map(Table::shown).is_some_and(|rows| {
-            let hide = self.hidden_upto(now);
-            let fields = self.count_after(Kind::Hash, hide);
-            // The schedule is sorted, so one entry tells whether enough are due.
-            let last = fields.checked_sub(1).and_then(|last| rows.at(last));
-            last.is_some_and(|(name, _)| scheduled(name).0 < now)
-                && self.kind_after(hide, origins) == Some(Kind::Hash)
-                && self.expired(Kind::Hash, now, origins).count() == fields
-        })
+        if !self.has_field_expiry() {
+            return false;
+        }
+        let hide = self.hidden_upto(now);
+        let fields = self.count_after(Kind::Hash, hide);
+        fields > 0
+            && self.has_more_due_than(fields - 1, now)
+            && self.kind_after(hide, origins) == Some(Kind::Hash)
+            && self.expired(Kind::Hash, now, origins).count() == fields
     }
 }

@@ -6,6 +6,7 @@ use crate::instance::Instance;
 use crate::ledger::{Ledger, key_of};
 use std::sync::Arc;
 use tandem_execute::{Env, execute, fast};
+use tandem_merge::draft::Removal;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
 use tandem_proto::{Protocol, Reply, command};
@@ -64,7 +65,7 @@ fn commit(
                 if (env.random)().is_multiple_of(4)
                     && let Some(key) = spec.keys_in(args).next()
                 {
-                    draft.sweep_fields(key);
+                    draft.sweep_fields(key, &|_| Removal::Forced);
                 }
                 execute(spec, args, &mut draft, env, reply);
             }

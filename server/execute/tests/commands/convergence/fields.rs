@@ -1,6 +1,8 @@
 //! Fields that expire converge, all commands agree on which exist, and sweeps free them (merge-model.md, rule 20).
 
-use crate::world::{SITES, World, list};
+use crate::world::{SITES, World, list, shown};
+use tandem_merge::draft::{DueField, Removal};
+use tandem_merge::history::Sweep;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, Kind, Object};
 use tandem_proto::value::Value;
@@ -42,9 +44,25 @@ fn observe(world: &mut World, at: usize) -> [Value; 2] {
     [values, times]
 }
 
-fn sweep(world: &mut World, at: usize) {
+/// Removes the expired fields that the other masters have confirmed.
+fn sweep_confirmed(world: &mut World, at: usize) {
+    let site = &world.sites[at];
+    let history = &site.data.history;
+    let confirmations =
+        Sweep::new(history, site.own, site.server_id, &site.members, &|_| true).confirmations();
+    let decide = |due: &DueField| {
+        if confirmations.cover(&due.expired()) {
+            Removal::Confirmed
+        } else {
+            Removal::Postponed
+        }
+    };
+    sweep(world, at, &decide);
+}
+
+fn sweep(world: &mut World, at: usize, decide: &dyn Fn(&DueField) -> Removal) {
     let before = observe(world, at);
-    world.write(at, "sweep", |draft, _| _ = draft.sweep_fields(b"h"));
+    world.write(at, "sweep", |draft, _| _ = draft.sweep_fields(b"h", decide));
     assert_eq!(observe(world, at), before, "{}", world.story);
 }
 
@@ -71,7 +89,7 @@ fn run(seed: u64) {
         let at = world.disturb();
         let commands = match world.random.usize(..12) {
             0..2 => {
-                sweep(&mut world, at);
+                sweep(&mut world, at, &|_| Removal::Forced);
                 continue;
             }
             2 => RARE_COMMANDS,
@@ -87,7 +105,7 @@ fn run(seed: u64) {
     check_order(&world);
     world.now_ms += 100;
     let at = world.random.usize(..SITES);
-    sweep(&mut world, at);
+    sweep(&mut world, at, &|_| Removal::Forced);
     world.converge();
     for site in &world.sites {
         // A key that has expired as a whole is left to rule 11.
@@ -104,4 +122,126 @@ fn run(seed: u64) {
 #[test]
 fn fields_expire_alike_everywhere() {
     (0..tandem_support::tier::seeds(WORLDS)).for_each(run);
+}
+
+/// Returns three masters that have all received these commands.
+fn world_after(lines: &[&str]) -> World {
+    let mut world = World::new(0);
+    for line in lines {
+        world.run(0, line);
+    }
+    world.converge();
+    world.now_ms += 100;
+    world
+}
+
+/// Lets every master write and receive a record, which confirms the expiries that have passed.
+fn confirm(world: &mut World) {
+    for _ in 0..2 {
+        for at in 0..SITES {
+            world.run(at, "SET other v");
+        }
+        world.converge();
+    }
+}
+
+#[track_caller]
+fn check(world: &mut World, line: &str, expected: &str) {
+    world.converge();
+    for at in 0..SITES {
+        let reply = shown(&world.run(at, line));
+        assert_eq!(reply, expected, "{}", world.story);
+    }
+}
+
+const EXTENSIONS: [&str; 4] = [
+    "HPEXPIREAT h 9000 FIELDS 1 a",
+    "HPERSIST h FIELDS 1 a",
+    "HGETEX h PXAT 9000 FIELDS 1 a",
+    "HGETEX h PERSIST FIELDS 1 a",
+];
+
+#[test]
+fn a_change_of_the_expiry_undoes_no_concurrent_write() {
+    for extension in EXTENSIONS {
+        for (write, value, expiry) in [
+            ("HSET h a new", "new", "-1"),
+            ("HSETEX h KEEPTTL FIELDS 1 a new", "new", "2000"),
+            ("HDEL h a", "(nil)", "-2"),
+            ("DEL h", "(nil)", "-2"),
+        ] {
+            let world = &mut world_after(&["HSETEX h PXAT 2000 FIELDS 2 a old b old"]);
+            world.run(0, write);
+            world.now_ms += 100;
+            world.run(1, extension);
+            check(world, "HGET h a", value);
+            check(world, "HPEXPIRETIME h FIELDS 1 a", expiry);
+        }
+    }
+}
+
+#[test]
+fn the_expiry_of_a_deleted_field_does_not_apply_to_its_next_value() {
+    for write in [
+        "HSET h a 1",
+        "HINCRBY h a 1",
+        "HSETEX h KEEPTTL FIELDS 1 a 1",
+    ] {
+        let world = &mut world_after(&["HSET h a old b old"]);
+        world.run(0, "HDEL h a");
+        world.run(1, "HPEXPIREAT h 9000 FIELDS 1 a");
+        world.converge();
+        world.run(2, write);
+        check(world, "HPEXPIRETIME h FIELDS 1 a", "-1");
+    }
+}
+
+#[test]
+fn an_extension_survives_sweeps_and_writes_to_other_fields() {
+    for extension in EXTENSIONS {
+        let world = &mut world_after(&["HSETEX h PXAT 2000 FIELDS 1 a old"]);
+        confirm(world);
+        world.run(0, extension);
+        world.now_ms = 3000;
+        for write in ["HSET h b 1", "HDEL h b", "HINCRBY h c 1", "HDEL h c"] {
+            sweep_confirmed(world, 1);
+            assert_eq!(shown(&world.run(1, write)), "1");
+        }
+        assert_eq!(shown(&world.run(1, "EXISTS h")), "0");
+        check(world, "HGETALL h", "a old");
+    }
+}
+
+#[test]
+fn a_hash_whose_fields_have_all_expired_begins_again_without_a_ttl() {
+    let world = &mut world_after(&["HSETEX h PXAT 2000 FIELDS 1 a 5", "EXPIRE h 100"]);
+    world.now_ms = 3000;
+    world.run(1, "HINCRBY h a 1");
+    check(world, "HGETALL h", "a 1");
+    check(world, "TTL h", "-1");
+}
+
+#[test]
+fn expired_fields_are_removed_once_every_master_has_confirmed_them() {
+    let world = &mut world_after(&["HSETEX h PXAT 2000 FIELDS 2 a 1 b 2"]);
+    confirm(world);
+    world.now_ms = 3000;
+    sweep_confirmed(world, 1);
+    assert!(world.sites[1].data.objects.contains_key(&b"h"[..]));
+    confirm(world);
+    sweep_confirmed(world, 1);
+    assert!(!world.sites[1].data.objects.contains_key(&b"h"[..]));
+}
+
+#[test]
+fn the_sweep_of_a_losing_expiry_does_not_undo_hpersist() {
+    let world = &mut world_after(&["HSET h a 1"]);
+    world.run(0, "HPEXPIREAT h 9000 FIELDS 1 a");
+    world.run(1, "HPEXPIREAT h 2000 FIELDS 1 a");
+    world.now_ms = 3000;
+    confirm(world);
+    check(world, "HPEXPIRETIME h FIELDS 1 a", "9000");
+    world.run(0, "HPERSIST h FIELDS 1 a");
+    sweep_confirmed(world, 1);
+    check(world, "HPEXPIRETIME h FIELDS 1 a", "-1");
 }

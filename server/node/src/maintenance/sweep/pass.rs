@@ -1,5 +1,7 @@
 //! One pass over the expired keys of a database.
 
+mod fields;
+
 use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
 use std::collections::BTreeSet;
@@ -146,12 +148,15 @@ impl ExpiryPass<'_> {
         }
         if self.is_writer && !self.is_passive {
             keys.extend(found.hollow.iter().map(Vec::as_slice));
+        } else {
+            self.database.keep(found.hollow.iter().map(Vec::as_slice));
+        }
+        if self.is_writer {
             for key in &found.fields {
                 result = result.and(self.remove_fields(key, swept));
             }
         } else {
-            let left = found.hollow.iter().chain(&found.fields);
-            self.database.keep(left.map(Vec::as_slice));
+            self.database.keep(found.fields.iter().map(Vec::as_slice));
         }
         for batch in keys.chunks(BATCH_KEYS) {
             result = result.and(self.remove_batch(batch, swept));
@@ -252,30 +257,6 @@ impl ExpiryPass<'_> {
             origin.is_some_and(|origin| is_own(origin.server_id))
         });
         sweep.may_remove(&key) && (key.is_only_here || set_here || passed_ms > GRACE_MS)
-    }
-
-    /// Removes expired fields of a hash with one record. If more are left, the key is found again.
-    fn remove_fields(&self, key: &[u8], swept: &mut SweepResult) -> Result<(), StoreError> {
-        let mut locked = self.database.lock_one(key, self.now)?;
-        let (has_expired, effects) = locked.draft(|draft| draft.sweep_fields(key))?;
-        let receipt = match locked.commit(&effects) {
-            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key)? => {
-                locked.remove_in_batches([(key, Stamp::MAX)])?
-            }
-            receipt => receipt?,
-        };
-        swept.wrote |= receipt.is_some();
-        if has_expired {
-            let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
-            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
-            let database = self.database.number;
-            self.notifier.publish(events.map(|event| KeyEvent {
-                database,
-                event,
-                key,
-            }));
-        }
-        Ok(())
     }
 
     /// Removes keys whose counters do not fit in one record: first the counters, then each key.

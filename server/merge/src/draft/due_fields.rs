@@ -1,0 +1,127 @@
+//! Removes expired fields of a hash, as far as the caller allows it (merge-model.md, rule 20).
+
+use super::Draft;
+use crate::effect::Kind;
+use crate::history::Expired;
+use crate::object::Object;
+use crate::object::fields::{expiry_name, schedule_name};
+use crate::origin::{Dot, Origins};
+use crate::stamp::{NEVER, Stamp};
+use smallvec::SmallVec;
+
+/// Limits of one sweep: number of fields, and bytes.
+const SWEPT_FIELDS_MAX: usize = 512;
+const SWEPT_BYTES_MAX: usize = 1 << 20;
+/// Number of expired fields that a hash may keep for an absent member. `HLEN` and `HSCAN` have to check each of them.
+const BACKLOG_FIELDS_MAX: usize = 10_000;
+
+/// An expiry of a field that has passed. It may have lost to a concurrent write.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DueField {
+    /// The time that the other masters must have passed.
+    pub end: Stamp,
+    /// Whether the hash has more due expiries than it should keep.
+    pub is_backlog_full: bool,
+    /// The deadline that counts for the field, or [`NEVER`].
+    winner: Stamp,
+    /// The records that have set the expiries of the field.
+    by: SmallVec<[Dot; 2]>,
+}
+
+impl DueField {
+    fn of(hash: &Object, field: &[u8], scheduled: Stamp, now: Stamp, origins: &Origins) -> Self {
+        let name = expiry_name(field);
+        let expiries = hash.cell(Kind::FieldExpiry, &name, origins).dots;
+        let winner = hash.field_deadline(field, now, origins).unwrap_or(NEVER);
+        Self {
+            end: if winner < now { winner } else { scheduled },
+            is_backlog_full: hash.has_more_due_than(BACKLOG_FIELDS_MAX, now),
+            winner,
+            by: expiries.iter().map(|one| one.dot).collect(),
+        }
+    }
+
+    /// Returns the facts that the other masters have to confirm.
+    pub fn expired(&self) -> Expired<'_> {
+        Expired {
+            end: self.end,
+            by: &self.by,
+            is_only_here: false,
+        }
+    }
+}
+
+/// The decision about a [`DueField`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    /// It stays, because an extension may still arrive.
+    Postponed,
+    /// It is removed: every master has observed the expiry, and passed it (rule 11).
+    Confirmed,
+    /// It is removed without that confirmation.
+    Forced,
+}
+
+/// Result of [`Draft::sweep_fields`].
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct SweptFields {
+    /// Whether any field was removed.
+    pub has_removed: bool,
+    /// The expiry at which the sweep had to stop.
+    pub postponed: Option<DueField>,
+}
+
+impl Draft<'_> {
+    /// Removes some expired fields of a key, oldest first, until `decide` postpones one. Removes the key if all of its
+    /// fields may be removed.
+    pub fn sweep_fields(
+        &mut self,
+        key: &[u8],
+        decide: &dyn Fn(&DueField) -> Removal,
+    ) -> SweptFields {
+        let now = self.now;
+        let origins = self.origins;
+        let mut swept = SweptFields::default();
+        if self.keys.contains(key) {
+            return swept;
+        }
+        let Some(base) = self.base(key) else {
+            return swept;
+        };
+        let may_remove = |(scheduled, field): (Stamp, &[u8])| {
+            decide(&DueField::of(base, field, scheduled, now, origins)) != Removal::Postponed
+        };
+        // The first check keeps a sweep cheap while a member is away.
+        if base.due_fields(now).next().is_some_and(may_remove)
+            && base.has_only_expired_fields(now, origins)
+            && base.due_fields(now).all(may_remove)
+        {
+            self.clear(key);
+            swept.has_removed = true;
+            return swept;
+        }
+        for (scheduled, field) in base.due_fields(now).take(SWEPT_FIELDS_MAX) {
+            let due = DueField::of(base, field, scheduled, now, origins);
+            let removal = decide(&due);
+            if removal == Removal::Postponed {
+                swept.postponed = Some(due);
+                break;
+            }
+            let mut pending = self.pending(key);
+            pending.keep_expired_fields();
+            if due.winner < now {
+                swept.has_removed = true;
+                pending.remove(Kind::Hash, field, origins);
+            } else if due.winner == NEVER || removal == Removal::Forced {
+                // An expiry that has lost must not outlive the winner. After a confirmation it cannot, and writing the
+                // winner again would only undo a concurrent `HPERSIST`.
+                pending.set_field_deadline(Kind::Hash, field, due.winner, origins);
+            }
+            pending.remove(Kind::FieldExpiry, &schedule_name(scheduled, field), origins);
+            if pending.bytes > SWEPT_BYTES_MAX {
+                break;
+            }
+        }
+        swept
+    }
+}

@@ -1,0 +1,72 @@
+//! Removes expired fields of hashes when no extension can arrive any more (merge-model.md, rule 20).
+
+use super::{AWAY_MS, ExpiryPass, SweepResult};
+use crate::notify::keyspace_events::{Event, KeyEvent};
+use tandem_merge::Stamp;
+use tandem_merge::draft::{DueField, Removal};
+use tandem_merge::history::Confirmations;
+use tandem_merge::stamp::ms_of;
+use tandem_store::StoreError;
+
+impl ExpiryPass<'_> {
+    /// Removes expired fields of a hash with one record. If more are left, the key is found again.
+    pub(super) fn remove_fields(
+        &self,
+        key: &[u8],
+        swept: &mut SweepResult,
+    ) -> Result<(), StoreError> {
+        let confirmations = self.sweep_of(&self.database.commit()).confirmations();
+        let decide = |due: &DueField| self.removal_of(due, &confirmations);
+        let mut locked = self.database.lock_one(key, self.now)?;
+        let (fields, effects) = locked.draft(|draft| draft.sweep_fields(key, &decide))?;
+        let receipt = match locked.commit(&effects) {
+            Err(StoreError::TooLarge { .. }) if !locked.is_shown(key)? => {
+                locked.remove_in_batches([(key, Stamp::MAX)])?
+            }
+            receipt => receipt?,
+        };
+        swept.wrote |= receipt.is_some();
+        if fields.has_removed {
+            let deleted = (!locked.is_shown(key)?).then_some(Event::DEL);
+            let events = [Event::FIELDS_EXPIRED].into_iter().chain(deleted);
+            let database = self.database.number;
+            self.notifier.publish(events.map(|event| KeyEvent {
+                database,
+                event,
+                key,
+            }));
+        }
+        drop(locked);
+        if let Some(due) = fields.postponed {
+            self.database.keep(std::iter::once(key));
+            let commit = self.database.commit();
+            if self.has_other_members() && self.sweep_of(&commit).owes_heartbeat(&due.expired()) {
+                swept.awaited.insert(self.database.number);
+            }
+        }
+        Ok(())
+    }
+
+    fn removal_of(&self, due: &DueField, confirmations: &Confirmations) -> Removal {
+        if self.is_passive {
+            return Removal::Postponed;
+        }
+        // The other members go on confirming until they hear of the successor.
+        let may_miss_writes = self.is_replaced && self.has_other_members();
+        if !may_miss_writes && confirmations.cover(&due.expired()) {
+            return Removal::Confirmed;
+        }
+        let passed_ms = ms_of(self.now).saturating_sub(ms_of(due.end));
+        if passed_ms > self.absence_ms || (due.is_backlog_full && passed_ms > AWAY_MS) {
+            Removal::Forced
+        } else {
+            Removal::Postponed
+        }
+    }
+
+    fn has_other_members(&self) -> bool {
+        self.members
+            .iter()
+            .any(|member| *member != self.meta.server_id)
+    }
+}
