@@ -38,7 +38,7 @@ fn setbit(args: &[&[u8]], draft: &mut Draft<'_>, env: &Env<'_>, reply: &mut Repl
         }
     };
     let old = bit_at(draft, args[1], offset)?;
-    if old != Some(is_set) || env.is_shared() {
+    if old != Some(is_set) || env.concurrency.records_repeated_writes() {
         let patch = Patch::Bits {
             offset: offset as usize,
             count: 1,

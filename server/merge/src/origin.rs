@@ -4,7 +4,7 @@
 //! with one [`Origins`] table: that of a database at one instance, of a log segment, or of a link.
 
 use crate::codec::{DecodeError, Reader, put_varint};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One term of one writer. Origins sort by server id, then epoch, then incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -111,6 +111,20 @@ impl OriginSet {
     }
 }
 
+/// A local origin that has received all records of its group. It owns the strings of the group's earlier origins
+/// (merge-model.md, rule 18).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Heir {
+    /// The local origin.
+    pub origin: Origin,
+    /// Server ids of the groups that write to the database.
+    pub members: BTreeSet<u32>,
+    /// Whether the data set was shared with other groups when the members were listed.
+    pub is_shared: bool,
+    /// Whether it also owns the strings without a value of any member. True in at most one group.
+    pub is_first: bool,
+}
+
 /// The origins that one database knows. Indexes are assigned in order of arrival and never change.
 #[derive(Debug, Clone, Default)]
 pub struct Origins {
@@ -120,10 +134,11 @@ pub struct Origins {
     complete: Vec<bool>,
     /// The origins that are not complete.
     growing: OriginSet,
+    heir: Option<Box<Heir>>,
 }
 
 impl PartialEq for Origins {
-    /// Ignores completeness, which is local knowledge.
+    /// Ignores completeness and the heir, which are local knowledge.
     fn eq(&self, other: &Self) -> bool {
         self.list == other.list
     }
@@ -172,6 +187,18 @@ impl Origins {
             }
         }
         true
+    }
+
+    /// Returns the last local origin that became the heir of its group.
+    pub fn heir(&self) -> Option<&Heir> {
+        self.heir.as_deref()
+    }
+
+    /// Sets the heir. Returns whether it has changed.
+    pub fn set_heir(&mut self, heir: Heir) -> bool {
+        let has_changed = self.heir() != Some(&heir);
+        self.heir = Some(Box::new(heir));
+        has_changed
     }
 
     /// Returns the index of `origin` if it is known.

@@ -1,6 +1,6 @@
 //! Changes to a part of a string (merge-model.md, rule 18).
 //!
-//! A patch of a long string is an element beside its value, so it is logged, replicated and merged like the field of a
+//! A patch of a string is an element beside its value, so it is logged, replicated and merged like the field of a
 //! hash. A reader applies all patches to the value, in the order of their names.
 //!
 //! ```text
@@ -12,16 +12,34 @@ use crate::codec::{Reader, put_varint};
 use crate::hyperloglog::{HyperLogLog, REGISTERS};
 use crate::record::RECORD_BYTES_MAX;
 
-/// Minimum length of a string that is changed by patches. A dense HyperLogLog is longer.
+/// Minimum length of a string whose patches are cheaper than its value. A dense HyperLogLog is longer.
 pub const LONG_BYTES: usize = 8 << 10;
 
 /// The name of a patch.
 pub(crate) type Name = [u8; 16];
 
 /// Returns the name of a patch that follows the element `last`.
-pub(crate) fn name_after(last: &[u8], incarnation: u64) -> Name {
+pub(crate) fn name_after(last: &[u8], number_min: u64, incarnation: u64) -> Name {
     let last = last.first_chunk().copied().map_or(0, u64::from_be_bytes);
-    (u128::from(last.saturating_add(1)) << 64 | u128::from(incarnation)).to_be_bytes()
+    let number = last.saturating_add(1).max(number_min);
+    (u128::from(number) << 64 | u128::from(incarnation)).to_be_bytes()
+}
+
+/// Whether the patch of this name was written by this incarnation.
+pub(crate) fn is_written_by(name: &[u8], incarnation: u64) -> bool {
+    name.ends_with(&incarnation.to_be_bytes())
+}
+
+/// Returns an encoded patch of at least this size that changes nothing. Readers ignore the bytes after `bits`.
+pub(crate) fn padding(bytes: usize) -> Vec<u8> {
+    let nothing = Patch::Bits {
+        offset: 0,
+        count: 0,
+        bits: 0,
+    };
+    let mut encoded = nothing.encode();
+    encoded.resize(bytes.max(encoded.len()), 0);
+    encoded
 }
 
 /// Whether a string can have an element of this name: its value, or a patch.

@@ -182,7 +182,7 @@ impl FieldOperation {
         let Some(new) = self.field.fit(wanted, self.overflow) else {
             return Ok(None);
         };
-        if new != old || env.is_shared() {
+        if new != old || env.concurrency.records_repeated_writes() {
             draft.patch(key, self.field.patch(new))?;
         }
         let is_set = matches!(self.action, Action::Set(_));

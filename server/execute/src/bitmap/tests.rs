@@ -1,6 +1,7 @@
 //! Tests of the bits of strings.
 
 use crate::testing::{Site, run_cases, shown};
+use tandem_merge::Concurrency;
 
 #[test]
 fn bits_answer_as_redis_does() {
@@ -20,13 +21,13 @@ fn a_bit_beyond_the_record_limit_is_refused_before_allocating() {
 }
 
 #[test]
-fn an_unchanged_bit_is_written_only_with_several_masters() {
+fn an_unchanged_bit_is_written_only_if_writes_can_be_concurrent() {
     let mut site = Site::new();
     site.run("SETBIT k 7 1");
     let sequence = site.sequence;
     site.run("SETBIT k 7 1");
     assert_eq!(site.sequence, sequence);
-    site.is_shared = true;
+    site.concurrency = Concurrency::AfterFailover;
     site.run("SETBIT k 7 1");
     assert_eq!(site.sequence, sequence + 1);
 }

@@ -61,7 +61,7 @@ pub(crate) struct Pending<'o> {
     pub(crate) cuts: Vec<(Vec<u8>, Vec<u8>)>,
     /// The type from which they were removed.
     pub(super) cut_kind: Option<Kind>,
-    /// Encoded patches to the base's string. Writing the whole value discards them.
+    /// Encoded patches to the base's string, or to an empty one. Writing the whole value discards them.
     pub(crate) patches: Vec<(patch::Name, Vec<u8>)>,
     /// The visible elements as the transaction sees them. Built on the first ordered read and updated from then on, so
     /// a transaction that only writes never copies the collection.
@@ -160,8 +160,11 @@ impl<'o> Pending<'o> {
             .filter(|_| !touched.is_some_and(|cell| cell.replaced))
             .filter(|_| !self.is_cut(kind, element, origins))
             .filter(|base| !base.has_expired(kind, element, self.now, origins));
-        if let (Some(base), None, Kind::String) = (base, touched, kind) {
-            let parts = base.parts(kind, element, self.hide, origins);
+        if kind == Kind::String && touched.is_none() {
+            let parts = match base {
+                Some(base) => base.parts(kind, element, self.hide, origins),
+                None => Parts::of(None),
+            };
             if self.patches.is_empty() {
                 return parts;
             }
@@ -204,6 +207,9 @@ impl<'o> Pending<'o> {
     }
 
     pub(crate) fn count(&self, kind: Kind, origins: &Origins) -> usize {
+        if kind == Kind::String && !self.patches.is_empty() {
+            return 1;
+        }
         if let Some(view) = self.view_of(kind) {
             return view.shown().len();
         }

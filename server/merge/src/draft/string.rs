@@ -1,10 +1,11 @@
 //! Reading and changing a part of a string without copying the rest (merge-model.md, rule 18).
 
 use super::Draft;
+use super::folding::StoredString;
 use super::pending::Pending;
+use crate::concurrency::Concurrency;
 use crate::effect::Kind;
-use crate::object::Table;
-use crate::origin::Origins;
+use crate::origin::{Origin, Origins};
 use crate::patch::{self, LONG_BYTES, Patch};
 use crate::record::TooLarge;
 use std::borrow::Cow;
@@ -12,6 +13,12 @@ use std::ops::Range;
 
 /// Maximum number of patches to one string in a record. Each read in the transaction scans all of them.
 const PATCHES_MAX: usize = 1_024;
+
+/// Any writer folds patches that take more memory than this, plus four times the length of the string.
+const PATCH_BYTES_MAX: usize = 1 << 20;
+
+/// Length up to which a string needs no padding, however small its patches are.
+const UNPADDED_BYTES_MAX: usize = 512;
 
 impl Draft<'_> {
     /// Returns a string, and the pending patches that have yet to be applied to it.
@@ -23,6 +30,7 @@ impl Draft<'_> {
                     .any(|patch| matches!(patch, Patch::Raise(_)))
         });
         let string = match pending {
+            Some(pending) if pending.is_cleared => Cow::default(),
             Some(pending) => pending.base?.string(self.now, self.origins)?,
             None => self.string(key)?,
         };
@@ -61,14 +69,20 @@ impl Draft<'_> {
         let length = patch.length_after(before.unwrap_or(0));
         // The whole value must fit into a record, because a later change will write it.
         self.admit(key, length)?;
-        if before.is_some() {
-            let (origins, origin) = (self.origins, self.origin());
+        let origins = self.origins;
+        let own = self.origin();
+        let concurrency = match patch {
+            Patch::Write { .. } | Patch::Bits { .. } => self.concurrency,
+            // An append names no part of the string, and concurrent HyperLogLogs are united.
+            Patch::Append(_) | Patch::Raise(_) => Concurrency::Excluded,
+        };
+        if before.is_some() || concurrency.is_possible() {
             let mut pending = self.pending(key);
-            pending.prepare_write(Kind::String, origins);
-            if pending.patch_written(patch)
-                || origin.is_some_and(|origin| {
-                    pending.patch_base(patch, length, origin.incarnation, origins)
-                })
+            if pending.prepare_write(Kind::String, origins)
+                && (pending.patch_written(patch)
+                    || own.is_some_and(|own| {
+                        pending.patch_base(patch, length, own, concurrency, origins)
+                    }))
             {
                 return Ok(length);
             }
@@ -95,39 +109,58 @@ impl Pending<'_> {
     }
 
     /// Adds a patch that gives the stored string this length. Returns false if the whole value has to be written
-    /// instead: the string is short, or has grown by half since it was last written, in length or in the size of its
-    /// patches.
+    /// instead. That is due if the string is short, or has grown by half since it was last written, in length or in the
+    /// size of its patches. If concurrent writes are possible, it also takes the right to fold.
     fn patch_base(
         &mut self,
         patch: Patch<'_>,
         length: usize,
-        incarnation: u64,
+        own: Origin,
+        concurrency: Concurrency,
         origins: &Origins,
     ) -> bool {
-        let is_as_stored =
-            !self.is_cleared && self.hide == 0 && self.cells[Kind::String as usize].is_empty();
-        let Some(base) = self.base.filter(|_| is_as_stored && length >= LONG_BYTES) else {
-            return false;
-        };
-        let values = base.cell(Kind::String, &[], origins).dots;
-        let value = values.iter().map(|one| one.value.len()).max().unwrap_or(0);
-        let encoded = patch.encode();
-        let stored = base.patched(Kind::String).map(Table::shown);
-        // Concurrent values do not count as growth. Otherwise two masters would keep answering each other's whole
-        // values with whole values.
-        let first = stored.and_then(|rows| rows.iter().next());
-        let patches = stored.zip(first).map_or(0, |(rows, first)| {
-            rows.heap_bytes().saturating_sub(first.bytes())
-        });
-        let grown = (patches + self.bytes + encoded.len()).max(length.saturating_sub(value));
-        if grown > value / 2 || self.patches.len() >= PATCHES_MAX {
+        let is_short = length < LONG_BYTES;
+        if (is_short && !concurrency.is_possible())
+            || self.has_removed_expired
+            || !self.cells[Kind::String as usize].is_empty()
+            || self.patches.len() >= PATCHES_MAX
+        {
             return false;
         }
-        let last = self.patches.last().map(|(name, _)| &name[..]);
-        let last = last.or_else(|| Some(stored?.iter().next_back()?.name));
-        let name = patch::name_after(last.unwrap_or_default(), incarnation);
-        self.bytes += encoded.len();
-        self.patches.push((name, encoded));
+        let base = self.base_of(Kind::String);
+        let stored = base
+            .map(|base| StoredString::of(base, origins))
+            .unwrap_or_default();
+        let may_fold = !concurrency.is_possible() || stored.may_fold(own, concurrency, origins);
+        if may_fold && is_short {
+            return false;
+        }
+        let encoded = patch.encode();
+        let patch_bytes = stored.patch_bytes + self.bytes + encoded.len();
+        let grown = patch_bytes.max(length.saturating_sub(stored.value_bytes));
+        if (may_fold && grown > stored.value_bytes / 2)
+            || patch_bytes > PATCH_BYTES_MAX + 4 * length
+            || self.bytes > length.max(PATCH_BYTES_MAX)
+        {
+            return false;
+        }
+        // The memory of a string is estimated from its cells, so a distant offset must not leave them much smaller.
+        let held = stored.value_bytes + patch_bytes;
+        let is_sparse = length > UNPADDED_BYTES_MAX.max(2 * held);
+        let padding = is_sparse.then(|| patch::padding(length * 3 / 4 - held));
+        // Of concurrent patches to the same bits, the later one wins.
+        let number_min = if concurrency.is_possible() {
+            self.now
+        } else {
+            0
+        };
+        for bytes in padding.into_iter().chain([encoded]) {
+            let last = self.patches.last().map(|(name, _)| &name[..]);
+            let last = last.or_else(|| stored.last_name()).unwrap_or_default();
+            let name = patch::name_after(last, number_min, own.incarnation);
+            self.bytes += bytes.len();
+            self.patches.push((name, bytes));
+        }
         true
     }
 }

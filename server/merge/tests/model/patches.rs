@@ -1,11 +1,12 @@
-//! Long strings at several sites: each site behaves like a plain string, and all sites converge.
+//! Patched strings at several sites: each site behaves like a plain string, and all sites converge.
 
 use crate::exchange::take;
 use crate::random::Random;
 use tandem_merge::hyperloglog::HyperLogLog;
+use tandem_merge::origin::Heir;
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::site::Site;
-use tandem_merge::{Draft, Kind, NEVER, Number, Object, Patch};
+use tandem_merge::{CellId, Concurrency, Draft, Kind, NEVER, Number, Object, Patch};
 
 const KEY: &[u8] = b"k";
 
@@ -125,6 +126,9 @@ fn sites_that_exchange_records_and_states_end_with_the_same_string() {
             }
             let mut plain = shown(&sites[at], now);
             write(&mut sites[at], now, |draft| {
+                if seed >= 150 {
+                    draft.set_concurrency(Concurrency::Always);
+                }
                 for _ in 0..random.between(1, 2) {
                     step(&mut random, draft, &mut plain);
                 }
@@ -203,4 +207,88 @@ fn no_raised_register_is_lost() {
     let merged = HyperLogLog::read(converge(&mut sites, 1).into()).unwrap();
     assert!(merged.registers().unwrap() == expected.registers().unwrap());
     assert!(logged < 3_000 * 500, "{logged} bytes");
+}
+
+/// Sets a bit as one of several masters.
+fn set_bit(site: &mut Site, offset: usize) {
+    write(site, 1, |draft| {
+        draft.set_concurrency(Concurrency::Always);
+        let bit = Patch::Bits {
+            offset,
+            count: 1,
+            bits: 1,
+        };
+        draft.patch(KEY, bit).unwrap();
+    });
+}
+
+fn patch_count(site: &Site) -> usize {
+    let cells = site.data.objects[KEY].dots();
+    cells
+        .filter(|(cell, _)| matches!(cell, CellId::Element(_, [_, ..])))
+        .count()
+}
+
+fn make_heir(site: &mut Site) {
+    let heir = Heir {
+        origin: site.next_origin(&mut || site.server_id.into()),
+        members: [1, 2, 3].into(),
+        is_shared: true,
+        is_first: site.server_id == 1,
+    };
+    site.data.history.origins.set_heir(heir);
+}
+
+#[test]
+fn only_the_first_heir_folds_a_string_that_all_create() {
+    let mut sites = sites();
+    sites.iter_mut().for_each(make_heir);
+    for offset in 0..24 {
+        set_bit(&mut sites[offset % 3], offset);
+    }
+    assert_eq!(sites.each_ref().map(patch_count), [0, 8, 8]);
+    assert_eq!(converge(&mut sites, 1), [0xff; 3]);
+    set_bit(&mut sites[0], 0);
+    assert_eq!(converge(&mut sites, 1), [0xff; 3]);
+    assert_eq!(sites.each_ref().map(patch_count), [0; 3]);
+}
+
+#[test]
+fn a_successor_folds_only_once_it_is_the_heir() {
+    let [_, mut site, _] = sites();
+    write(&mut site, 1, |draft| draft.set(KEY, &[0], NEVER));
+    make_heir(&mut site);
+    site.own = None;
+    site.epoch += 1;
+    set_bit(&mut site, 0);
+    assert_eq!(patch_count(&site), 1);
+    make_heir(&mut site);
+    set_bit(&mut site, 1);
+    assert_eq!(patch_count(&site), 0);
+    assert_eq!(shown(&site, 1), [0xc0]);
+}
+
+#[test]
+fn one_writer_takes_over_from_an_idle_owner() {
+    let mut sites = sites();
+    write(&mut sites[0], 1, |draft| draft.set(KEY, &[0], NEVER));
+    converge(&mut sites, 1);
+    for offset in 0..2_048 {
+        set_bit(&mut sites[1], offset);
+    }
+    converge(&mut sites, 1);
+    for offset in 2_048..2_072 {
+        set_bit(&mut sites[offset % 3], offset);
+    }
+    assert_eq!(converge(&mut sites, 1), [0xff; 259]);
+    assert_eq!(patch_count(&sites[0]), 16);
+}
+
+#[test]
+fn distant_bits_survive_and_count_as_memory() {
+    let mut sites = sites();
+    set_bit(&mut sites[0], 800_000);
+    set_bit(&mut sites[1], 800_001);
+    assert!(sites[0].data.objects[KEY].heap_bytes() > 100_000);
+    assert_eq!(converge(&mut sites, 1)[100_000..], [0xc0]);
 }

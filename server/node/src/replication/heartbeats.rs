@@ -7,6 +7,7 @@ use crate::instance::identity::Meta;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_link::reservations::Removed;
+use tandem_merge::origin::Heir;
 use tandem_merge::{Origin, OriginIndex, Stamp};
 use tandem_store::database::Commit;
 use tandem_store::{Database, StoreError};
@@ -56,6 +57,7 @@ pub(crate) fn write(
         drop(instance.store.database(stored));
     }
     for database in instance.store.opened() {
+        review_heir(instance, &meta, database, settled);
         let (closes, asked) = if settled {
             let commit = database.commit();
             let former = marks.map(|it| it.former_masters(&commit.history));
@@ -95,6 +97,33 @@ pub(crate) fn write(
         }
     }
     wrote
+}
+
+/// Makes the local origin the heir of its group once it is settled (rule 18). It stays the heir while a replica is
+/// absent: if that one was promoted, it cannot settle without this instance.
+fn review_heir(instance: &Instance, meta: &Meta, database: &Database, settled: bool) {
+    let commit = database.commit();
+    let origins = &commit.history.origins;
+    let Some(origin) = commit.own().and_then(|own| origins.origin(own)) else {
+        return;
+    };
+    let is_heir = origins.heir().is_some_and(|heir| heir.origin == origin);
+    drop(commit);
+    if !settled && !is_heir {
+        return;
+    }
+    let is_shared = instance.is_shared();
+    let groups = meta.groups();
+    let mut members = groups.clone();
+    members.extend(instance.members_of(database.number));
+    // The source of a duplication may not count this group as a member, and then is the first one itself.
+    let is_first = members == groups && groups.first() == Some(&meta.server_id);
+    database.set_heir(Heir {
+        origin,
+        members,
+        is_shared,
+        is_first,
+    });
 }
 
 fn write_heartbeat(
