@@ -95,6 +95,46 @@ impl Commands {
             })
     }
 
+    /// Returns the commands for which `keeps` holds, given whether each of the two sets has them.
+    pub(crate) fn combine(&self, other: &Self, keeps: fn(bool, bool) -> bool) -> Self {
+        let pairs = self.allowed.iter().zip(&other.allowed);
+        let allowed: Vec<bool> = pairs.map(|(own, theirs)| keeps(*own, *theirs)).collect();
+        let both = self.first_arguments.iter().chain(&other.first_arguments);
+        let arguments: Vec<_> = both
+            .filter(|one| keeps(self.allows_argument(one), other.allows_argument(one)))
+            .cloned()
+            .collect();
+        let own = self.adjusted(&allowed, &arguments);
+        let theirs = other.adjusted(&allowed, &arguments);
+        std::cmp::min_by_key(own, theirs, |one| one.rules.len())
+    }
+
+    fn allows_argument(&self, argument: &(CommandId, String)) -> bool {
+        self.allowed[argument.0 as usize] || self.first_arguments.contains(argument)
+    }
+
+    /// Appends the rules that lead to exactly these commands and first arguments.
+    fn adjusted(&self, allowed: &[bool], arguments: &[(CommandId, String)]) -> Self {
+        let mut result = self.clone();
+        // A command comes before its subcommands, which its rule also sets.
+        for (number, named) in Named::all().enumerate() {
+            let mut present = result.first_arguments.iter();
+            let has_surplus = present.any(|one| one.0 == named.spec.id && !arguments.contains(one));
+            if has_surplus || result.allowed[number] != allowed[number] {
+                let applied = result.apply(allowed[number], named.name().as_bytes());
+                debug_assert!(applied.is_ok(), "every command is found by its name");
+            }
+        }
+        for argument in arguments {
+            if !result.allows_argument(argument) {
+                let name = format!("{}|{}", argument.0.spec().name, argument.1);
+                let applied = result.apply(true, name.as_bytes());
+                debug_assert!(applied.is_ok(), "the rule was accepted before");
+            }
+        }
+        result
+    }
+
     pub(crate) fn allows_all(&self) -> bool {
         !self.allowed.contains(&false)
     }

@@ -105,6 +105,62 @@ impl Selector {
         Ok(())
     }
 
+    /// Returns the commands and patterns that both have. Only `*` is known to include other patterns.
+    pub(crate) fn intersection(&self, other: &Self) -> Self {
+        let mut result = Self::new(DefaultChannels::None);
+        result.commands = self
+            .commands
+            .combine(&other.commands, |own, theirs| own && theirs);
+        for (one, limit) in [(self, other), (other, self)] {
+            for (pattern, granted) in &one.keys {
+                result.include_keys(pattern, *granted & limit.permissions_on(pattern));
+            }
+            for pattern in one.channels.iter().filter(|it| limit.allows_pattern(it)) {
+                result.include_channels(pattern);
+            }
+        }
+        result
+    }
+
+    /// Returns the commands and patterns that either has.
+    pub(crate) fn union(&self, other: &Self) -> Self {
+        let mut result = self.clone();
+        result.commands = self
+            .commands
+            .combine(&other.commands, |own, theirs| own || theirs);
+        for (pattern, granted) in &other.keys {
+            result.include_keys(pattern, *granted);
+        }
+        for pattern in &other.channels {
+            result.include_channels(pattern);
+        }
+        result
+    }
+
+    fn permissions_on(&self, pattern: &[u8]) -> u8 {
+        let including = self
+            .keys
+            .iter()
+            .filter(|(one, _)| one == pattern || one == b"*");
+        including.fold(0, |all, (_, granted)| all | *granted)
+    }
+
+    fn include_keys(&mut self, pattern: &[u8], permissions: u8) {
+        if permissions != 0 && !self.has_all_keys(BOTH) {
+            let added = self.add_keys(pattern, permissions);
+            debug_assert!(added.is_ok(), "only `~*` excludes other patterns");
+        }
+    }
+
+    fn include_channels(&mut self, pattern: &[u8]) {
+        if pattern == b"*" {
+            self.channels.clear();
+        }
+        if !self.allows_pattern(pattern) {
+            self.channels.push(pattern.to_vec());
+        }
+    }
+
     /// Returns the key patterns that grant these permissions.
     fn patterns(&self, needed: u8) -> impl Iterator<Item = &[u8]> {
         let keys = self.keys.iter();

@@ -106,6 +106,57 @@ impl User {
         Ok(())
     }
 
+    /// Applies a [`replayable`] rule that another version of this user has accepted.
+    pub fn replay(&mut self, rule: &[u8], channels: DefaultChannels) {
+        match self.apply(rule, channels) {
+            Ok(()) | Err(Reason::AfterAllKeys | Reason::AfterAllChannels) => {}
+            // A rule of a later release may revoke anything.
+            Err(_) => *self = Self::new(DefaultChannels::None),
+        }
+    }
+
+    /// Returns this user less what was taken away in `edited`. That includes the passwords that `nopass` has removed.
+    #[must_use]
+    pub fn limited_to(&self, edited: &Self) -> Self {
+        let mut result = self.intersection(edited);
+        if let (Some(passwords), None) = (&mut result.passwords, &edited.passwords) {
+            passwords.clear();
+        }
+        result
+    }
+
+    /// Returns a user with the passwords and permissions that both have. Additional selectors are compared as a whole.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        let passwords = match (&self.passwords, &other.passwords) {
+            (Some(own), Some(theirs)) => Some(common(own, theirs)),
+            (None, only) | (only, None) => only.clone(),
+        };
+        let mut selectors = vec![self.selectors[0].intersection(&other.selectors[0])];
+        selectors.extend(common(&self.selectors[1..], &other.selectors[1..]));
+        Self {
+            is_enabled: self.is_enabled && other.is_enabled,
+            passwords,
+            selectors,
+        }
+    }
+
+    /// Returns a user with the passwords and permissions that either has.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        let passwords = match (&self.passwords, &other.passwords) {
+            (Some(own), Some(theirs)) => Some(united(own, theirs)),
+            _ => None,
+        };
+        let mut selectors = vec![self.selectors[0].union(&other.selectors[0])];
+        selectors.extend(united(&self.selectors[1..], &other.selectors[1..]));
+        Self {
+            is_enabled: self.is_enabled || other.is_enabled,
+            passwords,
+            selectors,
+        }
+    }
+
     fn add_password(&mut self, hash: String) {
         if !self.hashes().contains(&hash) {
             self.passwords.get_or_insert_default().push(hash);
@@ -179,6 +230,43 @@ impl User {
             .chain(self.selectors[1..].iter().map(enclose))
             .collect()
     }
+}
+
+/// Returns valid rules in a form that can be stored, and applied to any version of a user: passwords are hashed, and
+/// each selector is one rule.
+pub fn replayable(rules: &[&[u8]]) -> Vec<Vec<u8>> {
+    // The addition makes the removal valid, and ends `nopass`, which would accept the password.
+    let removal = |hash: &[u8]| [[b"#", hash].concat(), [b"!", hash].concat()];
+    let mut result: Vec<Vec<u8>> = Vec::new();
+    for rule in rules.iter().copied() {
+        if let Some(open) = result.last_mut()
+            && open.starts_with(b"(")
+            && !open.ends_with(b")")
+        {
+            open.push(b' ');
+            open.extend_from_slice(rule);
+            continue;
+        }
+        match rule {
+            [b'>', password @ ..] => result.push(format!("#{}", hash(password)).into_bytes()),
+            [b'<', password @ ..] => result.extend(removal(hash(password).as_bytes())),
+            [b'!', hashed @ ..] => result.extend(removal(hashed)),
+            _ => result.push(rule.to_vec()),
+        }
+    }
+    result
+}
+
+fn common<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
+    own.iter()
+        .filter(|one| theirs.contains(one))
+        .cloned()
+        .collect()
+}
+
+fn united<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
+    let added = theirs.iter().filter(|one| !own.contains(one));
+    own.iter().chain(added).cloned().collect()
 }
 
 fn hash(password: &[u8]) -> String {
