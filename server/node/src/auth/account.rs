@@ -5,7 +5,7 @@
 //! ```
 
 use std::sync::Arc;
-use tandem_acl::{DefaultChannels, User};
+use tandem_acl::{DefaultChannels, RuleError, User};
 
 /// Where a user is defined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,31 +41,32 @@ impl Account {
         })
     }
 
-    /// Returns the stored form of a user.
-    pub fn encode(id: u64, user: &User) -> Vec<u8> {
-        [format!("{id}\n").into_bytes(), user.rules().join(&b'\n')].concat()
-    }
-
-    /// Reads the stored form. A user with rules of a later version gets no permissions.
-    pub(super) fn decode(name: &str, encoded: &[u8]) -> Arc<Self> {
+    /// Splits the stored form into the id and the user.
+    pub(super) fn parse(encoded: &[u8]) -> (u64, Result<User, RuleError>) {
         let mut lines = encoded.split(|byte| *byte == b'\n');
         let id = lines
             .next()
             .and_then(|id| str::from_utf8(id).ok()?.parse().ok());
         let channels = DefaultChannels::None;
         let user = User::new(channels).with_rules(lines, channels);
+        (id.unwrap_or_default(), user)
+    }
+
+    /// Reads the stored form. A user with rules of a later version gets no permissions.
+    pub(super) fn decode(name: &str, encoded: &[u8]) -> Arc<Self> {
+        let (id, user) = Self::parse(encoded);
         let user = user.unwrap_or_else(|error| {
             tracing::error!(
                 user = name,
                 rule = error.rule,
                 "user disabled because of an unknown rule; upgrade this instance"
             );
-            User::new(channels)
+            User::new(DefaultChannels::None)
         });
         Arc::new(Self {
             name: name.to_owned(),
             user,
-            source: UserSource::Stored(id.unwrap_or_default()),
+            source: UserSource::Stored(id),
             encoded: encoded.to_vec(),
         })
     }

@@ -4,12 +4,13 @@
 //! configuration   `default`, if `requirepass` is set or an operator manages the instance;
 //!                 `user` lines
 //! aclfile         read again when it changes
-//! ACL SETUSER     a hash in the system database: recovered, replicated and merged as data is
+//! ACL SETUSER     the system database: recovered and replicated as data is
 //! ```
 //! Sessions keep their [`Account`], and look it up again when the generation has changed.
 
 use super::account::{Account, UserSource};
 use super::denials::Denials;
+use super::hashes::{self, KEYS};
 use super::stored::{Accounts, StoredUsers};
 use crate::instance::Instance;
 use std::collections::BTreeMap;
@@ -18,11 +19,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
 use tandem_lock::{Mutex, RwLock, order};
-use tandem_merge::Kind;
 use tandem_store::{Locked, SYSTEM, StoreError};
-
-/// Key of the hash in the system database.
-pub const KEY: &[u8] = b"users";
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
     let account = |name: &str, user: &User| Account::new(name, user.clone(), UserSource::File);
@@ -40,8 +37,8 @@ struct UserTable {
     lines: Accounts,
     file: Accounts,
     stored: StoredUsers,
-    /// Set when the hash changes; `None` before it is first read.
-    is_outdated: Option<Arc<AtomicBool>>,
+    /// Set when a hash changes; `None` before they are first read.
+    is_outdated: Option<[Arc<AtomicBool>; KEYS.len()]>,
 }
 
 impl Default for UserTable {
@@ -94,6 +91,8 @@ pub struct Users {
     generation: AtomicU64,
     /// Whether a change of the stored users waits for a majority.
     is_changing: AtomicBool,
+    /// Whether the latest write of a stored user differs from its merged version.
+    has_unmerged: AtomicBool,
     on_change: OnceLock<Box<dyn Fn() + Send + Sync>>,
     /// Content of `aclfile` that is in effect. Locked while the file is loaded.
     loaded: Mutex<Vec<u8>, order::UsersFile>,
@@ -225,7 +224,8 @@ impl Users {
         let Some(system) = instance.store.get(SYSTEM) else {
             return Ok(());
         };
-        self.load_locked(instance, &mut system.lock_one(KEY, instance.clock.now())?)
+        let mut locked = system.lock_keys(KEYS.into_iter(), instance.clock.now())?;
+        self.load_locked(instance, &mut locked)
     }
 
     /// Like [`Self::load_stored`], at the start. The commit point is unknown then, and the voters may need a stored user
@@ -236,7 +236,7 @@ impl Users {
         Ok(())
     }
 
-    /// Like [`Self::load_stored`], for a caller that has locked [`KEY`].
+    /// Like [`Self::load_stored`], for a caller that has locked both hashes of users.
     pub fn load_locked(
         &self,
         instance: &Instance,
@@ -245,17 +245,22 @@ impl Users {
         let generation = instance.quorum.generation();
         let table = self.table.read();
         let is_outdated = table.is_outdated.as_ref();
-        let is_current = is_outdated.is_some_and(|flag| !flag.load(Ordering::Relaxed));
+        let is_current =
+            is_outdated.is_some_and(|flags| !flags.iter().any(|it| it.load(Ordering::Relaxed)));
         if is_current && table.stored.generation == generation {
             return Ok(());
         }
-        let is_outdated = Some(locked.watch(KEY));
+        let is_outdated = Some(KEYS.map(|key| locked.watch(key)));
         let mut users = Accounts::new();
         locked.read(|view| {
-            for (name, value) in view.draft().elements(KEY, Kind::Hash) {
-                let name = String::from_utf8_lossy(name).into_owned();
+            let draft = view.draft();
+            let merged = hashes::read_all(&draft);
+            let has_unmerged = !hashes::unmerged(&draft, &merged).is_empty();
+            self.has_unmerged.store(has_unmerged, Ordering::Relaxed);
+            for (name, value) in merged {
+                let name = String::from_utf8_lossy(&name).into_owned();
                 let known = table.stored.latest.get(&name);
-                let known = known.filter(|one| one.encoded == *value);
+                let known = known.filter(|one| one.encoded == value);
                 let account = known.map_or_else(|| Account::decode(&name, &value), Arc::clone);
                 users.insert(name, account);
             }
@@ -267,6 +272,21 @@ impl Users {
             table.is_outdated = is_outdated;
         });
         self.apply_committed(instance);
+        Ok(())
+    }
+
+    /// Stores the result of concurrent edits, because release 0.1.0 reads only the latest write. For masters only.
+    pub(crate) fn store_merged(&self, instance: &Instance) -> Result<(), StoreError> {
+        if !self.has_unmerged.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        let system = instance.store.open_stored(SYSTEM)?;
+        let mut locked = system.lock_keys(KEYS.into_iter(), instance.clock.now())?;
+        let ((), effects) = locked.draft(hashes::store_merged)?;
+        locked.commit(&effects)?;
+        drop(locked);
+        system.flush_all()?;
+        instance.announce_log();
         Ok(())
     }
 

@@ -2,14 +2,15 @@
 
 use super::data::{commit, database};
 use crate::auth::account::{Account, UserSource};
+use crate::auth::hashes;
 use crate::auth::login::awaits_change;
-use crate::auth::users::{KEY, Users};
+use crate::auth::users::Users;
 use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
 use crate::state::session::Session;
 use crate::state::turn::Turn;
 use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
-use tandem_merge::{Draft, Kind};
+use tandem_merge::Draft;
 use tandem_proto::command::{
     Category, CommandId, Named, lookup, refuse_arity, refuse_subcommand, write_help,
 };
@@ -36,7 +37,7 @@ pub(super) fn run(
             change(server, session, reply, turn, |draft, reply| {
                 let mut result = set_user(users, name, rules, channels, draft);
                 // The same command may have removed a password by way of another shard.
-                if result.is_err() && server.sharing.is_repeated(KEY, name) {
+                if result.is_err() && server.sharing.is_repeated(hashes::USERS, name) {
                     let additions: Vec<_> =
                         rules.iter().filter_map(|rule| addition_of(rule)).collect();
                     let all = additions
@@ -106,7 +107,7 @@ fn change(
     }
     session.mark_writer(server);
     let users = &server.frontend.users;
-    let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
+    let mut locked = database(server, SYSTEM)?.lock_keys(hashes::KEYS.into_iter(), turn.now)?;
     users.load_locked(&server.instance, &mut locked)?;
     let (edited, effects) = locked.draft(|draft| edit(draft, reply))?;
     if let Err(refusal) = edited {
@@ -165,7 +166,7 @@ fn set_user(
         .map_or_else(|| User::new(channels), |account| account.user.clone())
         .with_rules(rules.iter().copied(), channels)
         .map_err(|error| format!("ERR {error}"))?;
-    draft.put(KEY, Kind::Hash, name, &Account::encode(id, &user));
+    hashes::write(draft, name, id, user, rules, channels);
     Ok(())
 }
 
@@ -177,7 +178,7 @@ fn delete_users(users: &Users, names: &[&[u8]], draft: &mut Draft<'_>) -> Result
             return Err("ERR The 'default' user cannot be removed".to_owned());
         }
         users.check_changeable(&String::from_utf8_lossy(name))?;
-        count += usize::from(draft.remove(KEY, Kind::Hash, name));
+        count += usize::from(hashes::delete(draft, name));
     }
     Ok(count)
 }

@@ -2,9 +2,11 @@
 //!
 //! Each kind is a hash in the system database. One more hash has a *stamp* for each name: its version, and a hash of
 //! the value, which is empty after a removal. The greater version wins. A value that does not match its stamp was
-//! changed in this shard, so commands need not write stamps, and a crash cannot lose one.
+//! changed in this shard, so commands need not write stamps, and a crash cannot lose one. Concurrent edits of a user
+//! are [merged](crate::auth::version), and the result gets a version above both.
 
-use crate::auth::users;
+use crate::auth::hashes;
+use crate::auth::version::merge_copies;
 use crate::state::functions;
 use crate::state::sharing::{Edit, Fields};
 use std::collections::BTreeSet;
@@ -17,7 +19,7 @@ use tandem_store::hash::hash_key;
 /// The hashes, in the order of a reply. Earlier releases have only the first two.
 pub(super) const KEYS: [&[u8]; 5] = [
     functions::KEY,
-    users::KEY,
+    hashes::USERS,
     b"scripts",
     b"settings",
     b"stamps",
@@ -57,9 +59,16 @@ fn split(stamp: &[u8]) -> (Version, &[u8]) {
         })
 }
 
+fn stamp_of((lives, time): Version, digest: &[u8]) -> Vec<u8> {
+    [&lives.to_be_bytes()[..], &time.to_be_bytes(), digest].concat()
+}
+
 impl Definitions {
     pub(super) fn read(draft: &Draft<'_>) -> Self {
         Self(KEYS.map(|key| {
+            if key == hashes::USERS {
+                return hashes::read_all(draft);
+            }
             let fields = draft.elements(key, Kind::Hash);
             fields
                 .map(|(name, value)| (name.to_vec(), value.into_owned()))
@@ -149,11 +158,11 @@ impl Definitions {
             let ((lives, time), stamped) =
                 split(self.0[STAMPS].get(&field).map_or(&[], Vec::as_slice));
             if changed.remove(&field) || stamped != actual {
-                let time = now.max(time.saturating_add(1)).to_be_bytes();
+                let time = now.max(time.saturating_add(1));
                 let is_user = subject(&field).is_some_and(|(kind, _)| kind == USERS);
                 let lives = lives
                     .saturating_add((is_user && stamped.is_empty() != actual.is_empty()).into());
-                self.0[STAMPS].insert(field, [&lives.to_be_bytes()[..], &time, &actual].concat());
+                self.0[STAMPS].insert(field, stamp_of((lives, time), &actual));
             }
         }
         // The empty field shows that there are stamps.
@@ -161,17 +170,27 @@ impl Definitions {
         self.forget_removals();
     }
 
-    /// Takes over each definition whose stamp is greater there. Returns the libraries and users that have changed.
+    /// Takes over each definition whose stamp is greater there, and merges concurrent edits of users. Returns the
+    /// libraries and users that have changed.
     pub(super) fn merge(&mut self, theirs: &Self) -> Vec<(&'static [u8], Vec<u8>)> {
         let mut changed = Vec::new();
         for (field, stamp) in &theirs.0[STAMPS] {
-            let Some((kind, name)) =
-                subject(field).filter(|_| Some(stamp) > self.0[STAMPS].get(field))
-            else {
+            let Some((kind, name)) = subject(field) else {
                 continue;
             };
+            let merged = if kind == USERS {
+                self.merge_user(theirs, name)
+            } else {
+                None
+            };
+            let (stamp, value) = match &merged {
+                Some((stamp, user)) => (stamp, Some(user)),
+                None => (stamp, theirs.0[kind].get(name)),
+            };
+            if Some(stamp) <= self.0[STAMPS].get(field) {
+                continue;
+            }
             self.0[STAMPS].insert(field.clone(), stamp.clone());
-            let value = theirs.0[kind].get(name);
             let old = match value {
                 Some(value) => self.0[kind].insert(name.to_vec(), value.clone()),
                 None => self.0[kind].remove(name),
@@ -182,6 +201,23 @@ impl Definitions {
         }
         self.forget_removals();
         changed
+    }
+
+    /// Returns a new stamp and the merged user, unless the copy with the greater stamp is the result.
+    fn merge_user(&self, theirs: &Self, name: &[u8]) -> Option<(Vec<u8>, Vec<u8>)> {
+        let field = field(USERS, name);
+        let own = (self.0[STAMPS].get(&field)?, self.0[USERS].get(name)?);
+        let other = (theirs.0[STAMPS].get(&field)?, theirs.0[USERS].get(name)?);
+        let (earlier_stamp, earlier) = own.min(other);
+        let (later_stamp, later) = own.max(other);
+        let ((earlier_lives, _), _) = split(earlier_stamp);
+        let ((lives, time), _) = split(later_stamp);
+        if earlier == later || earlier_lives != lives {
+            return None;
+        }
+        let merged = merge_copies(earlier, later).filter(|merged| merged != later)?;
+        let version = (lives, time.saturating_add(1));
+        Some((stamp_of(version, &hash_key(&merged).to_be_bytes()), merged))
     }
 
     /// Returns a setting, and the time of its last change.

@@ -4,6 +4,7 @@
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
 
 use super::definitions::{Definitions, KEYS, SCRIPTS};
+use crate::auth::hashes;
 use crate::instance::caller::Caller;
 use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
@@ -234,7 +235,8 @@ fn update(
     let Some(system) = instance.store.get(SYSTEM) else {
         return Ok(Definitions::default());
     };
-    let mut locked = system.lock_keys(KEYS.into_iter(), now)?;
+    let keys = KEYS.into_iter().chain([hashes::DELETED]);
+    let mut locked = system.lock_keys(keys.clone(), now)?;
     let old = locked.read(|view| Definitions::read(&view.draft()))?;
     let (mut new, is_stamping) = (old.clone(), is_stamping(server) && locked.own().is_some());
     if is_stamping {
@@ -255,7 +257,7 @@ fn update(
         let ((), effects) = locked.draft(|draft| new.write(&old, draft))?;
         locked.commit(&effects)?;
     }
-    applied.watches = KEYS.map(|key| locked.watch(key)).into();
+    applied.watches = keys.map(|key| locked.watch(key)).collect();
     applied.digest = if is_stamping {
         new.digest()
     } else {

@@ -192,6 +192,35 @@ fn masters_merge_their_users() {
 }
 
 #[test]
+fn an_edit_on_another_master_undoes_neither_a_revocation_nor_a_deletion() {
+    let (one, two) = pair(&[]);
+    one.client().expect(&[
+        ("ACL SETUSER app on >leaked >secret", "OK"),
+        ("ACL SETUSER gone", "OK"),
+    ]);
+    until("the users have arrived", || {
+        two.client().line("ACL USERS") == "[app default gone]"
+    });
+    one.client().ok(&["DEBUG", "CUT-LINKS", "60000"]);
+    one.client().expect(&[("ACL SETUSER app <leaked", "OK")]);
+    two.client().expect(&[
+        ("ACL SETUSER gone on", "OK"),
+        ("ACL SETUSER app +ping", "OK"),
+    ]);
+    one.client().expect(&[("ACL DELUSER gone", "1")]);
+    one.client().ok(&["DEBUG", "CUT-LINKS", "0"]);
+    for site in [&one, &two] {
+        let mut client = site.client();
+        until("the edits have merged", || {
+            client.line("ACL DRYRUN app PING") == "OK"
+                && client.line("ACL USERS") == "[app default]"
+        });
+        client.fails_with(&["AUTH", "app", "leaked"], "WRONGPASS");
+        client.ok(&["AUTH", "app", "secret"]);
+    }
+}
+
+#[test]
 fn requirepass_restores_the_default_user_and_no_password_is_shown() {
     let mut site = Site::start(&["--slowlog-log-slower-than", "0"]);
     site.client().ok(&["ACL", "SETUSER", "default", "off"]);

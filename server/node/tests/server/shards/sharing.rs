@@ -126,6 +126,27 @@ fn a_password_can_be_removed_on_every_shard() {
 }
 
 #[test]
+fn an_edit_on_another_shard_does_not_bring_back_a_password() {
+    let first = Site::start(&words("1"));
+    let second = Site::start(&words("2"));
+    let _cluster = Cluster::new(&[&first, &second]);
+    first
+        .client()
+        .expect(&[("ACL SETUSER app on >leaked", "OK")]);
+    await_everywhere(&[&second], "ACL USERS", "[app default]");
+    first
+        .client()
+        .expect(&[("ACL SETUSER app <leaked +time", "OK")]);
+    second.client().expect(&[("ACL SETUSER app +ping", "OK")]);
+    for site in [&first, &second] {
+        await_everywhere(&[site], "ACL DRYRUN app TIME", "OK");
+        await_everywhere(&[site], "ACL DRYRUN app PING", "OK");
+        site.client()
+            .fails_with(&["AUTH", "app", "leaked"], "WRONGPASS");
+    }
+}
+
+#[test]
 fn the_configuration_wins_at_a_start_until_the_setting_is_repeated() {
     let named = [&words("2")[..], &["--slowlog-max-len", "128"]].concat();
     let (first, mut second) = (Site::start(&words("1")), Site::start(&named));
