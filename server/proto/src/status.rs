@@ -126,6 +126,20 @@ pub struct InstanceStatus {
     /// The addresses that clients are given for this instance.
     #[serde(default)]
     pub contacts: Box<Contacts>,
+    /// The journal of conflicts; absent in older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conflicts: Option<ConflictsStatus>,
+}
+
+/// The counts of a journal of conflicts: `total = kept + dropped`.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ConflictsStatus {
+    /// Number of overruled writes that the instance knows of.
+    pub total: u64,
+    /// Number of entries in the journal.
+    pub kept: u64,
+    /// Number of overruled writes for which the journal has no entry, because of its limits.
+    pub dropped: u64,
 }
 
 /// Space of the file system under the data directory.
