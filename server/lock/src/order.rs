@@ -105,6 +105,8 @@ order! {
     Tracking,
     /// The keys that those clients have read.
     TrackedKeys,
+    /// Held while the journal of conflicts is saved.
+    ConflictsFile,
     /// Any lock that names no rank.
     Inner,
     /// A lock that may be taken under any other, and under which none is taken.

@@ -13,6 +13,7 @@ mod due_on_disk;
 mod empty;
 mod evict_keys;
 mod forget;
+mod journal;
 mod key;
 mod keyspace;
 mod left_out;
@@ -54,6 +55,7 @@ pub use view::LockedView;
 
 use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
+use crate::conflicts::Journal;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::LogError;
@@ -98,6 +100,8 @@ pub struct Options {
     pub repair: Repair,
     /// Longest wait of a checkpoint for a majority to have its records.
     pub commit_wait: Duration,
+    /// The journal that receives its conflicts.
+    pub conflicts: Arc<Journal>,
 }
 
 impl Default for Options {
@@ -109,6 +113,7 @@ impl Default for Options {
             large_bytes: 64 << 10,
             repair: Repair::Refuse,
             commit_wait: Duration::ZERO,
+            conflicts: Arc::default(),
         }
     }
 }

@@ -6,6 +6,7 @@ pub mod cells;
 pub mod checked_json;
 mod cold;
 mod commit_point;
+pub mod conflicts;
 pub mod counts;
 pub mod database;
 pub mod disk;

@@ -1,5 +1,6 @@
 //! All databases of one instance. Existing ones are opened at startup, others on first use.
 
+use crate::conflicts::Journal;
 use crate::database::{Database, OpenReport, Options, Receipt};
 use crate::disk::{Disk, Space};
 use crate::error::StoreError;
@@ -170,6 +171,11 @@ impl Store {
     /// Returns the size and free space of the file system under the databases.
     pub fn space(&self) -> std::io::Result<Space> {
         self.disk.space(&self.root)
+    }
+
+    /// Returns the journal of conflicts of all databases.
+    pub fn conflicts(&self) -> &Journal {
+        &self.options.conflicts
     }
 
     /// Returns the number of selectable databases.

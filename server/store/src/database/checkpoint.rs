@@ -178,6 +178,8 @@ impl Database {
         self.check_complete()?;
         let seal = || {
             self.store_sizes(&tree)?;
+            // A replay over this run would not find the overruled writes again.
+            self.options.conflicts.save();
             self.persist_log().map(|()| delay())
         };
         let (counts, last_record) = (&mut upkeep.tree_counts, &self.point.last_record);

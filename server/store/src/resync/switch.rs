@@ -88,6 +88,8 @@ impl FullResync {
             hollow: database.lacks_most_data() && side.history.vv.has_holes(),
         };
 
+        // No replay finds the conflicts of the merge again.
+        database.options.conflicts.save();
         // The manifest may name the new tree from here on, even if storing it fails.
         self.is_named = true;
         side.is_named = true;

@@ -1,0 +1,137 @@
+//! One entry of the journal, and its encoding in the file and on links.
+
+use siphasher::sip::SipHasher13;
+use std::hash::Hasher as _;
+use std::sync::Arc;
+use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
+
+/// Number of bytes of a field that an entry keeps.
+pub(super) const FIELD_BYTES_MAX: usize = 1 << 10;
+
+/// A conflict with the hash of its identity, which stays the same when its field is cut or omitted.
+#[derive(Debug, Clone)]
+pub(super) struct Entry {
+    pub(super) fingerprint: u64,
+    pub(super) conflict: Arc<Conflict>,
+}
+
+impl Entry {
+    pub(super) fn new(mut conflict: Conflict) -> Self {
+        let fingerprint = fingerprint_of(&conflict);
+        if let Some(field) = &mut conflict.field {
+            field.truncate(FIELD_BYTES_MAX);
+            field.shrink_to_fit();
+        }
+        Self {
+            fingerprint,
+            conflict: Arc::new(conflict),
+        }
+    }
+
+    /// Returns its size in memory, which exceeds that of its encoding.
+    pub(super) fn bytes(&self) -> usize {
+        let conflict = &self.conflict;
+        let value = |write: &Write| write.value.as_ref().map_or(0, |it| it.bytes.len());
+        let names = conflict.key.len() + conflict.field.as_ref().map_or(0, Vec::len);
+        size_of::<Conflict>() + names + value(&conflict.loser) + value(&conflict.winner)
+    }
+
+    /// Removes both values, and the field, because a member of a set is a value too. Returns whether it had any.
+    pub(super) fn omit_values(&mut self) -> bool {
+        let conflict = Arc::make_mut(&mut self.conflict);
+        let field = conflict.field.take();
+        let loser = conflict.loser.value.take();
+        let winner = conflict.winner.value.take();
+        field.is_some() || loser.is_some() || winner.is_some()
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        let conflict = &self.conflict;
+        out.extend_from_slice(&self.fingerprint.to_le_bytes());
+        put_varint(out, conflict.database.into());
+        put_prefixed(out, &conflict.key);
+        put_optional(out, conflict.field.as_deref());
+        put_prefixed(out, conflict.rule.name().as_bytes());
+        put_write(out, &conflict.loser);
+        put_write(out, &conflict.winner);
+    }
+
+    pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let fingerprint = reader.fixed64("fingerprint")?;
+        let conflict = Conflict {
+            database: reader.varint32("database")?,
+            key: reader.prefixed("key")?.to_vec(),
+            field: take_optional(reader, "field")?,
+            rule: Rule::named(reader.prefixed("rule")?).ok_or_else(|| reader.error("rule"))?,
+            loser: take_write(reader)?,
+            winner: take_write(reader)?,
+        };
+        Ok(Self {
+            fingerprint,
+            conflict: Arc::new(conflict),
+        })
+    }
+}
+
+/// Hashes the parts of [`Conflict::id`]. All instances and releases must get the same result.
+fn fingerprint_of(conflict: &Conflict) -> u64 {
+    let loser = &conflict.loser;
+    let numbers = [
+        u64::from(conflict.database),
+        u64::from(loser.server_id),
+        loser.epoch,
+        loser.incarnation,
+        loser.sequence,
+        conflict.key.len() as u64,
+        u64::from(conflict.field.is_some()),
+    ];
+    let mut hasher = SipHasher13::new();
+    for number in numbers {
+        hasher.write(&number.to_le_bytes());
+    }
+    hasher.write(&conflict.key);
+    hasher.write(conflict.field.as_deref().unwrap_or_default());
+    hasher.finish()
+}
+
+fn put_optional(out: &mut Vec<u8>, bytes: Option<&[u8]>) {
+    out.push(u8::from(bytes.is_some()));
+    if let Some(bytes) = bytes {
+        put_prefixed(out, bytes);
+    }
+}
+
+fn take_optional(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+) -> Result<Option<Vec<u8>>, DecodeError> {
+    if reader.byte(what)? == 0 {
+        return Ok(None);
+    }
+    Ok(Some(reader.prefixed(what)?.to_vec()))
+}
+
+fn put_write(out: &mut Vec<u8>, write: &Write) {
+    let value = write.value.as_ref();
+    put_varint(out, value.map_or(0, |it| it.length));
+    put_optional(out, value.map(|it| it.bytes.as_slice()));
+    put_varint(out, write.server_id.into());
+    put_varint(out, write.epoch);
+    out.extend_from_slice(&write.incarnation.to_le_bytes());
+    put_varint(out, write.sequence);
+    put_varint(out, write.time_ms);
+}
+
+fn take_write(reader: &mut Reader<'_>) -> Result<Write, DecodeError> {
+    let length = reader.varint("value length")?;
+    let bytes = take_optional(reader, "value")?;
+    Ok(Write {
+        server_id: reader.varint32("server id")?,
+        epoch: reader.varint("epoch")?,
+        incarnation: reader.fixed64("incarnation")?,
+        sequence: reader.varint("sequence")?,
+        time_ms: reader.varint("time")?,
+        value: bytes.map(|bytes| Excerpt { bytes, length }),
+    })
+}

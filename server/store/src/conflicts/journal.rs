@@ -1,0 +1,180 @@
+//! The journal as the threads of an instance share it. Only opening and saving wait for the disk.
+
+use super::entry::Entry;
+use super::file::JournalFile;
+use super::ring::{Contents, Report, Ring, Settings};
+use crate::disk::Disk;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_lock::{Mutex, order};
+use tandem_merge::codec::{DecodeError, Reader};
+use tandem_proto::conflict::{COUNT_MAX, Conflict, Order, Page, Query};
+use tandem_proto::status::ConflictsStatus;
+
+/// Size at which an export ends.
+const EXPORT_BYTES: usize = 128 << 10;
+
+/// The journal of an instance. The default one has no file.
+#[derive(Default)]
+pub struct Journal {
+    ring: Mutex<Ring, order::Innermost>,
+    file: Option<JournalFile>,
+    /// The version of the ring that the file has.
+    saved: Mutex<u64, order::ConflictsFile>,
+    has_save_failed: AtomicBool,
+    is_recovering: AtomicBool,
+}
+
+impl std::fmt::Debug for Journal {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Journal").finish_non_exhaustive()
+    }
+}
+
+impl Journal {
+    /// Loads the journal of a data directory, or begins an empty one if its file is unreadable. Call
+    /// [`end_recovery`](Self::end_recovery) after the logs were replayed.
+    pub fn open(disk: Arc<dyn Disk>, directory: &Path, settings: Settings) -> Self {
+        let file = JournalFile {
+            disk,
+            directory: directory.to_path_buf(),
+        };
+        let contents = file.load().unwrap_or_else(|error| {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to read the journal of conflicts; starting an empty one"
+            );
+            Contents::default()
+        });
+        Self {
+            is_recovering: AtomicBool::new(!contents.traces.is_empty()),
+            ring: Mutex::new(Ring::new(contents, settings)),
+            file: Some(file),
+            ..Self::default()
+        }
+    }
+
+    /// Stops assuming that the file may have counted the conflicts that the databases report.
+    pub fn end_recovery(&self) {
+        self.is_recovering.store(false, Ordering::Relaxed);
+    }
+
+    /// Applies settings, also to the entries that are kept already.
+    pub fn configure(&self, settings: Settings) {
+        self.ring.lock().configure(settings);
+    }
+
+    /// Returns the counts.
+    pub fn status(&self) -> ConflictsStatus {
+        self.ring.lock().status()
+    }
+
+    /// Forgets all conflicts, because the instance has joined another data set.
+    pub fn clear(&self) {
+        self.ring.lock().clear();
+    }
+
+    pub(crate) fn note(&self, found: Vec<Conflict>) {
+        let report = if self.is_recovering.load(Ordering::Relaxed) {
+            Report::Repeated
+        } else {
+            Report::Fresh
+        };
+        for entry in found.into_iter().map(Entry::new) {
+            self.ring.lock().add(entry, report);
+        }
+    }
+
+    pub(crate) fn note_unrecorded(&self, count: u64) {
+        if !self.is_recovering.load(Ordering::Relaxed) {
+            self.ring.lock().count_dropped(count);
+        }
+    }
+
+    /// Returns the page with the cursor, order and count of a query. `show` runs without a lock, and returns an entry
+    /// as the client sees it, or `None` to skip it.
+    pub fn read(&self, query: &Query<'_>, show: impl Fn(&Conflict) -> Option<Conflict>) -> Page {
+        let mut page = Page::default();
+        for (examined, (cursor, entry)) in self.candidates(query).into_iter().enumerate() {
+            if examined == COUNT_MAX || page.conflicts.len() == query.count {
+                page.cursor = cursor;
+                break;
+            }
+            page.conflicts.extend(show(entry.conflict.as_ref()));
+        }
+        page
+    }
+
+    /// Returns the entries that one call may examine, and the next one.
+    fn candidates(&self, query: &Query<'_>) -> Vec<(u64, Entry)> {
+        let ring = self.ring.lock();
+        let copy = |(cursor, entry): (u64, &Entry)| (cursor, entry.clone());
+        match query.order {
+            Order::OldestFirst => ring
+                .since(query.cursor)
+                .take(COUNT_MAX + 1)
+                .map(copy)
+                .collect(),
+            Order::NewestFirst => {
+                let newest = ring.numbered().rev();
+                let rest = newest.skip_while(|it| query.cursor != 0 && it.0 > query.cursor);
+                rest.take(COUNT_MAX + 1).map(copy).collect()
+            }
+        }
+    }
+
+    /// Encodes the next entries for another instance, and advances the cursor, which begins at 0.
+    pub fn export(&self, cursor: &mut u64) -> Vec<u8> {
+        let mut packed = Vec::new();
+        let ring = self.ring.lock();
+        for (number, entry) in ring.since(*cursor) {
+            entry.encode(&mut packed);
+            *cursor = number + 1;
+            if packed.len() >= EXPORT_BYTES {
+                break;
+            }
+        }
+        packed
+    }
+
+    /// Adds the entries of another instance's [export](Self::export) that are new here.
+    pub fn import(&self, packed: &[u8]) -> Result<(), DecodeError> {
+        let mut reader = Reader::new(packed);
+        while !reader.is_empty() {
+            let entry = Entry::decode(&mut reader)?;
+            self.ring.lock().add(entry, Report::Repeated);
+        }
+        Ok(())
+    }
+
+    /// Makes all changes so far durable. A failure is logged once, and the next call tries again.
+    pub fn save(&self) {
+        let Some(file) = &self.file else { return };
+        let mut saved = self.saved.lock();
+        let ring = self.ring.lock();
+        let version = ring.version();
+        if version == *saved {
+            return;
+        }
+        let contents = ring.contents().clone();
+        drop(ring);
+        let stored = file.store(&contents);
+        let had_failed = self
+            .has_save_failed
+            .swap(stored.is_err(), Ordering::Relaxed);
+        match stored {
+            Ok(()) => *saved = version,
+            Err(_) if had_failed => {}
+            Err(error) => tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to save the journal of conflicts; a restart may lose its newest entries"
+            ),
+        }
+    }
+
+    /// Whether the last save has failed.
+    pub fn has_save_failed(&self) -> bool {
+        self.has_save_failed.load(Ordering::Relaxed)
+    }
+}
