@@ -39,6 +39,9 @@ pub const RECEIVING: u64 = 0;
 /// Marks a `Pong` of the source that asks the receiver to sync the records before it. Earlier releases ignore it.
 pub const SYNC_WANTED: u64 = 1;
 
+/// Marks a `Pong` of the receiver that asks for [`Message::Conflicts`]. Earlier releases ignore it.
+pub const CONFLICTS_WANTED: u64 = 2;
+
 /// Version of the link protocol of this release. Each side sends its version in the hello, and both
 /// use the older one.
 pub const FORMAT: u32 = 2;
@@ -136,7 +139,7 @@ pub enum Message<'a> {
     Pong {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// Time in the `Ping`, [`RECEIVING`] or [`SYNC_WANTED`].
+        /// Time in the `Ping`, [`RECEIVING`], [`SYNC_WANTED`] or [`CONFLICTS_WANTED`].
         asked_ms: u64,
     },
     /// Asks a receiver that [resumes](Hello::resumes) whether it has begun this full resync on an earlier connection.
@@ -243,6 +246,11 @@ pub enum Message<'a> {
     AuditAnswer {
         /// Encoded by the store; empty if the receiver cannot compare now.
         answer: &'a [u8],
+    },
+    /// Entries of the journal of conflicts, for a side that has sent [`CONFLICTS_WANTED`] or this message.
+    Conflicts {
+        /// Encoded by the store.
+        packed: &'a [u8],
     },
     /// Request of a [leader](crate::quorum) for a vote.
     Beacon {

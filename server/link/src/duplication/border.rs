@@ -39,6 +39,7 @@ pub fn admit(mut message: Message<'_>, number: u32) -> Option<Message<'_>> {
         | Message::Reservations { .. }
         | Message::AuditQuestion { .. }
         | Message::AuditAnswer { .. }
+        | Message::Conflicts { .. }
         | Message::Beacon { .. }
         | Message::Vote { .. }
         | Message::Committed { .. }

@@ -45,6 +45,7 @@ pub(super) mod kind {
     pub(in crate::message) const FULL_RESUMED: u8 = 29;
     pub(in crate::message) const AUDIT_QUESTION: u8 = 30;
     pub(in crate::message) const AUDIT_ANSWER: u8 = 31;
+    pub(in crate::message) const CONFLICTS: u8 = 32;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
 }
@@ -137,6 +138,7 @@ impl Message<'_> {
                 out.push(kind::BYE);
                 put_prefixed(out, reason.as_bytes());
             }
+            Self::Conflicts { packed } => tagged(out, kind::CONFLICTS).extend_from_slice(packed),
             Self::AuditQuestion { .. } | Self::AuditAnswer { .. } => self.put_audit(out),
             Self::Challenge(_) | Self::Proofs(_) | Self::Proved(_) => self.put_proof(out),
             Self::Beacon { .. } | Self::Vote { .. } | Self::Committed { .. } => {
@@ -343,6 +345,7 @@ impl Message<'_> {
             }),
             kind::PROOFS => Message::Proofs(take_proofs(r, PROOFS_MAX)?),
             kind::PROVED => Message::Proved(take_proofs(r, 1)?.pop()),
+            kind::CONFLICTS => return Ok(Message::Conflicts { packed: r.rest() }),
             which @ (kind::AUDIT_QUESTION | kind::AUDIT_ANSWER) => return take_audit(which, r),
             which @ kind::BEACON..=kind::COMMITTED => take_quorum(which, r)?,
             other => return take_full(other, r),

@@ -198,6 +198,7 @@ fn others() -> Vec<Message<'static>> {
             question: b"sums",
         },
         Message::AuditAnswer { answer: b"keys" },
+        Message::Conflicts { packed: b"entries" },
         Message::Publication {
             database: 2,
             publisher: u64::MAX - 1,
