@@ -285,6 +285,7 @@ impl Instances {
             cluster: None,
             rw: None,
             contacts: Box::default(),
+            conflicts: None,
             can_vote: true,
             quorum: None,
             archive: None,

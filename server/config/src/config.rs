@@ -113,6 +113,10 @@ pub struct Config {
     pub scrub_rate: u64,
     /// Bytes per second at which the data is compared with that of receivers; 0 disables that.
     pub audit_rate: u64,
+    /// Largest number of entries in the journal of conflicts.
+    pub conflict_journal_entries: usize,
+    /// Whether those entries have values, fields and members.
+    pub conflict_journal_values: bool,
     /// Bound for the buffers of all clients together.
     pub maxmemory_clients: ClientsBound,
 
@@ -319,6 +323,8 @@ impl Default for Config {
             binlog_space_percent: 50,
             scrub_rate: 8 << 20,
             audit_rate: 4 << 20,
+            conflict_journal_entries: 10_000,
+            conflict_journal_values: true,
             maxmemory_clients: ClientsBound::Auto,
             protected_mode: true,
             requirepass: None,

@@ -298,6 +298,7 @@ fn unusual() -> Config {
         requirepass-previous p\nlink-secret s\nlink-secret-previous r\nprotected-mode no\n\
         duplication-port 9122\nduplication-enabled no\ncluster-enabled yes\nlink-allow-cleartext yes\n\
         cluster-emulation seed 6379\n\
+        conflict-journal-entries 5\nconflict-journal-values no\n\
         write-throttling 1K*delay*5\nwrite-throttling-by-size 1K*delay*5\nread-throttling 1K*delay*5\n\
         aclfile u\nacllog-max-len 1\nacl-pubsub-default allchannels\ntracking-table-max-keys 0\n\
         stream-node-max-entries 7\nrepl-backlog-size 1mb\n\

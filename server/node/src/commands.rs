@@ -20,6 +20,7 @@ mod cluster;
 mod command_log;
 mod compact;
 mod compile;
+mod conflicts;
 mod connection;
 mod data;
 mod duplication;

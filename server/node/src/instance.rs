@@ -8,6 +8,7 @@ pub(crate) mod boot;
 pub mod caller;
 pub(crate) mod catalog;
 pub mod clock;
+pub(crate) mod conflicts;
 pub(crate) mod damage;
 mod deployment;
 mod directory;

@@ -27,6 +27,7 @@ pub(crate) mod heartbeats;
 mod links;
 mod lost;
 mod outbox;
+mod overruled;
 mod peers;
 pub(crate) mod pieces;
 mod publish;

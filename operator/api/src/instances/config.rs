@@ -119,7 +119,7 @@ const fn live_with_alias(
 }
 
 /// Keys that apply live, besides those of the operator.
-pub const LIVE_KEYS: [LiveKey; 47] = [
+pub const LIVE_KEYS: [LiveKey; 49] = [
     live("acl-pubsub-default", "resetchannels"),
     live("acllog-max-len", "128"),
     live("appendfsync", "everysec"),
@@ -147,6 +147,8 @@ pub const LIVE_KEYS: [LiveKey; 47] = [
     live("maxmemory-clients", "auto"),
     live("scrub-rate", "8mb"),
     live("audit-rate", "4mb"),
+    live("conflict-journal-entries", "10000"),
+    live("conflict-journal-values", "yes"),
     live("maxdata", "0"),
     live("lfu-log-factor", "10"),
     live("lfu-decay-time", "1"),

@@ -398,6 +398,7 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     ) = (0, 0, 0);
     status.clients_gone_ms = status.clients_gone_ms.map(|gone_ms| gone_ms.min(1));
     status.databases.clear();
+    status.conflicts = None;
     for link in &mut status.links {
         (link.lag_records, link.lag_ms) = (0, 0);
         link.last_contact_ms = link.last_contact_ms.map(|_| 0);

@@ -1,7 +1,7 @@
-//! Keys that bound the memory of clients and the reads of the scrub and the audit.
+//! Keys that bound the memory of clients, the journal of conflicts, and the reads of the scrub and the audit.
 
 use super::Change::AtRunTime;
-use super::{Key, Read, key};
+use super::{Key, Read, key, show};
 use crate::output::ClientsBound;
 use crate::value::{self, Expected};
 
@@ -30,6 +30,20 @@ pub(super) static KEYS: &[Key] = &[
         One,
         |c, v| c.audit_rate = value::size(v, 0..=u64::MAX / 2)?,
         |c| c.audit_rate.to_string()
+    ),
+    key!(
+        "conflict-journal-entries",
+        AtRunTime,
+        One,
+        |c, v| c.conflict_journal_entries = value::number(v, 0..=1_000_000)?,
+        |c| c.conflict_journal_entries.to_string()
+    ),
+    key!(
+        "conflict-journal-values",
+        AtRunTime,
+        One,
+        |c, v| c.conflict_journal_values = value::flag(v)?,
+        |c| show::yes_no(c.conflict_journal_values)
     ),
 ];
 

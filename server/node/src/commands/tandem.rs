@@ -2,7 +2,7 @@
 
 use super::flow::Flow;
 use super::replication::LINKS_NOT_UP;
-use super::{bulk, journal, quorum, rw, shards};
+use super::{bulk, conflicts, journal, quorum, rw, shards};
 use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
@@ -33,11 +33,25 @@ pub(super) fn run(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Flow {
-    use AdminCommand as Command;
-    use ParseError::{BulkUsage, NoSuchDatabase, NoSuchSlice, RwUsage};
     if let Some(request) = Request::parse(&args[1..]) {
         return bulk::download(server, session, request);
     }
+    if args[1].eq_ignore_ascii_case(b"conflicts") {
+        conflicts::run(server, session, args, reply);
+        return Flow::Next;
+    }
+    administer(server, session, args, reply)
+}
+
+/// Runs an [`AdminCommand`].
+fn administer(
+    server: &Arc<Server>,
+    session: &mut Session,
+    args: &[&[u8]],
+    reply: &mut Reply<'_>,
+) -> Flow {
+    use AdminCommand as Command;
+    use ParseError::{BulkUsage, NoSuchDatabase, NoSuchSlice, RwUsage};
     let instance = &server.instance;
     let context = Context {
         server_id: instance.meta().server_id,

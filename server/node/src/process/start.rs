@@ -8,8 +8,8 @@ use crate::base::inbox::{Entrance, Inbox, ListenerKind, Message, poll_with_inbox
 use crate::base::machine::Machine;
 use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
-use crate::instance::{Instance, boot, damage};
-use crate::maintenance::{compaction, scrub, time_index};
+use crate::instance::{Instance, boot, conflicts, damage};
+use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
 use crate::maintenance::{role_check, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
@@ -26,6 +26,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tandem_config::{BindAddress, Config};
 use tandem_proto::Side;
+use tandem_store::conflicts::Journal;
 use tandem_store::database::Repair;
 use tandem_store::disk::Disk;
 use tandem_store::reserve::Reserve;
@@ -59,7 +60,7 @@ pub struct Running {
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
     syncing: JoinHandle<()>,
-    keeping: [JoinHandle<()>; 4],
+    keeping: [JoinHandle<()>; 5],
     unloading: JoinHandle<()>,
     http_server: Option<HttpServer>,
     _claim: Claim,
@@ -178,6 +179,7 @@ impl Running {
                 );
             }
         }
+        instance.store.conflicts().save();
         if is_synced && let Err(error) = instance.quorum.close() {
             tracing::warn!(%error, "failed to record the orderly shutdown");
         }
@@ -202,24 +204,28 @@ fn open_store(
         source = %available.file.display(),
         "memory budget (`maxmemory`, or half of the available memory)"
     );
+    let journal = Journal::open(Arc::clone(disk), &config.dir, conflicts::settings(config));
     let options = Options {
         segment_bytes: config.binlog_file_size,
         checkpoint_log_bytes: (total / 4).clamp(64 << 20, 1 << 30),
         side_bytes: memory::side_bytes(total),
         repair,
         commit_wait: Duration::from_millis(500),
+        conflicts: Arc::new(journal),
         ..Options::default()
     };
     let engine = Engine::new(memory::cache_bytes(total), tables_max as usize);
     engine.limit_filters(memory::filter_bytes_max(total));
-    Ok(Store::open(
+    let store = Store::open(
         &config.dir,
         config.databases,
         Arc::clone(disk),
         engine,
         options,
         |database, report| damage::log_recovery(database, &report),
-    )?)
+    )?;
+    store.conflicts().end_recovery();
+    Ok(store)
 }
 
 /// Returns the number of I/O threads: as configured, or one per two cores, at most four.
@@ -350,6 +356,7 @@ fn serve(
         spawn_task("tandem-scrub", |server| scrub::run(server))?,
         spawn_task("tandem-compact", |server| compaction::run(server))?,
         spawn_task("tandem-by-time", |server| time_index::run(server))?,
+        spawn_task("tandem-journal", |server| save_conflicts::run(server))?,
     ];
     let unloading = spawn_task("tandem-memory", |server| unload::run(server))?;
     let taker = Arc::clone(&server);

@@ -1,6 +1,7 @@
 //! The thread that applies the messages of a link in order.
 
 use super::handshake::Adoption;
+use super::overruled;
 use super::publish;
 use super::queue::Received;
 use super::seen_messages::Name;
@@ -24,6 +25,7 @@ use tandem_link::{
 };
 use tandem_proto::status::LinkKind;
 use tandem_store::{SYSTEM, Store, StoreError};
+use tokio::sync::Notify;
 use tokio::sync::mpsc::{Receiver, UnboundedSender};
 
 /// Reason why the thread has ended.
@@ -48,6 +50,8 @@ pub(super) struct Applier {
     /// Whether received records are synced before the next ones are applied.
     pub(super) sync_always: bool,
     pub(super) has_resynced: AtomicBool,
+    /// Signals that the source exchanges its journal of conflicts.
+    pub(super) conflicts_offered: Arc<Notify>,
     /// See [`withheld_by`].
     pub(super) withheld: BTreeMap<u32, Refusal>,
 }
@@ -98,8 +102,13 @@ impl Host for Applier {
     fn adopt_source(&self) -> Result<(), String> {
         let instance = &self.shared.instance;
         if self.adoption.waits() {
+            let former = instance.meta().cluster_id;
             let remembered = self.adoption.remember(instance);
             remembered.map_err(|error| error.to_string())?;
+            if instance.meta().cluster_id != former {
+                instance.store.conflicts().clear();
+                instance.store.conflicts().save();
+            }
         }
         let meta = instance.meta();
         // In quorum mode, `quorum::resume` makes the instance writable again, after a promotion.
@@ -148,6 +157,11 @@ impl Applier {
             }
             if matches!(message, Message::Pong { .. }) {
                 self.shared.instance.syncer.request();
+                continue;
+            }
+            if let Message::Conflicts { packed } = message {
+                overruled::import(&self.shared, packed);
+                self.conflicts_offered.notify_one();
                 continue;
             }
             if let Message::Publication {

@@ -23,6 +23,8 @@ pub(crate) struct Downstream {
     pub(crate) knows_swaps: bool,
     /// Whether its data is compared with this instance's.
     pub(super) is_audited: bool,
+    /// Signals that it has asked for the journal of conflicts.
+    pub(super) conflicts_wanted: Notify,
     /// Takes the answer to the open question of the audit.
     asker: Mutex<Option<oneshot::Sender<Vec<u8>>>>,
     closing: Mutex<Option<String>>,
@@ -37,6 +39,7 @@ impl Downstream {
             outbox: Outbox::new(hello),
             knows_swaps: hello.knows_swaps,
             is_audited: hello.answers_audits && hello.kind != LinkKind::Handover,
+            conflicts_wanted: Notify::new(),
             asker: Mutex::default(),
             closing: Mutex::default(),
             close: Notify::new(),

@@ -9,6 +9,7 @@ use super::audit::answer_questions;
 use super::authenticate::{HandshakeError, SourceInfo, introduce};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
+use super::overruled::{self, Exchange};
 use super::queue::Received;
 use super::refill::Refill;
 use super::shared::{Settings, Shared};
@@ -199,6 +200,7 @@ pub(crate) async fn pull(
                 .or_else(|| super::lost::reason_to_redial(&lost, &agreed.welcome))
         }
     };
+    let exchange = Exchange::of(&agreed);
     let (outgoing, to_send) = mpsc::unbounded_channel();
     let (incoming, queue) = mpsc::channel(QUEUE_FRAMES);
     let begun = tokio::task::block_in_place(|| begin(shared, upstream, settings, agreed));
@@ -212,6 +214,7 @@ pub(crate) async fn pull(
     let (applier, session) = begun.map_err(ApplyError::from)?;
     let acks = Arc::clone(session.acks());
     let answers = outgoing.clone();
+    let offered = Arc::clone(&applier.conflicts_offered);
     let applying = move || applier.run(session, queue, &answers);
     let mut applying = shared.runtime.spawn_blocking(applying);
     let (reading, mut writing) = tokio::io::split(socket);
@@ -220,6 +223,7 @@ pub(crate) async fn pull(
     let ended = tokio::select! {
         ended = read(shared, upstream, settings, &mut reading, incoming, &outgoing, &asked) => ended,
         () = answer_questions(shared, questions, &outgoing) => Ok(()),
+        never = Box::pin(overruled::request(shared, exchange, &offered, &outgoing)) => match never {},
         ended = write(settings, &mut writing, to_send) => ended,
         ended = run_timers(shared, &acks, &outgoing) => ended,
         ended = retry_refused(refused) => ended,
@@ -254,6 +258,7 @@ fn begin(
         adoption,
         sync_always: settings.sync_always,
         has_resynced: false.into(),
+        conflicts_offered: Arc::default(),
         withheld: withheld_by(&welcome),
     };
     let mut session =

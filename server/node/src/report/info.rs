@@ -319,6 +319,13 @@ fn about_tandem(server: &Server, out: &mut String) {
     field(out, "clock_skew_alarm", u8::from(skew > bound));
     let ahead = server.upkeep.clock_ahead_ms.load(Ordering::Relaxed);
     field(out, "clock_ahead_ms", ahead);
+    let journal = server.instance.store.conflicts();
+    let conflicts = journal.status();
+    field(out, "conflicts_overruled", conflicts.total);
+    field(out, "conflicts_kept", conflicts.kept);
+    field(out, "conflicts_dropped", conflicts.dropped);
+    let has_failed = journal.has_save_failed();
+    field(out, "conflicts_save_failed", u8::from(has_failed));
 }
 
 fn about_keyspace(server: &Server, out: &mut String) {

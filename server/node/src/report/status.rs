@@ -111,6 +111,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),
+        conflicts: Some(instance.store.conflicts().status()),
     }
 }
 

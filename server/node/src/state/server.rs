@@ -443,6 +443,8 @@ impl Server {
         self.tracker.set_keys_max(config.tracking_table_max_keys);
         self.scripts.set_threshold(config.busy_reply_threshold);
         self.command_logs.configure(&config);
+        let journal = self.instance.store.conflicts();
+        journal.configure(crate::instance::conflicts::settings(&config));
         self.latency.set_threshold(config.latency_monitor_threshold);
         let classes = config.notify_keyspace_events;
         self.frontend.notifier.set_classes(classes);

@@ -13,6 +13,7 @@ mod client_filters;
 mod clocks;
 mod commands;
 mod compact;
+mod conflicts;
 mod encrypted;
 mod eviction;
 mod failover;

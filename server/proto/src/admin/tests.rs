@@ -157,7 +157,7 @@ fn invalid_arguments_have_their_golden_replies() {
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
              RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
-             BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER",
+             BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS",
         ),
         (
             &["STATUS x", "STATUS PROBE 99", "STATUS PROBE 86400001"],

@@ -74,6 +74,7 @@ impl World {
                 is_open: front.routing.phase() == Phase::Open,
             }),
             contacts: Box::default(),
+            conflicts: None,
             can_vote: true,
             archive: None,
             quorum: instance

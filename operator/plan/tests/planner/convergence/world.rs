@@ -510,6 +510,7 @@ impl World {
             cluster: None,
             rw: None,
             contacts: Box::default(),
+            conflicts: None,
             can_vote: true,
             quorum: None,
             archive: None,

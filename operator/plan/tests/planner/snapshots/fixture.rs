@@ -501,6 +501,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         siblings: fixture.siblings,
         hub: name.group() == "hub",
         contacts: Box::default(),
+        conflicts: None,
         can_vote: true,
         quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,

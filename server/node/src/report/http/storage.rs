@@ -9,6 +9,7 @@ use tandem_store::log::{BOUNDS_US, GROUPS};
 
 pub(super) fn write(server: &Server, page: &mut Page<'_>) -> Result {
     databases(server, page)?;
+    conflicts(server, page)?;
     compaction(server, page)?;
     delays(server, page)?;
     syncs(server, page)
@@ -116,10 +117,24 @@ const DATABASE_COUNTERS: [(&str, &str, Look); 4] = [
     ),
     (
         "tandem_conflicts_merged",
-        "Received records that were concurrent with local data and were merged.",
+        "Received records that were concurrent with any local record, whether or not a write was lost.",
         Database::concurrent,
     ),
 ];
+
+fn conflicts(server: &Server, page: &mut Page<'_>) -> Result {
+    let status = server.instance.store.conflicts().status();
+    page.counter(
+        "tandem_conflicts_overruled",
+        "Acknowledged writes that a merge has overruled.",
+        status.total,
+    )?;
+    page.counter(
+        "tandem_conflicts_dropped",
+        "Overruled writes for which the journal of conflicts has no entry.",
+        status.dropped,
+    )
+}
 
 fn databases(server: &Server, page: &mut Page<'_>) -> Result {
     let each = |value: Look| {

@@ -1,0 +1,98 @@
+//! The journal of conflicts: who has its entries, and who may read them.
+
+use crate::support::{Client, Site, pair, primary_with_replica, until};
+use tandem_proto::conflict::{Conflict, Excerpt, Page, Rule, Write};
+
+fn read(client: &mut Client, options: &str) -> Vec<Conflict> {
+    let reply = client.call_line(&format!("TANDEM CONFLICTS {options}"));
+    Page::parse(&reply).expect("a page").conflicts
+}
+
+fn conflict(key: &str) -> Conflict {
+    let write = |server_id| Write {
+        server_id,
+        epoch: 1,
+        incarnation: 2,
+        sequence: 3,
+        time_ms: 4,
+        value: Some(Excerpt::of(b"v")),
+    };
+    Conflict {
+        database: 0,
+        key: key.into(),
+        field: None,
+        rule: Rule::LaterValue,
+        loser: write(1),
+        winner: write(2),
+    }
+}
+
+fn wait_for_entries(site: &Site, count: usize) {
+    let mut client = site.client();
+    until("the journal has all entries", || {
+        read(&mut client, "0").len() == count
+    });
+}
+
+#[test]
+fn the_loser_of_a_cut_pair_is_known_after_a_restart_and_a_promotion() {
+    let (mut one, mut two) = pair(&[]);
+    two.end();
+    one.client().ok(&["SET", "k", "1"]);
+    one.end();
+    two.begin();
+    two.client().ok(&["SET", "k", "2"]);
+    one.begin();
+    wait_for_entries(&one, 1);
+    wait_for_entries(&two, 1);
+    let entries = read(&mut one.client(), "0");
+    let lost = entries[0].loser.server_id.to_string();
+    assert_eq!(entries[0].loser.value, Some(Excerpt::of(lost.as_bytes())));
+    let won = entries[0].winner.server_id.to_string();
+    one.client().wait_for_value("k", &won);
+
+    two.end();
+    one.client().ok(&["DEBUG", "CHECKPOINT"]);
+    assert!(one.directory().join("conflicts").exists());
+    one.restart();
+    assert_eq!(read(&mut one.client(), "0"), entries);
+    assert_eq!(one.number("tandem", "conflicts_overruled"), 1);
+
+    let replica = one.start_replica(&[]);
+    wait_for_entries(&replica, 1);
+    one.end();
+    replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
+    assert_eq!(read(&mut replica.client(), "0"), entries);
+}
+
+#[test]
+fn a_primary_and_its_replica_exchange_the_conflicts_that_only_one_has_seen() {
+    let (primary, replica) = primary_with_replica(&[]);
+    primary.database(0).note_conflicts(vec![conflict("a")]);
+    replica.database(0).note_conflicts(vec![conflict("b")]);
+    wait_for_entries(&primary, 2);
+    wait_for_entries(&replica, 2);
+}
+
+#[test]
+fn a_reply_follows_patterns_permissions_swaps_and_settings() {
+    let site = Site::start(&[]);
+    site.database(0)
+        .note_conflicts(vec![conflict("a"), conflict("b")]);
+    let mut admin = site.client();
+    assert_eq!(read(&mut admin, "MATCH b*"), [conflict("b")]);
+    admin.fails_with(&["TANDEM", "CONFLICTS", "COUNT"], "ERR use");
+
+    admin.expect(&[(
+        "ACL SETUSER u on >p +tandem|conflicts %R~a %W~b (+set ~b)",
+        "OK",
+    )]);
+    let mut user = site.client();
+    user.ok(&["AUTH", "u", "p"]);
+    assert_eq!(read(&mut user, "0"), [conflict("a")]);
+
+    admin.ok(&["SWAPDB", "0", "1"]);
+    assert_eq!(read(&mut admin, "DB 0").len(), 0);
+    admin.ok(&["CONFIG", "SET", "conflict-journal-values", "no"]);
+    assert_eq!(read(&mut admin, "DB 1")[0].loser.value, None);
+}
