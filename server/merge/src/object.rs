@@ -19,6 +19,7 @@ mod summary;
 mod table;
 mod unordered;
 mod view;
+mod writes;
 
 pub use crate::cell::counter::Entry;
 pub use crate::collection::order::{name_hash, score};
@@ -31,6 +32,7 @@ pub use prefetch::Wanted;
 pub use summary::Summary;
 pub use unordered::is_unordered;
 
+pub(crate) use general::{TtlDot, TypeDot};
 pub(crate) use table::Table;
 
 use crate::cell::Cell;
@@ -371,12 +373,7 @@ impl Object {
 
     /// Iterates over the dots of the live deadlines.
     pub fn ttl_dots(&self) -> impl Iterator<Item = Dot> + '_ {
-        let (one, many) = match self.form() {
-            Form::Packed(bytes) => (Scalar::read(bytes).ttl.map(|(dot, _, _)| dot), &[][..]),
-            Form::Small(small) => (small.ttl().map(|ttl| ttl.dot), &[][..]),
-            Form::General(general) => (None, &general.ttl[..]),
-        };
-        one.into_iter().chain(many.iter().map(|one| one.dot))
+        self.ttl_writes().map(|one| one.dot)
     }
 
     /// Iterates over the elements whose removal needs watermarks, and which have no content stamped after `upto`.

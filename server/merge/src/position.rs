@@ -313,6 +313,12 @@ pub(crate) fn to_record(position: &[u8], origins: &Origins, out: &mut Vec<u8>) {
     }
 }
 
+/// Whether a position in a record is that of an element which the record itself pushes.
+pub(crate) fn is_push(bytes: &[u8]) -> bool {
+    let mut reader = Reader::new(bytes);
+    take_number(&mut reader).is_ok() && reader.varint("index").is_ok() && reader.rest() == [0]
+}
+
 /// Reads a position of a record with this dot.
 pub(crate) fn from_record(
     bytes: &[u8],

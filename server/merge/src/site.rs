@@ -7,7 +7,8 @@ use crate::draft::{Draft, Objects};
 use crate::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use crate::history::{Admission, Expired, History, Refused, Sweep};
 use crate::object::{Object, merge_objects};
-use crate::origin::{Dot, Origin, OriginIndex};
+use crate::origin::{Dot, Origin, OriginIndex, Origins};
+use crate::overruled::{Arrival, Found, compare_states};
 use crate::record::RecordHeader;
 use crate::rules::{Rule, off};
 use crate::stamp::{Clock, Stamp};
@@ -69,8 +70,13 @@ impl Objects for BTreeMap<Vec<u8>, Object> {
 }
 
 impl Data {
-    /// Skips, applies or refuses a record. Returns whether it was applied.
-    pub fn apply(&mut self, record: &Record, own: Option<OriginIndex>) -> Result<bool, Refused> {
+    /// Skips, applies or refuses a record. Returns whether it was applied. Adds its conflicts to `found`.
+    pub fn apply(
+        &mut self,
+        record: &Record,
+        own: Option<OriginIndex>,
+        found: &mut Found,
+    ) -> Result<bool, Refused> {
         let header = self.header(record);
         if self.history.admit(&header, own)? == Admission::Skip {
             return Ok(false);
@@ -81,6 +87,13 @@ impl Data {
         };
         let context = self.history.context(&header);
         let origins = &self.history.origins;
+        let arrival = Arrival {
+            dot,
+            stamp: header.stamp,
+            context,
+            replayed: None,
+        };
+        find_conflicts(&self.objects, &record.effects, &arrival, origins, found);
         apply_effects(&mut self.objects, &record.effects, |object, effect| {
             object.apply(effect, dot, header.stamp, context, origins)
         });
@@ -115,6 +128,26 @@ impl Data {
             .rows()
             .map(|(origin, row)| (self.history.named(origin), row.clone()))
             .collect()
+    }
+}
+
+/// Compares a record with each object that it is going to change.
+fn find_conflicts(
+    objects: &BTreeMap<Vec<u8>, Object>,
+    effects: &[u8],
+    arrival: &Arrival<'_>,
+    origins: &Origins,
+    found: &mut Found,
+) {
+    let mut reader = EffectReader::new(effects);
+    let mut last = None;
+    while let Some(effect) = reader.next_effect().expect("effects of a draft decode") {
+        if effect.key() != last
+            && let Some(object) = effect.key().and_then(|key| objects.get(key))
+        {
+            arrival.compare(object, &effect, &reader, origins, found);
+        }
+        last = effect.key();
     }
 }
 
@@ -168,6 +201,8 @@ pub struct Site {
     pub own: Option<OriginIndex>,
     /// All origins under which this instance has written. Survives a crash.
     pub lives: Vec<Origin>,
+    /// The overruled writes that this instance has found. Survives a crash.
+    pub overruled: Found,
     disk: (Data, Vec<Arc<Record>>),
 }
 
@@ -183,6 +218,7 @@ impl Site {
             clock: Clock::default(),
             own: None,
             lives: Vec::new(),
+            overruled: Found::default(),
             disk: (Data::default(), Vec::new()),
         }
     }
@@ -293,7 +329,7 @@ impl Site {
     /// Skips, applies or refuses a record (rules 4, 5 and 8). Returns whether it was applied.
     pub fn apply(&mut self, record: &Arc<Record>) -> Result<bool, Refused> {
         self.find_complete();
-        let applied = self.data.apply(record, self.own)?;
+        let applied = self.data.apply(record, self.own, &mut self.overruled)?;
         if applied {
             self.log.push(Arc::clone(record));
         }
@@ -353,6 +389,14 @@ impl Site {
                 Object::decode(key, &state, &map).expect("an encoded object decodes")
             });
             let mine = side.objects.remove(key);
+            compare_states(
+                mine.as_ref(),
+                &live.vv,
+                other.as_ref(),
+                &theirs.vv,
+                &live.origins,
+                &mut self.overruled,
+            );
             if let Some(merged) = merge_objects(mine, &live.vv, other, &theirs.vv, &live.origins) {
                 side.objects.insert(key.clone(), merged);
             }
@@ -365,7 +409,7 @@ impl Site {
     pub fn switch(&mut self, mut side: Data) -> Result<(), Refused> {
         side.history.origins.clone_from(&self.data.history.origins);
         for record in &self.log {
-            side.apply(record, None)?;
+            side.apply(record, None, &mut self.overruled)?;
         }
         self.data.history.switch(side.history, self.own)?;
         self.data.objects = side.objects;

@@ -340,7 +340,7 @@ impl<'a> Scalar<'a> {
     }
 
     /// Whether the context covers every dot, and no contribution has to be kept.
-    fn is_covered(&self, context: Context<'_>) -> bool {
+    pub(super) fn is_covered(&self, context: Context<'_>) -> bool {
         self.entry_after(context).is_none()
             && self.born.is_none_or(|(dot, _)| context.covers(dot))
             && self.value.is_none_or(|(dot, _, _)| context.covers(dot))

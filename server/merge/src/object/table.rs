@@ -177,7 +177,7 @@ impl Table {
     }
 
     /// Whether a context is known to cover all writes and contributions.
-    fn is_seen_by(&self, context: Context<'_>) -> bool {
+    pub(super) fn is_seen_by(&self, context: Context<'_>) -> bool {
         let latest = self.latest.as_ref().filter(|_| self.counters.counted == 0);
         matches!(context, Context::Everything)
             || latest.is_some_and(|latest| latest.is_seen_by(context))

@@ -13,6 +13,7 @@ mod golden;
 mod large;
 mod lists;
 mod objects;
+mod overruled;
 mod pages;
 mod patches;
 mod random;

@@ -1,0 +1,86 @@
+//! The elements that hold a client's values, and their names and values as that client knows them. The layouts of
+//! streams and documents are those of `stream/layout.rs` and `json/layout.rs` in `execute`.
+
+use crate::cell::counter::split_json;
+use crate::codec::Reader;
+use crate::effect::Kind;
+use crate::object::score;
+use crate::stamp::{NEVER, Stamp, ms_of};
+use std::borrow::Cow;
+use tandem_proto::number::shortest;
+
+const STREAM_ENTRY: u8 = 0;
+const JSON_ID_BYTES: usize = 12;
+const JSON_ELEMENT: u8 = 1;
+const JSON_MEMBER: u8 = 3;
+
+/// Whether an element has a client's value, of which only one of several concurrent writes stays.
+#[inline]
+pub(super) fn is_contestable(kind: Kind, name: &[u8]) -> bool {
+    match kind {
+        Kind::Hash | Kind::Zset | Kind::List => true,
+        Kind::String => name.is_empty(),
+        Kind::Stream => name.first() == Some(&STREAM_ENTRY),
+        Kind::Json => matches!(
+            name.get(JSON_ID_BYTES).copied(),
+            None | Some(JSON_ELEMENT | JSON_MEMBER)
+        ),
+        Kind::Set | Kind::FieldExpiry | Kind::Bloom => false,
+    }
+}
+
+/// Whether a value is an object or array of a document, which every change below it repeats.
+pub(super) fn is_container(kind: Kind, value: &[u8]) -> bool {
+    kind == Kind::Json && matches!(split_json(value).1, [b'{' | b'['])
+}
+
+/// Returns the field, member or id. Elements of lists and arrays have none, because indexes differ between instances.
+pub(super) fn field(kind: Kind, name: &[u8]) -> Option<Cow<'_, [u8]>> {
+    match kind {
+        Kind::Hash | Kind::Set | Kind::Zset => Some(Cow::Borrowed(name)),
+        Kind::Stream => {
+            let id = u128::from_be_bytes(*name.last_chunk::<16>()?);
+            Some(Cow::Owned(
+                format!("{}-{}", id >> 64, id as u64).into_bytes(),
+            ))
+        }
+        Kind::Json => {
+            let member = name.get(JSON_ID_BYTES..)?.strip_prefix(&[JSON_MEMBER]);
+            member.map(Cow::Borrowed)
+        }
+        Kind::String | Kind::List | Kind::FieldExpiry | Kind::Bloom => None,
+    }
+}
+
+/// Returns a stored value as text.
+pub(super) fn value(kind: Kind, stored: &[u8]) -> Cow<'_, [u8]> {
+    match kind {
+        Kind::Zset => Cow::Owned(shortest(score(stored)).into_bytes()),
+        Kind::Stream => entry(stored).map_or(Cow::Borrowed(stored), Cow::Owned),
+        Kind::Json => Cow::Borrowed(split_json(stored).1),
+        _ => Cow::Borrowed(stored),
+    }
+}
+
+/// Returns the fields and values of a stream's entry, separated by spaces.
+fn entry(stored: &[u8]) -> Option<Vec<u8>> {
+    let mut reader = Reader::new(stored);
+    reader.varint("writer").ok()?;
+    reader.varint("number").ok()?;
+    let mut text = Vec::new();
+    while !reader.is_empty() {
+        text.extend_from_slice(reader.prefixed("text").ok()?);
+        text.push(b' ');
+    }
+    text.pop();
+    Some(text)
+}
+
+/// Returns a deadline in Unix milliseconds, or `never`.
+pub(super) fn expiry(deadline: Stamp) -> String {
+    if ms_of(deadline) == ms_of(NEVER) {
+        "never".to_owned()
+    } else {
+        ms_of(deadline).to_string()
+    }
+}
