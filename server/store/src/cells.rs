@@ -32,7 +32,7 @@ use crate::observer::Observer;
 use crate::passes::SweepProgress;
 use crate::prefetch::TableHint;
 use crate::readers::Readers;
-use crate::record_info::RecordInfo;
+use crate::record_info::{ConflictSearch, RecordInfo};
 use crate::stripe::{Bucket, Changes, Stripe, WARMED};
 use crate::tree::{ReadScope, RowKey, Tree};
 use crate::usage::{Snapshot, Usage};
@@ -330,7 +330,7 @@ impl Cells {
 
     /// Applies the effects of a record to locked stripes whose objects are loaded. A flush needs all stripes; it takes an
     /// empty tree from `fresh` and returns the old one. A record with copies needs `seen`, the version vector of its
-    /// writer.
+    /// writer. The conflicts of a record that may be concurrent go to `search`.
     pub(crate) fn apply(
         &self,
         guards: &mut Guards<'_>,
@@ -338,6 +338,7 @@ impl Cells {
         record: RecordInfo<'_>,
         seen: Option<&VersionVector>,
         fresh: &mut dyn FnMut() -> Arc<Tree>,
+        mut search: Option<ConflictSearch<'_>>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
         let observation = self.observer().map(|(database, observer)| {
             let stripe = |hash: u64| guards.stripe(hash);
@@ -375,6 +376,13 @@ impl Cells {
                         self.admit_replaced(stripe, hash, key, &stub, &effect, record.context)?
                     }
                 };
+                if known.is_none()
+                    && let Some(search) = &mut search
+                    && let Some(object) = bucket.and_then(|bucket| stripe.at(scope, hash, bucket))
+                {
+                    let arrival = record.arrival(search.replayed);
+                    arrival.compare(object, &effect, &reader, &stripe.origins, search.found);
+                }
                 self.announce(stripe, hash, key, &effect);
                 let bucket =
                     stripe.apply(scope, hash, key, bucket, &effect, &mut reader, record)?;

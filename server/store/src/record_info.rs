@@ -1,5 +1,6 @@
 //! The properties of a record that all its effects share.
 
+use tandem_merge::overruled::{Arrival, Found};
 use tandem_merge::{Context, Dot, RecordHeader, Stamp, VersionVector};
 
 /// Identity, timestamp and context of the record that an effect belongs to.
@@ -25,4 +26,22 @@ impl<'v> RecordInfo<'v> {
             }),
         }
     }
+
+    /// Describes the record for the search for conflicts.
+    pub(crate) fn arrival(self, replayed: Option<&'v VersionVector>) -> Arrival<'v> {
+        Arrival {
+            dot: self.dot,
+            stamp: self.stamp,
+            context: self.context,
+            replayed,
+        }
+    }
+}
+
+/// The search for the conflicts of a record while it is applied.
+#[derive(Debug)]
+pub(crate) struct ConflictSearch<'a> {
+    pub(crate) found: &'a mut Found,
+    /// See [`Arrival::replayed`].
+    pub(crate) replayed: Option<&'a VersionVector>,
 }

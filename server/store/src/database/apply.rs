@@ -6,12 +6,13 @@ use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
 use crate::numbering::is_entry;
-use crate::record_info::RecordInfo;
+use crate::record_info::{ConflictSearch, RecordInfo};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use tandem_merge::codec::DecodeError;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::Admission;
+use tandem_merge::overruled::Found;
 use tandem_merge::{
     Context, Dot, Effect, EffectReader, History, Origin, OriginIndex, RecordHeader, Row,
     VersionVector,
@@ -174,15 +175,22 @@ impl Database {
         }
         let record = RecordInfo::new(&header, vector.as_ref());
         let fresh = &mut || self.fresh_tree();
+        let mut found = Found::new(self.number);
+        let search = vector.is_some().then_some(ConflictSearch {
+            found: &mut found,
+            replayed: None,
+        });
         let applied = self
             .cells
-            .apply(&mut guards, effects, record, seen.as_ref(), fresh);
+            .apply(&mut guards, effects, record, seen.as_ref(), fresh, search);
         let old = applied.inspect_err(|error| {
             // An invalid record is the sender's fault and has changed nothing.
             if matches!(error, StoreError::Tree(_)) {
                 self.poison(error);
             }
         })?;
+        // The stripes are still locked, so no checkpoint can contain the record before the journal has its conflicts.
+        self.note_found(found);
         if let Some(old) = old {
             self.retire(old);
         }
@@ -198,6 +206,17 @@ impl Database {
             self.announce_numbering();
         }
         Ok(Applied::Applied(dot, lsn))
+    }
+
+    /// Passes the result of a search for conflicts to the journal.
+    #[inline]
+    pub(crate) fn note_found(&self, found: Found) {
+        if found.excess > 0 {
+            self.note_unrecorded_conflicts(found.excess);
+        }
+        if !found.conflicts.is_empty() {
+            self.note_conflicts(found.conflicts);
+        }
     }
 
     /// Whether a record has removed contributions to counters since the last call. Its writer keeps them until a local

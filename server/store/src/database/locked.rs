@@ -130,6 +130,7 @@ impl Locked<'_> {
             receipt.record(),
             seen.as_ref(),
             fresh,
+            None,
         );
         if let Some(old) = applied.inspect_err(|error| database.poison(error))? {
             database.retire(old);

@@ -14,7 +14,7 @@ use crate::log::{
     SegmentHead, scan,
 };
 use crate::manifest::Manifest;
-use crate::record_info::RecordInfo;
+use crate::record_info::{ConflictSearch, RecordInfo};
 use crate::remnant::Remnant;
 use crate::sync_point::{SyncFile, SyncPoint};
 use crate::tree::{Engine, Tree};
@@ -25,6 +25,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize};
 use tandem_lock::Mutex;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::{Admission, Refused};
+use tandem_merge::overruled::Found;
 use tandem_merge::{
     Clock, Context, History, OriginIndex, Origins, RecordHeader, Stamp, VersionVector,
 };
@@ -60,6 +61,8 @@ pub(super) struct Replay {
     repair: Repair,
     /// Entries that wait until there are enough to read their keys in parallel.
     delayed: Vec<(Class, Vec<u8>)>,
+    /// The latest conflicts, which a crash may have kept out of the journal.
+    found: Found,
 }
 
 /// Number of entries that are delayed, so that their keys can be read in parallel.
@@ -84,6 +87,7 @@ impl Replay {
             unknown: UnknownKeys::default(),
             repair,
             delayed: Vec::new(),
+            found: Found::default(),
         }
     }
 
@@ -157,8 +161,13 @@ impl Replay {
             self.unknown = UnknownKeys::default();
         }
         let record = RecordInfo::new(&header, (!is_complete_flush).then_some(&vector));
+        self.found.make_room();
+        let search = (!has_seen_all).then_some(ConflictSearch {
+            found: &mut self.found,
+            replayed: Some(&self.history.vv),
+        });
         let applied = lock_effects(&self.cells, effects).and_then(|(mut guards, _)| {
-            (self.cells).apply(&mut guards, effects, record, seen, &mut self.fresh)
+            (self.cells).apply(&mut guards, effects, record, seen, &mut self.fresh, search)
         });
         let old = match applied {
             Err(StoreError::Tree(error)) if error.is_damage() && self.repair == Repair::GiveUp => {
@@ -363,6 +372,7 @@ impl Database {
         let cells = cells_over(&tree, &manifest, &options);
         let fresh = fresh_trees(engine, directory, &next_tree);
         let mut replay = Replay::new(cells, manifest.history, fresh, options.repair);
+        replay.found = Found::new(number);
         replay.cells.restore_copies(start.copies);
         let known = Known {
             from: manifest.replay_from,
@@ -431,6 +441,7 @@ impl Database {
             place: crate::Place::Unsharded.into(),
             own: AtomicU32::new(u32::MAX),
         };
+        database.note_found(replay.found);
         if misses_damage {
             database.give_up_log_at(serve_from);
         }

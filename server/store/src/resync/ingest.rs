@@ -18,6 +18,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread::JoinHandle;
+use tandem_merge::overruled::{Found, compare_states};
 use tandem_merge::{Object, Origins, VersionVector, is_unordered, merge_objects};
 
 /// Capacity of the thread's queue.
@@ -265,6 +266,16 @@ impl Merging<'_> {
                     mine.map(|mine| mine.object),
                     other.map(|other| other.object),
                 );
+                let mut found = Found::new(self.database.number);
+                compare_states(
+                    mine.as_ref(),
+                    &own_vv,
+                    other.as_ref(),
+                    &vv,
+                    &origins,
+                    &mut found,
+                );
+                self.database.note_found(found);
                 if let Some(object) = merge_objects(mine, &own_vv, other, &vv, &origins) {
                     self.put(revision, hash_key(object.key()), &object, None)?;
                 }

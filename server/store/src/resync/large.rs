@@ -15,6 +15,7 @@ use crate::error::{ResyncError, StoreError};
 use crate::hash::hash_key;
 use crate::scan_step::ScanStep;
 use crate::tree::OldRoots;
+use tandem_merge::overruled::{Found, compare_states};
 use tandem_merge::{Object, Origins, PartEnd, VersionVector, merge_objects};
 
 /// Bytes of local elements that are merged at a time.
@@ -126,6 +127,16 @@ impl<'d> LargeObjects<'d> {
             };
             let range = (from.as_ref(), own.end.as_ref());
             let theirs = theirs.map(|theirs| theirs.part(range, usize::MAX, &origins).0);
+            let mut found = Found::new(self.database.number);
+            compare_states(
+                own.object.as_ref(),
+                &own.vv,
+                theirs.as_ref(),
+                their_vv,
+                &origins,
+                &mut found,
+            );
+            self.database.note_found(found);
             let merged = merge_objects(own.object, &own.vv, theirs, their_vv, &origins);
             self.add(key, range, merged, &origins)?;
             if own.end.as_ref() == to {

@@ -6,12 +6,13 @@ use crate::counts::{Counts, TreeContents};
 use crate::database::{Database, is_at_writer_state, lock_effects};
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{SLICES, STRIPES};
-use crate::record_info::RecordInfo;
+use crate::record_info::{ConflictSearch, RecordInfo};
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::effect::has_copies;
 use tandem_merge::history::Admission;
+use tandem_merge::overruled::Found;
 use tandem_merge::{History, Origins, RecordHeader, VersionVector};
 
 /// Number of records after which memory use is checked.
@@ -108,10 +109,16 @@ impl Side {
         let (mut guards, _) = lock_effects(&self.cells, effects)?;
         let record = RecordInfo::new(header, Some(&vector));
         let fresh = &mut || database.fresh_tree();
+        let mut found = Found::new(database.number);
+        let search = ConflictSearch {
+            found: &mut found,
+            replayed: Some(&self.history.vv),
+        };
         let old = self
             .cells
-            .apply(&mut guards, effects, record, seen, fresh)?;
+            .apply(&mut guards, effects, record, seen, fresh, Some(search))?;
         drop(guards);
+        database.note_found(found);
         if old.is_some() {
             self.tree_counts = Counts::default();
         }
