@@ -55,11 +55,16 @@ impl Contest<'_> {
         {
             return;
         }
+        self.outlasted(None, loser, winner);
+    }
+
+    /// Notes a deadline of the key or of a field that has lost to a later one.
+    pub(super) fn outlasted(&mut self, field: Option<&[u8]>, loser: TtlDot, winner: TtlDot) {
         let lost = text::expiry(loser.deadline);
         let kept = text::expiry(winner.deadline);
         self.note(
             Rule::LongerExpiry,
-            None,
+            field,
             ((loser.dot, loser.stamp), Some(lost.as_bytes())),
             ((winner.dot, winner.stamp), Some(kept.as_bytes())),
         );

@@ -95,6 +95,7 @@ impl<'a> Meeting<'a> {
         let mut written = None;
         let mut created = None;
         let mut string = None;
+        let mut expires_fields = false;
         for effect in on_same_key(first, rest) {
             match effect {
                 Effect::SetString {
@@ -112,8 +113,11 @@ impl<'a> Meeting<'a> {
                             self.expire(end.deadline, created);
                         }
                     }
+                    CellId::Element(Kind::FieldExpiry, _) => {
+                        expires_fields |= cell.expiring_field().is_some();
+                    }
                     CellId::Element(kind, name) => {
-                        written = Some(kind.owner());
+                        written = Some(kind);
                         self.put(kind, name, value);
                     }
                 },
@@ -136,6 +140,11 @@ impl<'a> Meeting<'a> {
         } else if matches!(first, Effect::Clear { .. }) {
             self.remove(Kind::String, &[]);
             self.clear_collection();
+        } else if expires_fields {
+            // Beside a value or an increment, an expiry shares the fate of that write.
+            for effect in on_same_key(first, rest) {
+                self.expire_field(&effect);
+            }
         }
         if self.contest.found.conflicts.len() > begin {
             self.withdraw_sweeps(begin, on_same_key(first, rest));
@@ -184,6 +193,29 @@ impl<'a> Meeting<'a> {
                         deadline,
                     },
                 ]);
+            }
+        }
+    }
+
+    /// Notes the expiry of a field in this effect if it loses. A stored one may be repeated by an increment, so it is
+    /// judged only where its own record arrives.
+    fn expire_field(&mut self, effect: &Effect<'_>) {
+        let expiry = |write: Sibling<'_>| {
+            End::decode(write.value).map(|end| TtlDot {
+                dot: write.dot,
+                stamp: write.stamp,
+                deadline: end.deadline,
+            })
+        };
+        if let Effect::Put { cell, value, .. } = *effect
+            && let CellId::Element(kind, name) = cell
+            && let Some(field) = cell.expiring_field()
+            && let Some(loser) = expiry(self.record.writing(value))
+        {
+            let rivals = self.rivals(kind, name).filter_map(expiry);
+            let longest = rivals.max_by_key(|one| one.deadline);
+            if let Some(winner) = longest.filter(|one| one.deadline > loser.deadline) {
+                self.contest.outlasted(Some(field), loser, winner);
             }
         }
     }
