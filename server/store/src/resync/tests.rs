@@ -3,6 +3,7 @@
 mod differences;
 pub(crate) mod index;
 mod large;
+mod overruled;
 mod refill;
 mod resumed;
 mod shared_pages;
