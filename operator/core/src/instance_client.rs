@@ -153,6 +153,10 @@ impl InstanceClient {
         Self::open(address, access, None, response_timeout).await
     }
 
+    pub(crate) fn into_connection(self) -> Connection {
+        self.connection
+    }
+
     /// Waits until the instance closes the connection.
     pub async fn closed(&mut self) {
         self.connection.closed().await;

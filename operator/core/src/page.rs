@@ -1,12 +1,15 @@
-//! The live page. It shows what the controllers have observed, and never queries an instance or the API server.
+//! The live page. It shows what the controllers have observed. On Kubernetes, it never queries an instance or the API
+//! server.
 //!
 //! ```text
 //! GET  /api/resources                  all resources
 //! GET  /api/resources/ID               status, failovers and curves of one; only the status of a sharded cluster
+//! GET  /api/conflicts/ID               latest overruled writes; `tandem local` only
 //! POST /api/faults/INSTANCE/FAULT      `tandem local` only
 //! ```
 
 mod board;
+mod conflicts;
 mod fault;
 mod history;
 
@@ -30,6 +33,7 @@ pub const OPERATOR_PORT: u16 = 8081;
 
 /// Header that a fault request must have. Browsers do not let other origins send it.
 const FAULT_HEADER: &str = "x-tandem-page";
+const CONFLICTS_PATH: &str = "/api/conflicts/";
 const POLICY: &str = "default-src 'self'; img-src data:; frame-ancestors 'none'";
 
 #[derive(Clone)]
@@ -39,7 +43,8 @@ struct Page {
     is_loopback: bool,
 }
 
-/// Serves the page until the future is dropped. With `faults`, the page has buttons that inject faults.
+/// Serves the page until the future is dropped. With `faults`, the page has buttons that inject faults, and shows
+/// the keys and values of conflicts.
 pub async fn serve(listener: TcpListener, board: Board, faults: Option<Arc<dyn FaultInjector>>) {
     let is_loopback = listener
         .local_addr()
@@ -62,6 +67,7 @@ impl Page {
         }
         let path = request.uri().path();
         let found = match *request.method() {
+            Method::GET if path.starts_with(CONFLICTS_PATH) => self.conflicts(path).await,
             Method::GET => self.get(path),
             Method::POST if request.headers().contains_key(FAULT_HEADER) => self.cause(path).await,
             _ => None,
@@ -89,6 +95,16 @@ impl Page {
             }
             _ => data(self.board.describe(path.strip_prefix("/api/resources/")?)?),
         })
+    }
+
+    /// The page has no login, so it shows data only where it also trusts its visitors with faults.
+    async fn conflicts(&self, path: &str) -> Option<Response> {
+        if self.faults.is_none() || !self.is_loopback {
+            return None;
+        }
+        let journals = self.board.conflicts(path.strip_prefix(CONFLICTS_PATH)?)?;
+        let listing = journals.latest().await;
+        Some(content("application/json", json!(listing).to_string()))
     }
 
     async fn cause(&self, path: &str) -> Option<Response> {

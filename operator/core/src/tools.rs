@@ -1,4 +1,5 @@
-//! The parts of `compare` and `restore` that the `tandem` commands share with the `kubectl` plugin.
+//! The parts of `compare`, `conflicts` and `restore` that `tandem` shares with the `kubectl` plugin.
 
 pub mod compare;
+pub mod conflicts;
 pub mod restore;

@@ -9,6 +9,7 @@ use tandem_api::sharded_cluster::ShardedClusterStatus;
 use tandem_api::{Condition, ConditionStatus, FleetStatus};
 use tandem_plan::Observed;
 
+use super::conflicts::Journals;
 use super::history::{History, Reading};
 use crate::journal::Journal;
 use crate::system::clock::unix_ms;
@@ -35,6 +36,7 @@ pub struct Panel {
     journal: Arc<Journal>,
     status: Mutex<FleetStatus>,
     history: Mutex<History>,
+    conflicts: Mutex<Journals>,
 }
 
 impl Board {
@@ -44,6 +46,7 @@ impl Board {
             journal: Arc::clone(journal),
             status: Mutex::default(),
             history: Mutex::default(),
+            conflicts: Mutex::default(),
         });
         insert(&self.resources, panel.id.clone(), panel)
     }
@@ -78,7 +81,15 @@ impl Board {
         let failovers = panel.failovers();
         let status = panel.status.lock().clone();
         let samples = panel.history.lock().samples();
-        Some(json!({"status": status, "failovers": failovers, "samples": samples}))
+        let conflicts = panel.conflicts.lock().clone();
+        Some(
+            json!({"status": status, "failovers": failovers, "samples": samples, "conflicts": conflicts}),
+        )
+    }
+
+    pub(super) fn conflicts(&self, id: &str) -> Option<Journals> {
+        let panel = self.resources.lock().get(id)?.upgrade()?;
+        Some(panel.conflicts.lock().clone())
     }
 
     /// Returns the failovers and the latest sample of each shard of a cluster, by its name.
@@ -123,5 +134,6 @@ impl Panel {
             .lock()
             .record(unix_ms(), || Reading::of(&status, observed));
         *self.status.lock() = status;
+        *self.conflicts.lock() = Journals::of(observed);
     }
 }

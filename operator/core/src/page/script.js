@@ -1,6 +1,8 @@
 // Polls the API of page.rs and draws it. Texts become text nodes, never markup.
 
 const INTERVAL_MS = 500;
+const JOURNAL_INTERVAL_MS = 2000;
+const QUOTED_CHARS_MAX = 256;
 const SVG_TAGS = ["svg", "path", "text", "polyline", "line", "rect"];
 const PHASES = {
   detected: "Decided",
@@ -202,6 +204,50 @@ async function call(path, options) {
   return response;
 }
 
+// The API has already escaped every byte that is not printable ASCII.
+function quoted(text, isCut) {
+  return tag("code", {}, `"${text.slice(0, QUOTED_CHARS_MAX)}"`, (isCut || text.length > QUOTED_CHARS_MAX) && "…");
+}
+
+function conflict({ database, key, field, rule, loser, winner }) {
+  const side = (label, { value, omittedBytes, isRemoval, serverId, epoch, time }) =>
+    tag("p", {}, label, value === null ? (isRemoval ? "a removal" : "value not recorded") : quoted(value, omittedBytes > 0),
+      tag("small", {}, `server ${serverId}, epoch ${epoch}, ${time}`));
+  return tag("article", {},
+    tag("b", {}, quoted(key), field !== null && [" ", quoted(field)]),
+    tag("small", {}, `database ${database} · ${rule}`),
+    side("✕ Lost: ", loser),
+    side("✓ Won: ", winner));
+}
+
+// The latest entries of the chosen resource. They load in the background, so a hung instance does not stop the picture.
+let journal = {};
+
+async function load(target) {
+  target.dueAt = Infinity;
+  target.listing = await call(`conflicts/${target.id}`)
+    .then((response) => response.json())
+    .catch((error) => ({ unread: { "The operator": error.message } }));
+  target.dueAt = performance.now() + JOURNAL_INTERVAL_MS;
+}
+
+function latestConflicts(id) {
+  if (journal.id !== id) journal = { id, dueAt: 0, listing: {} };
+  if (journal.dueAt <= performance.now()) load(journal);
+  const { conflicts = [], unread = {} } = journal.listing;
+  const gaps = Object.entries(unread).map(([name, reason]) => tag("p", tone(false), `✕ ${name} did not answer: ${reason}`));
+  return [...gaps, ...conflicts.map(conflict)];
+}
+
+function overruled({ total, dropped }, id, showsData) {
+  if (total === null) return "No instance reports a journal of conflicts.";
+  if (!total && !dropped) return "None so far.";
+  return [
+    tag("p", {}, tag("b", {}, `${total} so far`), dropped && `, ${dropped} dropped from the journal`, " (largest count of any instance)"),
+    showsData ? latestConflicts(id) : tag("small", {}, 'This page has no login. List them with "kubectl tandem conflicts" or TANDEM CONFLICTS.'),
+  ];
+}
+
 async function refresh() {
   const { resources, faults } = await (await call("resources")).json();
   let chosen = location.hash.slice(1) || resources[0]?.id;
@@ -223,7 +269,7 @@ async function refresh() {
   if (cluster && !isKnown) return;
   if (!isKnown) return `This operator does not manage ${chosen ?? "any resource"}. "kubectl tandem page" connects to the leading one.`;
 
-  const { status, failovers, samples } = await (await call(`resources/${chosen}`)).json();
+  const { status, failovers, samples, conflicts } = await (await call(`resources/${chosen}`)).json();
   const curves = [
     ["writes", "Writes per second", count],
     ["lag", "Largest lag, in records", count],
@@ -235,6 +281,7 @@ async function refresh() {
   show("services", status.services.map(({ name, address, targets }) =>
     tag("li", {}, tag("b", {}, name), ` ${address} → ${targets.join(", ") || "✕ no target"}`)));
   show("curves", samples.length && curves.map((one) => curve(one, samples, failovers)));
+  show("conflicts", overruled(conflicts, chosen, faults));
   show("failovers", failovers.sort((a, b) => b.at - a.at).map(failover),
     !failovers.length && `None so far.${faults ? " Press Kill on a master to see one." : ""}`);
 }
