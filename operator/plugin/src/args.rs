@@ -1,5 +1,6 @@
 //! Command line of `kubectl tandem`.
 
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -113,6 +114,8 @@ pub enum Verb {
         #[arg(long, default_value = "15s", value_parser = seconds)]
         timeout: Duration,
     },
+    /// List the acknowledged writes that merges have overruled, newest first
+    Conflicts(Conflicts),
     /// Print the logs of one or all instances
     Logs(Logs),
     /// Let another cluster connect to a resource, and print the manifest to apply there
@@ -213,6 +216,25 @@ pub struct Compare {
     /// Time to wait for a cluster that is behind
     #[arg(long, default_value = "15s", value_parser = seconds)]
     pub timeout: Duration,
+}
+
+/// Arguments of `conflicts`.
+#[derive(Debug, Clone, Args)]
+pub struct Conflicts {
+    /// Name of the resource
+    pub name: String,
+    /// List only keys that match this glob pattern
+    #[arg(long = "match", default_value = "*")]
+    pub pattern: String,
+    /// Maximum number of entries
+    #[arg(long, default_value = "100")]
+    pub limit: NonZeroUsize,
+    /// Time to wait for the entries of each instance
+    #[arg(long, default_value = "30s", value_parser = seconds)]
+    pub timeout: Duration,
+    /// Output format
+    #[arg(short, long, value_enum, default_value_t = Output::Table)]
+    pub output: Output,
 }
 
 /// Arguments of `backup`.
@@ -412,6 +434,16 @@ mod tests {
         assert!(error.contains("for example 90s or 5m"), "{error}");
         assert!(parse("digest demo --timeout 0").is_err());
         assert!(parse("logs demo -f --previous").is_err());
+    }
+
+    #[test]
+    fn conflicts_take_a_pattern_and_a_positive_limit() {
+        let Verb::Conflicts(asked) = parse("conflicts demo --match cart:*").unwrap().verb else {
+            panic!("wrong subcommand");
+        };
+        assert_eq!(asked.pattern, "cart:*");
+        assert_eq!(asked.limit.get(), 100);
+        assert!(parse("conflicts demo --limit 0").is_err());
     }
 
     #[test]

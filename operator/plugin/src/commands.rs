@@ -2,6 +2,7 @@
 
 pub(crate) mod backup;
 pub(crate) mod compare;
+pub(crate) mod conflicts;
 pub(crate) mod digest;
 pub(crate) mod dups;
 pub(crate) mod explain;

@@ -84,6 +84,8 @@ pub(crate) enum Error {
     Compare(#[source] Box<dyn std::error::Error + Send + Sync>),
     #[error("the clusters hold different data")]
     KeysDiffer,
+    #[error("not all journals could be read, so the list may be incomplete")]
+    JournalsUnread,
     #[error("these Duplications cannot be applied: {0}")]
     Duplications(String),
     #[error("job/{0} has failed")]
@@ -173,6 +175,7 @@ impl Error {
                 "the operator continues by itself; `kubectl tandem explain` shows what it is waiting for"
             }
             Self::Ask { .. } => "`kubectl tandem status` shows the state of the instance",
+            Self::JournalsUnread => "`kubectl tandem status` shows the state of the instances",
             Self::NoPassword { .. } => "add the key with the client password",
             Self::Certificate { .. } => "correct the Secret that spec.tls.secretName names",
             Self::Different(_) => {

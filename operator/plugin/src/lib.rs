@@ -4,6 +4,7 @@
 //! args ─▶ cluster (API server) ─▶ snapshot ─▶ status, explain     read only
 //!                              ├▶ request ─▶ annotation, waits    failover, switchover, resync
 //!                              ├▶ tunnel ─▶ digest, compare       through a forwarded port
+//!                              ├▶ tunnel ─▶ conflicts             joins the journals of all instances
 //!                              ├▶ maintenance ─▶ spec, waits      fence, hibernate, restart, resize, pause
 //!                              ├▶ rebuild                         fence, delete the volume, unfence
 //!                              ├▶ report, page
@@ -36,8 +37,8 @@ use args::{Plugin, Verb};
 use cluster::api::Cluster;
 use commands::request::Action;
 use commands::{
-    backup, compare, dups, explain, invite, logs, maintenance, page, rebuild, report, request,
-    sharded, status, volume,
+    backup, compare, conflicts, dups, explain, invite, logs, maintenance, page, rebuild, report,
+    request, sharded, status, volume,
 };
 use error::Error;
 
@@ -103,6 +104,7 @@ async fn carry_out(mut arguments: Arguments) -> Result<(), Error> {
         Verb::Backup(options) => backup::backup(&cluster, options).await,
         Verb::Restore(options) => backup::restore(&cluster, options).await,
         Verb::Compare(options) => compare::run(&cluster, &arguments.target, &options).await,
+        Verb::Conflicts(options) => Box::pin(conflicts::run(&cluster, &options)).await,
         Verb::Dups(options) => dups::run(&cluster, &options).await,
         Verb::Logs(options) => logs::run(&cluster, &options).await,
     }

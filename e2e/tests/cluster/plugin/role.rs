@@ -99,6 +99,7 @@ fn the_documented_role_suffices_behind_a_proxy() -> Result<()> {
     for words in [
         "status dm",
         "digest dm",
+        "conflicts dm --match k* --limit 5",
         "logs dm --tail 1",
         "report --file report.txt",
         "backup dm",
