@@ -111,6 +111,8 @@ prometheusRule:
   labels: {}
   # Location of the runbooks, which the alerts link to.
   runbooks: docs/operations/runbooks.md
+  # Also alert when a merge overrules an acknowledged write.
+  conflicts: false
 dashboard:
   # ConfigMap for the dashboard sidecar of Grafana.
   enabled: false

@@ -292,3 +292,14 @@ groups:
           summary: 'the operator cannot reconcile {{ $labels.namespace }}/{{ $labels.resource }}'
           description: 'Reconciles fail repeatedly. The log of the operator shows the errors.'
           runbook_url: 'RUNBOOKS#tandemoperatorerrors'
+      # Optional: the chart omits the rest of this file unless `prometheusRule.conflicts` is set.
+      - alert: TandemWritesOverruled
+        expr: >-
+          sum by (namespace, pod) (increase(tandem_conflicts_overruled_total[10m])) > 0
+        for: 0s
+        labels:
+          severity: warning
+        annotations:
+          summary: 'a merge on {{ $labels.namespace }}/{{ $labels.pod }} has overruled acknowledged writes'
+          description: 'Several masters have changed the same data concurrently. kubectl tandem conflicts lists the writes that lost.'
+          runbook_url: 'RUNBOOKS#tandemwritesoverruled'

@@ -6,5 +6,9 @@ metadata:
   namespace: {{ .Release.Namespace }}
   {{- include "tandem.metadataWith" (list . .Values.prometheusRule.labels dict) | nindent 2 }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | replace "RUNBOOKS" .Values.prometheusRule.runbooks | nindent 2 }}
+  {{- $rules := .Files.Get "files/alerts.yaml" }}
+  {{- if not .Values.prometheusRule.conflicts }}
+  {{- $rules = splitList "      # Optional:" $rules | first }}
+  {{- end }}
+  {{- $rules | replace "RUNBOOKS" .Values.prometheusRule.runbooks | nindent 2 }}
 {{- end }}

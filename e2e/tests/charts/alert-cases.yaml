@@ -238,3 +238,11 @@
   silent: 55m
   fires: 65m
   labels: '{namespace="shop", resource="bad"}'
+- alert: TandemWritesOverruled
+  series:
+    'tandem_conflicts_overruled_total{namespace="shop", pod="bad"}': 0+0x5 1x30
+    'tandem_conflicts_overruled_total{namespace="shop", pod="good"}': 7x30
+    'tandem_conflicts_merged_total{namespace="shop", pod="good"}': 0+100x30
+  silent: 5m
+  fires: 6m
+  labels: '{namespace="shop", pod="bad"}'

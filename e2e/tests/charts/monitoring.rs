@@ -218,3 +218,22 @@ fn service_monitors_are_an_alternative_to_pod_monitors() {
     let both = helm::refusal("charts/tandem", &[enable, "--set=podMonitor.enabled=true"]);
     assert!(both.contains("enable only one"), "{both}");
 }
+
+#[test]
+#[ignore = "needs helm"]
+fn only_the_alert_for_conflicts_is_off_by_default() {
+    let missing = |values: &str| -> Vec<Value> {
+        let rendered = helm::objects("charts/tandem", &["--set", values]);
+        let spec = &object(&rendered, "PrometheusRule", "tandem")["spec"];
+        let rules = spec["groups"][0]["rules"].as_array().unwrap();
+        let names = alerts().into_iter().map(|alert| alert["alert"].clone());
+        names
+            .filter(|name| rules.iter().all(|rule| rule["alert"] != *name))
+            .collect()
+    };
+    assert_eq!(
+        missing("prometheusRule.enabled=true"),
+        ["TandemWritesOverruled"]
+    );
+    assert!(missing("prometheusRule.enabled=true,prometheusRule.conflicts=true").is_empty());
+}
