@@ -7,6 +7,7 @@ import { appendFileSync, copyFileSync, readFileSync, writeFileSync } from "node:
 import { createServer, request } from "node:http";
 import { createInterface } from "node:readline";
 import { after, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { chromium } from "playwright-core";
 
 const { TANDEM, CHROMIUM, SCREENSHOTS } = process.env;
@@ -109,13 +110,41 @@ test("a hub and a remote cluster fit on a phone and need no colour", async (t) =
   assert.equal(await statusOf(kill, "POST", { "x-tandem-page": 1, host: "example.org" }), 403, "DNS rebinding");
 });
 
-test("a resource with a password has no buttons", async (t) => {
+test("the tutorial shows the loser of a conflict, and keys and values stay text", async (t) => {
+  const { url } = await local(t, "double-master.yaml", 15300);
+  const { page, sees } = await open(t, url);
+  await sees("#conflicts", "None so far");
+  const section = readFileSync("local.md", "utf8").split("\n## ").find((text) => text.startsWith("See a conflict"));
+  const steps = [...section.matchAll(/^ +redis-cli -p 700(\d) (.*)$/gm)].map((match) => match.slice(1));
+  const [cut, first, second, heal, get, list] = steps;
+  const ask = ([digit, input]) => execFileSync("redis-cli", ["-p", `1530${digit}`], { input, encoding: "utf8" }).trim();
+  const odd = String.raw`"<img src=x>\x1b[2J\xe2\x80\xae\xff"`;
+  assert.equal(ask(cut), "OK");
+  // Both masters have lost their link.
+  await page.locator(".card.master small.bad").nth(1).waitFor();
+  for (const step of [first, [2, `HSET ${odd} ${odd} ${odd}`], second, [3, `HSET ${odd} ${odd} plain`], heal]) {
+    assert.match(ask(step), /^(OK|1)$/);
+  }
+
+  await sees("#conflicts article", /"colour".*later-value.*Lost: "red".*Won: "blue"/);
+  await sees("#conflicts article", `${odd} ${odd}`);
+  await sees("#conflicts article", `Lost: ${odd}`);
+  assert.equal(await page.locator("#conflicts img").count(), 0);
+  assert.equal(await page.locator("#conflicts article").count(), 2);
+  assert.equal(await statusOf(`${url}api/conflicts/DoubleMaster/dm`, "GET", {}), 200);
+  // The entries on the page may have come from the other master.
+  const signal = AbortSignal.timeout(60_000);
+  while (ask(get) !== "blue" || !/^red$/m.test(ask(list))) await delay(100, null, { signal });
+});
+
+test("a resource with a password has no buttons and shows no keys", async (t) => {
   copyFileSync("double-master.yaml", "locked.yaml");
   appendFileSync("locked.yaml", "  auth: {secretName: password}\n");
   const { url } = await local(t, "locked.yaml", 15800);
   const { page } = await open(t, url);
   assert.equal(await page.getByRole("button").count(), 0);
   assert.equal(await statusOf(`${url}api/faults/dm-a-0/kill`, "POST", { "x-tandem-page": 1 }), 404);
+  assert.equal(await statusOf(`${url}api/conflicts/DoubleMaster/dm`, "GET", {}), 404);
 });
 
 test("a sharded cluster shows its partitions and moves above the chosen shard", async (t) => {
