@@ -1,6 +1,6 @@
 //! XINFO.
 
-use super::dump::Format;
+use super::dump::{Format, position};
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
@@ -107,10 +107,12 @@ fn groups(stream: &Stream<'_>, state: &State, reply: &mut Reply<'_>) {
     }
 }
 
+/// Tools that copy or trim a stream take every entry up to `last-delivered-id` for delivered, so that id stays before
+/// the late entries that the group has yet to read.
 fn progress(stream: &Stream<'_>, state: &State, group: &Group, reply: &mut Reply<'_>) {
-    let cursor = group.furthest();
-    id("last-delivered-id", cursor.last, reply);
-    maybe_number("entries-read", cursor.read, reply);
+    let (last, read) = position(stream, state, group);
+    id("last-delivered-id", last, reply);
+    maybe_number("entries-read", read, reply);
     maybe_number("lag", lag(stream, state, group), reply);
 }
 
