@@ -184,6 +184,15 @@ fn describe(effect: &Effect<'_>) -> Option<String> {
         Effect::Flush { .. } => "flush".to_owned(),
         Effect::Clear { .. } => format!("delete {key}"),
         Effect::Expire { .. } => format!("expired {key}"),
+        Effect::Put { cell, value, .. } if cell.expiring_field().is_some() => {
+            let field = element_name(Kind::Hash, cell.expiring_field()?);
+            let time = time_at(ms_of(End::decode(value)?.deadline));
+            format!("expire {key}{field} at {time}")
+        }
+        Effect::Remove { cell, .. } if cell.expiring_field().is_some() => {
+            let field = element_name(Kind::Hash, cell.expiring_field()?);
+            format!("remove the expiry of {key}{field}")
+        }
         Effect::Cut { .. } => format!("remove {key} list elements"),
         Effect::Copy { source, .. } => format!("copy {} to {key}", quoted(source, usize::MAX)),
         Effect::SetString {

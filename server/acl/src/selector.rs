@@ -180,6 +180,10 @@ impl Selector {
         self.has_all_keys(BOTH) && self.has_all_channels() && self.commands.allows_all()
     }
 
+    pub(crate) fn may_read(&self, named: Named, args: &[&[u8]], key: &[u8]) -> bool {
+        self.commands.allows(named, args) && self.patterns(READ).any(|one| matches(one, key))
+    }
+
     /// Whether the channel may be used.
     pub fn allows_channel(&self, channel: &[u8]) -> bool {
         self.channels.iter().any(|one| matches(one, channel))

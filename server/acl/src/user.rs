@@ -198,6 +198,12 @@ impl User {
         Err(closest)
     }
 
+    /// Whether a command may show the content of a key that is not among its arguments.
+    pub fn may_read(&self, named: Named, args: &[&[u8]], key: &[u8]) -> bool {
+        let mut selectors = self.selectors.iter();
+        selectors.any(|one| one.may_read(named, args, key))
+    }
+
     /// Returns the field `flags` of `ACL GETUSER`.
     pub fn flags(&self) -> Vec<&'static str> {
         let mut flags = vec![if self.is_enabled { "on" } else { "off" }];

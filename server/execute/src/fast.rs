@@ -10,7 +10,8 @@ use tandem_merge::{EffectWriter, Object, OriginIndex, Origins};
 use tandem_proto::{CommandSpec, Group, Reply};
 
 /// Tries to run a command on one key. Returns false, without any output, if the command needs a draft. `object` is the
-/// object at the key, and `own` is the origin of this instance once it has written. The effects are appended to `out`.
+/// object at the key, and `own` is the origin of this instance once it has written. The effects are written to `out`,
+/// which must be empty.
 #[expect(
     clippy::too_many_arguments,
     reason = "the fast path borrows each part separately"
@@ -26,6 +27,7 @@ pub fn fast(
     out: &mut EffectWriter,
     reply: &mut Reply<'_>,
 ) -> bool {
+    debug_assert!(out.is_empty(), "a fast command is a record of its own");
     if object.is_some_and(Object::has_field_expiry) {
         return false;
     }
@@ -41,6 +43,10 @@ pub fn fast(
         Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),
         _ => types::run_fast(&target, spec, args, env, out, reply),
     };
+    if done.is_none() {
+        // A write can be declined after it has repeated the deadline.
+        out.clear();
+    }
     done.is_some()
 }
 

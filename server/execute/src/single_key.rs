@@ -6,8 +6,8 @@ use crate::refusal::Refusal;
 use smallvec::SmallVec;
 use std::borrow::Cow;
 use tandem_merge::{
-    Concurrency, EffectWriter, Elements, Kind, Number, Object, OriginIndex, Origins, Side, Stamp,
-    direct,
+    Concurrency, EffectWriter, Elements, Kind, Number, Object, ObservedTtl, OriginIndex, Origins,
+    Side, Stamp, direct,
 };
 
 /// Number of elements that a command can handle without allocating.
@@ -63,6 +63,24 @@ impl SingleKey<'_> {
         Ok(object.and_then(|object| object.element(kind, name, self.now, self.origins)))
     }
 
+    /// Returns the TTL of the key, for a write.
+    #[inline]
+    pub(crate) fn ttl(&self) -> ObservedTtl<'_> {
+        ObservedTtl {
+            object: self.object,
+            now: self.now,
+            concurrency: self.concurrency,
+        }
+    }
+
+    /// Begins a record that writes content, by repeating the deadline of the key.
+    #[inline]
+    fn begin_write(&self, out: &mut EffectWriter) {
+        if out.is_empty() {
+            self.ttl().repeat(self.origins, out);
+        }
+    }
+
     /// Writes an element. The key must be absent or have this type.
     #[inline]
     pub(crate) fn put(
@@ -74,6 +92,7 @@ impl SingleKey<'_> {
         out: &mut EffectWriter,
     ) {
         let (object, now, origins) = (self.object, self.now, self.origins);
+        self.begin_write(out);
         direct::put_elements(object, key, kind, &[(name, value)], now, origins, out);
     }
 
@@ -107,6 +126,7 @@ impl SingleKey<'_> {
             }
         }
         if !written.is_empty() {
+            self.begin_write(out);
             direct::put_elements(self.object, key, kind, &written, now, origins, out);
         }
         if kind == Kind::Hash && !added.is_empty() {
@@ -128,6 +148,7 @@ impl SingleKey<'_> {
         out: &mut EffectWriter,
     ) -> Option<usize> {
         let (object, now, origins) = (self.object, self.now, self.origins);
+        self.begin_write(out);
         direct::push(object, key, side, values, self.own?, now, origins, out)
     }
 
@@ -191,6 +212,7 @@ impl SingleKey<'_> {
     ) -> Option<Number> {
         let (object, own) = (self.object, self.own);
         let (now, origins) = (self.now, self.origins);
+        self.begin_write(out);
         direct::add(object, key, kind, name, delta, own, now, origins, out).ok()
     }
 }

@@ -9,7 +9,9 @@
 mod addition;
 mod copy;
 pub mod direct;
+mod due_fields;
 mod fields;
+mod folding;
 mod insertion;
 mod list;
 mod name_map;
@@ -22,6 +24,7 @@ mod string;
 mod ttl;
 
 pub use addition::AddError;
+pub use due_fields::{DueField, Removal, SweptFields};
 pub use ordered::Elements;
 pub use ttl::ObservedTtl;
 
@@ -236,7 +239,14 @@ impl<'o> Draft<'o> {
             Some(_) => {}
         }
         self.changes += 1;
-        let create = || Box::new(Pending::new(base, now, origins));
+        let concurrency = self.concurrency;
+        let create = || {
+            let mut pending = Box::new(Pending::new(base, now, origins));
+            if concurrency.is_possible() {
+                pending.keep_expired_fields();
+            }
+            pending
+        };
         let pending = self.keys.get_or_insert(key, create);
         if pending.order == 0 || (pending.is_cleared && pending.types == 0) {
             pending.order = self.changes;
@@ -444,7 +454,7 @@ impl<'o> Draft<'o> {
         let mut pending = self.pending(key);
         pending.prepare_write(kind, origins);
         pending.remove(kind, element, origins);
-        if pending.kind(origins).is_none() {
+        if !pending.keeps_expired_fields && pending.kind(origins).is_none() {
             pending.clear();
         }
         true

@@ -11,7 +11,7 @@ mod folded;
 mod garbage;
 mod join;
 
-pub use expiry::{Expired, Sweep};
+pub use expiry::{Confirmations, Expired, Sweep};
 
 use crate::context::Context;
 use crate::origin::{Dot, Origin, OriginIndex, Origins};

@@ -5,6 +5,7 @@
 //!
 //! ```text
 //! draft                      turns commands into the effects of a record
+//! overruled                  finds the writes that lose a merge
 //! cursor                     converts between scan cursors and hashes
 //! history                    decides whether a record is skipped, applied or refused
 //! object                     applies effects to one key, and merges two states of it
@@ -28,6 +29,7 @@ pub mod hyperloglog;
 mod kind;
 pub mod object;
 pub mod origin;
+pub mod overruled;
 pub mod patch;
 mod position;
 pub mod record;

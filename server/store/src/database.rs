@@ -14,6 +14,7 @@ mod empty;
 mod evict_keys;
 mod forget;
 mod journal;
+mod heir;
 mod key;
 mod keyspace;
 mod left_out;

@@ -29,6 +29,7 @@ use slices::{Slice, Slices};
 use smallvec::SmallVec;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+use tandem_merge::stamp::ms_of;
 use tandem_merge::{
     CellId, DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Stamp,
     Summary, Wanted,
@@ -137,7 +138,8 @@ fn next_look_after(summary: Summary, effect: &Effect<'_>, former: Stamp, stamp: 
     );
     // The content of a new key follows in the same record.
     let next = if creates { NEVER } else { next_look(summary) };
-    if next != 0 && stamp < former && former <= next {
+    // A repeated deadline is lower than the original, but in the same millisecond.
+    if next != 0 && stamp < former && ms_of(former) <= ms_of(next) {
         NEVER
     } else {
         next

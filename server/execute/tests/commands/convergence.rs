@@ -1,6 +1,8 @@
 //! Random commands on three masters that replicate at random moments, by log and by state.
 
+mod bits;
 mod fields;
+mod invariants;
 mod modules;
 mod order;
 mod streams;

@@ -81,7 +81,10 @@ impl Pending<'_> {
         if self.is_cleared || self.ttl.is_some() {
             return false;
         }
-        let mut cells = self.cells.iter().flat_map(NameMap::iter);
+        let mut cells = self
+            .written()
+            .filter(|(kind, _)| *kind != Kind::FieldExpiry)
+            .flat_map(|(_, cells)| cells.iter());
         !self.patches.is_empty() || cells.any(|(_, touched)| touched.has_value())
     }
 

@@ -49,6 +49,8 @@ pub(crate) struct Pending<'o> {
     pub(crate) is_cleared: bool,
     /// Whether expired content and the deadlines of the base have been removed.
     pub(crate) has_removed_expired: bool,
+    /// Whether the base is a hash whose expired fields stay, even if it has no others.
+    pub(super) keeps_expired_fields: bool,
     /// Bit set of the types for which all other types were removed from the base.
     pub(crate) swept: u16,
     /// Bit set of the types whose type cell was written.
@@ -101,6 +103,7 @@ impl<'o> Pending<'o> {
             order: 0,
             is_cleared: base.is_none_or(|base| base.has_only_expired_fields(now, origins)),
             has_removed_expired: false,
+            keeps_expired_fields: false,
             swept: 0,
             types: 0,
             ttl: None,
@@ -223,6 +226,11 @@ impl<'o> Pending<'o> {
 
     /// Returns the visible type.
     pub(crate) fn kind(&self, origins: &Origins) -> Option<Kind> {
+        if self.keeps_expired_fields {
+            let is_shown =
+                self.surely_has_more_fields_than(0) || self.count(Kind::Hash, origins) > 0;
+            return is_shown.then_some(Kind::Hash);
+        }
         // Writes that neither create nor shrink a key leave its type as it is.
         if self.view.get().is_none()
             && self.types == 0
@@ -338,6 +346,7 @@ impl<'o> Pending<'o> {
     /// Removes the key: all observed content, and the pending writes.
     pub(crate) fn clear(&mut self) {
         self.is_cleared = true;
+        self.keeps_expired_fields = false;
         self.has_removed_expired = false;
         self.swept = 0;
         self.types = 0;
@@ -372,6 +381,11 @@ impl<'o> Pending<'o> {
         }
         if shown.is_some() {
             self.remove_expired();
+        } else if self.keeps_expired_fields && kind == Kind::Hash {
+            // For clients this is a new key, which has no TTL.
+            if self.visible_deadline(self.now).is_some() {
+                self.ttl = Some(NEVER);
+            }
         } else {
             // Creating a key removes all that was observed of it.
             self.clear();

@@ -23,7 +23,7 @@ pub(crate) fn expiry_name(field: &[u8]) -> Vec<u8> {
 }
 
 /// Returns deadline and field of an entry of the schedule, and [`NEVER`] for other names.
-fn scheduled(name: &[u8]) -> (Stamp, &[u8]) {
+pub(crate) fn scheduled(name: &[u8]) -> (Stamp, &[u8]) {
     let parts = name
         .strip_prefix(&[0])
         .and_then(<[u8]>::split_first_chunk::<8>);

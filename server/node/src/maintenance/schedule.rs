@@ -169,6 +169,12 @@ impl Scheduler<'_> {
         let config = instance.config.read().clone();
         instance.tls.refresh(&config);
         server.frontend.users.refresh(&config, instance);
+        if server.accepts_user_changes().is_ok()
+            && let Err(error) = server.frontend.users.store_merged(instance)
+        {
+            // Failures of the disk are reported elsewhere.
+            tracing::debug!(%error, "failed to store the merged users");
+        }
         server.upkeep.watch_clocks(instance);
         record_siblings(server);
         for database in instance.store.opened() {

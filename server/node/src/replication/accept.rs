@@ -6,7 +6,7 @@ use super::handshake::{local, remember_as_source, welcome};
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame, write_message};
-use super::{audit, conflicts, handover, repair, swaps};
+use super::{audit, conflicts, handover, overruled, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
 use crate::instance::identity::Target;
@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::handshake::{Held, decide};
+use tandem_link::message::CONFLICTS_WANTED;
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
@@ -254,6 +255,7 @@ async fn serve_connection(
         }
         reason = downstream.closed() => Some(reason),
         never = Box::pin(audit::run(shared, &downstream, welcome)) => match never {},
+        never = Box::pin(overruled::serve(shared, &downstream)) => match never {},
         reason = until_rejected(shared, hello, answer) => Some(reason),
     };
     drop(entered);
@@ -314,6 +316,13 @@ pub(crate) async fn read_receiver(
         if let Message::AuditAnswer { answer } = message {
             downstream.deliver_answer(answer)?;
             continue;
+        }
+        if let Message::Conflicts { packed } = message {
+            overruled::import(shared, packed);
+            continue;
+        }
+        if let Message::Pong { asked_ms: CONFLICTS_WANTED, .. } = message {
+            downstream.conflicts_wanted.notify_one();
         }
         let outcome = downstream
             .receiver

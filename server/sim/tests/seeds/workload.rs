@@ -46,6 +46,7 @@ fn commit(
     let env = &mut Env {
         now: locked.now(),
         wall_ms: ms_of(now),
+        concurrency: tandem_merge::Concurrency::Always,
         writer: (life.incarnation as u32).max(1),
         style: tandem_execute::Style::USUAL,
         random: &mut || random.bits(),

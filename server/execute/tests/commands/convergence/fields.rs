@@ -84,7 +84,7 @@ fn check_order(world: &World) {
 }
 
 fn run(seed: u64) {
-    let mut world = World::new(seed);
+    let mut world = World::of_any_topology(seed);
     for _ in 0..STEPS {
         let at = world.disturb();
         let commands = match world.random.usize(..12) {

@@ -14,7 +14,12 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
     };
     let mut effects = EffectReader::new(effects);
     while let Ok(Some(effect)) = effects.next_effect() {
-        let Some((key, event)) = effect.key().zip(event(&effect)) else {
+        let mut found = event(&effect);
+        // A change to the value of a field also changes its expiry, and keeps its own event.
+        if found.is_none() && events.last().map(|last| last.key) != effect.key() {
+            found = field_expiry_event(&effect);
+        }
+        let Some((key, event)) = effect.key().zip(found) else {
             continue;
         };
         let happened = KeyEvent {
@@ -29,6 +34,15 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
         }
     }
     events
+}
+
+fn field_expiry_event(effect: &Effect<'_>) -> Option<Event> {
+    let name = match effect {
+        Effect::Put { cell, .. } if cell.expiring_field().is_some() => "hexpire",
+        Effect::Remove { cell, .. } if cell.expiring_field().is_some() => "hpersist",
+        _ => return None,
+    };
+    Some(Event::new(EventClasses::HASH, name))
 }
 
 fn event(effect: &Effect<'_>) -> Option<Event> {
