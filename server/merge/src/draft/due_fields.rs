@@ -12,16 +12,12 @@ use smallvec::SmallVec;
 /// Limits of one sweep: number of fields, and bytes.
 const SWEPT_FIELDS_MAX: usize = 512;
 const SWEPT_BYTES_MAX: usize = 1 << 20;
-/// Number of expired fields that a hash may keep for an absent member. `HLEN` and `HSCAN` have to check each of them.
-const BACKLOG_FIELDS_MAX: usize = 10_000;
 
 /// An expiry of a field that has passed. It may have lost to a concurrent write.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DueField {
     /// The time that the other masters must have passed.
     pub end: Stamp,
-    /// Whether the hash has more due expiries than it should keep.
-    pub is_backlog_full: bool,
     /// The deadline that counts for the field, or [`NEVER`].
     winner: Stamp,
     /// The records that have set the expiries of the field.
@@ -35,7 +31,6 @@ impl DueField {
         let winner = hash.field_deadline(field, now, origins).unwrap_or(NEVER);
         Self {
             end: if winner < now { winner } else { scheduled },
-            is_backlog_full: hash.has_more_due_than(BACKLOG_FIELDS_MAX, now),
             winner,
             by: expiries.iter().map(|one| one.dot).collect(),
         }
@@ -118,7 +113,7 @@ impl Draft<'_> {
                 pending.set_field_deadline(Kind::Hash, field, due.winner, origins);
             }
             pending.remove(Kind::FieldExpiry, &schedule_name(scheduled, field), origins);
-            if pending.bytes > SWEPT_BYTES_MAX {
+            if pending.pending.bytes > SWEPT_BYTES_MAX {
                 break;
             }
         }

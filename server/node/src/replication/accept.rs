@@ -321,7 +321,11 @@ pub(crate) async fn read_receiver(
             overruled::import(shared, packed);
             continue;
         }
-        if let Message::Pong { asked_ms: CONFLICTS_WANTED, .. } = message {
+        if let Message::Pong {
+            asked_ms: CONFLICTS_WANTED,
+            ..
+        } = message
+        {
             downstream.conflicts_wanted.notify_one();
         }
         let outcome = downstream

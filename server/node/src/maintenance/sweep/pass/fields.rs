@@ -1,6 +1,6 @@
 //! Removes expired fields of hashes when no extension can arrive any more (merge-model.md, rule 20).
 
-use super::{AWAY_MS, ExpiryPass, SweepResult};
+use super::{ExpiryPass, SweepResult};
 use crate::notify::keyspace_events::{Event, KeyEvent};
 use tandem_merge::Stamp;
 use tandem_merge::draft::{DueField, Removal};
@@ -57,7 +57,7 @@ impl ExpiryPass<'_> {
             return Removal::Confirmed;
         }
         let passed_ms = ms_of(self.now).saturating_sub(ms_of(due.end));
-        if passed_ms > self.absence_ms || (due.is_backlog_full && passed_ms > AWAY_MS) {
+        if passed_ms > self.absence_ms {
             Removal::Forced
         } else {
             Removal::Postponed
