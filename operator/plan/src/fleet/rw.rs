@@ -20,6 +20,10 @@ use crate::observed::{Address, Observed, accepts_writes};
 use crate::step::Step;
 use crate::suffix::SUFFIX_RW;
 
+/// While an instance may hold a route that this operator has never seen, new revisions are multiples of this number, and
+/// skip at least as many.
+const BLIND_STRIDE: u64 = 1 << 10;
+
 /// Returns the instance that the Service points at.
 pub(super) fn routed<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o InstanceName> {
     let targets = observed.services.get(&fleet.name.service(SUFFIX_RW));
@@ -35,6 +39,12 @@ fn latest_route(observed: &Observed) -> Option<&Route> {
     let all = observed.instances.values();
     let routes = all.filter_map(|seen| route_of(seen.last_status()?));
     routes.max_by_key(|route| route.rank())
+}
+
+/// Whether an instance that has never answered this operator may have a later route from the previous one.
+fn may_miss_routes(observed: &Observed) -> bool {
+    let mut all = observed.instances.values();
+    all.any(|seen| seen.predates_operator && seen.answer.is_none())
 }
 
 /// Returns the instance that has opened the port under the latest route.
@@ -100,12 +110,25 @@ pub(super) fn plan_move(
         return (Some(wanted.clone()), Vec::new());
     };
     let latest = latest_route(observed);
+    let known = latest.map_or(0, |route| route.revision);
+    let is_blind = latest.is_some() && may_miss_routes(observed);
+    // If clients moved under an outranked route, the silent holder would return without learning that they had left,
+    // and run their old requests.
+    let may_be_outranked = is_blind && !known.is_multiple_of(BLIND_STRIDE);
+    let needs_route = may_be_outranked && routed(fleet, observed) != Some(wanted);
     let is_settled = match status.rw {
-        Some(_) => holder(observed) == Some(wanted),
+        Some(_) => holder(observed) == Some(wanted) && !needs_route,
         None => latest.is_some_and(|route| route.holder == status.instance_id),
     };
+    let revision = if is_settled {
+        known
+    } else if is_blind {
+        (known + BLIND_STRIDE).next_multiple_of(BLIND_STRIDE)
+    } else {
+        known + 1
+    };
     let route = Route {
-        revision: latest.map_or(0, |route| route.revision) + u64::from(!is_settled),
+        revision,
         holder: status.instance_id.clone(),
         address: Some(Address {
             host: seen.address.host.clone(),

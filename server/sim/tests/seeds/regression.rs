@@ -5,7 +5,7 @@ use super::attempt;
 use crate::sabotage::Sabotage;
 
 /// Each seed with the bug that it found.
-const FOUND: [(u64, &str); 24] = [
+const FOUND: [(u64, &str); 25] = [
     (
         19,
         "a failover during the change to quorum mode discarded writes of Async mode",
@@ -45,6 +45,10 @@ const FOUND: [(u64, &str); 24] = [
     (
         3413,
         "a rebuilt master removed a key before it had fetched its own extension of the TTL from its peer",
+    ),
+    (
+        4745,
+        "a new operator moved -rw under an old route, so a frozen holder did not learn that its clients had left",
     ),
     (
         4972,
