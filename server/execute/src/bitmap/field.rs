@@ -190,6 +190,13 @@ impl FieldOperation {
     }
 }
 
+/// Reads the fields that the operations of a `BITFIELD` name. Returns `None` if they are invalid.
+pub(super) fn read_fields(key: &[u8], words: &[&[u8]], draft: &Draft<'_>) -> Option<Vec<i64>> {
+    let operations = FieldOperation::parse_all(words).ok()?;
+    let values = operations.iter().map(|one| one.field.read(draft, key));
+    Some(values.collect())
+}
+
 /// Writes the results of read-only operations.
 fn answer(
     operations: &[FieldOperation],

@@ -300,6 +300,16 @@ fn a_primary_with_a_replica_does_not_announce_repeated_members() {
         "ZADD s CH 1 a",
         "ZADD s 2 a",
         "DEL s",
+        "GEOADD s 1 1 a",
+        "GEOADD s CH 1 1 a",
+        "DEL s",
+        "SETBIT s 7 1",
+        "SETBIT s 7 1",
+        "BITFIELD s SET u8 0 1",
+        "BITFIELD s SET u8 8 0",
+        "SETBIT s 7 0",
+        "DEL s",
     ];
-    assert_stream_events(&primary, &lines, "sadd del zadd zadd del");
+    let events = "sadd del zadd zadd del zadd del setbit setbit setbit del";
+    assert_stream_events(&primary, &lines, events);
 }
