@@ -5,7 +5,7 @@ use super::id::StreamId;
 use super::idempotence::Idempotence;
 use super::layout::{Name, Writer};
 use super::producers::{Receipt, Tally};
-use super::retire::{is_retirement_due, retire_writers};
+use super::retire::{WRITERS_KEPT, is_retirement_due, retire_writers};
 use super::source::Source;
 use super::state::State;
 use super::trim::{Trim, TrimOptions};
@@ -186,7 +186,7 @@ pub(super) fn xadd(
         draft.delete(key);
     }
     if is_retirement_due(&state, env) {
-        retire_writers(key, &state, env, draft);
+        retire_writers(key, &state, WRITERS_KEPT, env, draft);
     }
     let fields = (!trimmed.has_new).then_some(request.fields);
     append(&mut state, env, id, fields, |name, value| {

@@ -101,11 +101,23 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
             removal.apply(self.key, draft);
             outcomes.push(outcome);
         }
-        if greatest.is_some_and(|id| state.remove(id)) {
+        if let Some(id) = greatest
+            && records_deleted_id(&Stream::of(draft, self.key), env)
+            && state.remove(id)
+        {
             state.write(self.key, draft);
         }
         Ok(outcomes)
     }
+}
+
+/// Whether a deletion that leaves this stream raises `max-deleted-entry-id`. That write survives a concurrent `DEL` as
+/// an empty stream. A sole primary accepts this, unless no entry or group is left whose counts depend on the id.
+fn records_deleted_id(stream: &Stream<'_>, env: &Env<'_>) -> bool {
+    if env.writer == 0 {
+        return true;
+    }
+    env.concurrency.has_successive_writers() && (stream.length() > 0 || stream.groups().len() > 0)
 }
 
 /// `XDEL key id...`

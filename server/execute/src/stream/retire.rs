@@ -11,7 +11,7 @@ use crate::env::Env;
 use tandem_merge::Draft;
 
 /// Number of earlier writers that stay. If a retired one still returns with new entries, groups get its old ones again.
-const WRITERS_KEPT: usize = 8;
+pub(super) const WRITERS_KEPT: usize = 8;
 
 /// Whether the next entry is the first of its writer, in a stream with too many others.
 pub(super) fn is_retirement_due(state: &State, env: &Env<'_>) -> bool {
@@ -20,15 +20,21 @@ pub(super) fn is_retirement_due(state: &State, env: &Env<'_>) -> bool {
         && state.masters().count() > WRITERS_KEPT
 }
 
-/// Retires the oldest writers, except those with late entries that a group has yet to read.
-pub(super) fn retire_writers(key: &[u8], state: &State, env: &Env<'_>, draft: &mut Draft<'_>) {
+/// Retires all other writers but the `kept` latest, and those with late entries that a group has yet to read.
+pub(super) fn retire_writers(
+    key: &[u8],
+    state: &State,
+    kept: usize,
+    env: &Env<'_>,
+    draft: &mut Draft<'_>,
+) {
     let mut oldest: Vec<_> = state
         .masters()
         .filter(|(writer, _)| *writer != env.writer)
         .collect();
     // The numbers of a writer begin at the time of its first entry.
     oldest.sort_unstable_by_key(|(writer, number)| (*number, *writer));
-    oldest.truncate(oldest.len().saturating_sub(WRITERS_KEPT));
+    oldest.truncate(oldest.len().saturating_sub(kept));
     {
         let stream = Stream::of(draft, key);
         for (_, group) in stream.groups() {

@@ -1,6 +1,7 @@
 //! XSETID.
 
 use super::id::StreamId;
+use super::retire::retire_writers;
 use super::source::Source;
 use super::state::State;
 use super::view::Stream;
@@ -64,6 +65,14 @@ pub(super) fn xsetid(
     if !is_created {
         // Remove the remains of a deleted stream.
         draft.delete(args[1]);
+    }
+    let removed_max = removed.unwrap_or(StreamId::MAX);
+    let lowers = last < state.last || removed_max < state.removed;
+    if lowers && env.concurrency.has_successive_writers() {
+        // Overwriting the share of a failed primary could hide the numbers of entries that it still returns with.
+        retire_writers(args[1], &state, 0, env, draft);
+        State::lower_retired(args[1], last, removed_max, draft);
+        state = State::read(&Stream::of(draft, args[1]), env.writer);
     }
     state.set(last, added, removed);
     state.write(args[1], draft);

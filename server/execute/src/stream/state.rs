@@ -98,6 +98,21 @@ impl State {
         draft.remove(key, Kind::Stream, &name);
     }
 
+    /// Lowers the ids in the share of writer 0 to these bounds.
+    pub(super) fn lower_retired(
+        key: &[u8],
+        last: StreamId,
+        removed: StreamId,
+        draft: &mut Draft<'_>,
+    ) {
+        let mut heir = Self::read(&Stream::of(draft, key), 0);
+        if heir.own.last > last || heir.own.removed > removed {
+            heir.own.last = heir.own.last.min(last);
+            heir.own.removed = heir.own.removed.min(removed);
+            heir.write(key, draft);
+        }
+    }
+
     /// Records a new entry, and returns its number.
     pub(super) fn add(&mut self, id: StreamId, now: Stamp) -> u64 {
         if self.is_new_writer() && !off(Rule::EntryNumbers) {
@@ -111,10 +126,9 @@ impl State {
         self.own.number
     }
 
-    /// Records the removal of an entry, and returns whether the state has changed. With several writers it is not
-    /// recorded, because that write would resurrect a stream that another master has deleted.
+    /// Records the removal of an entry, and returns whether the state has changed.
     pub(super) fn remove(&mut self, id: StreamId) -> bool {
-        let is_kept = self.writer == 0 && id > self.removed;
+        let is_kept = id > self.removed;
         if is_kept {
             self.removed = id;
             self.own.removed = id;

@@ -1,6 +1,6 @@
 //! Streams converge, a group skips no entry, and all views of the pending entries agree (merge-model.md, rule 17).
 
-use crate::world::{SITES, Topology, World, list};
+use crate::world::{SITES, Topology, World, list, shown};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Kind;
 use tandem_merge::rules::{Rule, without};
@@ -392,4 +392,31 @@ fn a_late_entry_waits_for_its_group_through_many_restarts() {
     let delivered = delivered_by(&world.run(0, READ));
     assert_eq!(delivered[0], "late");
     assert_eq!(delivered.len(), 16);
+}
+
+#[test]
+fn a_sole_primary_keeps_and_lowers_the_ids_of_its_predecessor() {
+    let mut world = World::of(Topology::Failover, 0);
+    for line in [
+        CREATE,
+        "XADD s 1 f a",
+        "XADD s 2 f b",
+        "XDEL s 2",
+        READ,
+        "XSETID s 9",
+    ] {
+        world.run(0, line);
+    }
+    world.converge();
+    world.run(1, "XSETID s 3");
+    let info = shown(&world.run(1, "XINFO STREAM s"));
+    for field in [
+        "last-generated-id 3-0",
+        "max-deleted-entry-id 2-0",
+        "entries-added 2",
+    ] {
+        assert!(info.contains(field), "{info}");
+    }
+    assert_eq!(text(&world.run(1, "XADD s 4 f c")), "4-0");
+    assert_eq!(delivered_by(&world.run(1, READ)), ["c"]);
 }
