@@ -83,6 +83,18 @@ fn an_expired_key_is_invalidated_although_it_is_kept_for_an_absent_master() {
 }
 
 #[test]
+fn a_hash_is_invalidated_although_its_expired_field_is_kept_for_an_absent_master() {
+    let (one, mut two) = pair(&[]);
+    let mut client = tracking(&one, "BCAST NOLOOP");
+    two.end();
+    let reply = client.line("HSETEX k PX 50 FIELDS 1 f v");
+    // On a slow machine, the field expires before the reply is sent.
+    let mut lines = [reply, client.next_line()];
+    lines.sort();
+    assert_eq!(lines[1], "[invalidate [k]]");
+}
+
+#[test]
 fn noloop_omits_only_the_writes_of_the_client_itself() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (tracking(&site, "NOLOOP"), site.client());

@@ -205,6 +205,16 @@ impl Database {
         }
     }
 
+    /// Postpones a hash whose expired fields must stay, and reports it to the listener, because they are hidden.
+    pub fn keep_fields(&self, key: &[u8]) {
+        let hash = hash_key(key);
+        let mut stripe = self.cells.lock_stripe(stripe_of(hash));
+        stripe.note_leftovers(hash);
+        if let Some(listener) = self.cells.listener.get() {
+            listener.changed(hash, key);
+        }
+    }
+
     /// Unloads an expired key that cannot be removed yet, if it is clean.
     pub fn unload_expired(&self, key: &[u8]) {
         let hash = hash_key(key);

@@ -151,12 +151,12 @@ impl ExpiryPass<'_> {
         } else {
             self.database.keep(found.hollow.iter().map(Vec::as_slice));
         }
-        if self.is_writer {
-            for key in &found.fields {
+        for key in &found.fields {
+            if self.is_writer {
                 result = result.and(self.remove_fields(key, swept));
+            } else {
+                self.database.keep_fields(key);
             }
-        } else {
-            self.database.keep(found.fields.iter().map(Vec::as_slice));
         }
         for batch in keys.chunks(BATCH_KEYS) {
             result = result.and(self.remove_batch(batch, swept));

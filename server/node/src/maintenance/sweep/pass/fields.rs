@@ -38,7 +38,7 @@ impl ExpiryPass<'_> {
         }
         drop(locked);
         if let Some(due) = fields.postponed {
-            self.database.keep(std::iter::once(key));
+            self.database.keep_fields(key);
             let commit = self.database.commit();
             if self.has_other_members() && self.sweep_of(&commit).owes_heartbeat(&due.expired()) {
                 swept.awaited.insert(self.database.number);
