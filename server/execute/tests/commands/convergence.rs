@@ -5,4 +5,5 @@ mod fields;
 mod invariants;
 mod modules;
 mod order;
+mod overruled;
 mod streams;
