@@ -178,7 +178,12 @@ impl KeyEffects<'_, '_> {
         if let Some(deadline) = pending.ttl {
             let base = pending.base.filter(|_| !pending.is_cleared);
             let newest = base.map_or(0, Object::newest);
-            let (value, length) = End::of(self.ttl.replacement(deadline), newest).encode();
+            let deadline = if pending.is_cleared {
+                self.ttl.after_clear(deadline)
+            } else {
+                self.ttl.replacement(deadline)
+            };
+            let (value, length) = End::of(deadline, newest).encode();
             let value = &value[..length];
             let watermarks = Watermarks::default();
             self.out.push(&Effect::Put {

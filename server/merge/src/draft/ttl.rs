@@ -7,7 +7,7 @@ use crate::effect::{CellId, Effect, EffectWriter, Watermarks};
 use crate::object::Object;
 use crate::origin::Origins;
 use crate::rules::{Rule, off};
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::{End, NEVER, Stamp, ms_of};
 
 /// The TTL of a key as a writer has observed it.
 #[derive(Debug, Clone, Copy)]
@@ -45,6 +45,15 @@ impl ObservedTtl<'_> {
                 value: &value[..length],
                 watermarks: Watermarks::default(),
             });
+        }
+    }
+
+    /// Returns the value to write for the deadline of a key that was cleared and filled again. If the command has only
+    /// carried the deadline over, as `JSON.SET` does, that is a repeat.
+    pub(super) fn after_clear(self, deadline: Stamp) -> Stamp {
+        match self.deadline().map(Deadline::repeated) {
+            Some(repeated) if ms_of(repeated) == ms_of(deadline) => repeated,
+            _ => self.replacement(deadline),
         }
     }
 
