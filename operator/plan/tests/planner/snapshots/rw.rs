@@ -156,3 +156,24 @@ instances:
     assert!(text.contains("lacks its last writes"), "{text}");
     assert!(!steps(&plan).contains(&"stop dm-a-0".to_owned()), "{text}");
 }
+
+#[test]
+fn a_new_operator_outranks_the_routes_that_it_cannot_see_before_it_moves_the_service() {
+    let plan_at = |revision: u64| {
+        let unseen = "{never_answered: true, running: 60000, predates_operator: true, missed: 200}";
+        let holds = HAS_TAKEN.replace("term: 5", &format!("term: {revision}"));
+        plan_of(&format!(
+            "{HEALTHY_PAIR}
+instances:
+  dm-a-0: {unseen}
+  dm-a-1: {unseen}
+  dm-b-0: {{role: double_master, epoch: 1, peer: dm-a-0, contact: 60000{holds}}}
+  dm-b-1: {{role: replica, epoch: 1, follows: dm-b-0}}
+"
+        ))
+    };
+    let before = plan_at(5);
+    assert!(steps(&before).contains(&"take -rw: dm-b-0".to_owned()));
+    assert_ne!(target(&before, "dm-rw"), "dm-b-0");
+    assert_eq!(target(&plan_at(2048), "dm-rw"), "dm-b-0");
+}
