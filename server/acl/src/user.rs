@@ -129,11 +129,11 @@ impl User {
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
         let passwords = match (&self.passwords, &other.passwords) {
-            (Some(own), Some(theirs)) => Some(common(own, theirs)),
+            (Some(own), Some(theirs)) => Some(intersection(own, theirs)),
             (None, only) | (only, None) => only.clone(),
         };
         let mut selectors = vec![self.selectors[0].intersection(&other.selectors[0])];
-        selectors.extend(common(&self.selectors[1..], &other.selectors[1..]));
+        selectors.extend(intersection(&self.selectors[1..], &other.selectors[1..]));
         Self {
             is_enabled: self.is_enabled && other.is_enabled,
             passwords,
@@ -263,7 +263,7 @@ pub fn replayable(rules: &[&[u8]]) -> Vec<Vec<u8>> {
     result
 }
 
-fn common<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
+fn intersection<T: Clone + PartialEq>(own: &[T], theirs: &[T]) -> Vec<T> {
     own.iter()
         .filter(|one| theirs.contains(one))
         .cloned()

@@ -3,13 +3,14 @@
 mod combine;
 pub(crate) mod commands;
 mod field;
+pub(crate) mod named;
 mod range;
 
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use crate::string::{STRING_BYTES_MAX, length_at};
 use tandem_merge::{Draft, Patch};
-use tandem_proto::{CommandId, Reply, number};
+use tandem_proto::{Reply, number};
 
 /// Validates a bit offset. `None` stands for an argument that is not a number.
 fn position(offset: Option<i64>) -> Result<u64, Refusal> {
@@ -25,19 +26,6 @@ fn position(offset: Option<i64>) -> Result<u64, Refusal> {
 fn bit_at(draft: &Draft<'_>, key: &[u8], offset: u64) -> Result<Option<bool>, Refusal> {
     let (at, length) = (offset as usize / 8, length_at(draft, key)?.unwrap_or(0));
     Ok((at < length).then(|| draft.substring(key, at..at + 1)[0] & 0x80 >> (offset % 8) != 0))
-}
-
-/// Reads the bit or the fields that a `SETBIT` or `BITFIELD` names. Returns `None` if there is nothing to read.
-pub fn named_bits(id: CommandId, args: &[&[u8]], draft: &Draft<'_>) -> Option<Vec<i64>> {
-    match (id, args) {
-        (CommandId::SetBit, [_, key, offset, _]) => {
-            let offset = position(number::parse_i64(offset)).ok()?;
-            let bit = bit_at(draft, key, offset).ok().flatten()?;
-            Some(vec![i64::from(bit)])
-        }
-        (CommandId::BitField, [_, key, words @ ..]) => field::read_fields(key, words, draft),
-        _ => None,
-    }
 }
 
 /// `SETBIT key offset value`

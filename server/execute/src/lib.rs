@@ -43,7 +43,7 @@ mod time_limit;
 mod types;
 mod zset;
 
-pub use bitmap::named_bits;
+pub use bitmap::named::named_bits;
 pub use bloom::filter::FILTER_FULL;
 pub use dump::encode::Dialect;
 pub use dump::file::{RdbFile, RdbItem, RdbKey};

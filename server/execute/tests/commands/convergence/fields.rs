@@ -63,7 +63,7 @@ fn sweep_confirmed(world: &mut World, at: usize) {
 fn sweep(world: &mut World, at: usize, decide: &dyn Fn(&DueField) -> Removal) {
     let before = observe(world, at);
     world.write(at, "sweep", |draft, _| {
-        drop(draft.sweep_fields(b"h", decide))
+        drop(draft.sweep_fields(b"h", decide));
     });
     assert_eq!(observe(world, at), before, "{}", world.story);
 }
