@@ -121,8 +121,14 @@ fn without_an_operator_a_replaced_primary_discards_the_write_of_a_client_that_ha
         .client()
         .text(&["TANDEM", "STATUS", "PROBE", "3000"]);
     let mut gone = used(&primary);
+    let mut unused = primary.client();
+    let address = unused.socket().local_addr().expect("is connected");
+    until("the connection is accepted", || {
+        gone.text(&["CLIENT", "LIST"])
+            .contains(&format!("addr={address} "))
+    });
     replica.client().ok(&["REPLICAOF", "NO", "ONE"]);
-    assert_a_last_write_is_discarded(&mut primary.client(), &primary);
+    assert_a_last_write_is_discarded(&mut unused, &primary);
     assert_a_last_write_is_discarded(&mut gone, &primary);
 }
 

@@ -7,6 +7,7 @@ use crate::commands::end_departed_subscriptions;
 use crate::instance::patience::Stake;
 use crate::net::admit::admit;
 use crate::net::connection::Hold;
+use crate::net::socket::has_left;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -87,11 +88,16 @@ impl Worker {
     }
 
     fn admit(&mut self, socket: std::net::TcpStream, listener_kind: ListenerKind) {
+        // The first request is served before any event could report that its client has given up.
+        let has_closed = self.server.instance.tenure.is_replaceable() && has_left(&socket);
         let entry = self.connections.vacant_entry();
         let index = entry.key();
         let (server, inbox, registry) = (&self.server, &self.inbox, self.poll.registry());
         if let Some(connection) = admit(server, socket, listener_kind, inbox, registry, index) {
-            entry.insert(connection);
+            let connection = entry.insert(connection);
+            if has_closed {
+                connection.set_closed(self.turn.timing.clock);
+            }
             self.serve(index);
         }
     }
