@@ -120,16 +120,10 @@ impl Scheduler<'_> {
             || instance.tenure.has_lapsed(uptime_ms());
         if server.sweeping.load(Ordering::Relaxed) && !is_held {
             let begun = Instant::now();
-            // The probes of an operator show that no replica was promoted. Without one, only the replicas can.
-            let unconfirmed_ms = match server.links() {
-                Some(links) if !instance.tenure.is_managed() => links.longest_silence_ms(),
-                _ => 0,
-            };
+            let silence_ms = server.links().map_or(0, |links| links.longest_silence_ms());
             let notifier = &server.frontend.notifier;
             let budget = period / SWEEP_PART;
-            let swept = self
-                .sweeper
-                .round(instance, notifier, budget, unconfirmed_ms);
+            let swept = self.sweeper.round(instance, notifier, budget, silence_ms);
             server
                 .latency
                 .note(LatencyEvent::ExpireCycle, begun.elapsed());

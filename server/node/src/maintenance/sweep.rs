@@ -39,15 +39,22 @@ pub struct Sweeper {
 }
 
 impl Sweeper {
-    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk. A replica may have been
-    /// promoted unnoticed within the last `unconfirmed_ms`.
+    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk. `silence_ms` is the
+    /// longest time since a message from a replica.
     pub fn round(
         &mut self,
         instance: &Instance,
         notifier: &Notifier,
         budget: Duration,
-        unconfirmed_ms: u64,
+        silence_ms: u64,
     ) -> SweepResult {
+        // The probes of an operator show that no replica was promoted. Without one, only the replicas can.
+        let unconfirmed_ms = if instance.tenure.is_managed() {
+            0
+        } else {
+            silence_ms
+        };
+        let async_silence_ms = (!instance.quorum.is_member()).then_some(silence_ms);
         let mut end = Instant::now() + budget;
         let mut disk_budget = budget;
         let maxmemory = instance.config.read().maxmemory;
@@ -81,6 +88,7 @@ impl Sweeper {
                 is_writer: instance.is_writable(),
                 is_replaced: instance.tenure.is_replaced(),
                 unconfirmed_ms,
+                async_silence_ms,
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();

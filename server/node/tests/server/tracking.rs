@@ -95,6 +95,23 @@ fn a_hash_is_invalidated_although_its_expired_field_is_kept_for_an_absent_master
 }
 
 #[test]
+fn an_expired_field_is_invalidated_but_kept_while_a_replica_is_silent() {
+    let primary = Site::start(&["--server-id", "1"]);
+    let mut replica = primary.start_replica(&[]);
+    let mut writer = primary.client();
+    until("the primary has stored its replica", || {
+        !primary.status().siblings.is_empty()
+    });
+    writer.line("HSETEX first PX 50 FIELDS 1 f v");
+    until("the field is removed", || writer.line("DBSIZE") == "0");
+    replica.end();
+    let mut client = tracking(&primary, "BCAST NOLOOP");
+    client.line("HSETEX k PX 1000 FIELDS 1 f v");
+    client.next_line();
+    writer.expect(&[("EXISTS k", "0"), ("DBSIZE", "1")]);
+}
+
+#[test]
 fn noloop_omits_only_the_writes_of_the_client_itself() {
     let site = Site::start(&[]);
     let (mut client, mut other) = (tracking(&site, "NOLOOP"), site.client());

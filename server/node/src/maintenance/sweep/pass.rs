@@ -53,6 +53,8 @@ pub(super) struct ExpiryPass<'a> {
     pub(super) is_replaced: bool,
     /// Time since this writer was last known to be the only one in its group.
     pub(super) unconfirmed_ms: u64,
+    /// In Async mode, the longest time since a message from a replica.
+    pub(super) async_silence_ms: Option<u64>,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
     pub(super) is_passive: bool,
@@ -360,6 +362,7 @@ mod tests {
                 is_writer: true,
                 is_replaced,
                 unconfirmed_ms,
+                async_silence_ms: None,
                 is_passive: false,
             };
             let commit = database.commit();

@@ -39,6 +39,7 @@ impl ExpiryPass<'_> {
         drop(locked);
         if let Some(due) = fields.postponed {
             self.database.keep_fields(key);
+            swept.awaits_replicas |= self.awaits_replica(&due);
             let commit = self.database.commit();
             if self.has_other_members() && self.sweep_of(&commit).owes_heartbeat(&due.expired()) {
                 swept.awaited.insert(self.database.number);
@@ -53,7 +54,7 @@ impl ExpiryPass<'_> {
         }
         // The other members go on confirming until they hear of the successor.
         let may_miss_writes = self.is_replaced && self.has_other_members();
-        if !may_miss_writes && confirmations.cover(&due.expired()) {
+        if !may_miss_writes && !self.awaits_replica(due) && confirmations.cover(&due.expired()) {
             return Removal::Confirmed;
         }
         let passed_ms = ms_of(self.now).saturating_sub(ms_of(due.end));
@@ -62,6 +63,14 @@ impl ExpiryPass<'_> {
         } else {
             Removal::Postponed
         }
+    }
+
+    /// Whether a replica has been silent since before the expiry. It may not know that expiry, and extend the field
+    /// after its promotion.
+    fn awaits_replica(&self, due: &DueField) -> bool {
+        let heard_ms = |silence_ms| ms_of(self.now).saturating_sub(silence_ms);
+        self.async_silence_ms
+            .is_some_and(|silence_ms| heard_ms(silence_ms) < ms_of(due.end))
     }
 
     fn has_other_members(&self) -> bool {
