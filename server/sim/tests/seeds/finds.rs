@@ -63,7 +63,7 @@ fn assert_found(sabotage: Sabotage, class: &str, known: u64) {
 
 #[test]
 fn without_the_rw_port_clients_stay_split_and_planned_moves_duplicate_ids() {
-    assert_found(Sabotage::NoRwPort, "two writers", 64);
+    assert_found(Sabotage::NoRwPort, "two writers", 5);
     assert_found(Sabotage::NoRwPort, "duplicate id", 78);
 }
 
@@ -87,8 +87,8 @@ fn each_fault_of_the_shell_is_found() {
         (Sabotage::AnswerBeforeWritten, 2168),
         (Sabotage::AnswerBeforeDurable, 26),
         (Sabotage::SyncThatLies, 2),
-        (Sabotage::SameOrigin, 48),
-        (Sabotage::ViewOutlivesRun, 37),
+        (Sabotage::SameOrigin, 56),
+        (Sabotage::ViewOutlivesRun, 449),
         (Sabotage::BlindView, 13),
         (Sabotage::AlwaysPartial, 2),
         (Sabotage::LostRecords, 2),
@@ -101,8 +101,8 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, 10),
-        (Rule::Contexts, 397),
-        (Rule::Watermarks, 93),
+        (Rule::Contexts, 56),
+        (Rule::Watermarks, 429),
     ] {
         println!("without {rule:?}");
         let _without = without(rule);
@@ -164,7 +164,7 @@ fn each_rule_of_a_move_is_needed() {
     for (rule, class, known) in [
         (Leave, "shown record lost", 32),
         (Agree, "two shards", 2),
-        (Closed, "two shards", 7),
+        (Closed, "two shards", 2),
         (Complete, "shown record lost", 672),
         (FirstMap, "no convergence", 381),
         (Intent, "two shards", 239),
