@@ -22,6 +22,9 @@ pub(super) struct Edit {
     rules: Vec<String>,
     /// Whether `acl-pubsub-default` was `allchannels`.
     has_all_channels: bool,
+    /// The hashes of the passwords that the user had before the edit, but not after it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    removed: Vec<String>,
 }
 
 impl Edit {
@@ -37,7 +40,22 @@ impl Edit {
             writer,
             rules: replayable(rules).into_iter().map(text).collect(),
             has_all_channels: channels == DefaultChannels::All,
+            removed: Vec::new(),
         }
+    }
+
+    /// Records the passwords that the edit has removed, which a rule such as `resetpass` does not name.
+    pub(super) fn note_removed(&mut self, before: &User, after: &User) {
+        self.removed = before.hashes().to_vec();
+        self.removed.retain(|hash| !after.hashes().contains(hash));
+    }
+
+    fn adds(&self, hash: &str) -> bool {
+        self.rules.contains(&format!("#{hash}"))
+    }
+
+    fn removes(&self, hash: &str) -> bool {
+        self.removed.iter().any(|one| one == hash) || self.rules.contains(&format!("!{hash}"))
     }
 
     fn replay(&self, user: &mut User) {
@@ -122,6 +140,20 @@ impl History {
     pub(super) fn covers(&self, other: &Self) -> bool {
         let mut writers = other.writers.iter();
         writers.all(|(writer, one)| self.has_observed(*writer, one.last))
+    }
+
+    /// Returns the time of the last edit that has added one of these passwords, unless it is forgotten.
+    pub(super) fn last_addition(&self, hashes: &[String]) -> Option<Stamp> {
+        let adds_one = |edit: &&Edit| hashes.iter().any(|hash| edit.adds(hash));
+        self.edits.iter().rfind(adds_one).map(|edit| edit.time)
+    }
+
+    /// Whether an edit that `theirs` has missed knew a password and has removed it. Any forgotten edit may have.
+    pub(super) fn may_have_removed(&self, hash: &str, theirs: &Self) -> bool {
+        let mut writers = self.writers.iter();
+        let mut removals = self.edits.iter().filter(|edit| edit.removes(hash));
+        writers.any(|(writer, one)| !theirs.has_observed(*writer, one.forgotten))
+            || removals.any(|edit| !theirs.has_observed(edit.writer, edit.time))
     }
 
     /// Returns a user with the history `theirs`, less all that the edits which it has missed take away. Returns `None` if

@@ -1,7 +1,9 @@
 //! A stored version of a user, and how concurrent versions merge. Pure.
 //!
-//! Each version loses what the edits that it has missed take away, and the rest is united. The stored form is that of
-//! an [`Account`], whose first two rules cancel each other:
+//! Each version loses what the edits that it has missed take away, and the rest is united. Two rotations would take
+//! away each other's new password, so the later one keeps it.
+//!
+//! The stored form is that of an [`Account`], whose first two rules cancel each other:
 //!
 //! ```text
 //! id \n ~lineage in JSON \n resetkeys \n rule \n rule ...
@@ -12,7 +14,7 @@ use super::account::Account;
 use super::history::{Edit, History};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-use tandem_acl::User;
+use tandem_acl::{DefaultChannels, User};
 use tandem_store::hash::hash_key;
 
 /// Number of ids that are kept of the users of one name.
@@ -86,7 +88,8 @@ impl Version {
     }
 
     /// Records an edit and its result.
-    pub(super) fn edit(&mut self, edit: Edit, result: User) {
+    pub(super) fn edit(&mut self, mut edit: Edit, result: User) {
+        edit.note_removed(&self.user, &result);
         self.lineage.history.push(edit);
         self.user = result;
     }
@@ -122,6 +125,32 @@ impl Version {
         kept.unwrap_or_else(|| self.user.intersection(&other.user))
     }
 
+    /// Returns the hashes of the passwords that remain if the edits of two versions leave none: those of the later
+    /// rotation, less all that the other version knew and has removed. A version without passwords is no rotation.
+    fn rotated_passwords(&self, other: &Self) -> Vec<String> {
+        if self.user.hashes().is_empty() || other.user.hashes().is_empty() {
+            return Vec::new();
+        }
+        let rotation = |one: &Self, rival: &Self| {
+            let history = &one.lineage.history;
+            let mut hashes = one.user.hashes().to_vec();
+            hashes.retain(|hash| !rival.lineage.history.may_have_removed(hash, history));
+            (history.last_addition(&hashes), hashes)
+        };
+        rotation(self, other).max(rotation(other, self)).1
+    }
+
+    /// Merges the users of two concurrent versions of one base.
+    fn merged_user(&self, other: &Self) -> User {
+        let mut user = self.surviving(other).union(&other.surviving(self));
+        if user.hashes().is_empty() {
+            for hash in self.rotated_passwords(other) {
+                user.replay(format!("#{hash}").as_bytes(), DefaultChannels::None);
+            }
+        }
+        user
+    }
+
     fn join(mut self, other: Self) -> Self {
         if self.supersedes(&other) {
             return self;
@@ -130,7 +159,7 @@ impl Version {
             return other;
         }
         if self.lineage.base == other.lineage.base {
-            self.user = self.surviving(&other).union(&other.surviving(&self));
+            self.user = self.merged_user(&other);
             self.lineage.history.join(&other.lineage.history);
         } else {
             // Release 0.1.0 has made an edit, so any difference may be a revocation.

@@ -221,6 +221,31 @@ fn an_edit_on_another_master_undoes_neither_a_revocation_nor_a_deletion() {
 }
 
 #[test]
+fn the_later_of_two_crossing_rotations_works_on_both_masters() {
+    let (one, mut two) = pair(&[]);
+    one.client().expect(&[("ACL SETUSER app on >old", "OK")]);
+    until("the user has arrived", || {
+        two.client().line("ACL USERS") == "[app default]"
+    });
+    one.client().ok(&["DEBUG", "CUT-LINKS", "60000"]);
+    one.client()
+        .expect(&[("ACL SETUSER app resetpass >a +ping", "OK")]);
+    two.restart();
+    two.client()
+        .expect(&[("ACL SETUSER app resetpass >b +time", "OK")]);
+    one.client().ok(&["DEBUG", "CUT-LINKS", "0"]);
+    for site in [&one, &two] {
+        let mut client = site.client();
+        until("the edits have merged", || {
+            client.line("ACL DRYRUN app PING") == "OK" && client.line("ACL DRYRUN app TIME") == "OK"
+        });
+        client.fails_with(&["AUTH", "app", "old"], "WRONGPASS");
+        client.fails_with(&["AUTH", "app", "a"], "WRONGPASS");
+        client.ok(&["AUTH", "app", "b"]);
+    }
+}
+
+#[test]
 fn requirepass_restores_the_default_user_and_no_password_is_shown() {
     let mut site = Site::start(&["--slowlog-log-slower-than", "0"]);
     site.client().ok(&["ACL", "SETUSER", "default", "off"]);

@@ -1,7 +1,6 @@
 //! Merges of users, compared with the edits that clients made.
 
 use super::*;
-use tandem_acl::DefaultChannels;
 use tandem_proto::command::{Named, lookup};
 
 const CHANNELS: DefaultChannels = DefaultChannels::None;
@@ -11,10 +10,14 @@ fn user(encoded: &[u8]) -> User {
 }
 
 fn edited(encoded: &[u8], writer: u64, rules: &str) -> Vec<u8> {
+    edited_at(encoded, writer, 0, rules)
+}
+
+fn edited_at(encoded: &[u8], writer: u64, time: u64, rules: &str) -> Vec<u8> {
     let rules: Vec<_> = rules.split(' ').map(str::as_bytes).collect();
     let result = user(encoded).with_rules(rules.iter().copied(), CHANNELS);
     let mut version = Version::decode(encoded).unwrap();
-    version.edit(Edit::new(writer, 0, &rules, CHANNELS), result.unwrap());
+    version.edit(Edit::new(writer, time, &rules, CHANNELS), result.unwrap());
     version.encode()
 }
 
@@ -88,6 +91,72 @@ fn a_revocation_wins_and_an_unrelated_grant_survives() {
         assert!(!allows(&result, denied), "{one} and {other}");
         assert!(allows(&result, allowed), "{one} and {other}");
     }
+}
+
+/// Applies edits that are separated by commas. A writer with a higher number is later.
+fn branch(start: &[u8], writer: u64, edits: &str) -> Vec<u8> {
+    let edit = |encoded: Vec<u8>, rules| edited_at(&encoded, writer, writer * 100, rules);
+    edits.split(", ").fold(start.to_vec(), edit)
+}
+
+fn passwords(encoded: &[u8]) -> String {
+    let user = user(encoded);
+    let mut all = vec!["old", "a", "b", "c"];
+    all.retain(|one| user.accepts(one.as_bytes()));
+    all.join(" ")
+}
+
+#[test]
+fn the_later_of_two_rotations_wins_unless_its_password_was_revoked() {
+    let start = created("on >old");
+    for (earlier, later, wanted) in [
+        ("resetpass >a", "resetpass >b", "b"),
+        ("resetpass >b", "resetpass >a", "a"),
+        ("reset on >a", "reset on >b >c", "b c"),
+        ("resetpass, >a", "resetpass, >b", "b"),
+        ("resetpass >a", "resetpass >old", "a"),
+        ("resetpass >a", "resetpass >old >b", "b"),
+        ("resetpass >b, resetpass >a", "resetpass >b", "a"),
+        ("resetpass >a >b <b", "resetpass >b", "a"),
+        ("resetpass >a", ">b", "a"),
+        (">a <old", ">b <old", "a b"),
+        ("resetpass", "resetpass >b", ""),
+        ("resetpass >a", "resetpass", ""),
+    ] {
+        let result = merged(&branch(&start, 1, earlier), &branch(&start, 2, later));
+        assert_eq!(passwords(&result), wanted, "{earlier} and {later}");
+    }
+}
+
+#[test]
+fn three_rotations_merge_alike_in_any_order() {
+    let start = created("on >old");
+    for (last, wanted) in [
+        ("resetpass >c", "c"),
+        ("resetpass >old", "b"),
+        ("resetpass", ""),
+    ] {
+        let mut all = [
+            edited_at(&branch(&start, 1, "resetpass >a"), 1, 900, "+ping"),
+            branch(&start, 2, "resetpass >b"),
+            branch(&start, 3, last),
+        ];
+        for _ in 0..all.len() {
+            all.rotate_left(1);
+            let two = merged(&all[0], &all[1]);
+            for rest in [&all[2], &merged(&all[1], &all[2])] {
+                assert_eq!(passwords(&merged(&two, rest)), wanted, "{last}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_rotation_does_not_undo_a_forgotten_one() {
+    let start = created("on >old");
+    let busy = branch(&start, 1, &format!("resetpass >a{}", ", +ping".repeat(20)));
+    let stale = branch(&start, 2, "resetpass >old");
+    assert_eq!(passwords(&merged(&busy, &stale)), "a");
 }
 
 /// The rules that grant and revoke a right, and a command that needs it.
