@@ -1,4 +1,4 @@
-//! The file of the journal, which is replaced as a whole.
+//! The file of the journal, which is replaced as a whole. The limits of the ring keep it below 10 MiB.
 //!
 //! ```text
 //! format u8 | removed | dropped | horizon | number of traces | traces | entries | crc32c u32 LE
@@ -43,6 +43,14 @@ impl JournalFile {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.disk.replace(&self.directory.join(NAME), &bytes)
+    }
+
+    /// Removes the file durably. Unlike storing an empty one, this needs no free space.
+    pub(super) fn remove(&self) -> io::Result<()> {
+        match self.disk.remove(&self.directory.join(NAME)) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
+            _ => self.disk.sync_directory(&self.directory),
+        }
     }
 }
 

@@ -1,12 +1,12 @@
-//! The journal as the threads of an instance share it. Only opening and saving wait for the disk.
+//! The journal as the threads of an instance share it. Only opening, saving and clearing wait for the disk.
 
 use super::entry::Entry;
 use super::file::JournalFile;
 use super::ring::{Contents, Report, Ring, Settings};
 use crate::disk::Disk;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, order};
 use tandem_merge::codec::{DecodeError, Reader};
 use tandem_proto::conflict::{COUNT_MAX, Conflict, Order, Page, Query};
@@ -24,6 +24,7 @@ pub struct Journal {
     saved: Mutex<u64, order::ConflictsFile>,
     has_save_failed: AtomicBool,
     is_recovering: AtomicBool,
+    on_entry: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 impl std::fmt::Debug for Journal {
@@ -70,19 +71,41 @@ impl Journal {
         self.ring.lock().status()
     }
 
-    /// Forgets all conflicts, because the instance has joined another data set.
+    /// Registers the callback that runs when there may be more to [export](Self::export). It must not block. Only the
+    /// first call has an effect.
+    pub fn set_on_entry(&self, notify: Box<dyn Fn() + Send + Sync>) {
+        drop(self.on_entry.set(notify));
+    }
+
+    /// Forgets all conflicts, also on disk, because the instance joins another data set.
     pub fn clear(&self) {
+        let _saving = self.saved.lock();
         self.ring.lock().clear();
+        if let Some(file) = &self.file
+            && let Err(error) = file.remove()
+        {
+            tracing::warn!(
+                error = &error as &dyn std::error::Error,
+                "failed to remove the journal of the former data set; the next save replaces it"
+            );
+        }
     }
 
     pub(crate) fn note(&self, found: Vec<Conflict>) {
         let report = if self.is_recovering.load(Ordering::Relaxed) {
-            Report::Repeated
+            Report::Replayed
         } else {
             Report::Fresh
         };
         for entry in found.into_iter().map(Entry::new) {
-            self.ring.lock().add(entry, report);
+            self.add(entry, report);
+        }
+    }
+
+    fn add(&self, entry: Entry, report: Report) {
+        self.ring.lock().add(entry, report);
+        if let Some(notify) = self.on_entry.get() {
+            notify();
         }
     }
 
@@ -96,39 +119,37 @@ impl Journal {
     /// as the client sees it, or `None` to skip it.
     pub fn read(&self, query: &Query<'_>, show: impl Fn(&Conflict) -> Option<Conflict>) -> Page {
         let mut page = Page::default();
-        for (examined, (cursor, entry)) in self.candidates(query).into_iter().enumerate() {
+        let mut next = match query.order {
+            Order::NewestFirst if query.cursor == 0 => u64::MAX,
+            _ => query.cursor,
+        };
+        let mut examined = 0;
+        while let Some((cursor, conflict)) = self.seek(next, query.order) {
             if examined == COUNT_MAX || page.conflicts.len() == query.count {
                 page.cursor = cursor;
                 break;
             }
-            page.conflicts.extend(show(entry.conflict.as_ref()));
+            page.conflicts.extend(show(&conflict));
+            examined += 1;
+            next = match query.order {
+                Order::OldestFirst => cursor + 1,
+                Order::NewestFirst => cursor - 1,
+            };
         }
         page
     }
 
-    /// Returns the entries that one call may examine, and the next one.
-    fn candidates(&self, query: &Query<'_>) -> Vec<(u64, Entry)> {
+    fn seek(&self, cursor: u64, order: Order) -> Option<(u64, Arc<Conflict>)> {
         let ring = self.ring.lock();
-        let copy = |(cursor, entry): (u64, &Entry)| (cursor, entry.clone());
-        match query.order {
-            Order::OldestFirst => ring
-                .since(query.cursor)
-                .take(COUNT_MAX + 1)
-                .map(copy)
-                .collect(),
-            Order::NewestFirst => {
-                let newest = ring.numbered().rev();
-                let rest = newest.skip_while(|it| query.cursor != 0 && it.0 > query.cursor);
-                rest.take(COUNT_MAX + 1).map(copy).collect()
-            }
-        }
+        let (found, entry) = ring.seek(cursor, order)?;
+        Some((found, Arc::clone(&entry.conflict)))
     }
 
     /// Encodes the next entries for another instance, and advances the cursor, which begins at 0.
     pub fn export(&self, cursor: &mut u64) -> Vec<u8> {
         let mut packed = Vec::new();
         let ring = self.ring.lock();
-        for (number, entry) in ring.since(*cursor) {
+        while let Some((number, entry)) = ring.seek(*cursor, Order::OldestFirst) {
             entry.encode(&mut packed);
             *cursor = number + 1;
             if packed.len() >= EXPORT_BYTES {
@@ -143,7 +164,7 @@ impl Journal {
         let mut reader = Reader::new(packed);
         while !reader.is_empty() {
             let entry = Entry::decode(&mut reader)?;
-            self.ring.lock().add(entry, Report::Repeated);
+            self.add(entry, Report::Imported);
         }
         Ok(())
     }

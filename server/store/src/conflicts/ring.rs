@@ -2,6 +2,7 @@
 
 use super::entry::Entry;
 use std::collections::{HashSet, VecDeque};
+use tandem_proto::conflict::Order;
 use tandem_proto::status::ConflictsStatus;
 
 /// Largest size of all entries.
@@ -34,8 +35,10 @@ impl Default for Settings {
 pub(super) enum Report {
     /// A merge has just found it.
     Fresh,
-    /// Recovery or another instance repeats it, so it may have been counted long ago.
-    Repeated,
+    /// Recovery has found it again, so the file has probably counted it.
+    Replayed,
+    /// Another instance has sent it, and may be the only one that has seen it.
+    Imported,
 }
 
 /// The record that a conflict was counted. It outlasts the entry.
@@ -53,8 +56,7 @@ pub(super) struct Contents {
     pub(super) removed: u64,
     /// Number of counted conflicts without an entry.
     pub(super) dropped: u64,
-    /// A time after those of all discarded traces. A repeated report from before it is ignored, so that no entry can
-    /// circle between instances.
+    /// A time after those of all discarded traces. A conflict from before it may have been counted already.
     pub(super) horizon_ms: u64,
     pub(super) traces: VecDeque<Trace>,
     pub(super) entries: VecDeque<Entry>,
@@ -120,12 +122,16 @@ impl Ring {
             fingerprint: entry.fingerprint,
             time_ms: entry.conflict.loser.time_ms,
         };
-        let is_stale = report == Report::Repeated && trace.time_ms < self.contents.horizon_ms;
-        if is_stale || self.known.contains(&trace.fingerprint) {
+        let may_be_forgotten = trace.time_ms < self.contents.horizon_ms;
+        if self.known.contains(&trace.fingerprint)
+            || (may_be_forgotten && report == Report::Replayed)
+        {
             return;
         }
         self.remember(trace);
-        if entry.conflict.key.len() > KEY_BYTES_MAX {
+        // An entry would be exported again, and could circle between instances for ever.
+        let may_circle = may_be_forgotten && report == Report::Imported;
+        if may_circle || entry.conflict.key.len() > KEY_BYTES_MAX {
             self.count_dropped(1);
             return;
         }
@@ -155,19 +161,16 @@ impl Ring {
         self.version += status.total;
     }
 
-    /// Iterates over the entries with their cursors, oldest first.
-    pub(super) fn numbered(&self) -> impl DoubleEndedIterator<Item = (u64, &Entry)> {
-        let first = self.contents.removed + 1;
-        let entries = self.contents.entries.iter().enumerate();
-        entries.map(move |(index, entry)| (first + index as u64, entry))
-    }
-
-    /// Like [`Self::numbered`], but begins at a cursor, or at the oldest entry after it.
-    pub(super) fn since(&self, cursor: u64) -> impl Iterator<Item = (u64, &Entry)> {
+    /// Returns the entry at a cursor, or else the next one in this order, with its own cursor.
+    pub(super) fn seek(&self, cursor: u64, order: Order) -> Option<(u64, &Entry)> {
         let entries = &self.contents.entries;
-        let first = self.contents.removed + 1;
-        let skipped = cursor.saturating_sub(first).min(entries.len() as u64);
-        (first + skipped..).zip(entries.range(skipped as usize..))
+        let removed = self.contents.removed;
+        let found = match order {
+            Order::OldestFirst => cursor.max(removed + 1),
+            Order::NewestFirst => cursor.min(removed + entries.len() as u64),
+        };
+        let index = usize::try_from(found.checked_sub(removed + 1)?).ok()?;
+        Some((found, entries.get(index)?))
     }
 
     fn remember(&mut self, trace: Trace) {

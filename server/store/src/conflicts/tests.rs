@@ -175,8 +175,29 @@ fn a_dropped_entry_never_returns_from_another_instance() {
         assert_eq!(kept_and_dropped(&journal), (3, 2));
     }
     assert_eq!(read(&journal, "").conflicts, conflicts(2..5));
-    let total = TRACES_MAX as u64 + 5;
+}
+
+#[test]
+fn an_import_from_before_the_oldest_trace_is_counted_once_and_not_passed_on() {
+    let source = Journal::default();
+    source.note(conflicts(0..5));
+    let journal = Journal::default();
+    journal.configure(THREE);
+    let total = TRACES_MAX as u64 + 10;
     journal.note(conflicts(5..total));
-    journal.import(&packed).unwrap();
-    assert_eq!(journal.status().total, total);
+    for _ in 0..2 {
+        journal.import(&source.export(&mut 0)).unwrap();
+        assert_eq!(kept_and_dropped(&journal), (3, total - 3));
+    }
+    assert_eq!(read(&journal, "").conflicts, conflicts(total - 3..total));
+}
+
+#[test]
+fn a_cleared_journal_is_gone_without_a_save() {
+    let directory = tempfile::tempdir().unwrap();
+    let journal = open(directory.path());
+    journal.note(conflicts(0..5));
+    journal.save();
+    journal.clear();
+    assert_eq!(open(directory.path()).status().total, 0);
 }
