@@ -86,6 +86,10 @@ impl Host for Applier {
 
     fn set_unfinished_resync(&self, is_unfinished: bool) -> io::Result<()> {
         let instance = &self.shared.instance;
+        // The old log cannot refill the journal any more, and a crash still repeats the resync, with this step.
+        if !is_unfinished && self.adoption.replaces_data_set(&instance.meta()) {
+            instance.store.conflicts().clear();
+        }
         instance.update(|meta| {
             meta.unfinished_resync = is_unfinished;
             if !is_unfinished {
@@ -102,13 +106,8 @@ impl Host for Applier {
     fn adopt_source(&self) -> Result<(), String> {
         let instance = &self.shared.instance;
         if self.adoption.waits() {
-            let former = instance.meta().cluster_id;
             let remembered = self.adoption.remember(instance);
             remembered.map_err(|error| error.to_string())?;
-            if instance.meta().cluster_id != former {
-                instance.store.conflicts().clear();
-                instance.store.conflicts().save();
-            }
         }
         let meta = instance.meta();
         // In quorum mode, `quorum::resume` makes the instance writable again, after a promotion.

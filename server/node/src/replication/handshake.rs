@@ -177,6 +177,12 @@ impl Adoption {
         self.waits
     }
 
+    /// Whether the instance discards its state for that of another data set.
+    pub(super) fn replaces_data_set(&self, meta: &Meta) -> bool {
+        let joined = self.cluster_id.as_ref();
+        self.waits && joined.is_some_and(|id| *id != meta.cluster_id)
+    }
+
     /// Stores the changes.
     pub(crate) fn remember(&self, instance: &Instance) -> io::Result<()> {
         instance.update(|meta| {

@@ -1,6 +1,8 @@
 //! The journal of conflicts: who has its entries, and who may read them.
 
+use crate::gate::Gate;
 use crate::support::{Client, Site, pair, primary_with_replica, until};
+use tandem_config::deployment::IDENTITY_FILE;
 use tandem_proto::conflict::{Conflict, Excerpt, Page, Rule, Write};
 
 fn read(client: &mut Client, options: &str) -> Vec<Conflict> {
@@ -72,6 +74,12 @@ fn a_primary_and_its_replica_exchange_the_conflicts_that_only_one_has_seen() {
     replica.database(0).note_conflicts(vec![conflict("b")]);
     wait_for_entries(&primary, 2);
     wait_for_entries(&replica, 2);
+
+    // The link to the first replica becomes idle while the second one starts.
+    let second = primary.start_replica(&[]);
+    wait_for_entries(&second, 2);
+    second.database(0).note_conflicts(vec![conflict("c")]);
+    wait_for_entries(&replica, 3);
 }
 
 #[test]
@@ -95,4 +103,29 @@ fn a_reply_follows_patterns_permissions_swaps_and_settings() {
     assert_eq!(read(&mut admin, "DB 0").len(), 0);
     admin.ok(&["CONFIG", "SET", "conflict-journal-values", "no"]);
     assert_eq!(read(&mut admin, "DB 1")[0].loser.value, None);
+}
+
+#[test]
+fn a_move_to_another_data_set_is_unfinished_until_the_old_journal_is_gone() {
+    let primary = Site::start(&[]);
+    primary.client().ok(&["SET", "k", "new"]);
+    primary.database(0).note_conflicts(vec![conflict("new")]);
+    let gate = Gate::default();
+    let site = Site::start_on(&[], gate.machine());
+    let mut client = site.client();
+    client.ok(&["SET", "k", "old"]);
+    site.database(0).note_conflicts(vec![conflict("old")]);
+
+    gate.hold_removals("/conflicts");
+    client.ask(&["REPLICAOF", "127.0.0.1", &primary.port_text(), "FORCE"]);
+    until("the journal is being removed", || gate.is_reached());
+    let identity = std::fs::read_to_string(site.directory().join(IDENTITY_FILE)).unwrap();
+    gate.open(None);
+    assert!(
+        identity.contains(r#""unfinished_resync": true"#),
+        "{identity}"
+    );
+    wait_for_entries(&site, 1);
+    assert_eq!(read(&mut site.client(), "0"), [conflict("new")]);
+    assert_eq!(read(&mut primary.client(), "0"), [conflict("new")]);
 }

@@ -1,4 +1,4 @@
-//! A disk on which a test can block writes and syncs, or simulate a lack of space.
+//! A disk on which a test can block writes, syncs and removals, or simulate a lack of space.
 
 use parking_lot::{Condvar, Mutex};
 use std::io;
@@ -14,6 +14,8 @@ struct State {
     held_writes: Option<&'static str>,
     /// Syncs block if their path contains this text.
     held_syncs: Option<&'static str>,
+    /// Removals block if their path contains this text.
+    held_removals: Option<&'static str>,
     /// Number of blocked calls.
     waiting: usize,
     /// Number of writes that succeed before the disk is full, or `None` for no limit.
@@ -57,6 +59,11 @@ impl Gate {
         self.0.0.lock().held_syncs = Some(path);
     }
 
+    /// Blocks removals of files whose path contains this text.
+    pub(crate) fn hold_removals(&self, path: &'static str) {
+        self.0.0.lock().held_removals = Some(path);
+    }
+
     pub(crate) fn report_free(&self, bytes: u64) {
         self.0.0.lock().free_bytes = Some(bytes);
     }
@@ -70,7 +77,10 @@ impl Gate {
     pub(crate) fn open(&self, room: Option<usize>) {
         let (state, signal) = &*self.0;
         let mut state = state.lock();
-        (state.held_writes, state.held_syncs, state.room) = (None, None, room);
+        state.held_writes = None;
+        state.held_syncs = None;
+        state.held_removals = None;
+        state.room = room;
         signal.notify_all();
     }
 
@@ -149,6 +159,7 @@ impl Disk for Gate {
     }
 
     fn remove(&self, path: &Path) -> io::Result<()> {
+        self.pass(path, |state| state.held_removals);
         self.disk().remove(path)
     }
 
