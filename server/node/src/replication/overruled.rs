@@ -19,8 +19,8 @@ use tandem_proto::status::LinkKind;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 
-/// Interval between two batches of entries.
-const PERIOD: Duration = Duration::from_millis(500);
+/// Pause after a batch of entries, which leaves the bandwidth to the records.
+const PAUSE: Duration = Duration::from_millis(500);
 
 /// The part that a receiver takes in the exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,7 @@ pub(super) async fn serve(shared: &Shared, downstream: &Downstream) -> Infallibl
         is_queued
     };
     while !send(frame_of(&Message::Conflicts { packed: &[] })) {
-        sleep(PERIOD).await;
+        sleep(PAUSE).await;
     }
     send_entries(shared, send).await
 }
@@ -68,7 +68,7 @@ pub(super) async fn request(
 ) -> Infallible {
     if exchange != Exchange::Nothing {
         // The records that the receiver has missed go first.
-        sleep(PERIOD).await;
+        sleep(PAUSE).await;
         let wanted = Message::Pong {
             clock_ms: wall_ms(),
             asked_ms: CONFLICTS_WANTED,
@@ -100,12 +100,18 @@ pub(super) fn import(shared: &Shared, packed: &[u8]) {
 async fn send_entries(shared: &Shared, send: impl Fn(Vec<u8>) -> bool) -> Infallible {
     let mut cursor = 0;
     loop {
+        // Created before the export, so that it misses no later entry.
+        let added = shared.conflict_added.notified();
         let mut next = cursor;
         let packed = shared.instance.store.conflicts().export(&mut next);
-        if !packed.is_empty() && send(frame_of(&Message::Conflicts { packed: &packed })) {
+        if packed.is_empty() {
+            added.await;
+            continue;
+        }
+        if send(frame_of(&Message::Conflicts { packed: &packed })) {
             cursor = next;
         }
-        sleep(PERIOD).await;
+        sleep(PAUSE).await;
     }
 }
 

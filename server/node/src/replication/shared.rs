@@ -33,6 +33,7 @@ use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
 use tandem_proto::status::LinkKind;
 use tandem_store::StoreError;
+use tokio::sync::Notify;
 
 pub(crate) struct Shared {
     pub(crate) instance: Arc<Instance>,
@@ -47,6 +48,8 @@ pub(crate) struct Shared {
     pub(crate) requested: Mutex<Option<Request>, order::Requested>,
     /// The comparisons with the data of receivers.
     pub(super) audits: Arc<Audits>,
+    /// Wakes the links that have sent the whole journal of conflicts.
+    pub(super) conflict_added: Arc<Notify>,
     /// Run ids of other masters, for detecting clones.
     pub(crate) runs: Mutex<Runs>,
     /// Ensures that only one link continues an interrupted full resync.
@@ -103,6 +106,10 @@ impl Shared {
         let endpoint = Endpoint::new(random_u64(), reservations, full_resyncs_max);
         let endpoint = endpoint.with_quorum(Arc::clone(&instance.quorum));
         let directory = instance.config.read().dir.clone();
+        let conflict_added = Arc::new(Notify::new());
+        let links = Arc::clone(&conflict_added);
+        let journal = instance.store.conflicts();
+        journal.set_on_entry(Box::new(move || links.notify_waiters()));
         Self {
             instance,
             frontend,
@@ -113,6 +120,7 @@ impl Shared {
             dials: Mutex::default(),
             requested: Mutex::default(),
             audits: Arc::new(Audits::load(&directory)),
+            conflict_added,
             runs: Mutex::default(),
             unfinished: Permits::new(1),
             pulling: Mutex::default(),
