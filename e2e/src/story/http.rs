@@ -6,6 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use tungstenite::handshake::derive_accept_key;
+use tungstenite::protocol::Role;
+use tungstenite::{Message, WebSocket};
+
+/// The first byte of a forwarded port's messages that carry data.
+const DATA_CHANNEL: u8 = 0;
 
 /// Requests a path, and returns the whole response with its status line.
 pub fn get(port: u16, path: &str) -> Result<String> {
@@ -85,6 +91,48 @@ impl Request {
             relay(&self.stream, &server);
         });
         Ok(())
+    }
+
+    /// Accepts a request to forward a pod's port as an API server does, and relays it to `server`.
+    pub fn forward_port(mut self, server: SocketAddr) -> Result<()> {
+        let (_, port) = self.target.split_once("ports=").context("no port")?;
+        let port: u16 = port.parse()?;
+        let mut headers = self.headers.iter();
+        let key = headers.find_map(|line| line.strip_prefix("sec-websocket-key: "));
+        let accept = derive_accept_key(key.context("no key")?.as_bytes());
+        let server = TcpStream::connect(server)?;
+        write!(
+            self.stream,
+            "HTTP/1.1 101 -\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\
+             Sec-WebSocket-Accept: {accept}\r\nSec-WebSocket-Protocol: v4.channel.k8s.io\r\n\r\n"
+        )?;
+        std::thread::scope(|scope| {
+            scope.spawn(|| forward_replies(&server, &self.stream, port));
+            forward_requests(&self.stream, &server).ok();
+            server.shutdown(Shutdown::Both).ok();
+        });
+        Ok(())
+    }
+}
+
+fn forward_requests(client: &TcpStream, mut server: &TcpStream) -> Result<()> {
+    let mut client = WebSocket::from_raw_socket(client, Role::Server, None);
+    while let Message::Binary(bytes) = client.read()? {
+        server.write_all(bytes.strip_prefix(&[DATA_CHANNEL]).context("no data")?)?;
+    }
+    Ok(())
+}
+
+fn forward_replies(mut server: &TcpStream, client: &TcpStream, port: u16) -> Result<()> {
+    let mut client = WebSocket::from_raw_socket(client, Role::Server, None);
+    let message = |bytes: &[u8]| Message::binary([[DATA_CHANNEL].as_slice(), bytes].concat());
+    client.send(message(&port.to_le_bytes()))?;
+    let mut buffer = [0; 4096];
+    loop {
+        match server.read(&mut buffer)? {
+            0 => return Ok(()),
+            length => client.send(message(&buffer[..length]))?,
+        }
     }
 }
 

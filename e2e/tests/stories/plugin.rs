@@ -1,14 +1,17 @@
-//! `kubectl tandem` and a stand-in for the API server: proxies, kubeconfigs and exit codes.
+//! `kubectl tandem` and a stand-in for the API server: proxies, kubeconfigs, exit codes and conflicts.
 
 use std::fs::File;
 use std::net::SocketAddr;
 use std::process::Command;
 use std::sync::mpsc::channel;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
+use tandem_api::instances::MemberStatus;
+use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
-use tandem_e2e::story::{Story, binary, http};
+use tandem_e2e::story::{Server, Story, binary, http, ports};
 
 /// Answers every request with a list of these objects.
 fn api_server(items: &[Value]) -> Result<SocketAddr> {
@@ -97,5 +100,100 @@ fn a_command_that_meets_an_error_does_not_exit_with_zero() -> Result<()> {
         let output = at(refusing, verb)?.output()?;
         ensure!(output.status.code() == Some(1), "{output:?}");
     }
+    Ok(())
+}
+
+/// Starts two masters, of which the second overrules a string and then a field of the first.
+fn pair_with_conflicts() -> Result<[Server; 2]> {
+    let ports = [ports::free()?, ports::free()?];
+    let mut pair = Server::pair(ports, ports, &[])?;
+    for server in &mut pair {
+        server.stop()?;
+    }
+    for (server, value) in pair.iter_mut().zip(["lost\x07", "won\u{202e}"]) {
+        server.start_again()?;
+        server
+            .instance()
+            .ask::<()>(&["SET", "k\x1b[2J\r\n\0", value])?;
+        // The restart gives the two writes different times.
+        server.restart()?;
+        server.instance().ask::<()>(&["HSET", "h", "\t\"", value])?;
+        server.stop()?;
+    }
+    for server in &mut pair {
+        server.start_again()?;
+    }
+    for server in &pair {
+        wait_for("both conflicts", Duration::from_secs(30), || {
+            let counts = server.instance().status()?.conflicts;
+            Ok(counts.filter(|counts| counts.kept == 2))
+        })?;
+    }
+    Ok(pair)
+}
+
+/// Serves a resource whose pods `a` and `b` are these servers.
+fn api_server_of(pair: &[Server; 2]) -> Result<SocketAddr> {
+    let members = ["a", "b"].map(|name| MemberStatus {
+        name: name.into(),
+        ..MemberStatus::default()
+    });
+    let resource = json!({"metadata": {"name": "dm"}, "spec": {}, "status": {"members": members}});
+    let addresses = pair.each_ref().map(|server| server.instance().address());
+    http::serve(move |request| {
+        let is_asked =
+            |pod: &MemberStatus| request.target.contains(&format!("/pods/{}/", pod.name));
+        match members.iter().position(is_asked) {
+            Some(index) => request.forward_port(addresses[index]),
+            None => request.answer(200, resource.to_string().as_bytes()),
+        }
+    })
+}
+
+#[test]
+fn the_conflicts_of_a_real_pair_are_listed_once_and_as_text() -> Result<()> {
+    let _story = Story::begin();
+    let directory = ScratchDirectory::new(None)?;
+    let mut pair = pair_with_conflicts()?;
+    let cluster = json!({"server": format!("http://{}", api_server_of(&pair)?)});
+    let list = |words: &str, code: i32| -> Result<String> {
+        let mut command = plugin(&directory, &cluster, "conflicts")?;
+        let output = command.args(words.split(' ')).output()?;
+        ensure!(output.status.code() == Some(code), "{output:?}");
+        let is_text = |byte: &u8| matches!(byte, b'\n' | b' '..=b'~');
+        ensure!(output.stdout.iter().all(is_text), "{output:?}");
+        Ok(String::from_utf8(output.stdout)?)
+    };
+
+    let table = list("dm", 0)?;
+    let without_time = |line: &str| {
+        line.split_whitespace()
+            .skip(1)
+            .collect::<Vec<_>>()
+            .join(" ")
+    };
+    let wanted = [
+        "DB KEY FIELD LOST ON WON ON RULE",
+        r#"0 "h" "\t\"" "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value"#,
+        r#"0 "k\x1b[2J\r\n\x00" - "lost\x07" 1/1 "won\xe2\x80\xae" 2/1 later-value"#,
+    ];
+    ensure!(table.lines().map(without_time).eq(wanted), "{table}");
+
+    for (options, key, has_more) in [
+        ("--match k*", r"k\x1b[2J\r\n\x00", false),
+        ("--limit 1", "h", true),
+    ] {
+        let listing: Value = serde_json::from_str(&list(&format!("dm -o json {options}"), 0)?)?;
+        ensure!(listing["conflicts"][0]["key"] == key, "{listing}");
+        ensure!(listing["conflicts"][1].is_null(), "{listing}");
+        ensure!(listing["hasMore"] == has_more, "{listing}");
+        let yaml: Value = serde_saphyr::from_str(&list(&format!("dm -o yaml {options}"), 0)?)?;
+        ensure!(yaml == listing, "{yaml}");
+    }
+
+    pair[1].stop()?;
+    let partial = list("dm", 1)?;
+    let beginning = format!("{table}b did not answer: ");
+    ensure!(partial.starts_with(&beginning), "{partial}");
     Ok(())
 }
