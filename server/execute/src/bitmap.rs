@@ -3,10 +3,8 @@
 mod combine;
 pub(crate) mod commands;
 mod field;
-pub(crate) mod named;
 mod range;
 
-use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use crate::string::{STRING_BYTES_MAX, length_at};
 use tandem_merge::{Draft, Patch};
@@ -29,7 +27,7 @@ fn bit_at(draft: &Draft<'_>, key: &[u8], offset: u64) -> Result<Option<bool>, Re
 }
 
 /// `SETBIT key offset value`
-fn setbit(args: &[&[u8]], draft: &mut Draft<'_>, env: &Env<'_>, reply: &mut Reply<'_>) -> Done {
+fn setbit(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let offset = position(number::parse_i64(args[2]))?;
     let is_set = match number::parse_i64(args[3]) {
         Some(0) => false,
@@ -39,12 +37,16 @@ fn setbit(args: &[&[u8]], draft: &mut Draft<'_>, env: &Env<'_>, reply: &mut Repl
         }
     };
     let old = bit_at(draft, args[1], offset)?;
-    if old != Some(is_set) || env.concurrency.records_repeated_writes() {
-        let patch = Patch::Bits {
-            offset: offset as usize,
-            count: 1,
-            bits: is_set.into(),
-        };
+    let patch = Patch::Bits {
+        offset: offset as usize,
+        count: 1,
+        bits: is_set.into(),
+    };
+    if old == Some(is_set) {
+        draft
+            .repeat(|draft| draft.patch(args[1], patch))
+            .transpose()?;
+    } else {
         draft.patch(args[1], patch)?;
     }
     reply.integer(old.unwrap_or(false).into());

@@ -30,22 +30,41 @@ fn write(draft: &mut Draft<'_>, key: &[u8], bytes: &[u8]) -> Done {
 /// `PFADD key [element...]`
 fn pfadd(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let stored = read(draft, args[1])?;
-    let is_new = stored.is_none();
+    let mut has_changed = stored.is_none();
     let mut log = stored.unwrap_or_default();
-    let (is_dense, mut raised) = (!log.is_sparse(), Vec::new());
+    let is_dense = !log.is_sparse();
+    // An element that is already counted has to survive a concurrent removal, too.
+    let records_all = draft.concurrency().records_repeated_writes();
+    let mut registers = Vec::new();
     for element in &args[2..] {
         let (register, value) = register_and_rank(element);
-        if log.raise(register, value)? {
-            raised.push(Patch::register(register, value));
+        let is_raised = log.raise(register, value)?;
+        has_changed |= is_raised;
+        if is_raised || records_all {
+            registers.push(Patch::register(register, value));
         }
     }
-    let has_changed = is_new || !raised.is_empty();
-    if has_changed && is_dense {
-        draft.patch(args[1], Patch::Raise(&raised))?;
-    } else if has_changed {
-        log.forget_count();
-        let bytes = log.into_bytes();
-        write(draft, args[1], &bytes)?;
+    if has_changed || !registers.is_empty() {
+        if has_changed {
+            log.forget_count();
+        }
+        let whole = if is_dense {
+            None
+        } else {
+            Some(log.into_bytes())
+        };
+        let store = |draft: &mut Draft<'_>| -> Done {
+            if let Some(bytes) = &whole {
+                return write(draft, args[1], bytes);
+            }
+            draft.patch(args[1], Patch::Raise(&registers))?;
+            Ok(())
+        };
+        if has_changed {
+            store(draft)?;
+        } else {
+            draft.repeat(store).transpose()?;
+        }
     }
     reply.integer(has_changed.into());
     Ok(())

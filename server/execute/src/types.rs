@@ -18,7 +18,7 @@ pub(crate) fn run(
 ) -> Option<Done> {
     match spec.group {
         Group::String => string::commands::run(spec.id, args, draft, env, reply),
-        Group::Bitmap => bitmap::commands::run(spec.id, args, draft, env, reply),
+        Group::Bitmap => bitmap::commands::run(spec.id, args, draft, reply),
         Group::Hash => hash::commands::run(spec.id, args, draft, env, reply),
         Group::List => list::commands::run(spec.id, args, draft, env, reply),
         Group::Set => set::commands::run(spec.id, args, draft, env, reply),

@@ -168,6 +168,23 @@ impl History {
         self.last.get(origin.at())?.context.as_ref()
     }
 
+    /// Whether every other member has observed a record of the local heir, and all that their groups wrote before is
+    /// held here (rule 18).
+    pub fn is_confirmed(&self, dot: Dot) -> bool {
+        let Some(heir) = self.origins.heir() else {
+            return false;
+        };
+        let has_observed = |writer: OriginIndex| {
+            let context = self.last_context(writer);
+            context.is_some_and(|context| context.covers(dot)) && self.is_settled(writer)
+        };
+        let has_confirmed = |member: &u32| {
+            *member == heir.origin.server_id
+                || self.newest_origin(*member).is_some_and(has_observed)
+        };
+        heir.members.iter().all(has_confirmed) && !self.vv.has_holes()
+    }
+
     pub(crate) fn mark_changed(&mut self, origin: OriginIndex) {
         if self.is_changed.len() <= origin.at() {
             self.is_changed.resize(origin.at() + 1, false);

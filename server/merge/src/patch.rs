@@ -7,8 +7,17 @@
 //! name  = a number above that of all patches that its writer saw u64 | incarnation of the writer u64
 //! value = 0 | bytes     1 | offset | bytes     2 | offset | count | bits     3 | (register u16, value u8) ...
 //! ```
+//!
+//! No effect removes a single patch. So a writer that has to wait for the right to fold names its patches by their
+//! *place*, and a change replaces the previous one to the same bits. A new layer begins when a patch would otherwise
+//! sort before one that it overlaps.
+//!
+//! ```text
+//! name  = layer, from 2^31 u32 | 0 u32 | first bit u32 | end of the bits u32
+//! ```
 
 use crate::codec::{Reader, put_varint};
+use crate::effect::{CellId, Effect, Kind};
 use crate::hyperloglog::{HyperLogLog, REGISTERS};
 use crate::record::RECORD_BYTES_MAX;
 
@@ -25,9 +34,71 @@ pub(crate) fn name_after(last: &[u8], number_min: u64, incarnation: u64) -> Name
     (u128::from(number) << 64 | u128::from(incarnation)).to_be_bytes()
 }
 
-/// Whether the patch of this name was written by this incarnation.
-pub(crate) fn is_written_by(name: &[u8], incarnation: u64) -> bool {
-    name.ends_with(&incarnation.to_be_bytes())
+/// Name of the patch that claims the right to fold. It changes nothing, and sorts before all others.
+pub(crate) const CLAIM: Name = [0; 16];
+
+/// Whether an effect claims the right to fold a string. Its writer waits for a record of every other master.
+#[inline]
+pub fn is_claim(effect: &Effect<'_>) -> bool {
+    matches!(effect, Effect::Put { cell: CellId::Element(Kind::String, name), .. } if **name == CLAIM)
+}
+
+/// The name of a patch that says which bits it changes.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Place {
+    layer: u32,
+    start: u32,
+    end: u32,
+}
+
+impl Place {
+    /// The first layer, whose names sort after all that begin with a timestamp.
+    const LAYER_MIN: u32 = 1 << 31;
+
+    /// Returns the place of a patch in the layer of the element `last`, or `None` if it names no bits.
+    pub(crate) fn of(patch: Patch<'_>, last: &[u8]) -> Option<Self> {
+        let bits = match patch {
+            Patch::Write { offset, bytes } => 8 * offset..8 * (offset + bytes.len()),
+            Patch::Bits { offset, count, .. } => offset..offset + count,
+            Patch::Append(_) | Patch::Raise(_) => return None,
+        };
+        Some(Self {
+            layer: last.first_chunk().copied().map_or(0, u32::from_be_bytes),
+            start: bits.start.try_into().ok()?,
+            end: bits.end.try_into().ok()?,
+        })
+    }
+
+    /// Decodes a name, or returns `None` if it is not a place.
+    pub(crate) fn read(name: &[u8]) -> Option<Self> {
+        let [layer, [0, 0, 0, 0], start, end] = name.as_chunks::<4>().0 else {
+            return None;
+        };
+        let place = Self {
+            layer: u32::from_be_bytes(*layer),
+            start: u32::from_be_bytes(*start),
+            end: u32::from_be_bytes(*end),
+        };
+        (place.layer >= Self::LAYER_MIN).then_some(place)
+    }
+
+    pub(crate) fn name(self) -> Name {
+        (u128::from(self.layer) << 96 | u128::from(self.start) << 32 | u128::from(self.end))
+            .to_be_bytes()
+    }
+
+    pub(crate) fn in_next_layer(self) -> Self {
+        Self {
+            layer: self.layer.saturating_add(1).max(Self::LAYER_MIN),
+            ..self
+        }
+    }
+
+    /// Whether no later patch changes these bits, given the names of the `next` patch and of the `last` one.
+    pub(crate) fn is_on_top(self, next: Option<&[u8]>, last: &[u8]) -> bool {
+        let is_beyond = |name: &[u8]| Self::read(name).is_some_and(|it| it.start >= self.end);
+        Self::read(last).is_some_and(|last| last.layer == self.layer) && next.is_none_or(is_beyond)
+    }
 }
 
 /// Returns an encoded patch of at least this size that changes nothing. Readers ignore the bytes after `bits`.

@@ -1,7 +1,6 @@
 //! Dispatch table of the commands on bits.
 
 use super::{combine, field, range};
-use crate::env::Env;
 use crate::refusal::Done;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply};
@@ -11,16 +10,15 @@ pub(crate) fn run(
     id: CommandId,
     args: &[&[u8]],
     draft: &mut Draft<'_>,
-    env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Option<Done> {
     Some(match id {
-        CommandId::SetBit => super::setbit(args, draft, env, reply),
+        CommandId::SetBit => super::setbit(args, draft, reply),
         CommandId::GetBit => super::getbit(args, draft, reply),
         CommandId::BitCount => range::bitcount(args, draft, reply),
         CommandId::BitPos => range::bitpos(args, draft, reply),
         CommandId::BitOp => combine::bitop(args, draft, reply),
-        CommandId::BitField => field::bitfield(args, draft, env, reply),
+        CommandId::BitField => field::bitfield(args, draft, reply),
         CommandId::BitFieldRo => field::bitfield_ro(args, draft, reply),
         _ => return None,
     })

@@ -2,7 +2,6 @@
 
 use super::position;
 use crate::argument::{integer, is, keyword};
-use crate::env::Env;
 use crate::refusal::{Done, Refusal};
 use crate::string::length_at;
 use tandem_merge::{Draft, Patch};
@@ -166,12 +165,7 @@ impl FieldOperation {
     }
 
     /// Runs the operation and returns its result, or `None` on overflow with `OVERFLOW FAIL`.
-    fn run(
-        &self,
-        draft: &mut Draft<'_>,
-        key: &[u8],
-        env: &Env<'_>,
-    ) -> Result<Option<i64>, Refusal> {
+    fn run(&self, draft: &mut Draft<'_>, key: &[u8]) -> Result<Option<i64>, Refusal> {
         let old = self.field.read(draft, key);
         let wanted = match self.action {
             Action::Get => return Ok(Some(old)),
@@ -182,19 +176,15 @@ impl FieldOperation {
         let Some(new) = self.field.fit(wanted, self.overflow) else {
             return Ok(None);
         };
-        if new != old || env.concurrency.records_repeated_writes() {
-            draft.patch(key, self.field.patch(new))?;
+        let patch = self.field.patch(new);
+        if new == old {
+            draft.repeat(|draft| draft.patch(key, patch)).transpose()?;
+        } else {
+            draft.patch(key, patch)?;
         }
         let is_set = matches!(self.action, Action::Set(_));
         Ok(Some(if is_set { old } else { new }))
     }
-}
-
-/// Reads the fields that the operations of a `BITFIELD` name. Returns `None` if they are invalid.
-pub(super) fn read_fields(key: &[u8], words: &[&[u8]], draft: &Draft<'_>) -> Option<Vec<i64>> {
-    let operations = FieldOperation::parse_all(words).ok()?;
-    let values = operations.iter().map(|one| one.field.read(draft, key));
-    Some(values.collect())
 }
 
 /// Writes the results of read-only operations.
@@ -214,12 +204,7 @@ fn answer(
 
 /// `BITFIELD key [GET encoding offset | [OVERFLOW WRAP | SAT | FAIL] (SET encoding offset value | INCRBY
 /// encoding offset increment)] ...`
-pub(super) fn bitfield(
-    args: &[&[u8]],
-    draft: &mut Draft<'_>,
-    env: &Env<'_>,
-    reply: &mut Reply<'_>,
-) -> Done {
+pub(super) fn bitfield(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let operations = FieldOperation::parse_all(&args[2..])?;
     let Some(last) = operations
         .iter()
@@ -237,7 +222,7 @@ pub(super) fn bitfield(
     }
     reply.array(operations.len());
     for operation in &operations {
-        match operation.run(draft, key, env)? {
+        match operation.run(draft, key)? {
             Some(number) => reply.integer(number),
             None => reply.null(),
         }

@@ -16,8 +16,8 @@ pub(super) struct Filter<'k> {
     pub(super) key: &'k [u8],
     /// Never empty. Each has the items of all writers, and new ones go to the last.
     pub(super) layers: SmallVec<[Layer; 4]>,
-    /// Items that the local writer has added to the last layer.
-    own_items: u64,
+    /// Items that the local writer has added to each layer.
+    own_items: SmallVec<[u64; 4]>,
 }
 
 impl<'k> Filter<'k> {
@@ -30,7 +30,7 @@ impl<'k> Filter<'k> {
                 plan,
                 items: 0
             }],
-            own_items: 0,
+            own_items: smallvec![0],
         }
     }
 
@@ -56,14 +56,14 @@ impl<'k> Filter<'k> {
             }
         }
         found.sort_by_key(|(layer, _)| (layer.number, layer.plan.capacity));
-        match found.last() {
-            Some((_, own_items)) => Self {
-                key,
-                own_items: *own_items,
-                layers: found.iter().map(|(layer, _)| *layer).collect(),
-            },
-            // An import writes the bits first.
-            None => Self::new(key, Plan::DEFAULT),
+        // An import writes the bits first.
+        if found.is_empty() {
+            return Self::new(key, Plan::DEFAULT);
+        }
+        Self {
+            key,
+            layers: found.iter().map(|(layer, _)| *layer).collect(),
+            own_items: found.iter().map(|(_, items)| *items).collect(),
         }
     }
 
@@ -78,7 +78,12 @@ impl<'k> Filter<'k> {
 
     /// Whether a layer has all bits of an item.
     pub(super) fn contains(&self, draft: &Draft<'_>, hash: Hash) -> bool {
-        self.layers.iter().rev().any(|layer| {
+        self.find(draft, hash).is_some()
+    }
+
+    /// Returns the index of the last layer that has all bits of an item.
+    fn find(&self, draft: &Draft<'_>, hash: Hash) -> Option<usize> {
+        self.layers.iter().rposition(|layer| {
             layer.plan.bits(hash).all(|(block, bit)| {
                 let value = draft.element(self.key, Kind::Bloom, &block_name(layer.number, block));
                 value.is_some_and(|value| bits_of(&value) & bit != 0)
@@ -93,14 +98,15 @@ impl<'k> Filter<'k> {
         hash: Hash,
         env: &Env<'_>,
     ) -> Result<bool, Refusal> {
-        if self.contains(draft, hash) {
+        if let Some(index) = self.find(draft, hash) {
+            draft.repeat(|draft| self.write_item(draft, index, hash, env));
             return Ok(false);
         }
-        let mut last = self.last();
+        let last = self.last();
         // Two masters that cannot reach each other must not overfill a layer.
         let has_used_share = !env.concurrency.allows_full_layers()
             && last.plan.expansion > 0
-            && self.own_items >= last.plan.capacity.div_ceil(2);
+            && self.own_items[self.layers.len() - 1] >= last.plan.capacity.div_ceil(2);
         if last.items >= last.plan.capacity || has_used_share {
             if last.plan.expansion == 0 {
                 return Err(Refusal::Message(FILTER_FULL));
@@ -109,27 +115,30 @@ impl<'k> Filter<'k> {
             let plan = plan.ok_or(Refusal::Message(
                 "the filter cannot grow any further; add the item to another one",
             ))?;
-            last = Layer {
+            self.layers.push(Layer {
                 number: last.number + 1,
                 plan,
                 items: 0,
-            };
-            self.layers.push(last);
-            self.own_items = 0;
+            });
+            self.own_items.push(0);
         }
-        for (block, bit) in last.plan.bits(hash) {
-            layer::set_bits(self.key, (last.number, block), bit, draft);
-        }
-        self.own_items += 1;
-        Layer {
-            items: self.own_items,
-            ..last
-        }
-        .write(self.key, env.distinct_writer(draft), draft);
-        if let Some(last) = self.layers.last_mut() {
-            last.items += 1;
-        }
+        let index = self.layers.len() - 1;
+        self.layers[index].items += 1;
+        self.own_items[index] += 1;
+        self.write_item(draft, index, hash, env);
         Ok(true)
+    }
+
+    /// Writes all that a lookup of an item needs: its bits in the layer at `index`, and that layer's description.
+    fn write_item(&self, draft: &mut Draft<'_>, index: usize, hash: Hash, env: &Env<'_>) {
+        let own = Layer {
+            items: self.own_items[index],
+            ..self.layers[index]
+        };
+        for (block, bit) in own.plan.bits(hash) {
+            layer::set_bits(self.key, (own.number, block), bit, draft);
+        }
+        own.write(self.key, env.distinct_writer(draft), draft);
     }
 
     /// Returns a range of the bytes of a layer, without keeping its pages in memory.

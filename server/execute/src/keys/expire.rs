@@ -8,8 +8,8 @@
 use crate::expiry::conditions::Conditions;
 use crate::expiry::{Present, TimeForm, TimeLeft, expire_at, ttl_reply};
 use crate::refusal::Done;
-use tandem_merge::Draft;
 use tandem_merge::stamp::ms_of;
+use tandem_merge::{Draft, NEVER};
 use tandem_proto::Reply;
 
 /// `EXPIRE key seconds [NX | XX] [GT | LT]` and its relatives.
@@ -61,6 +61,10 @@ pub(crate) fn ttl(
 
 /// `PERSIST key`
 pub(crate) fn persist(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
-    reply.integer(draft.persist(args[1]).into());
+    let had_expiry = draft.persist(args[1]);
+    if !had_expiry {
+        draft.repeat(|draft| draft.expire(args[1], NEVER));
+    }
+    reply.integer(had_expiry.into());
     Ok(())
 }

@@ -1,29 +1,89 @@
 //! The right to fold the patches of a string into its value (merge-model.md, rule 18).
 //!
-//! Of two concurrent values one is lost, but a patch survives a concurrent value. So one writer at a time may fold, and
-//! all others write patches. That writer may be idle or gone, so the right moves on as patches accumulate:
+//! Of two concurrent values one is lost, but a patch survives a concurrent value. So only the owner folds, and all
+//! other writers add patches. The owner may be idle, so another master can take the string over:
 //!
 //! ```text
-//! patches   0         1T        2T          3T        4T           5T        T: the length of a turn
-//! right     | owner   | none    | writer of | none    | writer of  | ...
-//!           |         |         | patch 0   |         | patch 2T   |
+//! claimant   writes a claim ──┐                                ┌─▶ folds, which removes the claim
+//! others                      └─▶ stop folding, write a record ┘
 //! ```
 //!
-//! The pauses keep two writers from folding at once while patches are on their way.
+//! Those records follow all values that their writers have folded, so the claimant's value is concurrent with none.
 
-use crate::cell::rank;
-use crate::collection::rows::Rows;
+use crate::cell::{Cell, Sibling, rank};
 use crate::concurrency::Concurrency;
 use crate::effect::Kind;
 use crate::object::{Object, Table};
-use crate::origin::{Origin, Origins};
-use crate::patch;
+use crate::origin::{Dot, Heir, Origin, Origins};
+use crate::patch::{self, Patch};
+use crate::stamp::{Stamp, ms_of};
 
-/// Minimum number of patches in a turn.
-const TURN_PATCHES_MIN: usize = 1_024;
+/// Time after which a claim may be replaced, because its writer may be idle or its confirmation lost.
+const CLAIM_TIMEOUT_MS: u64 = 2_000;
 
-/// Bytes of a value for which a turn has one patch, so that folding becomes due during the owner's turn.
-const VALUE_BYTES_PER_PATCH: usize = 32;
+/// Number of times that the timeout doubles, so that slow writers and links finish a takeover, too.
+const DOUBLINGS_MAX: u64 = 10;
+
+/// The local origin as the writer of a patch.
+#[derive(Clone, Copy)]
+pub(super) struct Patcher<'a> {
+    pub(super) own: Origin,
+    pub(super) concurrency: Concurrency,
+    pub(super) origins: &'a Origins,
+    /// Whether every other master has observed a local record.
+    pub(super) is_confirmed: &'a dyn Fn(Dot) -> bool,
+}
+
+impl<'a> Patcher<'a> {
+    fn heir(self) -> Option<&'a Heir> {
+        let heir = self.origins.heir()?;
+        // Other masters may have joined since the heir was determined.
+        let is_current = heir.is_shared || self.concurrency != Concurrency::Always;
+        (heir.origin == self.own && is_current).then_some(heir)
+    }
+
+    fn has_written(self, dot: Dot) -> bool {
+        self.origins.named(dot.origin) == self.own
+    }
+}
+
+/// The latest claim to a string.
+#[derive(Clone, Copy)]
+struct Claim {
+    dot: Dot,
+    stamp: Stamp,
+    /// Number of earlier claims that have failed, up to [`DOUBLINGS_MAX`].
+    failures: u64,
+    /// Whether there are concurrent claims.
+    is_contested: bool,
+}
+
+impl Claim {
+    fn of(object: &Object, origins: &Origins) -> Option<Self> {
+        let cell = object.cell(Kind::String, &patch::CLAIM, origins);
+        let latest = winner(&cell, origins)?;
+        let Patch::Bits { bits, .. } = Patch::decode(latest.value)? else {
+            return None;
+        };
+        Some(Self {
+            dot: latest.dot,
+            stamp: latest.stamp,
+            failures: bits.min(DOUBLINGS_MAX),
+            is_contested: cell.dots.len() > 1,
+        })
+    }
+
+    fn may_be_replaced(self, patcher: Patcher<'_>, now: Stamp) -> bool {
+        let age_ms = ms_of(now).saturating_sub(ms_of(self.stamp));
+        (self.is_contested && patcher.has_written(self.dot))
+            || age_ms > CLAIM_TIMEOUT_MS << self.failures
+    }
+}
+
+fn winner<'c, 'v>(cell: &'c Cell<'v>, origins: &Origins) -> Option<&'c Sibling<'v>> {
+    let writes = cell.dots.iter();
+    writes.max_by_key(|one| rank(one.dot, one.stamp, origins))
+}
 
 /// The value and the patches of a stored string. The default is a missing key.
 #[derive(Default)]
@@ -33,26 +93,27 @@ pub(super) struct StoredString<'o> {
     /// Memory of the patches. Concurrent values do not count, or two masters would keep answering each other's whole
     /// values with whole values.
     pub(super) patch_bytes: usize,
+    pub(super) patch_count: usize,
     /// The writer of the winning value.
     author: Option<Origin>,
+    /// Always `None` for a sole master.
+    claim: Option<Claim>,
     /// The value, if there is one, and the patches. `None` without patches.
-    rows: Option<&'o Rows>,
-    patch_count: usize,
+    table: Option<&'o Table>,
 }
 
 impl<'o> StoredString<'o> {
-    pub(super) fn of(object: &'o Object, origins: &Origins) -> Self {
-        let values = object.cell(Kind::String, &[], origins).dots;
-        let winner = values
-            .iter()
-            .max_by_key(|one| rank(one.dot, one.stamp, origins));
+    pub(super) fn of(object: &'o Object, patcher: Patcher<'_>) -> Self {
+        let origins = patcher.origins;
+        let values = object.cell(Kind::String, &[], origins);
+        let lengths = values.dots.iter().map(|one| one.value.len());
         let mut stored = Self {
-            value_bytes: values.iter().map(|one| one.value.len()).max().unwrap_or(0),
-            author: winner.map(|one| origins.named(one.dot.origin)),
-            rows: object.patched(Kind::String).map(Table::shown),
+            value_bytes: lengths.max().unwrap_or(0),
+            author: winner(&values, origins).map(|one| origins.named(one.dot.origin)),
+            table: object.patched(Kind::String),
             ..Self::default()
         };
-        if let Some(rows) = stored.rows {
+        if let Some(rows) = stored.table.map(Table::shown) {
             let value = rows.iter().next().filter(|row| row.name.is_empty());
             stored.patch_count = rows.len();
             stored.patch_bytes = rows.heap_bytes();
@@ -60,53 +121,63 @@ impl<'o> StoredString<'o> {
                 stored.patch_count -= 1;
                 stored.patch_bytes = stored.patch_bytes.saturating_sub(value.bytes());
             }
+            if patcher.concurrency == Concurrency::Always {
+                stored.claim = Claim::of(object, origins);
+            }
         }
         stored
     }
 
     /// Returns the name of the last patch.
     pub(super) fn last_name(&self) -> Option<&'o [u8]> {
-        Some(self.rows?.iter().next_back()?.name)
+        Some(self.table?.shown().iter().next_back()?.name)
     }
 
-    /// Whether it is the turn of `own` to write the whole value.
-    pub(super) fn may_fold(
-        &self,
-        own: Origin,
-        concurrency: Concurrency,
-        origins: &Origins,
-    ) -> bool {
-        let turn_patches = TURN_PATCHES_MIN.max(self.value_bytes / VALUE_BYTES_PER_PATCH);
-        match self.patch_count / turn_patches {
-            0 => self.is_owned_by(own, concurrency, origins),
-            turn if turn.is_multiple_of(2) => self
-                .patch_name((turn - 2) * turn_patches)
-                .is_some_and(|name| patch::is_written_by(name, own.incarnation)),
-            _ => false,
+    /// Returns the name of the first patch that sorts after `name`.
+    pub(super) fn next_name(&self, name: &[u8], origins: &Origins) -> Option<&'o [u8]> {
+        let table = self.table?;
+        let index = table.between((name, name), origins).end;
+        table.shown().at(index).map(|(next, _)| next)
+    }
+
+    /// Whether the local origin can write the whole value without meeting another writer's fold.
+    pub(super) fn may_fold(&self, patcher: Patcher<'_>) -> bool {
+        match self.claim {
+            Some(claim) => {
+                !claim.is_contested
+                    && patcher.has_written(claim.dot)
+                    && (patcher.is_confirmed)(claim.dot)
+            }
+            None => !patcher.concurrency.is_possible() || self.is_owned_by(patcher),
         }
     }
 
-    fn patch_name(&self, index: usize) -> Option<&'o [u8]> {
-        let rows = self.rows?;
-        let (name, _) = rows.at(rows.len() - self.patch_count + index)?;
-        Some(name)
+    /// Returns the patch with which the local origin claims the string, unless it has to wait.
+    pub(super) fn next_claim(&self, patcher: Patcher<'_>, now: Stamp) -> Option<Patch<'static>> {
+        if patcher.concurrency != Concurrency::Always || patcher.heir().is_none() {
+            return None;
+        }
+        let failures = match self.claim {
+            None => 0,
+            Some(claim) if claim.may_be_replaced(patcher, now) => claim.failures + 1,
+            Some(_) => return None,
+        };
+        Some(Patch::Bits {
+            offset: 0,
+            count: 0,
+            bits: failures,
+        })
     }
 
-    fn is_owned_by(&self, own: Origin, concurrency: Concurrency, origins: &Origins) -> bool {
+    fn is_owned_by(&self, patcher: Patcher<'_>) -> bool {
+        let own = patcher.own;
         if self.author == Some(own) {
             return true;
         }
-        let Some(heir) = origins.heir().filter(|heir| heir.origin == own) else {
-            return false;
-        };
-        // Other masters have joined since the heir was determined.
-        if concurrency == Concurrency::Always && !heir.is_shared {
-            return false;
-        }
-        match self.author {
+        patcher.heir().is_some_and(|heir| match self.author {
             Some(author) if author.server_id == own.server_id => author.epoch <= own.epoch,
             Some(author) if heir.members.contains(&author.server_id) => false,
             _ => heir.is_first,
-        }
+        })
     }
 }

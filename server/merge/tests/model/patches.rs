@@ -6,6 +6,7 @@ use tandem_merge::hyperloglog::HyperLogLog;
 use tandem_merge::origin::Heir;
 use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::site::Site;
+use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{CellId, Concurrency, Draft, Kind, NEVER, Number, Object, Patch};
 
 const KEY: &[u8] = b"k";
@@ -211,7 +212,11 @@ fn no_raised_register_is_lost() {
 
 /// Sets a bit as one of several masters.
 fn set_bit(site: &mut Site, offset: usize) {
-    write(site, 1, |draft| {
+    set_bit_at(site, 1, offset);
+}
+
+fn set_bit_at(site: &mut Site, now: u64, offset: usize) {
+    write(site, now, |draft| {
         draft.set_concurrency(Concurrency::Always);
         let bit = Patch::Bits {
             offset,
@@ -268,20 +273,90 @@ fn a_successor_folds_only_once_it_is_the_heir() {
     assert_eq!(shown(&site, 1), [0xc0]);
 }
 
+fn heartbeat(site: &mut Site) {
+    let incarnation = u64::from(site.server_id);
+    site.write(1, &mut || incarnation, None, true, &[]);
+}
+
 #[test]
-fn one_writer_takes_over_from_an_idle_owner() {
+fn a_writer_takes_over_once_all_masters_have_seen_its_claim() {
     let mut sites = sites();
-    write(&mut sites[0], 1, |draft| draft.set(KEY, &[0], NEVER));
-    converge(&mut sites, 1);
-    for offset in 0..2_048 {
-        set_bit(&mut sites[1], offset);
+    sites.iter_mut().for_each(make_heir);
+    for offset in 0..6_000 {
+        set_bit(&mut sites[offset % 2], offset);
+    }
+    for (witness, patches) in [(0, 3_001), (2, 0)] {
+        converge(&mut sites, 1);
+        heartbeat(&mut sites[witness]);
+        converge(&mut sites, 1);
+        set_bit(&mut sites[1], 5_999);
+        assert_eq!(patch_count(&sites[1]), patches);
+    }
+    set_bit(&mut sites[0], 6_000);
+    let string = converge(&mut sites, 1);
+    assert_eq!(string[..750], [0xff; 750]);
+    assert_eq!(string[750..], [0x80]);
+}
+
+#[test]
+fn no_bit_is_lost_while_masters_compete_for_a_string() {
+    for seed in 0..30 {
+        let mut random = Random::new(seed);
+        let mut sites = sites();
+        sites.iter_mut().for_each(make_heir);
+        let step_ms = random.pick(&[1, 100, 10_000]);
+        for offset in 0..800 {
+            let at = random.below(3);
+            set_bit_at(
+                &mut sites[at],
+                stamp_of_ms(1 + offset as u64 * step_ms),
+                offset,
+            );
+            if random.chance(0.15) {
+                let from = (at + 1 + random.below(2)) % 3;
+                take(&mut sites, at, from, random.chance(0.2));
+                heartbeat(&mut sites[at]);
+            }
+        }
+        assert_eq!(converge(&mut sites, 1), [0xff; 100], "seed {seed}");
+    }
+}
+
+#[test]
+fn changes_to_the_same_bits_replace_each_other_during_a_cut() {
+    let [mut site, ..] = sites();
+    for round in 0..5_000 {
+        set_bit(&mut site, round % 16);
+    }
+    assert_eq!(patch_count(&site), 1_024 + 16);
+    assert_eq!(shown(&site, 1), [0xff; 2]);
+}
+
+#[test]
+fn overlapping_patches_apply_in_order_in_transactions_of_any_size() {
+    let mut random = Random::new(1);
+    let mut sites = sites();
+    for size in [1_500, 1_500].into_iter().chain([1, 5].repeat(100)) {
+        let at = random.below(3);
+        take(&mut sites, at, (at + 1) % 3, random.chance(0.1));
+        let mut plain = shown(&sites[at], 1);
+        write(&mut sites[at], 1, |draft| {
+            draft.set_concurrency(Concurrency::Always);
+            for _ in 0..size {
+                let change = Patch::Bits {
+                    offset: random.below(64),
+                    count: random.pick(&[1, 1, 1, 8]),
+                    bits: random.below(256) as u64,
+                };
+                change.apply(&mut plain);
+                draft.patch(KEY, change).unwrap();
+                assert_eq!(draft.substring(KEY, 0..plain.len()), plain);
+            }
+        });
+        assert_eq!(shown(&sites[at], 1), plain);
+        assert!(patch_count(&sites[at]) > 0);
     }
     converge(&mut sites, 1);
-    for offset in 2_048..2_072 {
-        set_bit(&mut sites[offset % 3], offset);
-    }
-    assert_eq!(converge(&mut sites, 1), [0xff; 259]);
-    assert_eq!(patch_count(&sites[0]), 16);
 }
 
 #[test]

@@ -60,6 +60,7 @@ pub(super) fn run(
     turn.effects.clear();
     let notifier = &server.frontend.notifier;
     let (mut before, start) = (None, reply.written().len());
+    let mut has_only_repeats = false;
     let has_run = locked.read(|view| {
         before = notifier.snapshot(spec, args, view);
         let object = view.present();
@@ -92,6 +93,7 @@ pub(super) fn run(
         } else {
             let mut draft = view.draft();
             execute(spec, args, &mut draft, &mut env, reply);
+            has_only_repeats = draft.has_only_repeats();
             draft.finish(effects);
         }
         true
@@ -114,7 +116,7 @@ pub(super) fn run(
             database: locked.number(),
             spec,
             args,
-            has_changed: receipt.is_some(),
+            has_changed: receipt.is_some() && !has_only_repeats,
         };
         notifier.publish_if_read(locked.read(|view| ran.events(&before, view)));
     }
@@ -191,14 +193,15 @@ fn lock_by_content<'d>(
     }
 }
 
-/// Runs a command on locked keys. `turn.effects` contains the changes to be committed.
+/// Runs a command on locked keys. `turn.effects` contains the writes to be committed. Returns whether they
+/// change anything for clients.
 pub(super) fn run_on(
     view: &LockedView<'_, '_>,
     spec: &'static CommandSpec,
     args: &[&[u8]],
     reply: &mut Reply<'_>,
     turn: &mut Turn,
-) {
+) -> bool {
     turn.effects.clear();
     let (now, mut draft) = (view.now(), view.draft());
     let random = &mut turn.random;
@@ -212,7 +215,9 @@ pub(super) fn run_on(
         random: &mut draw,
     };
     execute(spec, args, &mut draft, &mut env, reply);
+    let has_only_repeats = draft.has_only_repeats();
     draft.finish(&mut turn.effects);
+    !turn.effects.is_empty() && !has_only_repeats
 }
 
 fn several(
@@ -238,11 +243,12 @@ fn several(
     let locked = database.lock_keys(keys(), turn.now)?;
     let mut locked = lock_by_content(database, locked, spec, args)?;
     let notifier = &server.frontend.notifier;
+    let mut has_changed = true;
     let (before, large) = locked.read(|view| {
         let before = notifier.snapshot(spec, args, view);
         let large = LargeGroup::destroyed_by(spec.id, args, &view.draft());
         if large.is_none() {
-            run_on(view, spec, args, reply, turn);
+            has_changed = run_on(view, spec, args, reply, turn);
         }
         (before, large)
     })?;
@@ -254,7 +260,7 @@ fn several(
         database: locked.number(),
         spec,
         args,
-        has_changed: large.is_some() || !turn.effects.is_empty(),
+        has_changed,
     };
     match commit(&mut locked, session, turn) {
         Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {

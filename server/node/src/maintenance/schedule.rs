@@ -8,6 +8,7 @@ use crate::instance::identity::{StoredRole, Target};
 use crate::replication::heartbeats;
 use crate::state::server::Server;
 use crate::stats::latency::LatencyEvent;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
@@ -68,6 +69,28 @@ pub(crate) fn run(server: &Arc<Server>) {
     }
 }
 
+/// Confirms claims to strings without waiting for the next second, because their patches accumulate meanwhile.
+fn confirm_claims(server: &Server) {
+    let mut awaited = BTreeSet::new();
+    for database in server.instance.store.opened() {
+        if database.take_owed_confirmation() {
+            awaited.insert(database.number);
+        }
+    }
+    if !awaited.is_empty() {
+        write_heartbeats(server, &awaited);
+    }
+}
+
+fn write_heartbeats(server: &Server, awaited: &BTreeSet<u32>) {
+    if let Some(links) = server.links()
+        && !server.failover.is_running()
+        && heartbeats::write(&server.instance, links, awaited, &server.upkeep.counts)
+    {
+        server.log_grew();
+    }
+}
+
 struct Scheduler<'s> {
     server: &'s Arc<Server>,
     sweeper: Sweeper,
@@ -112,6 +135,7 @@ impl Scheduler<'_> {
             }
         }
         server.refresh_link_health();
+        confirm_claims(server);
         crate::import::control::review(server);
         server.tracker.evict(EVICTED_PER_ROUND);
         // If this primary may have been replaced, the new one may have extended the expiry of these keys.
@@ -176,12 +200,7 @@ impl Scheduler<'_> {
         }
         instance.store.review_remnants();
         let awaited = std::mem::take(&mut self.awaited).awaited;
-        if let Some(links) = server.links()
-            && !server.failover.is_running()
-            && heartbeats::write(instance, links, &awaited, &server.upkeep.counts)
-        {
-            server.log_grew();
-        }
+        write_heartbeats(server, &awaited);
         let commands = server.stats.commands_total();
         let rate = commands.saturating_sub(self.commands);
         server

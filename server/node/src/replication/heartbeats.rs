@@ -31,8 +31,8 @@ impl HeartbeatCounts {
     }
 }
 
-/// Writes the required heartbeats. To be called once a second. `awaited` contains databases in
-/// which the removal of expired keys needs one. Returns whether any was written.
+/// Writes the required heartbeats. To be called at least once a second. `awaited` contains databases in
+/// which the removal of expired keys or a claim to a string needs one. Returns whether any was written.
 pub(crate) fn write(
     instance: &Instance,
     links: &Links,

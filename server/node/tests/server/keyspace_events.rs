@@ -308,8 +308,13 @@ fn a_primary_with_a_replica_does_not_announce_repeated_members() {
         "BITFIELD s SET u8 0 1",
         "BITFIELD s SET u8 8 0",
         "SETBIT s 7 0",
+        "BITFIELD s SET u8 0 5 SET u8 0 0",
+        "PERSIST s",
+        "DEL s",
+        "PFADD s a",
+        "PFADD s a",
         "DEL s",
     ];
-    let events = "sadd del zadd zadd del zadd del setbit setbit setbit del";
+    let events = "sadd del zadd zadd del zadd del setbit setbit setbit setbit del pfadd del";
     assert_stream_events(&primary, &lines, events);
 }

@@ -2,6 +2,7 @@
 
 use super::support::{Site, bulk, converged, pair, primary_with_replica, until, wait_for_link};
 use tandem_proto::status::Role;
+use tandem_proto::value::Value;
 
 fn state(site: &Site) -> Option<String> {
     site.client().info("doublemaster", "repl_state")
@@ -142,4 +143,22 @@ fn a_rename_from_before_the_pair_reaches_the_other_master() {
     converged(&one, &two);
     let lengths = ["a", "b"].map(|key| two.client().integer(&["HLEN", key]));
     assert_eq!(lengths, [1, 100]);
+}
+
+#[test]
+fn a_master_takes_over_the_bitmap_of_an_idle_peer() {
+    let (one, two) = pair(&[]);
+    one.client().ok(&["SET", "k", ""]);
+    converged(&one, &two);
+    let mut client = two.client();
+    for byte in 0..500 {
+        client.call(&["SETBIT", "k", &(8 * byte + 1).to_string(), "1"]);
+    }
+    until("the patches are folded", || {
+        client.call(&["SETBIT", "k", "1", "1"]);
+        let usage = client.call(&["MEMORY", "USAGE", "k"]);
+        matches!(usage, Value::Integer(..1_000))
+    });
+    converged(&one, &two);
+    assert_eq!(one.client().call(&["GET", "k"]), bulk(&"@".repeat(500)));
 }

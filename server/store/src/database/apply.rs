@@ -13,6 +13,7 @@ use tandem_merge::codec::DecodeError;
 use tandem_merge::effect::{has_copies, is_flush};
 use tandem_merge::history::Admission;
 use tandem_merge::overruled::Found;
+use tandem_merge::patch::is_claim;
 use tandem_merge::{
     Context, Dot, Effect, EffectReader, History, Origin, OriginIndex, RecordHeader, Row,
     VersionVector,
@@ -137,7 +138,7 @@ impl Database {
         let survey = is_flush(effects)
             .then(|| Survey::for_record(self, &header))
             .flatten();
-        let (mut guards, has_watermarks) = lock_effects(&self.cells, effects)?;
+        let (mut guards, awaited) = lock_effects(&self.cells, effects)?;
         if let Some(survey) = survey {
             survey.finish(self, &mut guards);
         }
@@ -198,9 +199,7 @@ impl Database {
             self.cells.has_ready.store(true, Ordering::Release);
         }
         self.has_news.store(true, Ordering::Release);
-        if has_watermarks {
-            self.owes_heartbeat.store(true, Ordering::Release);
-        }
+        self.note_awaited(awaited);
         if has_numbering {
             drop(guards);
             self.announce_numbering();
@@ -219,6 +218,15 @@ impl Database {
         }
     }
 
+    fn note_awaited(&self, awaited: Awaited) {
+        if awaited.has_watermarks {
+            self.owes_heartbeat.store(true, Ordering::Release);
+        }
+        if awaited.has_claim {
+            self.owes_confirmation.store(true, Ordering::Release);
+        }
+    }
+
     /// Whether a record has removed contributions to counters since the last call. Its writer keeps them until a local
     /// record shows that the removal was seen.
     pub fn take_owed_heartbeat(&self) -> bool {
@@ -231,19 +239,27 @@ pub(crate) fn is_at_writer_state(history: &History, header: &RecordHeader) -> bo
     !history.vv.has_holes() && matches!(history.context(header), Context::Everything)
 }
 
-/// Locks and loads the keys of these effects. Also returns whether any has watermarks. Fails for an invalid effect,
-/// before anything is changed.
+/// The reasons for which the writer of a record waits until others have observed it.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Awaited {
+    has_watermarks: bool,
+    has_claim: bool,
+}
+
+/// Locks and loads the keys of these effects. Fails for an invalid effect, before anything is changed.
 pub(crate) fn lock_effects<'c>(
     cells: &'c crate::cells::Cells,
     effects: &[u8],
-) -> Result<(Guards<'c>, bool), StoreError> {
+) -> Result<(Guards<'c>, Awaited), StoreError> {
     let mut reader = EffectReader::new(effects);
     let mut keys: smallvec::SmallVec<[&[u8]; 4]> = smallvec::SmallVec::new();
-    let (mut whole, mut has_watermarks) = (false, false);
+    let mut whole = false;
+    let mut awaited = Awaited::default();
     let mut only_replaces = true;
     while let Some(effect) = reader.next_effect()? {
         only_replaces &= is_replacement(&effect);
-        has_watermarks |= !effect.watermarks().is_empty();
+        awaited.has_claim |= is_claim(&effect);
+        awaited.has_watermarks |= !effect.watermarks().is_empty();
         effect.watermarks().for_each(|_, _, _| {})?;
         if let Effect::Copy { source, .. } = effect {
             keys.push(source);
@@ -259,7 +275,7 @@ pub(crate) fn lock_effects<'c>(
         for key in keys {
             cells.load_into(&mut guards, key)?;
         }
-        return Ok((guards, has_watermarks));
+        return Ok((guards, awaited));
     }
     let guards = match keys.as_slice() {
         [key] if only_replaces => {
@@ -269,5 +285,5 @@ pub(crate) fn lock_effects<'c>(
         [key] => cells.lock_one(hash_key(key), key)?,
         _ => cells.lock_keys(keys.into_iter())?,
     };
-    Ok((guards, has_watermarks))
+    Ok((guards, awaited))
 }

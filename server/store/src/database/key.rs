@@ -8,7 +8,7 @@ use crate::hash::hash_key;
 use crate::stripe::Stripe;
 use crate::tree::ReadScope;
 use tandem_merge::{
-    Draft, Effect, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp, Watermarks,
+    Dot, Draft, Effect, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp, Watermarks,
 };
 
 /// One key locked for one command. Its object is only accessible within [`read`](Self::read).
@@ -25,6 +25,7 @@ pub struct LockedKey<'d, 'k> {
 /// The object of a locked key. An unreadable leaf appears to be empty, and fails [`LockedKey::read`].
 #[derive(Debug)]
 pub struct KeyView<'v> {
+    database: &'v Database,
     scope: &'v ReadScope,
     stripe: &'v Stripe,
     key: &'v [u8],
@@ -128,6 +129,7 @@ impl<'d> LockedKey<'d, '_> {
         let KeyGuard { stripe, bucket, .. } = &self.guard;
         let result = ReadScope::run(|scope| {
             read(&KeyView {
+                database: self.database,
                 scope,
                 stripe,
                 key: self.key,
@@ -161,6 +163,10 @@ impl<'d> LockedKey<'d, '_> {
 }
 
 impl Objects for KeyView<'_> {
+    fn is_confirmed(&self, dot: Dot) -> bool {
+        self.database.commit().history.is_confirmed(dot)
+    }
+
     fn object(&self, key: &[u8]) -> Option<&Object> {
         if key == self.key {
             return self.object;

@@ -425,6 +425,7 @@ impl Database {
             serve_from: AtomicU64::new(serve_from),
             concurrent: AtomicU64::new(0),
             owes_heartbeat: AtomicBool::new(false),
+            owes_confirmation: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             sendings: Mutex::new(0),
             needs_checkpoint: AtomicBool::new(report.damage.is_some() || report.given_up > 0),

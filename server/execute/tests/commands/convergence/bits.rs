@@ -1,6 +1,6 @@
 //! Concurrent changes to different parts of a string all survive (merge-model.md, rule 18).
 
-use crate::world::{SITES, Topology, World};
+use crate::world::{SITES, Topology, World, shown};
 
 /// Sets or clears the lowest bit of a byte, with any of the commands that can.
 fn change(world: &mut World, at: usize, byte: usize, bit: u8) {
@@ -49,14 +49,38 @@ fn each_byte_ends_as_its_only_writer_left_it() {
 }
 
 #[test]
-fn hundreds_of_changes_on_each_side_of_a_cut_survive() {
+fn thousands_of_changes_on_each_side_of_a_cut_survive() {
     for start in ["DEL k", "SET k \0"] {
         let world = &mut World::new(0);
         world.run(0, start);
         world.converge();
-        for byte in 0..500 * SITES {
+        for byte in 0..2_500 * SITES {
             change(world, byte % SITES, byte, 1);
         }
-        assert_string(world, &[1; 500 * SITES]);
+        assert_string(world, &[1; 2_500 * SITES]);
+    }
+}
+
+#[test]
+fn a_write_that_changes_nothing_survives_a_concurrent_removal() {
+    let dense = "PFADD k a b; PFDEBUG TODENSE k";
+    let layered = "BF.RESERVE k 0.001 2; BF.MADD k a b c d e";
+    for (start, removal, repeat, question, expected) in [
+        ("PFADD k a", "DEL k", "PFADD k a", "PFCOUNT k", "1"),
+        (dense, "DEL k", "PFADD k a", "PFCOUNT k", "1"),
+        (layered, "DEL k", "BF.ADD k a", "BF.EXISTS k a", "1"),
+        (layered, "BF.ADD k a", "BF.ADD k a", "BF.CARD k", "5"),
+        ("SET k a", "EXPIRE k 100", "PERSIST k", "TTL k", "-1"),
+        ("SET k a", "DEL k", "PERSIST k", "EXISTS k", "0"),
+    ] {
+        let world = &mut World::new(0);
+        for line in start.split("; ") {
+            world.run(0, line);
+        }
+        world.converge();
+        world.run(0, removal);
+        assert_eq!(shown(&world.run(1, repeat)), "0", "{repeat}");
+        world.converge();
+        assert_eq!(shown(&world.run(0, question)), expected, "{}", world.story);
     }
 }

@@ -2,9 +2,7 @@
 
 use smallvec::SmallVec;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use tandem_execute::{
-    count_named_fields, has_consumer, named_bits, stream_additions, stream_length,
-};
+use tandem_execute::{count_named_fields, has_consumer, stream_additions, stream_length};
 use tandem_merge::{Draft, Kind};
 use tandem_proto::command::CommandId;
 use tandem_store::{KeyView, LockedView};
@@ -23,7 +21,7 @@ pub struct KeyState {
     pub entries: Option<usize>,
     /// Number of entries that were ever added. Read only for `XADD`.
     pub additions: Option<u64>,
-    /// Digest of the members or bits that a command names, if it can write a record without changing any.
+    /// Digest of the members that a command names, if it can write a record without changing any.
     pub members: Option<u64>,
 }
 
@@ -42,11 +40,6 @@ fn digest_members(id: CommandId, args: &[&[u8]], key: &[u8], draft: &Draft<'_>) 
         CommandId::SAdd => (Kind::Set, 1),
         CommandId::ZAdd => (Kind::Zset, 2),
         CommandId::GeoAdd => (Kind::Zset, 3),
-        CommandId::SetBit | CommandId::BitField => {
-            draft.string_length(key)?.hash(&mut digest);
-            named_bits(id, args, draft)?.hash(&mut digest);
-            return Some(digest.finish());
-        }
         _ => return None,
     };
     for member in args.get(2..)?.iter().rev().step_by(step) {
