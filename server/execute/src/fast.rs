@@ -43,10 +43,6 @@ pub fn fast(
         Group::Generic => keys::fast::run(&target, spec.id, args, out, reply),
         _ => types::run_fast(&target, spec, args, env, out, reply),
     };
-    if done.is_none() {
-        // A write can be declined after it has repeated the deadline.
-        out.clear();
-    }
     done.is_some()
 }
 

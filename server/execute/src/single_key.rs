@@ -73,14 +73,6 @@ impl SingleKey<'_> {
         }
     }
 
-    /// Begins a record that writes content, by repeating the deadline of the key.
-    #[inline]
-    fn begin_write(&self, out: &mut EffectWriter) {
-        if out.is_empty() {
-            self.ttl().repeat(self.origins, out);
-        }
-    }
-
     /// Writes an element. The key must be absent or have this type.
     #[inline]
     pub(crate) fn put(
@@ -91,9 +83,7 @@ impl SingleKey<'_> {
         value: &[u8],
         out: &mut EffectWriter,
     ) {
-        let (object, now, origins) = (self.object, self.now, self.origins);
-        self.begin_write(out);
-        direct::put_elements(object, key, kind, &[(name, value)], now, origins, out);
+        direct::put_elements(self.ttl(), key, kind, &[(name, value)], self.origins, out);
     }
 
     /// Writes elements, except those whose old value `stays`, and returns the number of new ones. Returns `None` if a
@@ -126,8 +116,7 @@ impl SingleKey<'_> {
             }
         }
         if !written.is_empty() {
-            self.begin_write(out);
-            direct::put_elements(self.object, key, kind, &written, now, origins, out);
+            direct::put_elements(self.ttl(), key, kind, &written, origins, out);
         }
         if kind == Kind::Hash && !added.is_empty() {
             added.sort_unstable_by_key(|(index, _)| *index);
@@ -147,9 +136,7 @@ impl SingleKey<'_> {
         values: &[&[u8]],
         out: &mut EffectWriter,
     ) -> Option<usize> {
-        let (object, now, origins) = (self.object, self.now, self.origins);
-        self.begin_write(out);
-        direct::push(object, key, side, values, self.own?, now, origins, out)
+        direct::push(self.ttl(), key, side, values, self.own?, self.origins, out)
     }
 
     /// Pops an element from an end of a list. Returns `None` if a draft is needed.
@@ -210,9 +197,16 @@ impl SingleKey<'_> {
         delta: Number,
         out: &mut EffectWriter,
     ) -> Option<Number> {
-        let (object, own) = (self.object, self.own);
-        let (now, origins) = (self.now, self.origins);
-        self.begin_write(out);
-        direct::add(object, key, kind, name, delta, own, now, origins, out).ok()
+        direct::add(
+            self.ttl(),
+            key,
+            kind,
+            name,
+            delta,
+            self.own,
+            self.origins,
+            out,
+        )
+        .ok()
     }
 }

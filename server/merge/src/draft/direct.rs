@@ -3,7 +3,9 @@
 
 use super::addition::{AddError, Addition, addition, parts_with_addition};
 use super::roster::Stored;
+use super::ttl::ObservedTtl;
 use crate::cell::counter::Amount;
+use crate::concurrency::Concurrency;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, Number, Watermarks};
 use crate::object::{Object, Observed};
 use crate::origin::{OriginIndex, Origins};
@@ -53,13 +55,20 @@ impl Operand<'_> {
         &self,
         kind: Kind,
         shown: bool,
+        ttl: ObservedTtl<'_>,
         out: &mut EffectWriter,
     ) -> (Option<&Object>, Stamp) {
         let key = self.key;
         let mut left = self.object;
         let hide = left.map_or(0, |object| object.hidden_upto(self.now));
-        if shown {
+        if shown && hide > 0 {
             self.remove_expired(hide, out);
+            ttl.restore(out);
+        } else if shown {
+            // A command that writes several times repeats the deadline once.
+            if out.is_empty() {
+                ttl.repeat(out);
+            }
         } else if left.take().is_some() {
             self.clear(out);
         }
@@ -124,23 +133,15 @@ pub fn set_string(
 /// `SET KEEPTTL`, `APPEND`, `SETRANGE`: replaces the value of a string without writing its type or TTL. Any other key
 /// becomes a string.
 pub fn replace(
-    object: Option<&Object>,
+    ttl: ObservedTtl<'_>,
     key: &[u8],
     value: &[u8],
-    now: Stamp,
     origins: &Origins,
     out: &mut EffectWriter,
 ) {
+    let ObservedTtl { object, now, .. } = ttl;
     if object.and_then(|object| object.kind(now, origins)) == Some(Kind::String) {
-        put_elements(
-            object,
-            key,
-            Kind::String,
-            &[(&[], value)],
-            now,
-            origins,
-            out,
-        );
+        put_elements(ttl, key, Kind::String, &[(&[], value)], origins, out);
         return;
     }
     let shown = object.filter(|object| object.kind(now, origins).is_some());
@@ -153,14 +154,14 @@ pub fn replace(
 /// `HSET`, `SADD`, `ZADD` of one or more elements with distinct names. Returns false if the key has another type.
 /// [`place_fields`] has to follow for the new fields of a hash.
 pub fn put_elements(
-    object: Option<&Object>,
+    ttl: ObservedTtl<'_>,
     key: &[u8],
     kind: Kind,
     elements: &[(&[u8], &[u8])],
-    now: Stamp,
     origins: &Origins,
     out: &mut EffectWriter,
 ) -> bool {
+    let ObservedTtl { object, now, .. } = ttl;
     let shown = object.and_then(|object| object.kind(now, origins));
     if shown.is_some_and(|shown| shown != kind) {
         return false;
@@ -171,7 +172,7 @@ pub fn put_elements(
         now,
         origins,
     };
-    let (left, _) = operand.prepare_write(kind, shown.is_some(), out);
+    let (left, _) = operand.prepare_write(kind, shown.is_some(), ttl, out);
     for (name, value) in elements {
         operand.put(left, CellId::Element(kind, name), value, out);
     }
@@ -197,20 +198,16 @@ pub fn place_fields(
 }
 
 /// `LPUSH`, `RPUSH` of one or more values. Returns the new length, or `None` if the key has another type.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "the hot path borrows everything one by one"
-)]
 pub fn push(
-    object: Option<&Object>,
+    ttl: ObservedTtl<'_>,
     key: &[u8],
     side: Side,
     values: &[&[u8]],
     own: OriginIndex,
-    now: Stamp,
     origins: &Origins,
     out: &mut EffectWriter,
 ) -> Option<usize> {
+    let ObservedTtl { object, now, .. } = ttl;
     let shown = object.and_then(|object| object.kind(now, origins));
     if shown.is_some_and(|shown| shown != Kind::List) {
         return None;
@@ -221,7 +218,7 @@ pub fn push(
         now,
         origins,
     };
-    let (left, hide) = operand.prepare_write(Kind::List, shown.is_some(), out);
+    let (left, hide) = operand.prepare_write(Kind::List, shown.is_some(), ttl, out);
     let end = left.and_then(|object| object.list_end(side));
     let mut name = Vec::with_capacity(16);
     for (index, value) in (0..).zip(values) {
@@ -286,19 +283,20 @@ pub fn remove(
     reason = "the hot path borrows everything one by one"
 )]
 pub fn add(
-    object: Option<&Object>,
+    ttl: ObservedTtl<'_>,
     key: &[u8],
     kind: Kind,
     element: &[u8],
     delta: Number,
     own: Option<OriginIndex>,
-    now: Stamp,
     origins: &Origins,
     out: &mut EffectWriter,
 ) -> Result<Number, AddError> {
+    let ObservedTtl { object, now, .. } = ttl;
     if let (Kind::String, Number::Int(delta)) = (kind, delta)
         && let Some((start, sum, value)) = increment_packed(object, delta, own, now)
     {
+        ttl.repeat(out);
         let sum = Number::Int(sum);
         out.push(&Effect::Add {
             key,
@@ -325,7 +323,7 @@ pub fn add(
         now,
         origins,
     };
-    let (left, hide) = operand.prepare_write(kind, shown.is_some(), out);
+    let (left, hide) = operand.prepare_write(kind, shown.is_some(), ttl, out);
     let addition =
         addition(left, kind, element, delta, own, hide, origins).filter(|_| target.is_contribution);
     let Some(addition) = addition else {
@@ -437,7 +435,15 @@ pub fn sweep(object: &Object, now: Stamp, origins: &Origins, out: &mut EffectWri
     };
     match object.hidden_upto(now) {
         0 => operand.clear(out),
-        hide => operand.remove_expired(hide, out),
+        hide => {
+            operand.remove_expired(hide, out);
+            let ttl = ObservedTtl {
+                object: Some(object),
+                now,
+                concurrency: Concurrency::Always,
+            };
+            ttl.restore(out);
+        }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::effect::{CellId, Effect, EffectWriter, Kind, Watermarks};
 use crate::object::{Object, Observed};
 use crate::origin::Origins;
 use crate::position::{self, Side};
-use crate::stamp::{End, Stamp};
+use crate::stamp::{End, NEVER, Stamp};
 use smallvec::SmallVec;
 
 impl Draft<'_> {
@@ -37,9 +37,6 @@ impl Draft<'_> {
                 now: self.now,
                 concurrency: self.concurrency,
             };
-            if self.concurrency.is_possible() && pending.writes_under_stored_ttl() {
-                ttl.repeat(self.origins, out);
-            }
             let mut writer = KeyEffects {
                 key,
                 pending,
@@ -78,7 +75,7 @@ impl Pending<'_> {
 
     /// Whether content is written, while the TTL of the base stays.
     fn writes_under_stored_ttl(&self) -> bool {
-        if self.is_cleared || self.ttl.is_some() {
+        if self.ttl.is_some() {
             return false;
         }
         let mut cells = self
@@ -149,15 +146,7 @@ impl KeyEffects<'_, '_> {
                 watermarks: Watermarks(self.watermarks),
             });
         }
-        if pending.has_removed_expired {
-            let end = pending.hide;
-            self.observe(Observed::UpTo(end));
-            self.out.push(&Effect::Expire {
-                key,
-                end,
-                watermarks: Watermarks(self.watermarks),
-            });
-        }
+        self.keep_ttl();
         for kind in kinds(pending.swept) {
             self.observe(Observed::OtherThan(kind));
             self.out.push(&Effect::Others {
@@ -176,14 +165,7 @@ impl KeyEffects<'_, '_> {
             });
         }
         if let Some(deadline) = pending.ttl {
-            let base = pending.base.filter(|_| !pending.is_cleared);
-            let newest = base.map_or(0, Object::newest);
-            let deadline = if pending.is_cleared {
-                self.ttl.after_clear(deadline)
-            } else {
-                self.ttl.replacement(deadline)
-            };
-            let (value, length) = End::of(deadline, newest).encode();
+            let (value, length) = self.end(deadline).encode();
             let value = &value[..length];
             let watermarks = Watermarks::default();
             self.out.push(&Effect::Put {
@@ -209,6 +191,42 @@ impl KeyEffects<'_, '_> {
         self.write_cells();
         pending.write_roster(key, self.origins, self.out);
         self.write_adds();
+    }
+
+    /// Removes expired content, and writes the stored deadline again where that is needed.
+    fn keep_ttl(&mut self) {
+        let pending = self.pending;
+        if pending.is_cleared {
+            return;
+        }
+        let repeats = self.ttl.concurrency.is_possible() && pending.writes_under_stored_ttl();
+        // Any write to the TTL cell would make expired content visible again.
+        let uncovers = pending.hide > 0 && (repeats || pending.ttl.is_some());
+        if pending.has_removed_expired || uncovers {
+            self.observe(Observed::UpTo(pending.hide));
+            self.out.push(&Effect::Expire {
+                key: self.key,
+                end: pending.hide,
+                watermarks: Watermarks(self.watermarks),
+            });
+            if pending.ttl.is_none() {
+                self.ttl.restore(self.out);
+            }
+        } else if repeats {
+            self.ttl.repeat(self.out);
+        }
+    }
+
+    /// Returns the value of the TTL cell for a deadline that the transaction has set.
+    fn end(&self, deadline: Stamp) -> End {
+        if self.pending.is_cleared {
+            End::of(self.ttl.after_clear(deadline), 0)
+        } else if deadline == NEVER {
+            self.ttl.persisted()
+        } else {
+            let newest = self.pending.base.map_or(0, Object::newest);
+            End::of(self.ttl.replacement(deadline), newest)
+        }
     }
 
     fn write_cuts(&mut self) {

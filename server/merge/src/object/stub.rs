@@ -5,10 +5,12 @@
 //! ```
 
 use super::encode::stored_scalar;
+use super::general::{TtlDot, TypeDot};
 use super::packed::Scalar;
 use super::{Object, Repr};
 use crate::codec::{Reader, put_varint};
 use crate::context::Context;
+use crate::effect::Kind;
 use crate::origin::{Dot, OriginIndex};
 use crate::stamp::{NEVER, Stamp};
 
@@ -28,6 +30,19 @@ impl Object {
         let scalar = stored_scalar(state).filter(|scalar| scalar.entry.is_none())?;
         let (born, value) = (scalar.born?.0, scalar.value?.0);
         let (ttl, ttl_stamp, deadline) = scalar.ttl.unwrap_or((born, 0, NEVER));
+        let creation = TypeDot {
+            kind: Kind::String,
+            dot: born,
+            stamp: scalar.born?.1,
+        };
+        let write = TtlDot {
+            dot: ttl,
+            stamp: ttl_stamp,
+            deadline,
+        };
+        if write.is_orphan(std::iter::once(creation)) {
+            return None;
+        }
         let mut stub = Vec::new();
         put_varint(&mut stub, deadline.wrapping_add(1));
         for same in [born, value, ttl].chunk_by(Dot::eq) {

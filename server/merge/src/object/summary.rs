@@ -27,8 +27,8 @@ impl Object {
                 expires: false,
                 next_end: NEVER,
             },
-            Form::Small(small) => {
-                let next_end = small.ttl().map_or(NEVER, |ttl| ttl.deadline);
+            Form::Small(_) => {
+                let next_end = self.end();
                 Summary {
                     has_content: true,
                     has_leftovers: false,
@@ -40,9 +40,16 @@ impl Object {
         }
     }
 
+    #[inline]
+    fn end(&self) -> Stamp {
+        match self.deadline() {
+            0 => NEVER,
+            end => end,
+        }
+    }
+
     fn summarize(&self) -> Summary {
-        let end = Some(self.deadline()).filter(|end| *end != 0);
-        let end = end.unwrap_or(NEVER);
+        let end = self.end();
         Summary {
             has_content: self.has_content(),
             has_leftovers: self.has_dead() || !(self.holds_content() || self.is_void()),

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use tandem_merge::draft::direct;
 use tandem_merge::site::{Shown, Site};
 use tandem_merge::{
-    AddError, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER, Number,
-    Object, OriginIndex, Origins, Stamp, name_hash, score,
+    AddError, Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER,
+    Number, Object, ObservedTtl, OriginIndex, Origins, Stamp, name_hash, score,
 };
 
 type Objects = BTreeMap<Vec<u8>, Object>;
@@ -110,6 +110,11 @@ fn run_directly(
     command: &Command,
     out: &mut EffectWriter,
 ) -> String {
+    let ttl = ObservedTtl {
+        object,
+        now,
+        concurrency: Concurrency::Excluded,
+    };
     match command {
         Command::Set(value, deadline) => {
             format!(
@@ -118,14 +123,10 @@ fn run_directly(
             )
         }
         Command::Replace(value) => {
-            format!(
-                "{:?}",
-                direct::replace(object, key, value, now, origins, out)
-            )
+            format!("{:?}", direct::replace(ttl, key, value, origins, out))
         }
         Command::Put(kind, name, value) => {
-            let done =
-                direct::put_elements(object, key, *kind, &[(name, value)], now, origins, out);
+            let done = direct::put_elements(ttl, key, *kind, &[(name, value)], origins, out);
             let hash = object.filter(|object| object.kind(now, origins).is_some());
             let old = hash.and_then(|hash| hash.element(*kind, name, now, origins));
             if done && *kind == Kind::Hash && old.is_none() {
@@ -134,7 +135,7 @@ fn run_directly(
             format!("{done:?}")
         }
         Command::Add(kind, name, delta) => {
-            let done = direct::add(object, key, *kind, name, *delta, own, now, origins, out);
+            let done = direct::add(ttl, key, *kind, name, *delta, own, origins, out);
             format!("{done:?}")
         }
         Command::Delete => format!("{:?}", direct::delete(object, key, now, origins, out)),

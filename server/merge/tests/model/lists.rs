@@ -5,7 +5,8 @@ use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::site::Site;
 use tandem_merge::{
-    Context, Dot, Draft, EffectReader, EffectWriter, Kind, Object, OriginIndex, Side, direct,
+    Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Kind, Object, ObservedTtl,
+    OriginIndex, Side, direct,
 };
 
 const KEY: &[u8] = b"l";
@@ -146,7 +147,12 @@ fn commands_at_the_ends_written_directly_are_the_same_as_through_a_draft() {
             draft.push(KEY, side, b"new");
             let (mut drafted, mut direct) = (EffectWriter::default(), EffectWriter::default());
             draft.finish(&mut drafted);
-            let pushed = direct::push(object, KEY, side, &[b"new"], own, 20, origins, &mut direct);
+            let ttl = ObservedTtl {
+                object,
+                now: 20,
+                concurrency: Concurrency::Excluded,
+            };
+            let pushed = direct::push(ttl, KEY, side, &[b"new"], own, origins, &mut direct);
             assert_eq!(pushed, Some(length + 1));
             assert_eq!(after(&site, &direct), after(&site, &drafted));
             let Some(object) = object else { continue };

@@ -7,6 +7,7 @@
     reason = "helpers of a test fail the test"
 )]
 
+mod deadlines;
 mod drafts;
 mod exchange;
 mod golden;
