@@ -59,7 +59,7 @@ impl Object {
 
     /// Returns the time before which nothing expires, or 0 if nothing does. It can be that of an orphan.
     #[inline]
-    fn first_deadline(&self) -> Stamp {
+    pub(crate) fn first_deadline(&self) -> Stamp {
         match self.form() {
             Form::Packed(bytes) => packed::deadline(bytes),
             Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
