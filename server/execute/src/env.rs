@@ -30,8 +30,8 @@ pub struct Env<'e> {
     pub wall_ms: u64,
     /// The concurrent writes that the command has to expect.
     pub concurrency: Concurrency,
-    /// Nonzero number derived from the origin of this instance if concurrent writes are possible, and otherwise 0. It
-    /// keeps the stream ids of different writers apart.
+    /// Number derived from the origin of this instance, which keeps the stream ids of different writers apart. It is
+    /// read only if concurrent writes are possible, and must not be 0 then.
     pub writer: u32,
     /// The caller and the settings that affect the result.
     pub style: Style,
@@ -40,14 +40,24 @@ pub struct Env<'e> {
 }
 
 impl Env<'_> {
-    /// Like [`Self::writer`], but also tells apart masters that are alone, which a duplication can merge later. Among
+    /// Returns the writer under which this instance stores its state in a stream. All that are alone share writer 0.
+    #[inline]
+    pub(crate) fn stream_writer(&self) -> u32 {
+        if self.concurrency.numbers_stream_entries() {
+            self.writer
+        } else {
+            0
+        }
+    }
+
+    /// Like [`Self::stream_writer`], but also tells apart masters that are alone, which a duplication can merge later. Among
     /// successive writers the number repeats after 16 epochs, so that restarts do not add writers without end.
     pub(crate) fn distinct_writer(&self, draft: &Draft<'_>) -> u32 {
         match draft.origin() {
             Some(origin) if self.concurrency.has_successive_writers() => {
                 origin.server_id.rotate_left(4) ^ (origin.epoch % 16) as u32
             }
-            _ => self.writer,
+            _ => self.stream_writer(),
         }
     }
 

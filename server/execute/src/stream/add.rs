@@ -3,7 +3,7 @@
 use super::entry::encode;
 use super::id::StreamId;
 use super::idempotence::Idempotence;
-use super::layout::{Name, Writer};
+use super::layout::Name;
 use super::producers::{Receipt, Tally};
 use super::retire::{WRITERS_KEPT, is_retirement_due, retire_writers};
 use super::source::Source;
@@ -40,13 +40,15 @@ impl RequestedId {
     }
 
     /// Chooses an id greater than `last`.
-    fn choose(self, last: StreamId, now_ms: u64, writer: Writer) -> Result<StreamId, Refusal> {
+    fn choose(self, last: StreamId, env: &Env<'_>) -> Result<StreamId, Refusal> {
+        let now_ms = env.wall_ms;
+        let writer = env.stream_writer();
         let next = match self {
             Self::This(id) => Some(id),
             Self::At(ms) => Some(StreamId {
                 ms,
                 number: if ms == last.ms {
-                    next_number(last.number, writer).unwrap_or(0)
+                    next_number(last.number, env).unwrap_or(0)
                 } else {
                     writer.into()
                 },
@@ -55,7 +57,7 @@ impl RequestedId {
                 ms: now_ms,
                 number: writer.into(),
             }),
-            Self::Any => match next_number(last.number, writer) {
+            Self::Any => match next_number(last.number, env) {
                 Some(number) => Some(StreamId { number, ..last }),
                 None => last.ms.checked_add(1).map(|ms| StreamId {
                     ms,
@@ -72,12 +74,12 @@ impl RequestedId {
 
 /// Returns the next sequence part of an id. With several writers, its lower 32 bits identify the writer, so that no two
 /// choose the same id.
-fn next_number(last: u64, writer: Writer) -> Option<u64> {
-    if writer == 0 || off(Rule::StreamIds) {
+fn next_number(last: u64, env: &Env<'_>) -> Option<u64> {
+    if !env.concurrency.numbers_stream_entries() || off(Rule::StreamIds) {
         return last.checked_add(1);
     }
     let higher = u32::try_from((last >> 32) + 1).ok()?;
-    Some(u64::from(higher) << 32 | u64::from(writer))
+    Some(u64::from(higher) << 32 | u64::from(env.stream_writer()))
 }
 
 /// `[NOMKSTREAM] [idempotence] [trimming] (* | id) field value...`
@@ -142,7 +144,8 @@ pub(super) fn xadd(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) -> Done {
-    let (key, writer) = (args[1], env.writer);
+    let key = args[1];
+    let writer = env.stream_writer();
     let request = AddRequest::parse(source, &args[2..])?;
     let idempotent = request
         .idempotence
@@ -175,17 +178,17 @@ pub(super) fn xadd(
                 "The stream has exhausted the last possible ID, unable to add more items",
             ));
         }
-        let id = request.id.choose(state.last, env.wall_ms, writer)?;
+        let id = request.id.choose(state.last, env)?;
         let trimmed = request
             .trim
-            .map(|trim| trim.choose(&stream, &state, Some((id, writer)), env.style));
+            .map(|trim| trim.choose(&stream, &state, Some((id, env.concurrency)), env.style));
         (stream.is_created(), state, id, trimmed.unwrap_or_default())
     };
     if !is_created {
         // Remove the remains of a deleted stream.
         draft.delete(key);
     }
-    if is_retirement_due(&state, env) {
+    if is_retirement_due(&state) {
         retire_writers(key, &state, WRITERS_KEPT, env, draft);
     }
     let fields = (!trimmed.has_new).then_some(request.fields);
@@ -216,14 +219,12 @@ pub(crate) fn xadd_fast(
     let request = AddRequest::parse(Source::Client, args.get(2..)?)
         .ok()
         .filter(|request| request.trim.is_none() && request.idempotence.is_none())?;
-    let mut state = State::read(&Stream(target.elements(Kind::Stream)?), env.writer);
-    if state.numbers.is_empty() || is_retirement_due(&state, env) {
+    let stream = Stream::without_authors(target.elements(Kind::Stream)?);
+    let mut state = State::read(&stream, env.stream_writer());
+    if state.numbers.is_empty() || is_retirement_due(&state) {
         return None;
     }
-    let id = request
-        .id
-        .choose(state.last, env.wall_ms, env.writer)
-        .ok()?;
+    let id = request.id.choose(state.last, env).ok()?;
     append(&mut state, env, id, Some(request.fields), |name, value| {
         target.put(args[1], Kind::Stream, name, value, out);
     });
@@ -240,13 +241,15 @@ fn append(
     fields: Option<&[&[u8]]>,
     mut put: impl FnMut(&[u8], &[u8]),
 ) {
-    let (writer, number) = (env.writer, state.add(id, env.now));
+    let writer = env.stream_writer();
+    let is_numbered = env.concurrency.numbers_stream_entries();
+    let number = state.add(id, env.now);
     if let Some(fields) = fields {
-        let number = if writer == 0 { 0 } else { number };
+        let number = if is_numbered { number } else { 0 };
         put(&Name::entry(id), &encode(writer, number, fields));
     }
     put(&Name::writer(writer), &state.own_value());
-    if fields.is_some() && writer != 0 {
+    if fields.is_some() && is_numbered {
         put(&Name::written(writer, number), &id.to_bytes());
     }
 }

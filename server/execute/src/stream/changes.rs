@@ -22,7 +22,7 @@ pub(crate) fn create(draft: &Draft<'_>, key: &[u8], out: &mut Commands) -> bool 
         add_entry(key, id_in(name), &Entry::read(value), out);
         predicted = (id_in(name), StreamId::MIN, predicted.2 + 1);
     }
-    set_ids(key, &State::read(&stream, 0), predicted, out);
+    set_ids(key, &State::shown(&stream), predicted, out);
     true
 }
 
@@ -38,8 +38,8 @@ pub(crate) fn describe(
     let (old, new) = (Stream::of(before, key), Stream::of(after, key));
     let difference = Difference {
         key,
-        was: State::read(&old, 0),
-        is: State::read(&new, 0),
+        was: State::shown(&old),
+        is: State::shown(&new),
         subjects: touched.iter().filter_map(|it| Subject::of(it)).collect(),
         old,
         new,
@@ -89,8 +89,8 @@ impl Difference<'_> {
                 value.is_none() || value == old.value(&name) || id > self.was.last
             }
             Subject::Group(group) => {
-                old.group(group).is_some()
-                    || new.group(group).is_none()
+                old.has_group(group)
+                    || !new.has_group(group)
                     || new.pending_count(group) == 0 && new.consumers(group).next().is_none()
             }
             Subject::Pending(group, id) => {
@@ -146,10 +146,10 @@ impl Difference<'_> {
         for subject in &self.subjects {
             match *subject {
                 Subject::Group(group) => self.group(group, out),
-                Subject::Pending(group, id) if new.group(group).is_some() => {
+                Subject::Pending(group, id) if new.has_group(group) => {
                     self.pending(group, id, out);
                 }
-                Subject::Consumer(group, name) if new.group(group).is_some() => {
+                Subject::Consumer(group, name) if new.has_group(group) => {
                     let verb: &[u8] = match (old.consumer(group, name), new.consumer(group, name)) {
                         (None, Some(_)) => b"CREATECONSUMER",
                         (Some(_), None) => b"DELCONSUMER",
@@ -164,14 +164,14 @@ impl Difference<'_> {
 
     fn group(&self, name: &[u8], out: &mut Commands) {
         let Some(group) = self.new.group(name) else {
-            if self.old.group(name).is_some() {
+            if self.old.has_group(name) {
                 out.push(&[b"XGROUP", b"DESTROY", self.key, name]);
             }
             return;
         };
         let (last, read) = position(&self.new, &self.is, &group);
         let (is_new, read) = (
-            self.old.group(name).is_none(),
+            !self.old.has_group(name),
             read.map_or_else(|| word(-1), word),
         );
         out.push(&KeyCommand::set_group(is_new, name, word(last), Some(read)).words(self.key));

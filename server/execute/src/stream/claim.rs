@@ -178,11 +178,11 @@ pub(super) fn xclaim(
     }
     let furthest = found.furthest();
     if last > furthest.last {
-        let cursor = super::group::Cursor {
+        let cursor = super::cursor::Cursor {
             last,
             ..furthest.clone()
         };
-        found.advance(group, &cursor, env, draft);
+        found.advance(group, cursor, StreamId::MIN, env, draft);
     }
     let mut entries = Vec::new();
     let mut taken = 0;
@@ -229,7 +229,7 @@ pub(super) fn xautoclaim(
     }
     let candidates: Vec<StreamId> = {
         let stream = Stream::open(draft, group.key)?;
-        if stream.group(group.name).is_none() {
+        if !stream.has_group(group.name) {
             refuse::no_group(group, "", reply);
             return Ok(());
         }

@@ -6,7 +6,7 @@ use super::{
 };
 use crate::env::Env;
 use crate::refusal::Done;
-use tandem_merge::Draft;
+use tandem_merge::{Concurrency, Draft};
 use tandem_proto::{CommandId, CommandSpec, Reply};
 
 /// Runs a command on streams. Returns `None` for any other command.
@@ -51,6 +51,12 @@ pub fn replay_on_stream(
     env: &Env<'_>,
     reply: &mut Reply<'_>,
 ) {
+    // Redis moves the position of a group by id alone, which is right for the entries of a single writer.
+    let env = &Env {
+        concurrency: Concurrency::Excluded,
+        random: &mut || 0,
+        ..*env
+    };
     let done = match spec.id {
         CommandId::XAdd => Some(add::xadd(Source::Import, args, draft, env, reply)),
         CommandId::XSetId => Some(set_id::xsetid(Source::Import, args, draft, env, reply)),

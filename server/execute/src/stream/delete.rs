@@ -69,10 +69,10 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
     fn run(&self, draft: &mut Draft<'_>, env: &Env<'_>) -> Result<Vec<Outcome>, Refusal> {
         let (mut removal, mut state) = {
             let stream = Stream::open(draft, self.key)?;
-            if !stream.is_created() || self.group.is_some_and(|name| stream.group(name).is_none()) {
+            if !stream.is_created() || self.group.is_some_and(|name| !stream.has_group(name)) {
                 return Ok(vec![Outcome::Missing; self.ids.len()]);
             }
-            let state = State::read(&stream, env.writer);
+            let state = State::read(&stream, env.stream_writer());
             (Removal::new(&stream, self.policy), state)
         };
         let (mut outcomes, mut greatest) = (Vec::new(), None);
@@ -114,7 +114,7 @@ impl<'r, 'a> DeleteRequest<'r, 'a> {
 /// Whether a deletion that leaves this stream raises `max-deleted-entry-id`. That write survives a concurrent `DEL` as
 /// an empty stream. A sole primary accepts this, unless no entry or group is left whose counts depend on the id.
 fn records_deleted_id(stream: &Stream<'_>, env: &Env<'_>) -> bool {
-    if env.writer == 0 {
+    if !env.concurrency.is_possible() {
         return true;
     }
     env.concurrency.has_successive_writers() && (stream.length() > 0 || stream.groups().len() > 0)

@@ -101,7 +101,7 @@ fn node_lengths(draft: &Draft<'_>, key: &[u8]) -> Vec<usize> {
 
 /// Writes what follows the nodes, up to the last group.
 fn put_state(stream: &Stream<'_>, format: Format, out: &mut Vec<u8>) {
-    let state = State::read(stream, 0);
+    let state = State::shown(stream);
     put_length(stream.length(), out);
     put_id(state.last, out);
     put_id(stream.ends().unwrap_or_default().0, out);

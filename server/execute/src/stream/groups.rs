@@ -1,23 +1,28 @@
 //! XGROUP.
 
 use super::consumer::create;
+use super::cursor::Cursor;
 use super::group::begin;
 use super::id::StreamId;
 use super::layout::{GroupRef, Name};
 use super::refuse;
 use super::state::State;
+use super::unread::RANGES_MAX;
 use super::view::{Stream, remove_all};
 use crate::argument::{integer, is};
 use crate::env::Env;
 use crate::refusal::{Done, Refusal};
+use std::ops::RangeInclusive;
 use tandem_merge::Draft;
 use tandem_proto::{CommandId, Reply, command};
 
-/// `[MKSTREAM] [ENTRIESREAD entries-read]`
+/// `[MKSTREAM] [ENTRIESREAD entries-read] [UNREAD first last]...`
 #[derive(Debug, Default)]
 struct GroupOptions {
     creates_stream: bool,
     read: Option<u64>,
+    /// Ranges below the position that the group has yet to read.
+    unread: Vec<RangeInclusive<StreamId>>,
 }
 
 impl GroupOptions {
@@ -39,10 +44,29 @@ impl GroupOptions {
                     options.read = u64::try_from(read).ok();
                     tail
                 }
+                [first, last, tail @ ..] if !may_create && is(word, "unread") => {
+                    options
+                        .unread
+                        .push(StreamId::parse(first, 0)?..=StreamId::parse(last, 0)?);
+                    tail
+                }
                 _ => return Ok(None),
             };
         }
         Ok(Some(options))
+    }
+
+    /// Checks the unread ranges of a group at this position.
+    fn check_unread(&self, last: StreamId) -> Done {
+        let ranges = &self.unread;
+        let is_valid = ranges.len() <= RANGES_MAX
+            && ranges.is_sorted_by(|one, next| one.end() < next.start())
+            && ranges
+                .iter()
+                .all(|ids| !ids.is_empty() && *ids.end() <= last);
+        is_valid.then_some(()).ok_or(Refusal::Message(
+            "UNREAD takes at most 1024 ranges in ascending order, none beyond the ID of the group",
+        ))
     }
 }
 
@@ -72,7 +96,7 @@ pub(super) fn xgroup(
         (
             stream.exists(),
             stream.is_created(),
-            stream.group(group.name).is_some(),
+            stream.has_group(group.name),
         )
     };
     if !exists && !options.creates_stream {
@@ -87,13 +111,14 @@ pub(super) fn xgroup(
     }
     match rest {
         [start, ..] if creates || sets_id => {
-            let state = State::read(&Stream::open(draft, key)?, env.writer);
+            let state = State::read(&Stream::open(draft, key)?, env.stream_writer());
             let last = match *start {
                 b"$" => state.last,
                 b"-" if sets_id => StreamId::MIN,
                 b"+" if sets_id => StreamId::MAX,
                 start => StreamId::parse(start, 0)?,
             };
+            options.check_unread(last)?;
             if creates && has_group {
                 reply.error("BUSYGROUP Consumer Group name already exists");
                 return Ok(());
@@ -106,8 +131,13 @@ pub(super) fn xgroup(
                 // Remove the remains of a deleted group.
                 remove_group(group, usize::MAX, draft);
             }
-            let read = options.read.map(|read| read.min(state.added));
-            begin(group, last, read, &state, env, draft);
+            let cursor = Cursor {
+                last,
+                read: options.read.map(|read| read.min(state.added)),
+                seen: state.masters().collect(),
+                marks: None,
+            };
+            begin(group, cursor, options.unread, env, draft);
             reply.ok();
         }
         [consumer] if is(name, "createconsumer") => {
@@ -161,7 +191,7 @@ impl<'a> LargeGroup<'a> {
         };
         let stream = Stream::open(draft, key).ok()?;
         let is_large = is(name, "destroy")
-            && stream.group(group).is_some()
+            && stream.has_group(group)
             && stream.prefixed(&Name::all_pending(group)).len() > Self::PART / 2;
         is_large.then(|| Self(GroupRef::new(key, group)))
     }

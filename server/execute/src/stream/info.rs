@@ -54,10 +54,10 @@ pub(super) fn xinfo(
         return Ok(());
     };
     let stream = Stream::open_existing(draft, key)?;
-    let state = State::read(&stream, env.writer);
+    let state = State::shown(&stream);
     match rest {
         [group] if is(name, "consumers") => {
-            if stream.group(group).is_none() {
+            if !stream.has_group(group) {
                 refuse::no_group_at(GroupRef::new(key, group), reply);
                 return Ok(());
             }

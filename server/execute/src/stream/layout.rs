@@ -3,6 +3,7 @@
 //! ```text
 //!  0 id                    an entry                  its writer, its number there, fields and values
 //!  1 writer                the state of a writer     last id, last removed id, entries, last number
+//!  1 0 server -1           that of retired writers   the same
 //!  2 group                 a group                   generation, cursor
 //!  3 group writer          the cursor of a writer    generation, cursor     (where there are several writers)
 //!  4 group consumer        a consumer                when it was seen, when it was active
@@ -12,16 +13,18 @@
 //!  8 group                 the releases of a group   number of the last one
 //!  9 limit                 a limit on receipts       its value
 //! 10 writer                the tally of a writer     receipts, duplicates
+//! 10 0 server -1           that of retired writers   the same
 //! 11 producer message id   a receipt
 //! 12 producer id message   the same by producer
 //! 13 id producer message   the same by age
 //!
-//! cursor = last id, entries read, (writer, number) of all entries that were known then
+//! cursor = last id, entries read, (writer, number) of all entries that were known then, (0, number) of its marks
 //! ```
 //! Texts in names are prefixed with their length, unless they end the name. Builds that lack a prefix or a trailing
 //! field never read it, but store and copy it like any other.
 
 use super::id::StreamId;
+use tandem_merge::Origin;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
 
 /// Prefix of an element name.
@@ -49,6 +52,11 @@ const USUAL_BYTES: usize = 64;
 
 /// Identifies a writer. It is 0 if no write can be concurrent.
 pub(super) type Writer = u32;
+
+/// Whether an origin writes as `writer`. An element of a writer has another author after RENAME or COPY.
+pub(super) fn is_writer_of(writer: Writer, origin: Origin) -> bool {
+    writer == (origin.incarnation as Writer).max(1)
+}
 
 /// Identifies a consumer group: the key of its stream, and its name there.
 #[derive(Debug, Clone, Copy)]
@@ -96,6 +104,15 @@ impl Name {
 
     pub(super) fn writer(writer: Writer) -> Self {
         Self::writers().with(&writer.to_be_bytes())
+    }
+
+    /// Appends the heir of a server id in place of a writer. Release 0.1.0 takes it for a writer without entries.
+    pub(super) fn with_heir(self, server_id: u32) -> Self {
+        self.with(
+            [0, server_id, Writer::MAX]
+                .map(u32::to_be_bytes)
+                .as_flattened(),
+        )
     }
 
     pub(super) fn groups() -> Self {
@@ -291,6 +308,12 @@ pub(super) fn id_in(name: &[u8]) -> StreamId {
 /// The writer at the end of a name.
 pub(super) fn writer_in(name: &[u8]) -> Writer {
     Writer::from_be_bytes(name.last_chunk().copied().unwrap_or_default())
+}
+
+/// The server id in the name of a share, if that is an heir.
+pub(super) fn heir_in(name: &[u8]) -> Option<u32> {
+    let rest = name.get(1 + size_of::<Writer>()..)?;
+    rest.first_chunk().copied().map(u32::from_be_bytes)
 }
 
 /// The number at the end of a name.

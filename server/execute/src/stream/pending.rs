@@ -3,6 +3,7 @@
 use super::id::StreamId;
 use super::layout::{FieldReader, FieldWriter, GroupRef, Name, id_in};
 use super::refuse;
+use super::unread::answer_ranges;
 use super::view::{Stream, remove_all};
 use crate::argument::{integer, is};
 use crate::env::Env;
@@ -244,7 +245,7 @@ pub(super) fn acknowledge(
 /// `XACK key group id...`
 pub(super) fn xack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let group = GroupRef::new(args[1], args[2]);
-    if Stream::open(draft, group.key)?.group(group.name).is_none() {
+    if !Stream::open(draft, group.key)?.has_group(group.name) {
         reply.integer(0);
         return Ok(());
     }
@@ -266,10 +267,14 @@ pub(super) fn xpending(
     let group = GroupRef::new(args[1], args[2]);
     let request = match &args[3..] {
         [] => None,
+        [word] if is(word, "unread") => {
+            answer_ranges(&Stream::open(draft, group.key)?, group.name, reply);
+            return Ok(());
+        }
         rest => Some(PendingRequest::parse(rest)?),
     };
     let stream = Stream::open(draft, group.key)?;
-    if stream.group(group.name).is_none() {
+    if !stream.has_group(group.name) {
         refuse::no_group(group, "", reply);
         return Ok(());
     }

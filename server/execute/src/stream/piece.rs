@@ -2,8 +2,8 @@
 //! master can continue from.
 
 use super::consumer::Consumer;
+use super::cursor::Cursor;
 use super::entry::encode;
-use super::group::Cursor;
 use super::id::StreamId;
 use super::layout::{GroupRef, Name};
 use super::pending::Pending;
@@ -102,8 +102,12 @@ impl StreamPiece {
                 last,
                 read,
             } => {
-                let seen = Vec::new();
-                let value = Cursor { last, read, seen }.encode(draft.now());
+                let cursor = Cursor {
+                    last,
+                    read,
+                    ..Cursor::default()
+                };
+                let value = cursor.encode(draft.now());
                 draft.put(key, Kind::Stream, &Name::group(name), &value);
             }
             Self::Consumer {

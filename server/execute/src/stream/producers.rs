@@ -76,20 +76,23 @@ impl Tally {
 
     /// Adds this to the tally of a writer.
     pub(super) fn count(self, key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
-        let name = Name::tally(writer);
-        let sum = self.plus(Stream::of(draft, key).value(&name).unwrap_or_default());
-        let value = FieldWriter::default().number(sum.added);
-        draft.put(key, Kind::Stream, &name, &value.number(sum.duplicates).0);
+        self.add_to(key, &Name::tally(writer), draft);
     }
 
-    /// Moves the tally of a writer to that of writer 0.
-    pub(super) fn retire(key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
+    fn add_to(self, key: &[u8], name: &Name, draft: &mut Draft<'_>) {
+        let sum = self.plus(Stream::of(draft, key).value(name).unwrap_or_default());
+        let value = FieldWriter::default().number(sum.added);
+        draft.put(key, Kind::Stream, name, &value.number(sum.duplicates).0);
+    }
+
+    /// Moves the tally of a writer to the heir of a server id.
+    pub(super) fn retire(key: &[u8], writer: Writer, server_id: u32, draft: &mut Draft<'_>) {
         let name = Name::tally(writer);
         let tally = Stream::of(draft, key)
             .value(&name)
             .map(|value| Self::default().plus(value));
         if let Some(tally) = tally {
-            tally.count(key, 0, draft);
+            tally.add_to(key, &Name::tallies().with_heir(server_id), draft);
             draft.remove(key, Kind::Stream, &name);
         }
     }
@@ -150,7 +153,7 @@ impl<'a> Receipt<'a> {
         };
         remove_all(key, &replaced, draft);
         self.write(key, draft);
-        Tally::ADDED.count(key, env.writer, draft);
+        Tally::ADDED.count(key, env.stream_writer(), draft);
         Ok(())
     }
 }

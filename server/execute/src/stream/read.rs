@@ -111,7 +111,7 @@ pub(super) fn xreadgroup(
     let mut wanted = Vec::new();
     for (key, id) in request.keys.iter().zip(request.ids) {
         let group = GroupRef::new(key, group);
-        if Stream::open(draft, key)?.group(group.name).is_none() {
+        if !Stream::open(draft, key)?.has_group(group.name) {
             refuse::no_group(group, " in XREADGROUP with GROUP option", reply);
             return Ok(());
         }
@@ -220,7 +220,7 @@ impl GroupReader<'_> {
             let Some(group) = stream.group(name) else {
                 return Ok(());
             };
-            let state = State::read(&stream, env.writer);
+            let state = State::read(&stream, env.stream_writer());
             let claimed = self.claimable(&stream, env.wall_ms);
             let new = unread(&stream, &state, &group, self.count - claimed.len());
             if claimed.is_empty() && new.ids.is_empty() {
@@ -265,7 +265,7 @@ impl GroupReader<'_> {
         );
         self.redeliver(claimed, draft, env);
         if !new.ids.is_empty() {
-            group.advance(self.group, &new.cursor, env, draft);
+            group.advance(self.group, new.cursor, new.late_upto, env, draft);
         }
         if !self.needs_no_ack {
             for (id, before) in new.ids.iter().zip(before) {

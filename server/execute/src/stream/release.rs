@@ -64,7 +64,7 @@ pub(super) fn release(
 /// `XNACK key group (SILENT | FAIL | FATAL) IDS numids id... [RETRYCOUNT count] [FORCE]`
 pub(super) fn xnack(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done {
     let group = GroupRef::new(args[1], args[2]);
-    if Stream::open(draft, group.key)?.group(group.name).is_none() {
+    if !Stream::open(draft, group.key)?.has_group(group.name) {
         refuse::no_group(group, "", reply);
         return Ok(());
     }

@@ -5,11 +5,11 @@
 use super::entry::Entry;
 use super::group::Group;
 use super::id::StreamId;
-use super::layout::{GroupRef, Name, Writer};
+use super::layout::{GroupRef, Name};
 use super::pending::Pending;
 use super::view::{Stream, remove_all};
 use crate::argument::keyword;
-use tandem_merge::Draft;
+use tandem_merge::{Concurrency, Draft};
 
 /// Treatment of the references of groups to an entry that is to be removed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -81,7 +81,7 @@ impl Removal {
     ) -> bool {
         let (writer, number) = entry.map_or((0, 0), |entry| (entry.writer, entry.number));
         let is_kept = self.guards().any(|(name, group)| {
-            !group.has_passed(stream, id, writer, number) || stream.pending(name, id).is_some()
+            !group.has_passed(stream, id, entry) || stream.pending(name, id).is_some()
         });
         if is_kept {
             return false;
@@ -101,15 +101,15 @@ impl Removal {
         true
     }
 
-    /// Like [`Self::include`], for an entry that `writer` is about to add.
+    /// Like [`Self::include`], for an entry that XADD is about to add.
     pub(super) fn include_new(
         &mut self,
         stream: &Stream<'_>,
         id: StreamId,
-        writer: Writer,
+        concurrency: Concurrency,
     ) -> bool {
         // With several writers, a new entry is delivered even to a group whose position is beyond its id.
-        let is_kept = writer != 0 && self.guards().next().is_some();
+        let is_kept = concurrency.numbers_stream_entries() && self.guards().next().is_some();
         !is_kept && self.include(stream, id, None)
     }
 

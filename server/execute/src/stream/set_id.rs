@@ -41,7 +41,7 @@ pub(super) fn xsetid(
     }
     let (mut state, is_created) = {
         let stream = Stream::open_existing(draft, args[1])?;
-        let state = State::read(&stream, env.writer);
+        let state = State::read(&stream, env.stream_writer());
         // Redis 7.0 allows this.
         if last < state.removed && source == Source::Client {
             return Err(Refusal::Message(
@@ -68,11 +68,12 @@ pub(super) fn xsetid(
     }
     let removed_max = removed.unwrap_or(StreamId::MAX);
     let lowers = last < state.last || removed_max < state.removed;
-    if lowers && env.concurrency.has_successive_writers() {
+    // An import writes as if it were alone, but other writers may be running.
+    if lowers && source == Source::Client && env.concurrency.has_successive_writers() {
         // Overwriting the share of a failed primary could hide the numbers of entries that it still returns with.
         retire_writers(args[1], &state, 0, env, draft);
         State::lower_retired(args[1], last, removed_max, draft);
-        state = State::read(&Stream::of(draft, args[1]), env.writer);
+        state = State::read(&Stream::of(draft, args[1]), env.stream_writer());
     }
     state.set(last, added, removed);
     state.write(args[1], draft);

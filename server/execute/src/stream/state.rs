@@ -1,7 +1,7 @@
 //! Metadata of a stream: the last id, and how many entries it has ever had.
 
 use super::id::StreamId;
-use super::layout::{FieldReader, FieldWriter, Name, Writer, id_in, writer_in};
+use super::layout::{FieldReader, FieldWriter, Name, Writer, heir_in, id_in, writer_in};
 use super::view::Stream;
 use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind, Stamp};
@@ -26,6 +26,11 @@ impl Share {
             added: fields.number(),
             number: fields.number(),
         }
+    }
+
+    fn encode(self) -> Vec<u8> {
+        let value = FieldWriter::default().id(self.last).id(self.removed);
+        value.number(self.added).number(self.number).0
     }
 }
 
@@ -60,6 +65,9 @@ impl State {
             state.last = state.last.max(share.last);
             state.removed = state.removed.max(share.removed);
             state.added = state.added.wrapping_add(share.added);
+            if heir_in(name).is_some() {
+                continue;
+            }
             state.numbers.push((writer_in(name), share.number));
             if writer_in(name) == writer {
                 state.own = share;
@@ -75,6 +83,15 @@ impl State {
         state
     }
 
+    /// Reads the state for a report or an export, which has to agree with the entries. After a merge of servers that
+    /// were alone, the share of writer 0 shows only one of them.
+    pub(super) fn shown(stream: &Stream<'_>) -> Self {
+        let mut state = Self::read(stream, 0);
+        state.last = state.last.max(stream.ends().unwrap_or_default().1);
+        state.added = state.added.max(stream.length() as u64);
+        state
+    }
+
     /// Returns the last number of each writer that numbers its entries.
     pub(super) fn masters(&self) -> impl Iterator<Item = (Writer, u64)> {
         let numbers = self.numbers.iter().copied();
@@ -86,30 +103,37 @@ impl State {
         self.writer != 0 && self.own.number == 0
     }
 
-    /// Moves the share of a writer to that of writer 0.
-    pub(super) fn retire(key: &[u8], writer: Writer, draft: &mut Draft<'_>) {
+    /// Moves the share of a writer to the heir of a server id.
+    pub(super) fn retire(key: &[u8], writer: Writer, server_id: u32, draft: &mut Draft<'_>) {
+        let read =
+            |name: &Name| Share::read(Stream::of(draft, key).value(name).unwrap_or_default());
         let name = Name::writer(writer);
-        let share = Share::read(Stream::of(draft, key).value(&name).unwrap_or_default());
-        let mut heir = Self::read(&Stream::of(draft, key), 0);
-        heir.own.last = heir.own.last.max(share.last);
-        heir.own.removed = heir.own.removed.max(share.removed);
-        heir.own.added = heir.own.added.wrapping_add(share.added);
-        heir.write(key, draft);
+        let share = read(&name);
+        let heir_name = Name::writers().with_heir(server_id);
+        let mut heir = read(&heir_name);
+        heir.last = heir.last.max(share.last);
+        heir.removed = heir.removed.max(share.removed);
+        heir.added = heir.added.wrapping_add(share.added);
+        draft.put(key, Kind::Stream, &heir_name, &heir.encode());
         draft.remove(key, Kind::Stream, &name);
     }
 
-    /// Lowers the ids in the share of writer 0 to these bounds.
+    /// Lowers the ids in the shares of writer 0 and of the heirs to these bounds.
     pub(super) fn lower_retired(
         key: &[u8],
         last: StreamId,
         removed: StreamId,
         draft: &mut Draft<'_>,
     ) {
-        let mut heir = Self::read(&Stream::of(draft, key), 0);
-        if heir.own.last > last || heir.own.removed > removed {
-            heir.own.last = heir.own.last.min(last);
-            heir.own.removed = heir.own.removed.min(removed);
-            heir.write(key, draft);
+        let higher: Vec<_> = Stream::of(draft, key)
+            .starting_with(Name::writer(0))
+            .map(|(name, value)| (name.to_vec(), Share::read(value)))
+            .filter(|(_, share)| share.last > last || share.removed > removed)
+            .collect();
+        for (name, mut share) in higher {
+            share.last = share.last.min(last);
+            share.removed = share.removed.min(removed);
+            draft.put(key, Kind::Stream, &name, &share.encode());
         }
     }
 
@@ -158,9 +182,7 @@ impl State {
 
     /// Encodes the share of the local writer.
     pub(super) fn own_value(&self) -> Vec<u8> {
-        let own = self.own;
-        let value = FieldWriter::default().id(own.last).id(own.removed);
-        value.number(own.added).number(own.number).0
+        self.own.encode()
     }
 }
 

@@ -248,3 +248,15 @@ fn xinfo_has_the_fields_of_redis_7_until_a_stream_uses_newer_features() {
         );
     }
 }
+
+#[test]
+fn a_dump_has_a_group_before_its_late_entries() {
+    let mut site = site_with_pending(3);
+    site.run("XGROUP SETID s g 3 UNREAD 2 2");
+    let dump = site.value("DUMP s");
+    let position = crate::dumped_position(dump.as_bytes().expect("a payload"), b"g");
+    assert_eq!(
+        position.expect("a group").to_string(),
+        format!("1-{}", u64::MAX)
+    );
+}

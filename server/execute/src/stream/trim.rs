@@ -2,7 +2,7 @@
 
 use super::entry::Entry;
 use super::id::StreamId;
-use super::layout::{Name, Writer, id_in};
+use super::layout::{Name, id_in};
 use super::removal::{Policy, Removal};
 use super::state::State;
 use super::view::Stream;
@@ -10,7 +10,7 @@ use crate::argument::integer;
 use crate::env::Style;
 use crate::refusal::{Done, Refusal};
 use std::ops::Range;
-use tandem_merge::Draft;
+use tandem_merge::{Concurrency, Draft};
 use tandem_proto::Reply;
 
 /// Default of LIMIT with `~`, in steps.
@@ -133,7 +133,7 @@ impl Trim {
         &self,
         stream: &Stream<'_>,
         state: &State,
-        new: Option<(StreamId, Writer)>,
+        new: Option<(StreamId, Concurrency)>,
         style: Style,
     ) -> Trimmed {
         let entries = stream.prefixed(&Name::entries());
@@ -168,7 +168,7 @@ impl Trim {
             .take(count_max)
             .count();
         let has_new = count < count_max
-            && new.is_some_and(|(id, writer)| removal.include_new(stream, id, writer));
+            && new.is_some_and(|(id, concurrency)| removal.include_new(stream, id, concurrency));
         Trimmed {
             removal,
             count,

@@ -9,19 +9,26 @@
 //! writer 2     ●  ○  ○    │    ○       the second and third came after the group had read up to the cursor
 //! ```
 
-use super::group::{Cursor, Group};
+use super::cursor::Cursor;
+use super::group::Group;
 use super::id::StreamId;
 use super::layout::{Name, Writer, id_in, number_in};
 use super::state::State;
 use super::view::Stream;
 use std::ops::Range;
 use tandem_merge::rules::{Rule, off};
+use tandem_proto::Reply;
+
+/// Most ranges that a group can have marked as unread. Each read of the group stores the rest of them.
+pub(super) const RANGES_MAX: usize = 1024;
 
 /// Entries that a group has not read, and its cursor after reading them.
 #[derive(Debug)]
 pub(super) struct Unread {
     pub(super) ids: Vec<StreamId>,
     pub(super) cursor: Cursor,
+    /// The last late entry among them, or the smallest id.
+    pub(super) late_upto: StreamId,
 }
 
 /// Returns the range, in the index of a writer, of the entries that arrived after the group had read others with
@@ -90,20 +97,25 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
         .collect();
     let all_late = late.iter().flat_map(|(_, late)| late);
     let mut ids: Vec<StreamId> = all_late.map(|(id, _)| *id).collect();
+    for gap in &group.gaps {
+        ids.extend(group.unread_in(gap, stream, StreamId::MIN, count));
+    }
     ids.sort_unstable();
+    ids.dedup();
     ids.truncate(count);
     // The cursor must stop before the late entries that remain unread.
-    let read_upto = ids.last().copied().unwrap_or_default();
+    let late_upto = ids.last().copied().unwrap_or_default();
     let seen = state.masters().map(|(writer, known)| {
         let of_writer = late.iter().find(|(one, _)| *one == writer);
         let mut left = of_writer.into_iter().flat_map(|(_, late)| late);
-        let left = left.find(|(id, _)| *id > read_upto);
+        let left = left.find(|(id, _)| *id > late_upto);
         let seen = left.map_or(known, |(_, number)| number.saturating_sub(1));
         (writer, seen)
     });
     let mut cursor = Cursor {
         seen: seen.collect(),
-        ..furthest.clone()
+        marks: None,
+        ..*furthest
     };
     cursor.read = cursor
         .read
@@ -125,19 +137,66 @@ pub(super) fn unread(stream: &Stream<'_>, state: &State, group: &Group, count: u
             ids.push(id);
         }
     }
-    Unread { ids, cursor }
+    Unread {
+        ids,
+        cursor,
+        late_upto,
+    }
+}
+
+/// Returns all unread entries below the position of a group, in order.
+fn late_ids(stream: &Stream<'_>, state: &State, group: &Group) -> Vec<StreamId> {
+    let mut ids = Vec::new();
+    for (writer, _) in state.masters() {
+        let late = stream.range(late_indexes(stream, group, writer));
+        ids.extend(late.map(|(_, id)| id_in(id)));
+    }
+    for gap in &group.gaps {
+        ids.extend(group.unread_in(gap, stream, StreamId::MIN, usize::MAX));
+    }
+    ids.sort_unstable();
+    ids.dedup();
+    ids
+}
+
+/// Replies to `XPENDING key group UNREAD` with the greatest id that the group has read, followed by the first and last
+/// id of each range of unread entries below it. The reply is empty without such entries, and null with too many ranges.
+pub(super) fn answer_ranges(stream: &Stream<'_>, name: &[u8], reply: &mut Reply<'_>) {
+    let Some(group) = stream.group(name) else {
+        return reply.array(0);
+    };
+    let ids = late_ids(stream, &State::read(stream, 0), &group);
+    let are_adjacent =
+        |one: &StreamId, next: &StreamId| stream.between(&Name::entries(), *one, *next).len() <= 2;
+    let ranges: Vec<_> = ids.chunk_by(are_adjacent).take(RANGES_MAX + 1).collect();
+    if ranges.is_empty() {
+        return reply.array(0);
+    }
+    if ranges.len() > RANGES_MAX {
+        return reply.null_array();
+    }
+    reply.array(1 + 2 * ranges.len());
+    group.furthest().last.answer(reply);
+    for range in ranges {
+        range[0].answer(reply);
+        range[range.len() - 1].answer(reply);
+    }
 }
 
 /// Returns the number of entries that a group has not read, or `None` if it is unknown (`streamReplyWithCGLag` in
 /// Redis).
 pub(super) fn lag(stream: &Stream<'_>, state: &State, group: &Group) -> Option<u64> {
-    if state.masters().next().is_some() {
+    if state.masters().next().is_some() || !group.runs.is_plain() || !group.gaps.is_empty() {
         let next = group.furthest().last.next();
         let new = next.map(|next| stream.between(&Name::entries(), next, StreamId::MAX).len());
-        let late: usize = state
-            .masters()
-            .map(|(writer, _)| late_indexes(stream, group, writer).len())
-            .sum();
+        let late: usize = if group.gaps.is_empty() {
+            state
+                .masters()
+                .map(|(writer, _)| late_indexes(stream, group, writer).len())
+                .sum()
+        } else {
+            late_ids(stream, state, group).len()
+        };
         return Some((new.unwrap_or(0) + late) as u64);
     }
     let Some((first, _)) = stream.ends().filter(|_| state.added > 0) else {

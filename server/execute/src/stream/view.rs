@@ -5,10 +5,10 @@ use super::layout::Name;
 use crate::collection::holds;
 use crate::refusal::Refusal;
 use std::ops::Range;
-use tandem_merge::{Draft, Elements, Kind};
+use tandem_merge::{Authors, Draft, Elements, Kind, Origin};
 
 /// The elements of a stream, which are empty if the key does not exist.
-pub(super) struct Stream<'d>(pub(super) Elements<'d>);
+pub(super) struct Stream<'d>(pub(super) Elements<'d>, Authors<'d>);
 
 impl<'d> Stream<'d> {
     /// Fails if the key has another type.
@@ -19,7 +19,22 @@ impl<'d> Stream<'d> {
 
     /// Returns the stream at a key, which is empty if the key has another type.
     pub(super) fn of(draft: &'d Draft<'_>, key: &[u8]) -> Self {
-        Self(draft.by_name(key, Kind::Stream))
+        Self(draft.by_name(key, Kind::Stream), draft.authors())
+    }
+
+    /// Returns a stream for a command that reads no group, and so needs no authors.
+    pub(super) fn without_authors(elements: Elements<'d>) -> Self {
+        Self(elements, Authors::default())
+    }
+
+    /// Returns the authors and values of the concurrent writes to an element, beginning with the visible one.
+    pub(super) fn writes(&self, name: &[u8]) -> impl Iterator<Item = (Origin, &[u8])> {
+        self.0.concurrent_writes(name, self.1).into_iter()
+    }
+
+    /// Returns the origin that wrote the visible value of an element.
+    pub(super) fn author(&self, name: &[u8]) -> Option<Origin> {
+        self.writes(name).next().map(|(origin, _)| origin)
     }
 
     /// Like [`Self::open`], but also fails if the key does not exist.

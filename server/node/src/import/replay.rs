@@ -154,20 +154,16 @@ fn write(
         keys.iter().try_for_each(|key| locked.load(key))?;
     }
     let written = writer.write(locked, |draft, env| {
-        let writer_tag = env.writer;
         commands.iter().try_for_each(|Command { spec, args }| {
             if let Some((member, score)) = incremented(spec.id, args, draft) {
                 draft.put(args[1], Kind::Zset, member, &score.to_le_bytes());
                 return Ok(());
             }
             if spec.group == Group::Stream {
-                // Redis moves the position of a group by id alone, which is right for the entries of a single writer.
-                env.writer = 0;
                 return checked(spec.name, |reply| {
                     replay_on_stream(spec, args, draft, env, reply);
                 });
             }
-            env.writer = writer_tag;
             restore_emptied(spec.id, args, draft, env);
             match checked(spec.name, |reply| execute(spec, args, draft, env, reply)) {
                 // Redis sends an addition even if its own filter has refused it.

@@ -1,5 +1,7 @@
 //! Streams converge, a group skips no entry, and all views of the pending entries agree (merge-model.md, rule 17).
 
+mod unnumbered;
+
 use crate::world::{SITES, Topology, World, list, shown};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Kind;
