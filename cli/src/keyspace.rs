@@ -14,6 +14,7 @@
 //! ```
 
 pub(crate) mod difference;
+pub(crate) mod late;
 mod node_scan;
 pub(crate) mod nodes;
 pub(crate) mod pace;

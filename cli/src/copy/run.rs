@@ -40,6 +40,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const VERIFY_PASSES: usize = 2;
 /// Time without a write after which the writers count as stopped.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
+const REWOUND: &str = "a group continues before its late entries, so it can get later ones again";
 
 #[derive(Debug, clap::Args)]
 #[expect(clippy::struct_excessive_bools, reason = "they are flags")]
@@ -100,6 +101,26 @@ struct Pass {
     key_count: usize,
     repaired: usize,
     failed: usize,
+    /// Number of streams with a group that the target has before entries that it has read.
+    rewound: usize,
+}
+
+impl Pass {
+    fn report_flaws(&self) {
+        if self.rewound > 0 {
+            view::put(&format!(
+                "{} streams have a group that can get entries twice. To avoid that, let their groups read their \
+                 late entries on the source.\n",
+                self.rewound
+            ));
+        }
+        if self.failed > 0 {
+            view::put(&format!(
+                "{} keys cannot be copied; all others are equal.\n",
+                self.failed
+            ));
+        }
+    }
 }
 
 /// Runs `tandem copy`.
@@ -303,11 +324,8 @@ impl Copier {
                     "{} keys differed, and were copied again\n",
                     pass.repaired
                 ));
-            } else if !self.is_written && pass.failed > 0 {
-                view::put(&format!(
-                    "{} keys cannot be copied; all others are equal.\n",
-                    pass.failed
-                ));
+            } else if !self.is_written && pass.failed + pass.rewound > 0 {
+                pass.report_flaws();
                 return Ok(false);
             } else if !self.is_written {
                 self.file.remove()?;
@@ -342,9 +360,17 @@ impl Copier {
         self.file.save(&self.state)?;
         while let Some(found) = self.compare_next(&mut walk).await? {
             self.progress.set_keys(walk.key_count);
+            for (key, how) in &found {
+                if matches!(how, Difference::LateEntries) {
+                    pass.rewound += 1;
+                    self.report("rewound", key, REWOUND);
+                }
+            }
             let keys: Vec<_> = found
                 .into_iter()
-                .filter(|(key, how)| !matches!(how, Difference::PendingIds) && key != MARK)
+                .filter(|(key, how)| {
+                    !matches!(how, Difference::PendingIds | Difference::LateEntries) && key != MARK
+                })
                 .map(|(key, _)| key)
                 .collect();
             let failures = self.copy(&keys, Cause::Difference).await?;

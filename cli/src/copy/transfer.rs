@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 
 use crate::exchange::{Bytes, Request};
+use crate::keyspace::late::LateSupport;
 use crate::keyspace::part::Part;
 use crate::keyspace::reading::{Reading, advance};
 use crate::keyspace::remote::Remote;
@@ -106,6 +107,9 @@ async fn copy_batch(
             if mode == Mode::Followed {
                 reading.expires_at_ms = None;
             }
+            if target.dialect.late != LateSupport::Ranges {
+                reading.late.clear();
+            }
             let before = request.count;
             bytes += write(reading, stage, &mut request);
             counts.push(request.count - before);
@@ -145,6 +149,9 @@ fn write(reading: &mut Reading<'_>, stage: &mut Stage, request: &mut Request) ->
         part.write(key, request);
     }
     if reading.has_ended() {
+        for late in &reading.late {
+            late.write(key, request);
+        }
         if let Some(time) = reading.expires_at_ms {
             request.push(&[b"PEXPIREAT", key, time.to_string().as_bytes()]);
         }

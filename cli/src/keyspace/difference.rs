@@ -2,6 +2,7 @@
 
 use anyhow::{Result, bail};
 
+use super::late::LateEntries;
 use super::part::Digest;
 use super::reading::{Reading, advance, now_ms};
 use super::remote::{Remote, Scan};
@@ -16,6 +17,8 @@ pub(crate) enum Difference {
     Different,
     /// Streams differ only in the pending ids of deleted entries, which a copy leaves out.
     PendingIds,
+    /// Streams differ in the entries that a group has read beyond its first late one.
+    LateEntries,
     Unreadable(String),
 }
 
@@ -28,6 +31,7 @@ impl Difference {
             Self::OnlyThere => format!("only there: {key}\n"),
             Self::Different => format!("different: {key}\n"),
             Self::PendingIds => format!("different: {key}: pending ids of deleted entries\n"),
+            Self::LateEntries => format!("different: {key}: entries that a group has read\n"),
             Self::Unreadable(reason) => format!("not compared: {key}: {reason}\n"),
         }
     }
@@ -106,6 +110,7 @@ struct Summary {
     kind: Option<tandem_merge::Kind>,
     digest: u128,
     omitted: Option<u128>,
+    late: Vec<LateEntries>,
     /// `i64::MAX` for a key that does not expire.
     expires_at_ms: i64,
 }
@@ -120,7 +125,9 @@ impl Summary {
             _ => {
                 let is_equal = (self.kind, self.digest) == (there.kind, there.digest)
                     && (self.expires_at_ms - there.expires_at_ms).abs() <= tolerance_ms;
-                if is_equal {
+                if is_equal && self.late != there.late {
+                    Some(Difference::LateEntries)
+                } else if is_equal {
                     (self.omitted != there.omitted).then_some(Difference::PendingIds)
                 } else {
                     Some(Difference::Different)
@@ -146,6 +153,7 @@ async fn summaries(remote: &mut Remote, keys: &[Bytes]) -> Result<Vec<Result<Sum
             kind: reading.kind,
             digest: digest.finish(),
             omitted: reading.omitted.map(Digest::finish),
+            late: reading.late,
             expires_at_ms: reading.expires_at_ms.unwrap_or(i64::MAX),
         };
         reading.failure.map_or(Ok(summary), Err)

@@ -9,6 +9,7 @@ use tandem_merge::Kind;
 use tandem_proto::number::{parse_f64, shortest};
 use tandem_proto::value::Value;
 
+use super::late::LateEntries;
 use super::pace::Pace;
 use super::part::{Digest, PART_BYTES, Part};
 use super::remote::{Dialect, Remote};
@@ -54,6 +55,8 @@ pub(crate) struct Reading<'k> {
     pub(crate) failure: Option<String>,
     /// Digest of the pending ids of a stream that are not among the parts, because their entries are deleted.
     pub(crate) omitted: Option<Digest>,
+    /// The groups of a stream that the parts create before their late entries.
+    pub(crate) late: Vec<LateEntries>,
     /// Words that precede each of its commands.
     pub(crate) prefix: &'static [&'static [u8]],
     /// Memory that all replies so far have taken.
@@ -115,6 +118,7 @@ impl<'k> Reading<'k> {
             parts: Vec::new(),
             failure: None,
             omitted: None,
+            late: Vec::new(),
             prefix: &[],
             bytes: 0,
             steps: vec![Step::Head],
@@ -246,6 +250,7 @@ impl<'k> Reading<'k> {
             Step::Stream(step) => {
                 let progress = step.accept(replies, count, dialect)?;
                 self.parts.extend(progress.parts);
+                self.late.extend(progress.late);
                 self.steps
                     .extend(progress.steps.into_iter().map(Step::Stream));
                 for part in &progress.omitted {

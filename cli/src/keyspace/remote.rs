@@ -9,6 +9,7 @@ use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Serv
 use tandem_operator_core::view;
 use tandem_proto::value::Value;
 
+use super::late::LateSupport;
 use super::node_scan::NodeScan;
 use super::nodes::Nodes;
 use super::pace::Pace;
@@ -68,6 +69,7 @@ pub(crate) struct Dialect {
     /// Whether it has `PEXPIRETIME`. Otherwise, expiry times are estimated from `PTTL`.
     pub(crate) has_expiry_time: bool,
     pub(crate) has_field_expiry: bool,
+    pub(crate) late: LateSupport,
 }
 
 pub(crate) struct Remote {
@@ -161,7 +163,9 @@ impl Remote {
         let field_expiry = remote
             .call(&["HPEXPIRETIME", PROBE_KEY, "FIELDS", "1", "f"])
             .await?;
+        let unread = remote.call(&["XPENDING", PROBE_KEY, "g", "UNREAD"]).await?;
         remote.dialect = Dialect {
+            late: LateSupport::of(&unread, is_tandem),
             is_kvrocks: info_field(&server, "kvrocks_version").is_some(),
             has_expiry_time: expiry.as_error().is_none(),
             // A missing permission must fail later, instead of losing the expiry times.

@@ -2,6 +2,7 @@
 
 mod files;
 mod hosted;
+mod late;
 mod pika;
 
 use std::fs;
