@@ -13,10 +13,38 @@ use tandem_proto::{Protocol, Reply, command};
 /// The initial wall clock. All commands run in the following milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 
+/// Parts of the cases that need what only a writer that expects concurrent writes records.
+const NEEDS_CONCURRENCY: &[&str] = &[];
+
+/// Parts of the cases that need one owner of a string, which separate data sets cannot agree on.
+const NEEDS_ONE_OWNER: &[&str] = &[];
+
+/// The moment at which separate data sets are joined.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Joined {
+    AfterStart,
+    /// After all writes. Both sites have the first column, as after a restore from a backup.
+    AtEnd,
+}
+
+/// Returns the circumstances under which the result of a case holds.
+fn circumstances(case: &str) -> Vec<(Topology, Joined)> {
+    let words = case.split_whitespace().collect::<Vec<_>>().join(" ");
+    let has_any = |parts: &[&str]| parts.iter().any(|part| words.contains(part));
+    let mut all = Topology::ALL.map(|it| (it, Joined::AfterStart)).to_vec();
+    if !has_any(NEEDS_ONE_OWNER) {
+        all.push((Topology::Duplication, Joined::AtEnd));
+        if !has_any(NEEDS_CONCURRENCY) {
+            all.push((Topology::FirstMerge, Joined::AtEnd));
+        }
+    }
+    all
+}
+
 struct World {
     sites: [Site; 2],
     topology: Topology,
-    /// Whether the sites have exchanged data.
+    /// Whether the sites know that they share their data.
     has_met: bool,
     /// See [`Env::writer`].
     writers: [u32; 2],
@@ -46,11 +74,7 @@ impl World {
         self.drawn += 1;
         let life = self.drawn;
         let concurrency = self.topology.concurrency(self.has_met);
-        let writer = if concurrency.is_possible() {
-            self.writers[at]
-        } else {
-            0
-        };
+        let writer = self.writers[at];
         let mut out = Vec::new();
         let mut commands = |draft: &mut tandem_merge::Draft<'_>, _: &_| {
             let mut random = || 4;
@@ -90,7 +114,6 @@ impl World {
 
     /// Replicates the missing records from the other site's log.
     fn pull(&mut self, to: usize) {
-        self.has_met = true;
         let held = self.sites[to].data.held();
         let records = self.sites[1 - to].serve(&held).expect("nothing was purged");
         for record in &records {
@@ -126,23 +149,25 @@ fn conflicts_end_as_documented_on_both_sites() {
         let answers: BTreeSet<_> = answer.split(" or ").map(str::to_owned).collect();
         let mut seen = BTreeSet::new();
         // A server draws its writer's number at random, so either master can have the lower one.
-        let worlds = Topology::ALL.map(|topology| [(topology, [1, 2]), (topology, [2, 1])]);
-        for (topology, writers) in worlds.concat() {
+        let worlds = circumstances(case).into_iter();
+        for ((topology, joined), writers) in worlds.flat_map(|it| [(it, [1, 2]), (it, [2, 1])]) {
             let mut replies = BTreeSet::new();
             for (first, by_state) in exchanges {
                 let exchange = if by_state { World::merge } else { World::pull };
                 let mut sites = World::new(topology, writers);
                 sites.run_all(0, start);
                 sites.pull(1);
+                sites.has_met = joined == Joined::AfterStart;
                 sites.run_all(0, one);
                 sites.run_all(1, other);
+                sites.has_met = true;
                 exchange(&mut sites, first);
                 exchange(&mut sites, 1 - first);
                 replies.extend([0, 1].map(|at| sites.run(at, question)));
             }
             if replies.len() > 1 || !replies.is_subset(&answers) {
                 wrong.push(format!(
-                    "{case}\n  {topology:?} with writers {writers:?}: {replies:?}"
+                    "{case}\n  {topology:?}, joined {joined:?}, with writers {writers:?}: {replies:?}"
                 ));
             }
             seen.append(&mut replies);
