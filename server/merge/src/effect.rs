@@ -356,6 +356,15 @@ impl<'a> EffectReader<'a> {
         self.reader.rest().len()
     }
 
+    /// Whether the next effect omits its key, because it is that of the last one.
+    #[inline]
+    pub(crate) fn has_more_on_key(&self) -> bool {
+        self.reader
+            .rest()
+            .first()
+            .is_some_and(|tag| tag & SAME_KEY != 0)
+    }
+
     /// Returns the next effect if it and `last` put or remove elements of one type of one key, without watermarks. An
     /// effect that is invalid, or for which `take` returns false, is left for [`Self::next_effect`].
     #[inline]

@@ -8,7 +8,7 @@ use crate::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use crate::history::{Admission, Expired, History, Refused, Sweep};
 use crate::object::{Object, merge_objects};
 use crate::origin::{Dot, Origin, OriginIndex, Origins};
-use crate::overruled::{Arrival, Found, compare_states};
+use crate::overruled::{Arrival, Found, Search, compare_states};
 use crate::record::RecordHeader;
 use crate::rules::{Rule, off};
 use crate::stamp::{Clock, Stamp};
@@ -93,10 +93,7 @@ impl Data {
             context,
             replayed: None,
         };
-        find_conflicts(&self.objects, &record.effects, &arrival, origins, found);
-        apply_effects(&mut self.objects, &record.effects, |object, effect| {
-            object.apply(effect, dot, header.stamp, context, origins)
-        });
+        apply_effects(&mut self.objects, &record.effects, arrival, origins, found);
         self.history.note(&header);
         Ok(true)
     }
@@ -131,32 +128,18 @@ impl Data {
     }
 }
 
-/// Compares a record with each object that it is going to change.
-fn find_conflicts(
-    objects: &BTreeMap<Vec<u8>, Object>,
+/// Applies the effects of a record, and adds its conflicts to `found`.
+fn apply_effects(
+    objects: &mut BTreeMap<Vec<u8>, Object>,
     effects: &[u8],
-    arrival: &Arrival<'_>,
+    record: Arrival<'_>,
     origins: &Origins,
     found: &mut Found,
 ) {
-    let mut reader = EffectReader::new(effects);
-    let mut last = None;
-    while let Some(effect) = reader.next_effect().expect("effects of a draft decode") {
-        if effect.key() != last
-            && let Some(object) = effect.key().and_then(|key| objects.get(key))
-        {
-            arrival.compare(object, &effect, &reader, origins, found);
-        }
-        last = effect.key();
-    }
-}
-
-/// Calls `apply` for every object that each effect works on.
-fn apply_effects<E: std::fmt::Debug>(
-    objects: &mut BTreeMap<Vec<u8>, Object>,
-    effects: &[u8],
-    apply: impl Fn(&mut Object, &Effect<'_>) -> Result<(), E>,
-) {
+    let apply = |object: &mut Object, effect: &Effect<'_>| {
+        object.apply(effect, record.dot, record.stamp, record.context, origins)
+    };
+    let mut search = Search::new(record, effects, found);
     let mut reader = EffectReader::new(effects);
     while let Some(effect) = reader.next_effect().expect("effects of a draft decode") {
         let Some(key) = effect.key() else {
@@ -175,7 +158,9 @@ fn apply_effects<E: std::fmt::Debug>(
         let object = objects
             .entry(key.to_vec())
             .or_insert_with(|| Object::new(key));
-        apply(object, &effect).expect("effects of a draft apply");
+        search.before(|| Some(&*object), &effect, &reader, origins);
+        let rivals = apply(object, &effect).expect("effects of a draft apply");
+        search.after(|| Some(&*object), rivals, &reader, origins);
         if object.is_void() {
             objects.remove(key);
         }
@@ -289,16 +274,22 @@ impl Site {
             .into_iter()
             .map(|(o, row)| (history.named(o), row))
             .collect();
-        let (origins, dot) = (
-            &history.origins,
-            Dot {
+        let arrival = Arrival {
+            dot: Dot {
                 origin: own,
                 sequence,
             },
+            stamp,
+            context: Context::Everything,
+            replayed: None,
+        };
+        apply_effects(
+            &mut self.data.objects,
+            effects,
+            arrival,
+            &history.origins,
+            &mut self.overruled,
         );
-        apply_effects(&mut self.data.objects, effects, |object, effect| {
-            object.apply(effect, dot, stamp, Context::Everything, origins)
-        });
         history.note_own(own, sequence, stamp, settled, closes);
         let (closes, effects) = (closes.to_vec(), effects.to_vec());
         let record = Record {

@@ -41,6 +41,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, MutexGuard, RwLock, order};
+use tandem_merge::overruled::Search;
 use tandem_merge::{Effect, EffectReader, Object, OriginIndex, OriginSet, Origins, VersionVector};
 
 /// Stripes over a tree.
@@ -338,7 +339,7 @@ impl Cells {
         record: RecordInfo<'_>,
         seen: Option<&VersionVector>,
         fresh: &mut dyn FnMut() -> Arc<Tree>,
-        mut search: Option<ConflictSearch<'_>>,
+        search: Option<ConflictSearch<'_>>,
     ) -> Result<Option<Arc<Tree>>, StoreError> {
         let observation = self.observer().map(|(database, observer)| {
             let stripe = |hash: u64| guards.stripe(hash);
@@ -350,6 +351,8 @@ impl Cells {
                 self.copy(scope, guards, effects, record, seen)?;
             }
             let mut reader = EffectReader::new(effects);
+            let mut search =
+                search.map(|it| Search::new(record.arrival(it.replayed), effects, it.found));
             let (mut old_tree, mut last) = (None, None::<(&[u8], u64, Option<Bucket>)>);
             while let Some(effect) = reader.next_effect()? {
                 let Some(key) = effect.key() else {
@@ -376,16 +379,17 @@ impl Cells {
                         self.admit_replaced(stripe, hash, key, &stub, &effect, record.context)?
                     }
                 };
-                if known.is_none()
-                    && let Some(search) = &mut search
-                    && let Some(object) = bucket.and_then(|bucket| stripe.at(scope, hash, bucket))
-                {
-                    let arrival = record.arrival(search.replayed);
-                    arrival.compare(object, &effect, &reader, &stripe.origins, search.found);
+                if let Some(search) = &mut search {
+                    let object = || stripe.at(scope, hash, bucket?);
+                    search.before(object, &effect, &reader, &stripe.origins);
                 }
                 self.announce(stripe, hash, key, &effect);
-                let bucket =
+                let (bucket, rivals) =
                     stripe.apply(scope, hash, key, bucket, &effect, &mut reader, record)?;
+                if let Some(search) = &mut search {
+                    let object = || stripe.at(scope, hash, bucket?);
+                    search.after(object, rivals, &reader, &stripe.origins);
+                }
                 last = Some((key, hash, bucket));
                 self.note_use(scope, stripe, hash, key, record);
             }

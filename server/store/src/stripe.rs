@@ -31,8 +31,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{
-    CellId, DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Stamp,
-    Summary, Wanted,
+    CellId, DecodeError, Dot, Effect, EffectReader, NEVER, Object, OriginIndex, Origins, Rivals,
+    Stamp, Summary, Wanted,
 };
 
 /// The index of an object in the hash table of its slice.
@@ -303,7 +303,7 @@ impl Stripe {
             stamp,
             context,
         }: RecordInfo<'_>,
-    ) -> Result<Option<Bucket>, DecodeError> {
+    ) -> Result<(Option<Bucket>, Rivals), DecodeError> {
         if !self.interests.is_empty() {
             let is_seen = effect.writes_content() || self.is_shown(scope, hash, key, stamp);
             self.interests
@@ -325,10 +325,10 @@ impl Stripe {
             if flags & flags::FLUSHING != 0 {
                 self.unsaved.copied += object.copied_bytes(effect);
             }
-            object.apply(effect, dot, stamp, context, origins)?;
+            let mut rivals = object.apply(effect, dot, stamp, context, origins)?;
             // What a checkpoint's snapshot costs is measured effect by effect.
             if flags & flags::FLUSHING == 0 {
-                object.apply_like(effect, rest, (dot, stamp, context), origins);
+                rivals |= object.apply_like(effect, rest, (dot, stamp, context), origins);
             }
             let (has, after) = (object.summary(), object.heap_bytes());
             self.unsaved.change(flags, before, after);
@@ -353,17 +353,17 @@ impl Stripe {
                 next = 0;
             }
             if is_gone {
-                return Ok(None);
+                return Ok((None, Rivals::Absent));
             }
             if flags & flags::DIRTY == 0 {
                 self.slices.note_change(hash, Due::of(had));
             }
             self.enter(next, hash);
-            return Ok(Some(bucket));
+            return Ok((Some(bucket), rivals));
         }
         let mut object = Object::create(key, effect, dot, stamp, context, origins)?;
         if object.is_void() {
-            return Ok(None);
+            return Ok((None, Rivals::Absent));
         }
         let (has, bytes) = (object.summary(), object.heap_bytes());
         object.set_flags(flags::DIRTY | flags::TOUCHED);
@@ -374,7 +374,7 @@ impl Stripe {
         let bucket = insert_new(self.slices.table_for(at), hash, object);
         self.slices.note_change(hash, Due::NEVER);
         self.enter(next, hash);
-        Ok(Some(bucket))
+        Ok((Some(bucket), Rivals::Absent))
     }
 
     /// Whether a key that is in memory is visible to clients.

@@ -13,16 +13,14 @@ use crate::collection::order::name_hash;
 use crate::effect::{CellId, Effect, EffectWriter, Kind, ROSTER, Watermarks};
 use crate::object::Object;
 use crate::origin::Origins;
+use crate::roster::{WIDTHS, tag_of, tags};
 use crate::stamp::Stamp;
 use smallvec::{SmallVec, smallvec};
-use std::ops::RangeInclusive;
 
 /// Most fields of a hash that has a roster.
 pub(super) const LISTED_MAX: usize = 128;
 /// Size in bytes from which a hash has no roster, because writing one may read all fields.
 const HASH_BYTES_MAX: usize = 64 << 10;
-/// Widths of a tag in bytes. With a single byte, fields that are not on the roster would often seem to be.
-const WIDTHS: RangeInclusive<usize> = 2..=7;
 
 /// An encoded roster.
 type Roster = SmallVec<[u8; 512]>;
@@ -36,18 +34,6 @@ pub(super) enum Place {
     Unlisted(Stamp),
     /// Added by the transaction, as its field with this number.
     Drafted(u32),
-}
-
-/// Returns the width and the tags of a roster, or `None` if it is malformed.
-fn tags(roster: &[u8]) -> Option<(usize, impl Iterator<Item = u64>)> {
-    let (width, tags) = roster.split_first()?;
-    let width = Some(usize::from(*width)).filter(|width| WIDTHS.contains(width))?;
-    let number = |tag: &[u8]| tag.iter().rfold(0, |high, low| high << 8 | u64::from(*low));
-    Some((width, tags.chunks_exact(width).map(number)))
-}
-
-fn tag_of(hash: u64, width: usize) -> u64 {
-    hash & ((1 << (8 * width)) - 1)
 }
 
 /// Whether a roster has these names and no others, judging by the number and the sum of the tags.

@@ -5,6 +5,7 @@ use crate::collection::leaf::Content;
 use crate::context::Context;
 use crate::effect::{CellId, Effect, EffectReader, Kind};
 use crate::origin::{Dot, Origins};
+use crate::rivals::Rivals;
 use crate::stamp::Stamp;
 
 /// Size of the rest of a record from which it pays to look for a range.
@@ -19,16 +20,21 @@ impl Object {
         rest: &mut EffectReader<'_>,
         (dot, stamp, context): (Dot, Stamp, Context<'_>),
         origins: &Origins,
-    ) {
+    ) -> Rivals {
+        let mut rivals = Rivals::Absent;
         let mut last = *last;
         loop {
             if rest.bytes_left() >= RANGE_BYTES_MIN {
                 self.remove_neighbours(&last, rest, context, origins);
             }
             let Some(next) = rest.next_like(&last, |next| {
-                self.apply(next, dot, stamp, context, origins).is_ok()
+                let Ok(met) = self.apply(next, dot, stamp, context, origins) else {
+                    return false;
+                };
+                rivals |= met;
+                true
             }) else {
-                return;
+                return rivals;
             };
             last = next;
         }

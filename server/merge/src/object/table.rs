@@ -22,6 +22,7 @@ use crate::context::Context;
 use crate::effect::{Kind, Watermark};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position::Side;
+use crate::rivals::Rivals;
 use crate::stamp::{NEVER, Stamp};
 use latest::Latest;
 use std::ops::Range;
@@ -345,9 +346,9 @@ impl Table {
         written: Written,
         value: &[u8],
         origins: &Origins,
-    ) {
+    ) -> Rivals {
         if self.shown.supersedes(written.0) {
-            return;
+            return Rivals::Absent;
         }
         self.newest = self.newest.max(written.1);
         if let Some(latest) = &mut self.latest {
@@ -370,15 +371,20 @@ impl Table {
                     content,
                 }),
             );
-            return;
+            return Rivals::Absent;
         }
-        let (before, after) = {
-            let mut cell = old.map_or_else(Cell::default, |row| row.cell());
-            let before = CounterCounts::of(&cell);
-            cell.put(context, written, value);
-            (before, self.stored(&cell, origins))
-        };
+        let mut cell = old.map_or_else(Cell::default, |row| row.cell());
+        let before = CounterCounts::of(&cell);
+        cell.put(context, written, value);
+        let has_other_value = cell
+            .dots
+            .iter()
+            .any(|one| one.dot != written.0 && one.value != value);
+        let rivals = Rivals::possible_if(has_other_value || cell.live_entries(0).next().is_some());
+        let after = self.stored(&cell, origins);
+        drop(cell);
         self.store(&target, before, &after);
+        rivals
     }
 
     /// Sets or removes an element's value regardless of its writes. Only for views, which are never stored.
@@ -412,10 +418,9 @@ impl Table {
         (first, last): (&[u8], &[u8]),
         context: Context<'_>,
         origins: &Origins,
-    ) {
+    ) -> Rivals {
         if first == last {
-            self.remove(first, context, origins);
-            return;
+            return self.remove(first, context, origins);
         }
         let range = self.between((first, last), origins);
         let mut is_seen = |row: LeafRow<'_>| {
@@ -424,7 +429,7 @@ impl Table {
         };
         if self.is_seen_by(context) || self.shown.visit(range.clone(), Side::Left, &mut is_seen) {
             self.remove_range(range, origins);
-            return;
+            return Rivals::Absent;
         }
         let names: Vec<Vec<u8>> = self
             .shown
@@ -434,18 +439,29 @@ impl Table {
         for name in &names {
             self.remove(name, context, origins);
         }
+        Rivals::Possible
     }
 
-    pub(crate) fn remove(&mut self, name: &[u8], context: Context<'_>, origins: &Origins) {
+    pub(crate) fn remove(
+        &mut self,
+        name: &[u8],
+        context: Context<'_>,
+        origins: &Origins,
+    ) -> Rivals {
         let target = self.target(name, origins);
         let shown = || self.shown.find(&target).map(|row| row.content);
         if self.is_covered(context)
             || matches!(shown(), Some(Content::Plain((dot, _))) if context.covers(dot))
         {
             self.show(&target, None);
-            return;
+            return Rivals::Absent;
         }
-        self.change(name, origins, |cell| cell.remove(context, NEVER));
+        let mut rivals = Rivals::Absent;
+        self.change(name, origins, |cell| {
+            cell.remove(context, NEVER);
+            rivals = Rivals::possible_if(!cell.dots.is_empty());
+        });
+        rivals
     }
 
     pub(crate) fn add(
@@ -453,15 +469,21 @@ impl Table {
         name: &[u8],
         origin: OriginIndex,
         entry: Entry,
+        context: Context<'_>,
         origins: &Origins,
-    ) {
+    ) -> Rivals {
         let sequence = entry.sequence;
         if self.shown.supersedes(Dot { origin, sequence }) {
-            return;
+            return Rivals::Absent;
         }
         self.newest = self.newest.max(entry.stamp);
         self.contributors.join(OriginSet::of(origin));
-        self.change(name, origins, |cell| cell.add(origin, entry));
+        let mut rivals = Rivals::Absent;
+        self.change(name, origins, |cell| {
+            cell.add(origin, entry);
+            rivals = Rivals::possible_if(cell.dots.iter().any(|one| !context.covers(one.dot)));
+        });
+        rivals
     }
 
     pub(crate) fn apply_watermark(

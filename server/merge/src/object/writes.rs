@@ -1,10 +1,12 @@
 //! The writes of a key's type and TTL, in every form and without allocation.
 
 use super::general::{TtlDot, TypeDot};
-use super::packed::Scalar;
+use super::packed::{self, Scalar};
 use super::{Form, Object};
 use crate::context::Context;
 use crate::effect::Kind;
+use crate::origin::Dot;
+use crate::stamp::ms_of;
 
 impl Object {
     /// Iterates over the live writes of the type cells.
@@ -54,6 +56,50 @@ impl Object {
                     && general.ttl.iter().all(|one| context.covers(one.dot))
             }
         }
+    }
+
+    /// Whether the key is a packed string with a value and a contribution, one of which `is_concurrent`.
+    #[inline]
+    pub(crate) fn is_contested_counter(&self, is_concurrent: impl Fn(Dot) -> bool) -> bool {
+        let Form::Packed(bytes) = self.form() else {
+            return false;
+        };
+        if packed::contributor(bytes).is_none() {
+            return false;
+        }
+        let Scalar { value, entry, .. } = Scalar::read(bytes);
+        value
+            .zip(entry)
+            .is_some_and(|((dot, ..), (origin, entry))| {
+                let sequence = entry.sequence;
+                is_concurrent(dot) || is_concurrent(Dot { origin, sequence })
+            })
+    }
+
+    /// Whether the key has content of one type, and the creation of another.
+    #[inline]
+    pub(crate) fn has_differing_types(&self) -> bool {
+        let Form::General(general) = self.form() else {
+            return false;
+        };
+        general.tables.len() > 1
+            && general.types.iter().any(|one| {
+                general
+                    .tables
+                    .iter()
+                    .any(|table| table.kind.owner() != one.kind)
+            })
+    }
+
+    /// Whether concurrent writes may disagree about the key as a whole.
+    #[inline]
+    pub(crate) fn has_differing_types_or_deadlines(&self) -> bool {
+        let Form::General(general) = self.form() else {
+            return false;
+        };
+        let mut pairs = general.ttl.windows(2);
+        pairs.any(|pair| ms_of(pair[0].deadline) != ms_of(pair[1].deadline))
+            || self.has_differing_types()
     }
 
     /// Returns the creation of a collection that fits into one allocation.

@@ -2,27 +2,46 @@
 
 use super::found::Found;
 use super::text;
+use crate::cell::counter::parse_number;
 use crate::cell::written::Written;
-use crate::cell::{Sibling, rank};
-use crate::deadline::Deadline;
+use crate::cell::{Cell, Sibling, rank};
 use crate::effect::Kind;
 use crate::hyperloglog::HyperLogLog;
-use crate::object::{Object, TtlDot, TypeDot};
+use crate::object::{Object, TypeDot};
 use crate::origin::{Dot, Origins};
 use crate::stamp::ms_of;
 use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
 
 /// One side of a conflict: a write, and its value unless it is a removal.
-type Party<'a> = (Written, Option<&'a [u8]>);
+pub(super) type Party<'a> = (Written, Option<&'a [u8]>);
+
+/// Whether two writes are concurrent, and meet in this merge.
+pub(super) type AreRivals<'a> = &'a dyn Fn(Dot, Dot) -> bool;
 
 /// The comparison of the concurrent writes to one key.
 pub(super) struct Contest<'a> {
-    pub(super) key: &'a [u8],
+    key: &'a [u8],
     pub(super) origins: &'a Origins,
     pub(super) found: &'a mut Found,
+    /// The writes that were noted as losers without a field.
+    losers: Vec<Dot>,
 }
 
-impl Contest<'_> {
+impl<'a> Contest<'a> {
+    pub(super) fn new(key: &'a [u8], origins: &'a Origins, found: &'a mut Found) -> Self {
+        Self {
+            key,
+            origins,
+            found,
+            losers: Vec::new(),
+        }
+    }
+
+    /// Whether a write has been noted as a loser on the whole key.
+    pub(super) fn has_lost_key(&self, dot: Dot) -> bool {
+        self.losers.contains(&dot)
+    }
+
     /// Compares two values of an element (rule 1).
     #[cold]
     pub(super) fn values(&mut self, kind: Kind, name: &[u8], mut both: [Sibling<'_>; 2]) {
@@ -44,30 +63,31 @@ impl Contest<'_> {
         }
     }
 
-    /// Compares two deadlines (rule 11). A repeated one cannot lose, because no client has asked for it.
-    pub(super) fn expiries(&mut self, mut both: [TtlDot; 2]) {
-        both.sort_unstable_by_key(|one| one.deadline);
-        let [loser, winner] = both;
-        let shorter = Deadline::of(loser.deadline);
-        if ms_of(loser.deadline) == ms_of(winner.deadline)
-            || shorter.is_repeated()
-            || shorter.supersedes(Deadline::of(winner.deadline), winner.stamp)
-        {
+    /// Notes the increments of a merged cell that do not count, because its value is not a number (rule 9).
+    pub(super) fn increments(
+        &mut self,
+        kind: Kind,
+        name: &[u8],
+        cell: &Cell<'_>,
+        are_rivals: AreRivals<'_>,
+    ) {
+        let Some(winner) = shown(cell, self.origins) else {
             return;
+        };
+        for (origin, entry) in cell.live_entries(0) {
+            let sequence = entry.sequence;
+            let dot = Dot { origin, sequence };
+            if are_rivals(dot, winner.dot) && parse_number(kind, winner.value).is_none() {
+                let lost = text::increment(&entry);
+                let kept = text::value(kind, winner.value);
+                self.note(
+                    Rule::LaterValue,
+                    text::field(kind, name).as_deref(),
+                    ((dot, entry.stamp), Some(lost.as_bytes())),
+                    ((winner.dot, winner.stamp), Some(&kept[..])),
+                );
+            }
         }
-        self.outlasted(None, loser, winner);
-    }
-
-    /// Notes a deadline of the key or of a field that has lost to a later one.
-    pub(super) fn outlasted(&mut self, field: Option<&[u8]>, loser: TtlDot, winner: TtlDot) {
-        let lost = text::expiry(loser.deadline);
-        let kept = text::expiry(winner.deadline);
-        self.note(
-            Rule::LongerExpiry,
-            field,
-            ((loser.dot, loser.stamp), Some(lost.as_bytes())),
-            ((winner.dot, winner.stamp), Some(kept.as_bytes())),
-        );
     }
 
     /// Notes a write that the creation of another type hides (rule 12).
@@ -86,8 +106,40 @@ impl Contest<'_> {
         self.note(Rule::WriteOverRemoval, field, (removal, None), winner);
     }
 
+    /// Notes a removal whose record is unknown. It borrows time and sequence from the write that has survived it, so
+    /// that the entry has an identity and a place in the order.
+    pub(super) fn survived_unknown(
+        &mut self,
+        field: Option<&[u8]>,
+        server_id: u32,
+        winner: Written,
+        value: &[u8],
+    ) {
+        let loser = Write {
+            server_id,
+            epoch: 0,
+            incarnation: 0,
+            ..describe((winner, None), self.origins)
+        };
+        self.add(Rule::WriteOverRemoval, field, loser, (winner, Some(value)));
+    }
+
     #[cold]
-    fn note(&mut self, rule: Rule, field: Option<&[u8]>, loser: Party<'_>, winner: Party<'_>) {
+    pub(super) fn note(
+        &mut self,
+        rule: Rule,
+        field: Option<&[u8]>,
+        loser: Party<'_>,
+        winner: Party<'_>,
+    ) {
+        let ((dot, _), _) = loser;
+        if field.is_none() {
+            self.losers.push(dot);
+        }
+        self.add(rule, field, describe(loser, self.origins), winner);
+    }
+
+    fn add(&mut self, rule: Rule, field: Option<&[u8]>, loser: Write, winner: Party<'_>) {
         let key = self.key;
         let origins = self.origins;
         let database = self.found.database;
@@ -97,7 +149,7 @@ impl Contest<'_> {
             key: key.to_vec(),
             field: field.map(<[u8]>::to_vec),
             rule,
-            loser: describe(loser, origins),
+            loser,
             winner: describe(winner, origins),
         });
     }
@@ -125,9 +177,17 @@ pub(super) fn typed<'o>(object: &'o Object, write: TypeDot, origins: &Origins) -
     })
 }
 
-/// Whether this write created the key as a string. Of two such writes, only the values are compared.
-pub(super) fn is_set_by(object: &Object, dot: Dot) -> bool {
-    object
-        .type_writes()
-        .any(|one| one.dot == dot && one.kind == Kind::String)
+/// Returns the only element of a small hash, set or sorted set. Its removal is replicated as that of the key. With
+/// several elements, an overwritten one cannot be told from a new one.
+pub(super) fn only_element(object: &Object) -> Option<(Kind, &[u8])> {
+    let kind = object.creation_if_small()?.kind;
+    let mut cells = object.cells(kind);
+    let (name, _) = cells.next()?;
+    (kind != Kind::List && cells.next().is_none()).then_some((kind, name))
+}
+
+/// Returns the write of a cell that readers see.
+pub(super) fn shown<'v>(cell: &Cell<'v>, origins: &Origins) -> Option<Sibling<'v>> {
+    let writes = cell.dots.iter().copied();
+    writes.max_by_key(|one| rank(one.dot, one.stamp, origins))
 }

@@ -1,21 +1,20 @@
-//! The conflicts between a record and the stored writes that it has not observed. It reads only the elements that
-//! applying the record reads too.
+//! The conflicts between a record and the stored writes that it has not observed.
 
-use super::contest::{Contest, is_set_by, typed};
+use super::contest::{Contest, only_element, typed};
 use super::found::Found;
 use super::text;
 use crate::cell::{Sibling, rank};
 use crate::context::Context;
-use crate::effect::{CellId, Effect, EffectReader, Kind};
-use crate::object::fields::scheduled;
-use crate::object::{Object, TtlDot, TypeDot};
+use crate::effect::{CellId, Effect, Kind};
+use crate::object::fields::{is_marker_time, scheduled};
+use crate::object::{Object, TypeDot};
 use crate::origin::{Dot, Origins};
 use crate::position;
-use crate::stamp::{End, Stamp};
+use crate::stamp::Stamp;
 use crate::vv::VersionVector;
 use std::collections::BTreeSet;
 
-/// A record that is about to be applied.
+/// A record that is being applied.
 #[derive(Debug, Clone, Copy)]
 pub struct Arrival<'a> {
     /// Its dot.
@@ -29,37 +28,17 @@ pub struct Arrival<'a> {
 }
 
 impl Arrival<'_> {
-    /// Finds the conflicts on one key, before any effect is applied to it. `first` is the record's first effect on the
-    /// key, and `rest` has the effects after it.
     #[inline]
-    pub fn compare<'e>(
-        &self,
-        object: &Object,
-        first: &Effect<'e>,
-        rest: &EffectReader<'e>,
-        origins: &Origins,
-        found: &mut Found,
-    ) {
-        if matches!(self.context, Context::Everything) || object.is_seen_by(self.context) {
-            return;
-        }
-        let key = object.key();
-        let mut meeting = Meeting {
-            record: *self,
-            object,
-            contest: Contest {
-                key,
-                origins,
-                found,
-            },
-        };
-        meeting.compare(first, rest);
-    }
-
-    fn is_concurrent(&self, dot: Dot) -> bool {
+    pub(super) fn is_concurrent(&self, dot: Dot) -> bool {
         dot.origin != self.dot.origin
             && !self.context.covers(dot)
             && self.replayed.is_none_or(|held| held.covers(dot))
+    }
+
+    /// Whether one of two writes belongs to the record, and the other is concurrent with it.
+    fn are_rivals(&self, one: Dot, other: Dot) -> bool {
+        (one == self.dot && self.is_concurrent(other))
+            || (other == self.dot && self.is_concurrent(one))
     }
 
     fn writing<'v>(&self, value: &'v [u8]) -> Sibling<'v> {
@@ -71,57 +50,67 @@ impl Arrival<'_> {
     }
 }
 
-/// Iterates over `first` and the effects on the same key that follow it. Applying the record reports an invalid one.
-fn on_same_key<'e>(
-    first: &Effect<'e>,
-    rest: &EffectReader<'e>,
-) -> impl Iterator<Item = Effect<'e>> + use<'e> {
-    let key = first.key();
-    let mut rest = rest.clone();
-    let later = std::iter::from_fn(move || rest.next_effect().ok().flatten());
-    std::iter::once(*first).chain(later.take_while(move |effect| effect.key() == key))
-}
-
 /// A record, and an object that may have concurrent writes.
-struct Meeting<'a> {
+pub(super) struct Meeting<'a> {
     record: Arrival<'a>,
     object: &'a Object,
     contest: Contest<'a>,
 }
 
 impl<'a> Meeting<'a> {
-    fn compare<'e>(&mut self, first: &Effect<'e>, rest: &EffectReader<'e>) {
+    pub(super) fn new(
+        record: Arrival<'a>,
+        object: &'a Object,
+        origins: &'a Origins,
+        found: &'a mut Found,
+    ) -> Self {
+        Self {
+            record,
+            object,
+            contest: Contest::new(object.key(), origins, found),
+        }
+    }
+
+    /// Compares the removal of the key, before it is applied.
+    pub(super) fn clear(&mut self) {
+        let object = self.object;
+        self.remove(Kind::String, &[]);
+        if object
+            .type_writes()
+            .all(|one| self.record.context.covers(one.dot))
+            && let Some((kind, name)) = only_element(object)
+        {
+            self.remove(kind, name);
+        }
+    }
+
+    /// Compares the new value of a string with its patches, before it is applied.
+    pub(super) fn fold(&mut self, value: &[u8]) {
+        let record = self.record;
+        let are_rivals = |one, other| record.are_rivals(one, other);
+        self.contest.fold(
+            record.writing(value),
+            record.context,
+            self.object,
+            &are_rivals,
+        );
+    }
+
+    /// Compares the elements that applied effects name.
+    pub(super) fn compare_elements<'e>(
+        &mut self,
+        effects: impl Iterator<Item = Effect<'e>> + Clone,
+    ) {
         let begin = self.contest.found.conflicts.len();
-        let mut written = None;
-        let mut created = None;
-        let mut string = None;
-        let mut expires_fields = false;
-        for effect in on_same_key(first, rest) {
+        for effect in effects.clone() {
             match effect {
-                Effect::SetString {
-                    value, deadline, ..
-                } => {
-                    created = Some(Kind::String);
-                    string = Some(value);
-                    self.put(Kind::String, &[], value);
-                    self.expire(deadline, created);
-                }
-                Effect::Put { cell, value, .. } => match cell {
-                    CellId::Type(kind) => created = Some(kind),
-                    CellId::Ttl => {
-                        if let Some(end) = End::decode(value) {
-                            self.expire(end.deadline, created);
-                        }
-                    }
-                    CellId::Element(Kind::FieldExpiry, _) => {
-                        expires_fields |= cell.expiring_field().is_some();
-                    }
-                    CellId::Element(kind, name) => {
-                        written = Some(kind);
-                        self.put(kind, name, value);
-                    }
-                },
-                Effect::Add { kind, .. } => written = Some(kind),
+                Effect::SetString { value, .. } => self.put(Kind::String, &[], value),
+                Effect::Put {
+                    cell: CellId::Element(kind, name),
+                    value,
+                    ..
+                } => self.put(kind, name, value),
+                Effect::Add { kind, element, .. } => self.compare_increments(kind, element),
                 Effect::Remove {
                     cell: CellId::Element(kind, name),
                     ..
@@ -135,20 +124,47 @@ impl<'a> Meeting<'a> {
                 _ => {}
             }
         }
-        if let Some(kind) = created.or(written) {
-            self.compare_types(kind, created.is_some(), string);
-        } else if matches!(first, Effect::Clear { .. }) {
-            self.remove(Kind::String, &[]);
-            self.clear_collection();
-        } else if expires_fields {
-            // Beside a value or an increment, an expiry shares the fate of that write.
-            for effect in on_same_key(first, rest) {
-                self.expire_field(&effect);
+        if self.contest.found.conflicts.len() > begin {
+            self.withdraw_sweeps(begin, effects);
+        }
+    }
+
+    /// Compares the type that applied effects have written.
+    pub(super) fn compare_type<'e>(&mut self, effects: impl Iterator<Item = Effect<'e>>) {
+        let mut written = None;
+        let mut created = None;
+        let mut string = None;
+        for effect in effects {
+            match effect {
+                Effect::SetString { value, .. } => {
+                    created = Some(Kind::String);
+                    string = Some(value);
+                }
+                Effect::Put {
+                    cell: CellId::Type(kind),
+                    ..
+                } => created = Some(kind),
+                Effect::Put {
+                    cell: CellId::Element(kind, _),
+                    ..
+                }
+                | Effect::Add { kind, .. }
+                    if kind != Kind::FieldExpiry =>
+                {
+                    written = Some(kind)
+                }
+                _ => {}
             }
         }
-        if self.contest.found.conflicts.len() > begin {
-            self.withdraw_sweeps(begin, on_same_key(first, rest));
+        if let Some(kind) = created.or(written) {
+            self.compare_creations(kind, created.is_some(), string);
         }
+    }
+
+    /// Compares the deadline that the record has written, if any.
+    pub(super) fn compare_deadlines(&mut self) {
+        let are_rivals = |one, other| self.record.are_rivals(one, other);
+        self.contest.deadlines(self.object, &are_rivals);
     }
 
     /// Iterates over the concurrent writes to an element that has this name in the record.
@@ -170,53 +186,29 @@ impl<'a> Meeting<'a> {
     }
 
     fn put(&mut self, kind: Kind, name: &[u8], value: &[u8]) {
-        if !text::is_contestable(kind, name) || (kind == Kind::List && position::is_push(name)) {
-            return;
-        }
-        for rival in self.rivals(kind, name) {
+        let record = self.record;
+        let are_rivals = |one, other| record.are_rivals(one, other);
+        let write = record.writing(value);
+        if let Some(field) = CellId::Element(kind, name).expiring_field() {
             self.contest
-                .values(kind, name, [rival, self.record.writing(value)]);
-        }
-    }
-
-    fn expire(&mut self, deadline: Stamp, created: Option<Kind>) {
-        let Arrival { dot, stamp, .. } = self.record;
-        let deadline = deadline.max(stamp);
-        for rival in self.object.ttl_writes() {
-            let are_sets = created == Some(Kind::String) && is_set_by(self.object, rival.dot);
-            if self.record.is_concurrent(rival.dot) && !are_sets {
-                self.contest.expiries([
-                    rival,
-                    TtlDot {
-                        dot,
-                        stamp,
-                        deadline,
-                    },
-                ]);
-            }
-        }
-    }
-
-    /// Notes the expiry of a field in this effect if it loses. A stored one may be repeated by an increment, so it is
-    /// judged only where its own record arrives.
-    fn expire_field(&mut self, effect: &Effect<'_>) {
-        let expiry = |write: Sibling<'_>| {
-            End::decode(write.value).map(|end| TtlDot {
-                dot: write.dot,
-                stamp: write.stamp,
-                deadline: end.deadline,
-            })
-        };
-        if let Effect::Put { cell, value, .. } = *effect
-            && let CellId::Element(kind, name) = cell
-            && let Some(field) = cell.expiring_field()
-            && let Some(loser) = expiry(self.record.writing(value))
+                .field_deadlines(self.object, field, &are_rivals);
+        } else if kind == Kind::String && !name.is_empty() {
+            self.contest.patch(name, write, self.object, &are_rivals);
+        } else if text::is_contestable(kind, name)
+            && (kind != Kind::List || !position::is_push(name))
         {
-            let rivals = self.rivals(kind, name).filter_map(expiry);
-            let longest = rivals.max_by_key(|one| one.deadline);
-            if let Some(winner) = longest.filter(|one| one.deadline > loser.deadline) {
-                self.contest.outlasted(Some(field), loser, winner);
+            for rival in self.rivals(kind, name) {
+                self.contest.values(kind, name, [rival, write]);
             }
+            self.compare_increments(kind, name);
+        }
+    }
+
+    fn compare_increments(&mut self, kind: Kind, name: &[u8]) {
+        if text::can_hide_increments(kind) && self.object.has_contributions() {
+            let are_rivals = |one, other| self.record.are_rivals(one, other);
+            let cell = self.object.cell(kind, name, self.contest.origins);
+            self.contest.increments(kind, name, &cell, &are_rivals);
         }
     }
 
@@ -247,26 +239,8 @@ impl<'a> Meeting<'a> {
         }
     }
 
-    /// Notes the removal of a collection's only element, which is replicated as that of the key. With several
-    /// elements, an overwritten one cannot be told from a new one.
-    fn clear_collection(&mut self) {
-        let object = self.object;
-        let Some(TypeDot { kind, dot, .. }) = object.creation_if_small() else {
-            return;
-        };
-        if kind == Kind::List || !self.record.context.covers(dot) {
-            return;
-        }
-        let mut cells = object.cells(kind);
-        if let Some((name, _)) = cells.next()
-            && cells.next().is_none()
-        {
-            self.remove(kind, name);
-        }
-    }
-
     /// Compares a write of this type with the concurrent creations of other types.
-    fn compare_types(&mut self, kind: Kind, creates: bool, string: Option<&[u8]>) {
+    fn compare_creations(&mut self, kind: Kind, creates: bool, string: Option<&[u8]>) {
         let object = self.object;
         let origins = self.contest.origins;
         let order = |one: TypeDot| rank(one.dot, one.stamp, origins);
@@ -301,7 +275,7 @@ impl<'a> Meeting<'a> {
             } = effect
             {
                 let (deadline, field) = scheduled(name);
-                if deadline < self.record.stamp {
+                if deadline < self.record.stamp && !is_marker_time(deadline) {
                     expired.insert(field);
                 }
             }

@@ -1,13 +1,16 @@
 //! The conflicts between two states of a key, or between the same parts of them (merge-model.md, rule 6).
 
-use super::contest::{Contest, is_set_by, typed};
+use super::contest::{Contest, shown, typed};
+use super::expiry::disagree;
 use super::found::Found;
+use super::removals::Removals;
 use super::text;
-use crate::cell::rank;
-use crate::effect::Kind;
-use crate::object::{Object, TypeDot};
+use crate::cell::{Cell, rank};
+use crate::effect::{CellId, Kind};
+use crate::object::{Object, TypeDot, merge_objects};
 use crate::origin::{Dot, Origins};
 use crate::vv::VersionVector;
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 /// One state, with the version vector of the other.
@@ -22,9 +25,20 @@ impl State<'_> {
     fn is_news(self, dot: Dot) -> bool {
         dot.sequence > self.other_vv.high(dot.origin)
     }
+
+    fn has_new_value(self, cell: &Cell<'_>) -> bool {
+        cell.dots.iter().any(|one| self.is_news(one.dot))
+    }
+
+    fn has_new_increment(self, cell: &Cell<'_>) -> bool {
+        cell.live_entries(0).any(|(origin, entry)| {
+            let sequence = entry.sequence;
+            self.is_news(Dot { origin, sequence })
+        })
+    }
 }
 
-/// Finds the writes that [`merge_objects`](crate::merge_objects) overrules for the same arguments.
+/// Finds the writes that [`merge_objects`] overrules for the same arguments.
 pub fn compare_states(
     mine: Option<&Object>,
     my_vv: &VersionVector,
@@ -33,10 +47,20 @@ pub fn compare_states(
     origins: &Origins,
     found: &mut Found,
 ) {
-    let Some((mine, theirs)) = mine.zip(theirs) else {
+    let Some(mine) = mine else {
         return;
     };
-    let key = mine.key();
+    let mut contest = Contest::new(mine.key(), origins, found);
+    let removals = Removals {
+        mine,
+        my_vv,
+        theirs,
+        their_vv,
+    };
+    removals.infer(&mut contest);
+    let Some(theirs) = theirs else {
+        return;
+    };
     let mine = State {
         object: mine,
         other_vv: their_vv,
@@ -45,37 +69,118 @@ pub fn compare_states(
         object: theirs,
         other_vv: my_vv,
     };
-    let mut contest = Contest {
-        key,
-        origins,
-        found,
+    let states = States {
+        mine,
+        theirs,
+        merged: OnceCell::new(),
     };
-    compare_types(&mut contest, mine, theirs);
-    compare_types(&mut contest, theirs, mine);
+    for (one, other) in [(mine, theirs), (theirs, mine)] {
+        compare_types(&mut contest, one, other);
+        states.compare_patches(&mut contest, one, other);
+    }
     for kind in Kind::ALL {
-        compare_values(&mut contest, kind, mine, theirs);
+        states.compare_values(&mut contest, kind);
     }
-    for one in mine.object.ttl_writes().filter(|one| mine.is_news(one.dot)) {
-        for other in theirs.object.ttl_writes() {
-            let are_sets = is_set_by(mine.object, one.dot) && is_set_by(theirs.object, other.dot);
-            if theirs.is_news(other.dot) && !are_sets {
-                contest.expiries([one, other]);
-            }
-        }
-    }
+    states.compare_field_deadlines(&mut contest);
+    states.compare_deadlines(&mut contest);
 }
 
-fn compare_values(contest: &mut Contest<'_>, kind: Kind, mine: State<'_>, theirs: State<'_>) {
-    for (name, cell) in mine.object.cells(kind) {
-        if !text::is_contestable(kind, name) {
-            continue;
-        }
-        for one in cell.dots.into_iter().filter(|one| mine.is_news(one.dot)) {
-            for other in theirs.object.cell(kind, name, contest.origins).dots {
-                if theirs.is_news(other.dot) {
-                    contest.values(kind, name, [one, other]);
+/// Both states of a key.
+struct States<'a> {
+    mine: State<'a>,
+    theirs: State<'a>,
+    /// The result of the merge. Few comparisons need it.
+    merged: OnceCell<Object>,
+}
+
+impl States<'_> {
+    fn merged(&self, origins: &Origins) -> &Object {
+        self.merged.get_or_init(|| {
+            let mine = Some(self.mine.object.clone());
+            let theirs = Some(self.theirs.object.clone());
+            merge_objects(
+                mine,
+                self.theirs.other_vv,
+                theirs,
+                self.mine.other_vv,
+                origins,
+            )
+            .unwrap_or_default()
+        })
+    }
+
+    fn are_rivals(&self, one: Dot, other: Dot) -> bool {
+        (self.mine.is_news(one) && self.theirs.is_news(other))
+            || (self.mine.is_news(other) && self.theirs.is_news(one))
+    }
+
+    fn compare_values(&self, contest: &mut Contest<'_>, kind: Kind) {
+        let Self { mine, theirs, .. } = *self;
+        let origins = contest.origins;
+        for (name, cell) in mine.object.cells(kind) {
+            let has_value = mine.has_new_value(&cell);
+            let has_increment = mine.has_new_increment(&cell);
+            let is_changed = has_value || has_increment;
+            if !is_changed || !text::is_contestable(kind, name) {
+                continue;
+            }
+            let rivals = theirs.object.cell(kind, name, origins);
+            for one in cell.dots.iter().filter(|one| mine.is_news(one.dot)) {
+                for other in rivals.dots.iter().filter(|it| theirs.is_news(it.dot)) {
+                    contest.values(kind, name, [*one, *other]);
                 }
             }
+            let is_mixed = (has_value && theirs.has_new_increment(&rivals))
+                || (has_increment && theirs.has_new_value(&rivals));
+            if is_mixed && text::can_hide_increments(kind) {
+                let merged = self.merged(origins).cell(kind, name, origins);
+                contest.increments(kind, name, &merged, &|one, other| {
+                    self.are_rivals(one, other)
+                });
+            }
+        }
+    }
+
+    /// Notes the patches of `losing` that those of `winning` overwrite.
+    fn compare_patches(&self, contest: &mut Contest<'_>, winning: State<'_>, losing: State<'_>) {
+        if winning.object.patched(Kind::String).is_none() {
+            return;
+        }
+        let are_rivals = |one, other| self.are_rivals(one, other);
+        for (name, cell) in losing.object.cells(Kind::String) {
+            if let Some(patch) = shown(&cell, contest.origins)
+                && !name.is_empty()
+                && losing.is_news(patch.dot)
+            {
+                contest.patch(name, patch, winning.object, &are_rivals);
+            }
+        }
+    }
+
+    fn compare_field_deadlines(&self, contest: &mut Contest<'_>) {
+        let mut fields: BTreeSet<&[u8]> = BTreeSet::new();
+        for state in [self.mine, self.theirs] {
+            for (name, cell) in state.object.cells(Kind::FieldExpiry) {
+                if state.has_new_value(&cell) {
+                    fields.extend(CellId::Element(Kind::FieldExpiry, name).expiring_field());
+                }
+            }
+        }
+        for field in fields {
+            let merged = self.merged(contest.origins);
+            contest.field_deadlines(merged, field, &|one, other| self.are_rivals(one, other));
+        }
+    }
+
+    fn compare_deadlines(&self, contest: &mut Contest<'_>) {
+        let are_rivals = |one, other| self.are_rivals(one, other);
+        let is_disputed = self.mine.object.ttl_writes().any(|one| {
+            let mut others = self.theirs.object.ttl_writes();
+            others.any(|other| are_rivals(one.dot, other.dot) && disagree(one, other))
+        });
+        if is_disputed {
+            let merged = self.merged(contest.origins);
+            contest.deadlines(merged, &are_rivals);
         }
     }
 }

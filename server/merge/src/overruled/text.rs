@@ -1,9 +1,9 @@
 //! The elements that hold a client's values, and their names and values as that client knows them. The layouts of
 //! streams and documents are those of `stream/layout.rs` and `json/layout.rs` in `execute`.
 
-use crate::cell::counter::split_json;
+use crate::cell::counter::{Entry, split_json};
 use crate::codec::Reader;
-use crate::effect::Kind;
+use crate::effect::{Kind, Number};
 use crate::object::score;
 use crate::stamp::{NEVER, Stamp, ms_of};
 use std::borrow::Cow;
@@ -27,6 +27,11 @@ pub(super) fn is_contestable(kind: Kind, name: &[u8]) -> bool {
         ),
         Kind::Set | Kind::FieldExpiry | Kind::Bloom => false,
     }
+}
+
+/// Whether the elements of a type can be counters as well as text.
+pub(super) fn can_hide_increments(kind: Kind) -> bool {
+    matches!(kind, Kind::String | Kind::Hash | Kind::Json)
 }
 
 /// Whether a value is an object or array of a document, which every change below it repeats.
@@ -82,5 +87,18 @@ pub(super) fn expiry(deadline: Stamp) -> String {
         "never".to_owned()
     } else {
         ms_of(deadline).to_string()
+    }
+}
+
+/// Returns the part of a contribution that no removal has taken, with its sign.
+pub(super) fn increment(entry: &Entry) -> String {
+    match (entry.sum, entry.removed_sum) {
+        (Number::Int(sum), Number::Int(removed)) => {
+            format!("{:+}", i128::from(sum) - i128::from(removed))
+        }
+        (sum, removed) => {
+            let left = sum.checked_add(Number::Float(-removed.as_float()));
+            format!("{:+}", left.unwrap_or(sum).as_float())
+        }
     }
 }

@@ -1,31 +1,24 @@
-//! The overruled writes that sites find, compared with a model that knows only commands and what they had observed.
+//! The overruled writes that sites find.
+
+mod worlds;
 
 use crate::exchange::take;
-use fastrand::Rng;
-use std::collections::BTreeSet;
 use tandem_merge::overruled::Found;
 use tandem_merge::site::Site;
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
-use tandem_merge::{Draft, Kind, NEVER, Number, Side};
+use tandem_merge::{Concurrency, Draft, Kind, NEVER, Number, Patch, Side};
 use tandem_proto::conflict::Write;
 use tandem_proto::status::SYSTEM_DATABASE;
-
-/// Key, type and name of the elements that the random worlds write.
-const CELLS: [(&str, Kind, &str); 6] = [
-    ("a", Kind::String, ""),
-    ("b", Kind::String, ""),
-    ("h", Kind::Hash, "f"),
-    ("h", Kind::Hash, "g"),
-    ("s", Kind::Set, "m"),
-    ("z", Kind::Zset, "m"),
-];
 
 /// Runs commands as one record. Returns whether they have changed anything.
 fn run(site: &mut Site, ms: u64, commands: &dyn Fn(&mut Draft<'_>)) -> bool {
     let record = site.write(
         stamp_of_ms(ms),
         &mut || 7,
-        Some(&mut |draft, _| commands(draft)),
+        Some(&mut |draft, _| {
+            draft.set_concurrency(Concurrency::Always);
+            commands(draft);
+        }),
         false,
         &[],
     );
@@ -52,175 +45,36 @@ fn value_of(write: &Write) -> String {
         .map_or_else(|| "-".to_owned(), |it| text(&it.bytes))
 }
 
-/// A command of the model. Its time identifies it.
-struct Command {
-    ms: u64,
-    site: usize,
-    cell: usize,
-    /// `None` for a removal.
-    value: Option<u8>,
-    observed: Vec<usize>,
-}
-
-impl Command {
-    fn write(&self, draft: &mut Draft<'_>) {
-        let (key, kind, name) = CELLS[self.cell];
-        let key = key.as_bytes();
-        let name = name.as_bytes();
-        match (kind, self.value) {
-            (Kind::String, Some(_)) => draft.set(key, self.text().as_bytes(), NEVER),
-            (Kind::String, None) => {
-                draft.delete(key);
-            }
-            (Kind::Zset, Some(score)) => {
-                draft.put(key, kind, name, &f64::from(score).to_le_bytes());
-            }
-            (_, Some(_)) => {
-                draft.put(key, kind, name, self.text().as_bytes());
-            }
-            (_, None) => {
-                draft.remove(key, kind, name);
-            }
-        }
-    }
-
-    fn text(&self) -> String {
-        match self.value {
-            None => "-".to_owned(),
-            Some(_) if CELLS[self.cell].1 == Kind::Set => String::new(),
-            Some(value) => value.to_string(),
-        }
+/// Runs commands that are separated by semicolons.
+fn examples(commands: &str, draft: &mut Draft<'_>) {
+    for command in commands.split("; ") {
+        example(command, draft);
     }
 }
 
-#[derive(Default)]
-struct Model {
-    commands: Vec<Command>,
-    /// The commands that each site has, in their order of arrival.
-    held: [Vec<usize>; 3],
-    overruled: BTreeSet<String>,
+/// Returns masters of which the first two have run concurrent commands, the second at `later_ms`.
+fn diverged([start, earlier, later]: [&str; 3], later_ms: u64) -> [Site; 3] {
+    let mut sites = masters(&|draft| examples(start, draft));
+    run(&mut sites[0], 10, &|draft| examples(earlier, draft));
+    run(&mut sites[1], later_ms, &|draft| examples(later, draft));
+    sites
 }
 
-impl Model {
-    /// Returns the values at a site that no command there has replaced or removed.
-    fn live(&self, site: usize) -> Vec<usize> {
-        let mut live = self.held[site].clone();
-        live.retain(|at| {
-            let one = &self.commands[*at];
-            let mut others = self.held[site].iter().map(|other| &self.commands[*other]);
-            one.value.is_some()
-                && !others.any(|other| other.cell == one.cell && other.observed.contains(at))
-        });
-        live
-    }
-
-    fn meet(&mut self, arriving: usize, stored: usize) {
-        let new = &self.commands[arriving];
-        let old = &self.commands[stored];
-        if new.cell != old.cell || new.observed.contains(&stored) || new.text() == old.text() {
-            return;
-        }
-        let loser = if new.value.is_none() || new.ms < old.ms {
-            new
-        } else {
-            old
-        };
-        let (key, _, name) = CELLS[loser.cell];
-        let line = format!(
-            "{key} {name} {} {} {}",
-            loser.site + 1,
-            loser.ms,
-            loser.text()
-        );
-        self.overruled.insert(line);
-    }
-
-    fn take(&mut self, to: usize, from: usize, by_state: bool) {
-        let mut news = self.held[from].clone();
-        news.retain(|at| !self.held[to].contains(at));
-        if by_state {
-            let mut mine = self.live(to);
-            mine.retain(|at| !self.held[from].contains(at));
-            for arriving in self.live(from).into_iter().filter(|at| news.contains(at)) {
-                for stored in &mine {
-                    self.meet(arriving, *stored);
-                }
-            }
-            self.held[to].extend(news);
-            return;
-        }
-        for arriving in news {
-            for stored in self.live(to) {
-                self.meet(arriving, stored);
-            }
-            self.held[to].push(arriving);
-        }
-    }
-}
-
-/// Runs a random world, and returns the number of overruled writes.
-fn compare_with_model(seed: u64, state_percent: u8) -> usize {
-    let mut random = Rng::with_seed(seed);
-    // These elements stay, so that no removal empties a collection.
-    let mut sites = masters(&|draft| {
-        for number in 0..=seed % 2 * 200 {
-            let name = number.to_string();
-            draft.put(b"h", Kind::Hash, name.as_bytes(), b"x");
-        }
-        draft.put(b"s", Kind::Set, b"stays", &[]);
-        draft.put(b"z", Kind::Zset, b"stays", &[0; 8]);
-    });
-    let mut model = Model::default();
-    for ms in 10..110 {
-        let site = random.usize(..3);
-        if random.u8(..4) == 0 {
-            let from = (site + random.usize(1..3)) % 3;
-            let lacks_log = sites[from].serve(&sites[site].data.held()).is_none();
-            let by_state = lacks_log || random.u8(..100) < state_percent;
-            take(&mut sites, site, from, by_state);
-            model.take(site, from, by_state);
-            continue;
-        }
-        let command = Command {
-            ms,
-            site,
-            cell: random.usize(..CELLS.len()),
-            value: random.u8(..4).checked_sub(1),
-            observed: model.held[site].clone(),
-        };
-        if run(&mut sites[site], ms, &|draft| command.write(draft)) {
-            model.held[site].push(model.commands.len());
-            model.commands.push(command);
-        }
-    }
+/// Returns the rules and values in all journals.
+fn journal(sites: &[Site]) -> String {
     let all = sites.iter().flat_map(|site| &site.overruled.conflicts);
-    let lines = all.map(|one| {
-        let key = text(&one.key);
-        let name = text(one.field.as_deref().unwrap_or_default());
-        let loser = &one.loser;
-        format!(
-            "{key} {name} {} {} {}",
-            loser.server_id,
-            loser.time_ms,
-            value_of(loser)
-        )
-    });
-    assert_eq!(
-        lines.collect::<BTreeSet<_>>(),
-        model.overruled,
-        "seed {seed}, {state_percent} % by state"
-    );
-    model.overruled.len()
-}
-
-#[test]
-fn the_journals_together_list_the_overruled_writes_of_the_model() {
-    for state_percent in [0, 30, 100] {
-        let count: usize = (0..40)
-            .map(|seed| compare_with_model(seed, state_percent))
-            .sum();
-        assert!(count > 40, "only {count} conflicts");
-    }
+    let mut lines: Vec<String> = all
+        .map(|it| {
+            format!(
+                "{} {} {}",
+                it.rule.name(),
+                value_of(&it.loser),
+                value_of(&it.winner)
+            )
+        })
+        .collect();
+    lines.dedup();
+    lines.join(", ")
 }
 
 /// Runs a command of the examples on the key `k`.
@@ -232,6 +86,18 @@ fn example(command: &str, draft: &mut Draft<'_>) {
         "SETEX" => draft.set(b"k", bytes, deadline_of_ms(word.parse().unwrap())),
         "EXPIRE" => assert!(draft.expire(b"k", deadline_of_ms(word.parse().unwrap()))),
         "HEXPIRE" => draft.expire_field(b"k", b"f", deadline_of_ms(word.parse().unwrap())),
+        "LEASE" => draft.set(b"k", b"v", deadline_of_ms(word.parse().unwrap())),
+        "HPERSIST" => draft.expire_field(b"k", b"f", NEVER),
+        "APPEND" => assert!(draft.patch(b"k", Patch::Append(bytes)).is_ok()),
+        "SETRANGE" => assert!(draft.patch(b"k", Patch::Write { offset: 0, bytes }).is_ok()),
+        "BITS" => {
+            let patch = Patch::Bits {
+                offset: 6,
+                count: word.len(),
+                bits: u64::from_str_radix(word, 2).unwrap(),
+            };
+            assert!(draft.patch(b"k", patch).is_ok());
+        }
         "DEL" => assert!(draft.delete(b"k")),
         "HSET" => assert!(draft.put(b"k", Kind::Hash, bytes, b"v")),
         "HDEL" => assert!(draft.remove(b"k", Kind::Hash, bytes)),
@@ -249,18 +115,61 @@ fn example(command: &str, draft: &mut Draft<'_>) {
 #[test]
 fn each_rule_names_its_loser_and_writes_that_both_survive_are_no_conflict() {
     for [start, earlier, later, expected] in [
-        ["", "SETEX 900", "SETEX 500", "later-value 900 500"],
+        ["", "SETEX 9000", "SETEX 5000", "later-value 9000 5000"],
         ["", "SET a", "HSET f", "later-type a hash"],
         ["HSET f", "SET a", "HSET g", "later-type hash a"],
-        ["SET x", "EXPIRE 900", "EXPIRE 500", "longer-expiry 500 900"],
-        ["SET x", "SET a", "EXPIRE 500", "longer-expiry 500 never"],
+        [
+            "SET x",
+            "EXPIRE 9000",
+            "EXPIRE 5000",
+            "longer-expiry 5000 9000",
+        ],
+        ["SET x", "SET a", "EXPIRE 5000", "longer-expiry 5000 never"],
         [
             "HSET f",
-            "HEXPIRE 500",
-            "HEXPIRE 900",
-            "longer-expiry 500 900",
+            "HEXPIRE 5000",
+            "HEXPIRE 9000",
+            "longer-expiry 5000 9000",
         ],
         ["HSET f", "HDEL f", "HSET f", "write-over-removal - v"],
+        ["", "SETEX 5000", "SETEX 9000", "later-value 5000 9000"],
+        ["", "LEASE 9000", "LEASE 5000", "longer-expiry 5000 9000"],
+        ["SET 1", "SET a", "INCR; INCR", "later-value +2 a"],
+        ["SET 1", "APPEND a", "INCR", "later-value +1 1a"],
+        ["SET 1", "SET 5", "INCR", ""],
+        [
+            "SET xx",
+            "SETRANGE ab",
+            "SETRANGE c",
+            "later-value byte 0: a byte 0: c",
+        ],
+        ["SET xx", "SETRANGE xb", "SETRANGE c", ""],
+        [
+            "SET x",
+            "BITS 11",
+            "BITS 10",
+            "later-value bit 6: 11 bit 6: 10",
+        ],
+        ["SET x", "BITS 11", "BITS 1", ""],
+        [
+            "HSET f",
+            "HSET f",
+            "HEXPIRE 5000",
+            "longer-expiry 5000 never",
+        ],
+        [
+            "HSET f",
+            "HEXPIRE 9000",
+            "HSET f; HEXPIRE 5000",
+            "later-value 9000 5000",
+        ],
+        [
+            "HSET f; HEXPIRE 9000",
+            "HPERSIST",
+            "HEXPIRE 5000",
+            "longer-expiry 5000 never",
+        ],
+        ["HSET f; HEXPIRE 9000", "HPERSIST", "HSET f", ""],
         ["RPUSH x", "LSET a", "LSET b", "later-value a b"],
         ["RPUSH x", "RPUSH a", "RPUSH b", ""],
         ["HSET f", "DEL", "HSET g", ""],
@@ -269,25 +178,11 @@ fn each_rule_names_its_loser_and_writes_that_both_survive_are_no_conflict() {
         ["SET 1", "DEL", "INCR", ""],
     ] {
         for by_state in [false, true] {
-            let mut sites = masters(&|draft| example(start, draft));
-            run(&mut sites[0], 10, &|draft| example(earlier, draft));
-            run(&mut sites[1], 20, &|draft| example(later, draft));
+            let mut sites = diverged([start, earlier, later], 20);
             take(&mut sites, 0, 1, by_state);
             take(&mut sites, 1, 0, false);
-            let all = sites.iter().flat_map(|site| &site.overruled.conflicts);
-            let mut lines: Vec<String> = all
-                .map(|it| {
-                    format!(
-                        "{} {} {}",
-                        it.rule.name(),
-                        value_of(&it.loser),
-                        value_of(&it.winner)
-                    )
-                })
-                .collect();
-            lines.dedup();
             assert_eq!(
-                lines.join(", "),
+                journal(&sites),
                 expected,
                 "{earlier} against {later}, by state: {by_state}"
             );
@@ -311,4 +206,55 @@ fn conflicts_beyond_the_limit_are_counted_and_those_of_the_system_database_are_i
     take(&mut sites, 1, 0, false);
     let counts = sites.map(|site| (site.overruled.conflicts.len(), site.overruled.excess));
     assert_eq!(counts, [(7, 3), (0, 0), (0, 0)]);
+}
+
+#[test]
+fn an_expiry_is_listed_unless_the_other_master_has_renewed_the_same_ttl() {
+    for [start, earlier, later, expected] in [
+        ["", "INCR; EXPIRE 60010", "INCR; EXPIRE 90000", ""],
+        ["", "LEASE 60010", "LEASE 90000", ""],
+        ["HSET f", "HEXPIRE 60010", "HEXPIRE 90000", ""],
+        [
+            "SET 1",
+            "EXPIRE 60010",
+            "EXPIRE 95000",
+            "longer-expiry 60010 95000",
+        ],
+        [
+            "",
+            "SET a",
+            "LEASE 90000",
+            "later-value a v, longer-expiry 90000 never",
+        ],
+    ] {
+        for by_state in [false, true] {
+            let mut sites = diverged([start, earlier, later], 30_000);
+            take(&mut sites, 0, 1, by_state);
+            assert_eq!(journal(&sites), expected, "{earlier} against {later}");
+        }
+    }
+}
+
+#[test]
+fn a_merge_of_states_lists_the_removals_that_it_can_prove() {
+    for [start, write, removal, expected] in [
+        [
+            "HSET f; HSET g",
+            "HSET f",
+            "HDEL f",
+            "write-over-removal - v",
+        ],
+        ["HSET f; HSET g", "HSET f", "DEL", "write-over-removal - v"],
+        ["HSET f", "HSET f", "HDEL f", "write-over-removal - v"],
+        ["SET x", "APPEND y", "DEL", "write-over-removal - xy"],
+        ["HSET f; HSET g", "HSET h", "HDEL f", ""],
+        ["HSET f; HSET g", "HSET g", "HDEL f", ""],
+        ["", "SET a", "", ""],
+    ] {
+        let mut sites = diverged([start, write, removal], 20);
+        take(&mut sites, 0, 1, true);
+        assert_eq!(journal(&sites), expected, "{write} against {removal}");
+        let mut entries = sites[0].overruled.conflicts.iter();
+        assert!(entries.all(|one| one.loser.server_id == 2));
+    }
 }

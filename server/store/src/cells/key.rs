@@ -171,7 +171,8 @@ impl Cells {
                 }
                 self.note(&effect, record.dot.origin);
                 self.announce(stripe, hash, key, &effect);
-                *bucket = stripe.apply(scope, hash, key, *bucket, &effect, &mut reader, record)?;
+                (*bucket, _) =
+                    stripe.apply(scope, hash, key, *bucket, &effect, &mut reader, record)?;
             }
             self.note_use(scope, stripe, hash, key, record);
             Ok(())

@@ -73,6 +73,8 @@ fn writes_that_both_survive_are_not_listed() {
         ("BF.ADD k a", "BF.ADD k b", "BF.ADD k c"),
         ("SETBIT k 0 1", "SETBIT k 1 1", "SETBIT k 2 1"),
         (EXPIRING, "INCR k", "INCR k"),
+        ("DEL k", "INCR k; EXPIRE k 60", "INCR k; EXPIRE k 60"),
+        (EXPIRING, "INCR k; EXPIRE k 60", "INCR k; EXPIRE k 60"),
         (EXPIRING, "INCR k", "EXPIRE k 10"),
         (EXPIRING, "INCR k", "EXPIRE k 1000"),
         (EXPIRING, "INCR k", "PERSIST k"),

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::effect::Kind;
 use crate::origin::Origins;
 use crate::patch::Patch;
+use crate::rivals::Rivals;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -56,13 +57,16 @@ impl Table {
         written: Written,
         value: &[u8],
         origins: &Origins,
-    ) {
+    ) -> Rivals {
         let text = self.text.take().filter(|_| !name.is_empty());
         if name.is_empty() && self.is_patched() {
             self.remove_all(context, NEVER, origins);
         }
         let rank = self.shown.rank(&self.target(name, origins));
-        self.put(name, context, written, value, origins);
+        let mut rivals = self.put(name, context, written, value, origins);
+        // Only a patch with a later name can overwrite this one.
+        let (Ok(index) | Err(index)) = rank;
+        rivals |= Rivals::possible_if(!name.is_empty() && index + 1 < self.shown.len());
         if let (Some(mut text), Err(at)) = (text, rank)
             && self.shown.len() - at <= REAPPLIED_MAX
             && let Some(patch) = Patch::decode(value)
@@ -73,5 +77,6 @@ impl Table {
                 self.text = text.into();
             }
         }
+        rivals
     }
 }

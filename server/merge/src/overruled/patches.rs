@@ -1,0 +1,182 @@
+//! Concurrent changes that give the same bits of a string different values (merge-model.md, rule 18).
+
+use super::contest::{AreRivals, Contest, shown};
+use crate::cell::{Sibling, rank};
+use crate::context::Context;
+use crate::effect::Kind;
+use crate::object::Object;
+use crate::origin::Origins;
+use crate::patch::{Patch, Place};
+use std::ops::Range;
+use tandem_proto::conflict::Rule;
+
+/// Number of later patches that a patch is compared with. Without a limit, the end of a partition takes quadratic time.
+const COMPARED_MAX: usize = 1_024;
+
+/// Returns the indexes of the bits that a patch names.
+fn span(patch: Patch<'_>) -> Range<usize> {
+    match patch {
+        Patch::Write { offset, bytes } => 8 * offset..8 * (offset + bytes.len()),
+        Patch::Bits { offset, count, .. } => offset..offset + count,
+        _ => 0..0,
+    }
+}
+
+/// Returns a bit of a string that is padded with zeros.
+fn bit_of(string: &[u8], index: usize) -> bool {
+    string
+        .get(index / 8)
+        .is_some_and(|byte| byte & (0x80 >> (index % 8)) != 0)
+}
+
+/// Returns the value that a patch gives to a bit in its [`span`].
+fn written_bit(patch: Patch<'_>, index: usize) -> bool {
+    match patch {
+        Patch::Write { offset, bytes } => bit_of(bytes, index - 8 * offset),
+        Patch::Bits {
+            offset,
+            count,
+            bits,
+        } => (bits >> (offset + count - 1 - index)) & 1 == 1,
+        _ => false,
+    }
+}
+
+fn clash(one: Patch<'_>, other: Patch<'_>) -> bool {
+    let start = span(one).start.max(span(other).start);
+    let end = span(one).end.min(span(other).end);
+    (start..end).any(|index| written_bit(one, index) != written_bit(other, index))
+}
+
+/// Returns a patch as text, such as `byte 3: abc` or `bit 7: 01`.
+fn describe(patch: Patch<'_>) -> Vec<u8> {
+    match patch {
+        Patch::Write { offset, bytes } => [format!("byte {offset}: ").as_bytes(), bytes].concat(),
+        _ => describe_bits(span(patch), |index| written_bit(patch, index)),
+    }
+}
+
+fn describe_bits(span: Range<usize>, bit: impl Fn(usize) -> bool) -> Vec<u8> {
+    let mut text = format!("bit {}: ", span.start).into_bytes();
+    text.extend(span.map(|index| b'0' + u8::from(bit(index))));
+    text
+}
+
+/// Returns as text the part of a string that a patch overwrites.
+fn describe_under(patch: Patch<'_>, string: &[u8]) -> Vec<u8> {
+    let Patch::Write { offset, bytes } = patch else {
+        return describe_bits(span(patch), |index| bit_of(string, index));
+    };
+    let end = string.len().min(offset + bytes.len());
+    let bytes = string.get(offset..end).unwrap_or_default();
+    describe(Patch::Write { offset, bytes })
+}
+
+impl Contest<'_> {
+    /// Compares the patch of this name with those of `object` that readers apply after it.
+    pub(super) fn patch(
+        &mut self,
+        name: &[u8],
+        loser: Sibling<'_>,
+        object: &Object,
+        are_rivals: AreRivals<'_>,
+    ) {
+        let patch = Patch::decode(loser.value).filter(|it| !span(*it).is_empty());
+        let Some((patch, table)) = patch.zip(object.patched(Kind::String)) else {
+            return;
+        };
+        let origins = self.origins;
+        let order = |one: Sibling<'_>| rank(one.dot, one.stamp, origins);
+        let rows = table.shown();
+        let place = Place::read(name).zip(rows.iter().next_back());
+        let (Ok(start) | Err(start)) = rows.rank(&table.target(name, origins));
+        for (next, value) in rows.pairs(start..start + COMPARED_MAX + 1) {
+            if place.is_some_and(|(place, last)| place.is_on_top(Some(next), last.name)) {
+                return;
+            }
+            if let Some(later) = Patch::decode(value)
+                && clash(patch, later)
+                && let Some(winner) = shown(&object.cell(Kind::String, next, origins), origins)
+                && (next != name || order(winner) > order(loser))
+                && are_rivals(loser.dot, winner.dot)
+            {
+                self.note_patch(loser, &describe(patch), winner, later);
+                return;
+            }
+        }
+    }
+
+    /// Compares a change that was written as a whole value with the concurrent patches. `object` must still have the
+    /// content that `context` covers, because only the difference from it tells which bits the command has named.
+    pub(super) fn fold(
+        &mut self,
+        folded: Sibling<'_>,
+        context: Context<'_>,
+        object: &Object,
+        are_rivals: AreRivals<'_>,
+    ) {
+        let mut observed = None;
+        for (winner, patch) in patches(object, self.origins) {
+            let mut overwritten = span(patch)
+                .filter(|index| written_bit(patch, *index) != bit_of(folded.value, *index));
+            if !are_rivals(folded.dot, winner.dot) || overwritten.clone().next().is_none() {
+                continue;
+            }
+            let Some(old) = observed.get_or_insert_with(|| self.observed_text(object, context))
+            else {
+                return;
+            };
+            if overwritten.any(|index| bit_of(old, index) != bit_of(folded.value, index)) {
+                self.note_patch(folded, &describe_under(patch, folded.value), winner, patch);
+                return;
+            }
+        }
+    }
+
+    /// Returns the string that the writer of a record had, unless a concurrent value has replaced it.
+    fn observed_text(&self, object: &Object, context: Context<'_>) -> Option<Vec<u8>> {
+        let cell = object.cell(Kind::String, &[], self.origins);
+        if !cell.dots.iter().all(|one| context.covers(one.dot)) {
+            return None;
+        }
+        let mut text = cell
+            .read(Kind::String, 0, self.origins)
+            .unwrap_or_default()
+            .into_owned();
+        for (_, patch) in
+            patches(object, self.origins).filter(|(write, _)| context.covers(write.dot))
+        {
+            patch.apply(&mut text);
+        }
+        Some(text)
+    }
+
+    fn note_patch(
+        &mut self,
+        loser: Sibling<'_>,
+        lost: &[u8],
+        winner: Sibling<'_>,
+        kept: Patch<'_>,
+    ) {
+        self.note(
+            Rule::LaterValue,
+            None,
+            ((loser.dot, loser.stamp), Some(lost)),
+            ((winner.dot, winner.stamp), Some(&describe(kept)[..])),
+        );
+    }
+}
+
+/// Iterates over the patches of a string in the order in which readers apply them.
+fn patches<'a>(
+    object: &'a Object,
+    origins: &'a Origins,
+) -> impl Iterator<Item = (Sibling<'a>, Patch<'a>)> {
+    let cells = object
+        .cells(Kind::String)
+        .filter(|(name, _)| !name.is_empty());
+    cells.filter_map(move |(_, cell)| {
+        let write = shown(&cell, origins)?;
+        Some((write, Patch::decode(write.value)?))
+    })
+}
