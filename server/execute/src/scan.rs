@@ -92,7 +92,9 @@ pub(crate) fn scan(
         answer(options.values, 0, &options.matching(all), reply);
         return Ok(());
     }
-    let elements = draft.by_hash(key, kind);
+    let candidates = draft.candidates(key, kind);
+    let needs_lookup = candidates.is_some();
+    let elements = candidates.unwrap_or_else(|| draft.by_hash(key, kind));
     let from = Cursors::ELEMENTS.first_hash(cursor);
     let start = elements.partition_point(|name, _| name_hash(name) < from);
     let last = elements.at(start.saturating_add(options.count - 1));
@@ -103,7 +105,16 @@ pub(crate) fn scan(
     });
     let next = elements.at(end).map_or(0, |(name, _)| cursor_of(name));
     let found = options.matching(elements.range(start..end));
-    answer(options.values, next, &found, reply);
+    if needs_lookup {
+        let live: Vec<_> = found
+            .iter()
+            .filter_map(|(name, _)| Some((*name, draft.element(key, kind, name)?)))
+            .collect();
+        let found: Vec<_> = live.iter().map(|(name, value)| (*name, &**value)).collect();
+        answer(options.values, next, &found, reply);
+    } else {
+        answer(options.values, next, &found, reply);
+    }
     Ok(())
 }
 

@@ -413,6 +413,7 @@ impl<'o> Draft<'o> {
         delta: Number,
     ) -> Result<Number, AddError> {
         let (origins, own) = (self.origins, self.own);
+        let concurrency = self.concurrency;
         let mut pending = self.pending(key);
         let shown = pending.kind(origins);
         if shown.is_some_and(|shown| shown != kind) || kind == Kind::Set {
@@ -431,11 +432,11 @@ impl<'o> Draft<'o> {
         let Some(addition) = addition else {
             let value = crate::cell::counter::value_of(kind, target.value);
             pending.put(kind, element, &value, origins);
-            pending.set_field_deadline(kind, element, deadline, origins);
+            pending.set_field_deadline(kind, element, deadline.unwrap_or(NEVER), origins);
             return Ok(target.value);
         };
         pending.add(kind, element, addition, origins);
-        pending.set_field_deadline(kind, element, deadline, origins);
+        pending.repeat_field_deadline(kind, element, deadline, concurrency, origins);
         Ok(match target.value {
             Number::Float(value) => {
                 direct::float_after(pending.parts(kind, element, origins).amount(kind), value)

@@ -17,6 +17,7 @@ mod small;
 mod stub;
 mod summary;
 mod table;
+mod tally;
 mod unordered;
 mod view;
 mod writes;
@@ -201,7 +202,7 @@ impl Object {
         {
             return Ok(());
         }
-        self.apply_to_collection(effect, from, origins)
+        self.apply_and_tally(effect, from, origins)
     }
 
     fn apply_to_collection(

@@ -21,6 +21,8 @@ pub struct Pages {
     held: AtomicUsize,
     /// Bytes of leaves that were changed after they had been read.
     changed: AtomicUsize,
+    /// Number of reads that have failed.
+    failures: AtomicUsize,
 }
 
 impl std::fmt::Debug for Pages {
@@ -42,11 +44,20 @@ impl Pages {
             read: Box::new(read),
             held: AtomicUsize::new(0),
             changed: AtomicUsize::new(0),
+            failures: AtomicUsize::new(0),
         })
     }
 
     pub(super) fn read(&self, page: PageId, is_valid: PageCheck<'_>) -> Option<Arc<[u8]>> {
-        (self.read)(page, is_valid)
+        let bytes = (self.read)(page, is_valid);
+        if bytes.is_none() {
+            self.failures.fetch_add(1, Ordering::Relaxed);
+        }
+        bytes
+    }
+
+    pub(super) fn failures(&self) -> usize {
+        self.failures.load(Ordering::Relaxed)
     }
 
     pub(super) fn note_cached(&self, bytes: usize) {

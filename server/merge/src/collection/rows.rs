@@ -156,6 +156,11 @@ impl Rows {
         self.len
     }
 
+    /// Returns the number of failed reads from the source of this tree's pages.
+    pub(crate) fn read_failures(&self) -> usize {
+        self.pages.as_deref().map_or(0, Pages::failures)
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.len == 0
     }

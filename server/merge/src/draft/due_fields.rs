@@ -4,8 +4,8 @@ use super::Draft;
 use crate::effect::Kind;
 use crate::history::Expired;
 use crate::object::Object;
-use crate::object::fields::{expiry_name, schedule_name};
-use crate::origin::{Dot, Origins};
+use crate::object::fields::expiry_name;
+use crate::origin::{Dot, OriginIndex, Origins};
 use crate::stamp::{NEVER, Stamp};
 use smallvec::SmallVec;
 
@@ -22,6 +22,8 @@ pub struct DueField {
     winner: Stamp,
     /// The records that have set the expiries of the field.
     by: SmallVec<[Dot; 2]>,
+    /// The record that has written the value, unless there are several, or increments.
+    value: Option<Dot>,
 }
 
 impl DueField {
@@ -29,11 +31,19 @@ impl DueField {
         let name = expiry_name(field);
         let expiries = hash.cell(Kind::FieldExpiry, &name, origins).dots;
         let winner = hash.field_deadline(field, now, origins).unwrap_or(NEVER);
+        let value = hash.cell(Kind::Hash, field, origins).as_plain();
         Self {
+            value: value.map(|(dot, _)| dot),
             end: if winner < now { winner } else { scheduled },
             winner,
             by: expiries.iter().map(|one| one.dot).collect(),
         }
+    }
+
+    /// Whether the value comes only from this origin, from a record after `sequence`.
+    pub fn is_written_after(&self, origin: OriginIndex, sequence: u64) -> bool {
+        self.value
+            .is_some_and(|dot| dot.origin == origin && dot.sequence > sequence)
     }
 
     /// Returns the facts that the other masters have to confirm.
@@ -51,7 +61,7 @@ impl DueField {
 pub enum Removal {
     /// It stays, because an extension may still arrive.
     Postponed,
-    /// It is removed: every master has observed the expiry, and passed it (rule 11).
+    /// It is removed: every master that may know the value has observed the expiry, and passed it (rule 11).
     Confirmed,
     /// It is removed without that confirmation.
     Forced,
@@ -62,13 +72,13 @@ pub enum Removal {
 pub struct SweptFields {
     /// Whether any field was removed.
     pub has_removed: bool,
-    /// The expiry at which the sweep had to stop.
+    /// The oldest expiry that has to wait.
     pub postponed: Option<DueField>,
 }
 
 impl Draft<'_> {
-    /// Removes some expired fields of a key, oldest first, until `decide` postpones one. Removes the key if all of its
-    /// fields may be removed.
+    /// Removes some expired fields of a key, oldest first, until `decide` postpones one, and then newest first: an
+    /// absent master does not know those. Removes the key if all of its fields may be removed.
     pub fn sweep_fields(
         &mut self,
         key: &[u8],
@@ -95,12 +105,23 @@ impl Draft<'_> {
             swept.has_removed = true;
             return swept;
         }
-        for (scheduled, field) in base.due_fields(now).take(SWEPT_FIELDS_MAX) {
+        let mut entries = base.schedule(0..base.due_count(now));
+        for _ in 0..SWEPT_FIELDS_MAX {
+            let entry = match swept.postponed {
+                None => entries.next(),
+                Some(_) => entries.next_back(),
+            };
+            let Some((scheduled, field)) = entry else {
+                break;
+            };
             let due = DueField::of(base, field, scheduled, now, origins);
             let removal = decide(&due);
             if removal == Removal::Postponed {
+                if swept.postponed.is_some() {
+                    break;
+                }
                 swept.postponed = Some(due);
-                break;
+                continue;
             }
             let mut pending = self.pending(key);
             pending.keep_expired_fields();
@@ -109,10 +130,10 @@ impl Draft<'_> {
                 pending.remove(Kind::Hash, field, origins);
             } else if due.winner == NEVER || removal == Removal::Forced {
                 // An expiry that has lost must not outlive the winner. After a confirmation it cannot, and writing the
-                // winner again would only undo a concurrent `HPERSIST`.
+                // winner again would only undo a concurrent change.
                 pending.set_field_deadline(Kind::Hash, field, due.winner, origins);
             }
-            pending.remove(Kind::FieldExpiry, &schedule_name(scheduled, field), origins);
+            pending.unschedule(scheduled, field, origins);
             if pending.pending.bytes > SWEPT_BYTES_MAX {
                 break;
             }

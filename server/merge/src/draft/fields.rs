@@ -2,22 +2,25 @@
 
 use super::Draft;
 use super::pending::Pending;
+use crate::concurrency::Concurrency;
+use crate::deadline::Deadline;
 use crate::effect::Kind;
 use crate::object::Object;
-use crate::object::fields::{expiry_name, schedule_name};
+use crate::object::fields::{FieldEnd, expiry_name, requested, schedule_name};
 use crate::origin::Origins;
-use crate::stamp::{End, NEVER, Stamp};
+use crate::stamp::{NEVER, Stamp};
 
 impl Draft<'_> {
     /// Returns the deadline of a visible field.
     pub fn field_deadline(&self, key: &[u8], field: &[u8]) -> Option<Stamp> {
         let deadline = match self.keys.get(key) {
-            Some(pending) => pending.field_deadline(field, self.origins),
+            Some(pending) => pending.field_end(field, self.origins),
             None => self
                 .base(key)?
                 .field_deadline(field, self.now, self.origins),
         };
-        deadline.filter(|at| *at >= self.now && self.kind(key) == Some(Kind::Hash))
+        let deadline = deadline.filter(|at| (self.now..NEVER).contains(at))?;
+        (self.kind(key) == Some(Kind::Hash)).then(|| requested(deadline))
     }
 
     /// Returns all fields that have a deadline.
@@ -45,9 +48,13 @@ impl Draft<'_> {
             return;
         }
         let origins = self.origins;
+        let needs_marker = self.concurrency.is_possible();
         let mut pending = self.pending(key);
         pending.prepare_write(Kind::Hash, origins);
         pending.set_field_deadline(Kind::Hash, field, deadline, origins);
+        if deadline == NEVER && needs_marker {
+            pending.write_expiry(field, NEVER, origins);
+        }
     }
 }
 
@@ -87,34 +94,53 @@ impl Pending<'_> {
                 .is_some_and(Object::has_field_expiry)
     }
 
-    /// Returns the deadline of a field, which may have passed.
-    fn field_deadline(&self, field: &[u8], origins: &Origins) -> Option<Stamp> {
+    /// Returns the deadline of a field, which may have passed, or [`NEVER`] for the marker of `HPERSIST`.
+    fn field_end(&self, field: &[u8], origins: &Origins) -> Option<Stamp> {
         match self.touched(Kind::FieldExpiry, &expiry_name(field)) {
-            Some(written) => Some(End::decode(written.put.as_deref()?)?.deadline),
+            Some(written) => Some(FieldEnd::decode(written.put.as_deref()?)?.deadline),
             None => self
                 .base_of(Kind::Hash)?
-                .field_deadline(field, self.now, origins),
+                .field_end(field, self.now, origins),
         }
     }
 
-    /// Removes the field if it has expired, and returns the deadline to write with an increment. Without that deadline,
-    /// an increment that survives a concurrent removal would never expire.
+    /// Removes the field if it has expired. Otherwise returns its [end](Self::field_end), which an increment keeps.
     #[inline]
     pub(super) fn deadline_for_addition(
         &mut self,
         kind: Kind,
         field: &[u8],
         origins: &Origins,
-    ) -> Stamp {
+    ) -> Option<Stamp> {
         if kind != Kind::Hash || !self.has_field_expiry() {
-            return NEVER;
+            return None;
         }
-        let deadline = self.field_deadline(field, origins).unwrap_or(NEVER);
+        let deadline = self.field_end(field, origins)?;
         if deadline < self.now {
             self.remove(kind, field, origins);
-            return NEVER;
+            return None;
         }
-        deadline
+        Some(requested(deadline))
+    }
+
+    /// Writes the deadline with an increment, which would otherwise never expire if it survives a concurrent removal.
+    #[inline]
+    pub(super) fn repeat_field_deadline(
+        &mut self,
+        kind: Kind,
+        field: &[u8],
+        deadline: Option<Stamp>,
+        concurrency: Concurrency,
+        origins: &Origins,
+    ) {
+        let deadline = match deadline {
+            // The marker of `HPERSIST` stays.
+            Some(NEVER) => return,
+            Some(deadline) if concurrency.is_possible() => Deadline::of(deadline).repeated(),
+            Some(deadline) => deadline,
+            None => NEVER,
+        };
+        self.set_field_deadline(kind, field, deadline, origins);
     }
 
     /// Replaces the expiry of an element, if it is a field; [`NEVER`] removes it.
@@ -132,42 +158,57 @@ impl Pending<'_> {
     }
 
     fn replace_expiry(&mut self, field: &[u8], deadline: Stamp, origins: &Origins) {
-        let (name, base) = (expiry_name(field), self.base_of(Kind::Hash));
+        let name = expiry_name(field);
         let written = self
             .touched(Kind::FieldExpiry, &name)
             .and_then(|one| one.put.clone());
-        let stored = base
+        let stored = self
+            .base_of(Kind::Hash)
             .into_iter()
             .flat_map(|base| base.cell(Kind::FieldExpiry, &name, origins).dots);
         for old in stored
             .map(|one| one.value)
             .chain(written.as_deref())
-            .filter_map(End::decode)
+            .filter_map(FieldEnd::decode)
         {
-            self.remove(
-                Kind::FieldExpiry,
-                &schedule_name(old.deadline, field),
-                origins,
-            );
+            let request = requested(old.scheduled);
+            if old.scheduled != request {
+                self.unschedule(old.scheduled, field, origins);
+            }
+            // A repeat leaves the entry of its request in place.
+            if request != requested(deadline) {
+                self.unschedule(request, field, origins);
+            }
             self.remove(Kind::FieldExpiry, &name, origins);
         }
-        if deadline == NEVER {
-            return;
+        if deadline != NEVER {
+            self.write_expiry(field, deadline, origins);
         }
+    }
+
+    /// Removes an entry of the schedule.
+    pub(super) fn unschedule(&mut self, at: Stamp, field: &[u8], origins: &Origins) {
+        self.remove(Kind::FieldExpiry, &schedule_name(at, field), origins);
+    }
+
+    /// Writes and schedules a deadline, or the marker of `HPERSIST` for [`NEVER`].
+    fn write_expiry(&mut self, field: &[u8], deadline: Stamp, origins: &Origins) {
         let is_kept = self
             .touched(Kind::Hash, field)
             .is_none_or(|one| !one.replaced);
-        let value = base
-            .filter(|_| is_kept)
-            .and_then(|base| base.field_write(field, self.hide, origins));
+        let value = match self.base_of(Kind::Hash) {
+            Some(base) if is_kept => base.field_write(field, self.hide, origins),
+            _ => None,
+        };
         let seen = value.map_or(0, |value| value.stamp);
-        let (bytes, length) = End { deadline, seen }.encode();
-        self.put(Kind::FieldExpiry, &name, &bytes[..length], origins);
+        let end = FieldEnd::new(deadline, seen, self.now);
         self.put(
             Kind::FieldExpiry,
-            &schedule_name(deadline, field),
-            &[],
+            &expiry_name(field),
+            &end.encode(),
             origins,
         );
+        let entry = schedule_name(end.scheduled, field);
+        self.put(Kind::FieldExpiry, &entry, &[], origins);
     }
 }

@@ -129,6 +129,19 @@ impl Draft<'_> {
         }
     }
 
+    /// Returns a cheaper substitute for [`by_hash`](Self::by_hash), if the key is a hash with many expired fields. It
+    /// has all visible names, and up to twice as many others. Only [`element`](Self::element) has the values.
+    pub fn candidates(&self, key: &[u8], kind: Kind) -> Option<Elements<'_>> {
+        if kind != Kind::Hash || self.keys.contains(key) {
+            return None;
+        }
+        let table = self.base(key)?.candidates(kind, self.now, self.origins)?;
+        Some(Elements {
+            table,
+            order: Order::Hash,
+        })
+    }
+
     /// Returns the members of a sorted set ordered by score and name; empty if the key has another type.
     pub fn by_score(&self, key: &[u8]) -> Elements<'_> {
         let table = self.view(key, Kind::Zset);

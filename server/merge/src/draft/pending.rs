@@ -217,7 +217,7 @@ impl<'o> Pending<'o> {
             return view.shown().len();
         }
         let base = self.base_of(kind).map_or(0, |base| {
-            let expired = || base.expired(kind, self.now, origins).count();
+            let expired = || base.expired_count(kind, self.now, origins);
             let expired = (kind == Kind::Hash).then(|| *self.expired.get_or_init(expired));
             base.count_after(kind, self.hide) - expired.unwrap_or(0)
         });

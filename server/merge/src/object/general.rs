@@ -2,6 +2,7 @@
 
 use super::packed::Scalar;
 use super::table::{Table, TableBuilder};
+use super::tally::TallySlot;
 use crate::cell::Cell;
 use crate::cell::counter::Entry;
 use crate::codec::DecodeError;
@@ -40,6 +41,7 @@ pub(crate) struct General {
     /// name.
     pub(crate) tables: SmallVec<[Table; 1]>,
     pub(crate) store_flags: u8,
+    pub(crate) tally: TallySlot,
 }
 
 /// Dot, stamp and context of the record that an effect belongs to.
@@ -66,6 +68,7 @@ impl General {
             ttl: SmallVec::new(),
             tables: SmallVec::new(),
             store_flags: flags,
+            tally: TallySlot::default(),
         }
     }
 
@@ -160,6 +163,7 @@ impl General {
     }
 
     pub(crate) fn table_mut(&mut self, kind: Kind) -> &mut Table {
+        self.tally.clear();
         let at = self.tables.iter().position(|table| table.kind >= kind);
         let at = at.unwrap_or(self.tables.len());
         if self.tables.get(at).is_none_or(|table| table.kind != kind) {

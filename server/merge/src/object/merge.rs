@@ -47,6 +47,7 @@ fn merge_general(
         ttl,
         tables,
         store_flags: _,
+        tally: _,
     } = theirs;
     join(&mut mine.types, my_vv, &types, their_vv, |one| {
         (one.kind as u8, one.dot)

@@ -295,6 +295,9 @@ impl Object {
         let filtered = cells.into_iter().flatten().filter_map(move |(name, cell)| {
             cell.read(kind, hide, origins).map(|value| (name, value))
         });
+        let live = self.few_live_fields(kind, now, origins);
+        let whole = if live.is_some() { None } else { whole };
+        let live = live.unwrap_or_default().into_iter();
         let rows = whole.into_iter().flat_map(|table| table.shown().iter());
         let is_due = self.next_field_expiry() < now;
         rows.chain(small.into_iter().flat_map(Small::rows))
@@ -302,6 +305,7 @@ impl Object {
             .chain(filtered)
             .chain(text.map(|text| (&[][..], text)))
             .filter(move |(name, _)| !is_due || !self.has_expired(kind, name, now, origins))
+            .chain(live.map(|(name, value)| (name, Cow::Borrowed(value))))
     }
 
     /// Calls `each` with the [`elements`](Self::elements), without keeping a large collection in memory.
@@ -384,6 +388,13 @@ impl Object {
 
     /// Returns the elements of a type that are visible at `now`.
     pub(crate) fn view(&self, kind: Kind, now: Stamp, origins: &Origins) -> Cow<'_, Table> {
+        if let Some(live) = self.few_live_fields(kind, now, origins) {
+            let mut view = Table::new(kind);
+            for (field, value) in live {
+                view.set_view(field, Some(value), origins);
+            }
+            return Cow::Owned(view);
+        }
         let mut view = self.view_after(kind, self.hidden_upto(now), origins);
         if self.has_field_expiry() {
             for field in self.expired(kind, now, origins) {
@@ -436,7 +447,7 @@ impl Object {
     pub fn element_count(&self, kind: Kind, now: Stamp, origins: &Origins) -> usize {
         let count = self.count_after(kind, self.hidden_upto(now));
         if self.has_field_expiry() {
-            count - self.expired(kind, now, origins).count()
+            count - self.expired_count(kind, now, origins)
         } else {
             count
         }

@@ -451,3 +451,40 @@ fn long_members_with_equal_scores_are_not_repeated_in_the_list_of_leaves() {
         assert!(state.len() < 20 * COUNT, "{} bytes", state.len());
     }
 }
+
+#[test]
+fn waiting_fields_are_checked_once_unless_a_read_has_failed() {
+    let mut world = World::new(Kind::Hash);
+    let origins = &world.origins;
+    let mut draft = Draft::new(&world.plain, origins, Some(OriginIndex(0)), 1);
+    draft.put(KEY, Kind::Hash, b"live", b"1");
+    for number in 0..20_000_u32 {
+        draft.put(KEY, Kind::Hash, &number.to_be_bytes(), b"1");
+        draft.expire_field(KEY, &number.to_be_bytes(), NOW - 1);
+    }
+    let mut effects = EffectWriter::default();
+    draft.finish(&mut effects);
+    apply(&mut world.paged, effects.bytes(), 1, origins);
+    let mut state = Vec::new();
+    let mut ids = (1..).filter_map(PageId::new);
+    let written = world.paged[KEY].encode_paged(&mut state, &mut || ids.next().unwrap());
+    let store = |skipped: usize| {
+        let pages = written.iter().skip(skipped);
+        let pages = pages.map(|page| (page.id, Arc::from(page.bytes())));
+        world.leaves.lock().unwrap().extend(pages);
+    };
+    let mut hash = Object::load(KEY, &state, &world.pages).unwrap();
+    store(1);
+    assert_ne!(hash.element_count(Kind::Hash, NOW, origins), 1);
+    store(0);
+    let mut loaded_bytes = Vec::new();
+    for _ in 0..2 {
+        for _ in 0..8 {
+            hash.cool(&(0..usize::MAX));
+        }
+        assert_eq!(hash.element_count(Kind::Hash, NOW, origins), 1);
+        assert_eq!(hash.elements(Kind::Hash, NOW, origins).count(), 1);
+        loaded_bytes.push(world.pages.held_bytes());
+    }
+    assert!(loaded_bytes[1] < loaded_bytes[0] / 5, "{loaded_bytes:?}");
+}

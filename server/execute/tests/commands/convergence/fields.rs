@@ -1,6 +1,7 @@
 //! Fields that expire converge, all commands agree on which exist, and sweeps free them (merge-model.md, rule 20).
 
 use crate::world::{SITES, World, list, shown};
+use std::collections::BTreeSet;
 use tandem_merge::draft::{DueField, Removal};
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::stamp_of_ms;
@@ -246,4 +247,118 @@ fn the_sweep_of_a_losing_expiry_does_not_undo_hpersist() {
     world.run(0, "HPERSIST h FIELDS 1 a");
     sweep_confirmed(world, 1);
     check(world, "HPEXPIRETIME h FIELDS 1 a", "-1");
+}
+
+#[test]
+fn concurrent_changes_of_an_expiry_end_with_the_longest_that_was_requested() {
+    const ADD: &str = "HINCRBY h a 1";
+    const SHORTEN: &str = "HPEXPIREAT h 4000 FIELDS 1 a";
+    const RESTORE: &str = "HPEXPIREAT h 8000 FIELDS 1 a";
+    const EXTEND: &str = "HPEXPIREAT h 9000 FIELDS 1 a";
+    const PERSIST: &str = "HPERSIST h FIELDS 1 a";
+    let cases: [([&[&str]; 3], &str); 11] = [
+        ([&[SHORTEN], &[ADD], &[ADD, ADD]], "4000"),
+        ([&[ADD, SHORTEN, ADD], &[ADD], &[]], "4000"),
+        ([&[EXTEND, SHORTEN], &[ADD], &[]], "4000"),
+        ([&[PERSIST, SHORTEN], &[ADD], &[]], "4000"),
+        ([&[SHORTEN], &[RESTORE, ADD], &[]], "8000"),
+        ([&[SHORTEN], &[ADD], &[EXTEND, ADD]], "9000"),
+        ([&["HDEL h a"], &[ADD], &[]], "8000"),
+        ([&[PERSIST], &[ADD], &[]], "-1"),
+        ([&[PERSIST], &[SHORTEN], &[EXTEND]], "-1"),
+        ([&[PERSIST, ADD], &[EXTEND, ADD], &[]], "-1"),
+        ([&[PERSIST], &[SHORTEN], &["HDEL h a"]], "-2"),
+    ];
+    for creation in ["HSET h a 1", ADD] {
+        for (sites, expected) in cases {
+            let world = &mut world_after(&[creation, RESTORE]);
+            for (at, lines) in sites.into_iter().enumerate() {
+                for line in lines {
+                    world.run(at, line);
+                }
+                world.now_ms += 10;
+                sweep_confirmed(world, at);
+            }
+            check(world, "HPEXPIRETIME h FIELDS 1 a", expected);
+            confirm(world);
+            sweep_confirmed(world, 1);
+            check(world, "HPEXPIRETIME h FIELDS 1 a", expected);
+            let hash = world.sites[0].data.objects.get(&b"h"[..]);
+            let has_expiry = hash.is_some_and(Object::has_field_expiry);
+            assert_eq!(has_expiry, !expected.starts_with('-'), "{}", world.story);
+        }
+    }
+}
+
+#[test]
+fn an_increment_from_after_a_shortened_expiry_keeps_the_field() {
+    let world = &mut world_after(&["HSETEX h PXAT 8000 FIELDS 1 a 1"]);
+    world.run(0, "HPEXPIREAT h 2000 FIELDS 1 a");
+    world.now_ms = 3000;
+    world.run(1, "HINCRBY h a 1");
+    check(world, "HPEXPIRETIME h FIELDS 1 a", "8000");
+}
+
+#[test]
+fn a_waiting_field_does_not_hold_up_the_newest_ones() {
+    let world = &mut world_after(&[
+        "HSETEX h PXAT 2000 FIELDS 1 a 1",
+        "HSETEX h PXAT 2500 FIELDS 2 b 2 c 3",
+    ]);
+    world.now_ms = 3000;
+    sweep(world, 0, &|due| {
+        if due.end < stamp_of_ms(2500) {
+            Removal::Postponed
+        } else {
+            Removal::Confirmed
+        }
+    });
+    let data = &world.sites[0].data;
+    let stored = data.objects[&b"h"[..]].elements(Kind::Hash, 0, &data.history.origins);
+    assert_eq!(stored.map(|(name, _)| name).collect::<Vec<_>>(), [b"a"]);
+}
+
+/// Checks the commands that count, list or choose fields against a lookup of each name.
+fn check_listings(world: &mut World, at: usize, names: &[String]) {
+    let story = world.story.len();
+    let mut ask = |line: &str| world.run(at, line);
+    let values = ask(&format!("HMGET h {}", names.join(" ")));
+    let fields = names.iter().zip(list(&values));
+    let live: BTreeSet<String> = fields
+        .filter(|(_, value)| value.as_bytes().is_some())
+        .map(|(name, _)| name.clone())
+        .collect();
+    let set_of = |reply: &Value| list(reply).iter().map(shown).collect::<BTreeSet<_>>();
+    assert_eq!(shown(&ask("HLEN h")), live.len().to_string());
+    assert_eq!(set_of(&ask("HKEYS h")), live);
+    assert_eq!(set_of(&list(&ask("HSCAN h 0 COUNT 999 NOVALUES"))[1]), live);
+    assert_eq!(set_of(&ask("HRANDFIELD h 999")), live);
+    let chosen = set_of(&ask("HRANDFIELD h 3"));
+    assert_eq!(chosen.intersection(&live).count(), live.len().min(3));
+    world.story.truncate(story);
+}
+
+#[test]
+fn commands_agree_while_many_fields_wait() {
+    let names: Vec<String> = (0..120).map(|number| format!("f{number}")).collect();
+    for seed in 0..10 {
+        let mut world = World::new(seed);
+        // With long values, `HSCAN` uses its cursor.
+        let value = "v".repeat(if seed < 5 { 1 } else { 70 });
+        for (index, name) in names.iter().enumerate() {
+            world.run(
+                0,
+                &format!("HSETEX h PX {} FIELDS 1 {name} {value}", 1 + 2 * index),
+            );
+        }
+        world.converge();
+        for _ in 0..200 {
+            let at = world.disturb();
+            world.now_ms += 1;
+            let name = &names[world.random.usize(..names.len())];
+            let line = world.pick(COMMANDS).replace('@', name).replace('%', "20");
+            world.run(at, &line);
+            check_listings(&mut world, at, &names);
+        }
+    }
 }
