@@ -9,8 +9,8 @@ use super::upkeep::checkpoint;
 use crate::base::memory;
 use crate::instance::Instance;
 use crate::notify::keyspace_events::Notifier;
-use pass::ExpiryPass;
 pub use pass::SweepResult;
+use pass::{ExpiryPass, ReplicaSilence};
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,13 +48,11 @@ impl Sweeper {
         budget: Duration,
         silence_ms: u64,
     ) -> SweepResult {
-        // The probes of an operator show that no replica was promoted. Without one, only the replicas can.
-        let unconfirmed_ms = if instance.tenure.is_managed() {
-            0
-        } else {
-            silence_ms
+        let silence = ReplicaSilence {
+            longest_ms: silence_ms,
+            is_managed: instance.tenure.is_managed(),
+            is_quorum: instance.quorum.is_member(),
         };
-        let async_silence_ms = (!instance.quorum.is_member()).then_some(silence_ms);
         let mut end = Instant::now() + budget;
         let mut disk_budget = budget;
         let maxmemory = instance.config.read().maxmemory;
@@ -87,8 +85,7 @@ impl Sweeper {
                 dirty_bytes_max,
                 is_writer: instance.is_writable(),
                 is_replaced: instance.tenure.is_replaced(),
-                unconfirmed_ms,
-                async_silence_ms,
+                silence,
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();

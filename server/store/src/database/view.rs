@@ -7,6 +7,7 @@ use crate::hash::{SLICES, SliceId, hash_key, slice_of};
 use crate::tree::ReadScope;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
+use tandem_merge::draft::DueField;
 use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
 
 /// The objects of locked keys. An unreadable object or leaf appears to be absent, and fails [`Locked::read`].
@@ -145,6 +146,20 @@ impl LockedView<'_, '_> {
     #[inline]
     pub fn draft(&self) -> Draft<'_> {
         Draft::new(self, self.origins(), self.own(), self.now())
+    }
+
+    /// Whether the value of a field was never sent to another group, which therefore cannot have extended it.
+    pub fn is_only_here(&self, key: &[u8], field: &DueField) -> bool {
+        let Some(stripe) = self.locked.guards.stripe(hash_key(key)) else {
+            return false;
+        };
+        let Some((origin, sequence)) = stripe.unsent else {
+            return false;
+        };
+        field.is_written_after(origin, sequence)
+            || self
+                .object(key)
+                .is_some_and(|hash| stripe.is_only_here(hash))
     }
 
     /// Whether a key that is in memory is visible to clients.

@@ -36,6 +36,28 @@ pub struct SweepResult {
     pub(super) awaits_replicas: bool,
 }
 
+/// The silence of this writer's replicas, one of which may have been promoted meanwhile.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ReplicaSilence {
+    /// The longest time since a message from a replica.
+    pub(super) longest_ms: u64,
+    /// Whether an operator probes this writer.
+    pub(super) is_managed: bool,
+    pub(super) is_quorum: bool,
+}
+
+impl ReplicaSilence {
+    /// Whether a key that expired `passed_ms` ago has to wait. An operator's probes show that no replica was promoted.
+    fn holds_key(self, passed_ms: u64) -> bool {
+        !self.is_managed && passed_ms < self.longest_ms
+    }
+
+    /// Whether a field has to wait. An Async replica may not know its expiry, and extend it after a later promotion.
+    fn holds_field(self, passed_ms: u64) -> bool {
+        !self.is_quorum && passed_ms < self.longest_ms
+    }
+}
+
 /// Decides which expired keys of one database may be removed, and removes them.
 pub(super) struct ExpiryPass<'a> {
     pub(super) database: &'a Database,
@@ -51,10 +73,7 @@ pub(super) struct ExpiryPass<'a> {
     pub(super) is_writer: bool,
     /// Whether this writer knows of a newer primary in its group.
     pub(super) is_replaced: bool,
-    /// Time since this writer was last known to be the only one in its group.
-    pub(super) unconfirmed_ms: u64,
-    /// In Async mode, the longest time since a message from a replica.
-    pub(super) async_silence_ms: Option<u64>,
+    pub(super) silence: ReplicaSilence,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
     pub(super) is_passive: bool,
@@ -139,7 +158,7 @@ impl ExpiryPass<'_> {
                         } else {
                             keys.push(&ended.key);
                         }
-                    } else if self.passed_ms(ended) > AWAY_MS {
+                    } else if self.passed_ms(ended.end) > AWAY_MS {
                         stays.push(&ended.key);
                     }
                 }
@@ -221,8 +240,8 @@ impl ExpiryPass<'_> {
         Sweep::new(history, own, group, &self.members, &is_presumed_settled)
     }
 
-    fn passed_ms(&self, ended: &Ended) -> u64 {
-        ms_of(self.now).saturating_sub(ms_of(ended.end))
+    fn passed_ms(&self, end: Stamp) -> u64 {
+        ms_of(self.now).saturating_sub(ms_of(end))
     }
 
     /// Whether an expired key may be removed now.
@@ -233,7 +252,7 @@ impl ExpiryPass<'_> {
         ended: &Ended,
         swept: &mut SweepResult,
     ) -> bool {
-        let (key, passed_ms) = (ended.expired(), self.passed_ms(ended));
+        let (key, passed_ms) = (ended.expired(), self.passed_ms(ended.end));
         if passed_ms > self.absence_ms {
             return true;
         }
@@ -250,7 +269,7 @@ impl ExpiryPass<'_> {
             return false;
         }
         // No other master confirms the expiry of such a key, but the replicas have it.
-        if key.is_only_here && passed_ms < self.unconfirmed_ms {
+        if key.is_only_here && self.silence.holds_key(passed_ms) {
             swept.awaits_replicas = true;
             return false;
         }
@@ -349,7 +368,7 @@ mod tests {
             is_shown: false,
             is_unread: false,
         };
-        let removes = |members: &[u32], is_replaced: bool, unconfirmed_ms: u64, passed_ms: u64| {
+        let removes = |members: &[u32], is_replaced: bool, longest_ms: u64, passed_ms: u64| {
             let pass = ExpiryPass {
                 database: &database,
                 notifier: &notifier,
@@ -361,8 +380,11 @@ mod tests {
                 dirty_bytes_max: 0,
                 is_writer: true,
                 is_replaced,
-                unconfirmed_ms,
-                async_silence_ms: None,
+                silence: ReplicaSilence {
+                    longest_ms,
+                    is_managed: false,
+                    is_quorum: false,
+                },
                 is_passive: false,
             };
             let commit = database.commit();

@@ -13,11 +13,15 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
         return events;
     };
     let mut effects = EffectReader::new(effects);
+    let mut unmarked = None;
     while let Ok(Some(effect)) = effects.next_effect() {
+        if matches!(effect, Effect::Remove { cell, .. } if cell.schedules_marker()) {
+            unmarked = effect.key();
+        }
         let mut found = event(&effect);
         // A change to the value of a field also changes its expiry, and keeps its own event.
         if found.is_none() && events.last().map(|last| last.key) != effect.key() {
-            found = field_expiry_event(&effect);
+            found = field_expiry_event(&effect, unmarked == effect.key());
         }
         let Some((key, event)) = effect.key().zip(found) else {
             continue;
@@ -36,10 +40,18 @@ pub(super) fn events(database: u32, record: &[u8]) -> Vec<KeyEvent<'_>> {
     events
 }
 
-fn field_expiry_event(effect: &Effect<'_>) -> Option<Event> {
+/// Returns the event of a change to an expiry. The sweep that removes the marker of `HPERSIST` has none.
+fn field_expiry_event(effect: &Effect<'_>, removes_marker: bool) -> Option<Event> {
     let name = match effect {
-        Effect::Put { cell, .. } if cell.expiring_field().is_some() => "hexpire",
-        Effect::Remove { cell, .. } if cell.expiring_field().is_some() => "hpersist",
+        Effect::Put { cell, value, .. } if cell.expiring_field().is_some() => {
+            match End::decode(value) {
+                Some(_) => "hexpire",
+                None => "hpersist",
+            }
+        }
+        Effect::Remove { cell, .. } if cell.expiring_field().is_some() && !removes_marker => {
+            "hpersist"
+        }
         _ => return None,
     };
     Some(Event::new(EventClasses::HASH, name))

@@ -2,10 +2,8 @@
 
 use super::{ExpiryPass, SweepResult};
 use crate::notify::keyspace_events::{Event, KeyEvent};
-use tandem_merge::Stamp;
 use tandem_merge::draft::{DueField, Removal};
-use tandem_merge::history::Confirmations;
-use tandem_merge::stamp::ms_of;
+use tandem_merge::{EffectWriter, Stamp};
 use tandem_store::StoreError;
 
 impl ExpiryPass<'_> {
@@ -16,9 +14,18 @@ impl ExpiryPass<'_> {
         swept: &mut SweepResult,
     ) -> Result<(), StoreError> {
         let confirmations = self.sweep_of(&self.database.commit()).confirmations();
-        let decide = |due: &DueField| self.removal_of(due, &confirmations);
         let mut locked = self.database.lock_one(key, self.now)?;
-        let (fields, effects) = locked.draft(|draft| draft.sweep_fields(key, &decide))?;
+        let mut effects = EffectWriter::default();
+        let fields = locked.read(|view| {
+            let decide = |due: &DueField| {
+                let is_agreed = confirmations.cover(&due.expired()) || view.is_only_here(key, due);
+                self.removal_of(due, is_agreed)
+            };
+            let mut draft = view.draft();
+            let fields = draft.sweep_fields(key, &decide);
+            draft.finish(&mut effects);
+            fields
+        })?;
         let receipt = match locked.commit(&effects) {
             Err(StoreError::TooLarge { .. }) if !locked.is_shown(key)? => {
                 locked.remove_in_batches([(key, Stamp::MAX)])?
@@ -37,9 +44,9 @@ impl ExpiryPass<'_> {
             }));
         }
         drop(locked);
-        if let Some(due) = fields.postponed {
+        if let Some(due) = &fields.postponed {
             self.database.keep_fields(key);
-            swept.awaits_replicas |= self.awaits_replica(&due);
+            swept.awaits_replicas |= self.awaits_replica(due);
             let commit = self.database.commit();
             if self.has_other_members() && self.sweep_of(&commit).owes_heartbeat(&due.expired()) {
                 swept.awaited.insert(self.database.number);
@@ -48,29 +55,25 @@ impl ExpiryPass<'_> {
         Ok(())
     }
 
-    fn removal_of(&self, due: &DueField, confirmations: &Confirmations) -> Removal {
+    /// Decides about a field. `is_agreed` tells that no other group can still extend it.
+    fn removal_of(&self, due: &DueField, is_agreed: bool) -> Removal {
         if self.is_passive {
             return Removal::Postponed;
         }
         // The other members go on confirming until they hear of the successor.
         let may_miss_writes = self.is_replaced && self.has_other_members();
-        if !may_miss_writes && !self.awaits_replica(due) && confirmations.cover(&due.expired()) {
+        if !may_miss_writes && !self.awaits_replica(due) && is_agreed {
             return Removal::Confirmed;
         }
-        let passed_ms = ms_of(self.now).saturating_sub(ms_of(due.end));
-        if passed_ms > self.absence_ms {
+        if self.passed_ms(due.end) > self.absence_ms {
             Removal::Forced
         } else {
             Removal::Postponed
         }
     }
 
-    /// Whether a replica has been silent since before the expiry. It may not know that expiry, and extend the field
-    /// after its promotion.
     fn awaits_replica(&self, due: &DueField) -> bool {
-        let heard_ms = |silence_ms| ms_of(self.now).saturating_sub(silence_ms);
-        self.async_silence_ms
-            .is_some_and(|silence_ms| heard_ms(silence_ms) < ms_of(due.end))
+        self.silence.holds_field(self.passed_ms(due.end))
     }
 
     fn has_other_members(&self) -> bool {
