@@ -2,9 +2,10 @@
 
 use crate::site::Site;
 use tandem_merge::Kind;
+use tandem_merge::draft::{DueField, Removal};
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_sim::disk::Crash;
-use tandem_store::database::Garbage;
+use tandem_store::database::{Garbage, Sending};
 use tandem_store::hash::STRIPES;
 
 /// Returns the keys that the sweeper finds expired at this time.
@@ -98,4 +99,31 @@ fn keys_that_are_deleted_before_they_expire_leak_no_memory() {
     }
     let grown = site.database.memory().0 - before;
     assert!(grown < 20_000, "{grown} bytes");
+}
+
+#[test]
+fn only_fields_that_were_never_sent_need_no_confirmation() {
+    let mut site = Site::new(u64::MAX).write_as(1);
+    for field in [b"sent", b"kept"] {
+        drop(Sending::begin(&site.database));
+        assert!(site.write("h", |draft| {
+            draft.put(b"h", Kind::Hash, field, b"v");
+            let end_ms = if field == b"sent" { 100_000 } else { 200_000 };
+            draft.expire_field(b"h", field, deadline_of_ms(end_ms));
+        }));
+    }
+    let locked = site.database.lock_one(b"h", stamp_of_ms(300_000)).unwrap();
+    let swept = locked.read(|view| {
+        let decide = |due: &DueField| {
+            if view.is_only_here(b"h", due) {
+                Removal::Confirmed
+            } else {
+                Removal::Postponed
+            }
+        };
+        view.draft().sweep_fields(b"h", &decide)
+    });
+    let swept = swept.unwrap();
+    assert!(swept.has_removed);
+    assert_eq!(swept.postponed.unwrap().end, deadline_of_ms(100_000));
 }
