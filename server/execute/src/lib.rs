@@ -43,8 +43,8 @@ mod time_limit;
 mod types;
 mod zset;
 
-pub use bitmap::named::named_bits;
 pub use bloom::filter::FILTER_FULL;
+pub use dump::dumped_position;
 pub use dump::encode::Dialect;
 pub use dump::file::{RdbFile, RdbItem, RdbKey};
 pub use dump::libraries::{dump_libraries, read_libraries};

@@ -50,6 +50,12 @@ impl Concurrency {
         self != Self::Always
     }
 
+    /// Whether a writer numbers its stream entries, and keeps its own ids and positions (rule 17).
+    #[inline]
+    pub fn numbers_stream_entries(self) -> bool {
+        self.is_possible()
+    }
+
     /// Whether writers succeed each other, so that the earlier ones have stopped.
     pub fn has_successive_writers(self) -> bool {
         self != Self::Always

@@ -17,15 +17,17 @@ mod list;
 mod name_map;
 mod net;
 mod ordered;
+mod patches;
 mod pending;
 mod ranges;
+mod repeat;
 mod roster;
 mod string;
 mod ttl;
 
 pub use addition::AddError;
 pub use due_fields::{DueField, Removal, SweptFields};
-pub use ordered::Elements;
+pub use ordered::{Authors, Elements};
 pub use ttl::ObservedTtl;
 
 use crate::cell::counter::Amount;
@@ -33,7 +35,7 @@ use crate::collection::rows::Rows;
 use crate::concurrency::Concurrency;
 use crate::effect::{Kind, Number};
 use crate::object::Object;
-use crate::origin::{Origin, OriginIndex, Origins};
+use crate::origin::{Dot, Origin, OriginIndex, Origins};
 
 use crate::record::{RECORD_BYTES_MAX, TooLarge};
 use crate::stamp::{NEVER, Stamp};
@@ -46,6 +48,11 @@ use std::cell::Cell;
 pub trait Objects {
     /// Returns the object of a key.
     fn object(&self, key: &[u8]) -> Option<&Object>;
+
+    /// Whether every other master is known to have observed a local record (rule 18).
+    fn is_confirmed(&self, _dot: Dot) -> bool {
+        false
+    }
 
     /// Whether a record may refer to this collection instead of listing its elements (rule 19).
     fn may_refer_to(&self, _object: &Object) -> bool {
@@ -68,6 +75,8 @@ pub struct Draft<'o> {
     recent: Cell<Option<&'o Object>>,
     /// Number of key changes so far.
     changes: usize,
+    /// Number of those that only repeat what the key already had.
+    repeats: usize,
     /// Number of elements inserted into lists so far.
     inserted: u64,
     /// Current size of all written names and values, in bytes.
@@ -131,6 +140,7 @@ impl<'o> Draft<'o> {
             keys: NameMap::new(),
             recent: Cell::new(None),
             changes: 0,
+            repeats: 0,
             inserted: 0,
             bytes: 0,
             refused: Cell::new(None),
@@ -201,9 +211,9 @@ impl<'o> Draft<'o> {
         self.keys.iter().map(|(key, _)| key)
     }
 
-    /// Returns a number that rises whenever a key is changed.
+    /// Returns a number that rises whenever a key is changed, except by a [repeat](Self::repeat).
     pub fn changes(&self) -> usize {
-        self.changes
+        self.changes - self.repeats
     }
 
     /// Whether the transaction ran `FLUSHDB`.

@@ -47,7 +47,7 @@ pub use concurrency::Concurrency;
 pub use context::Context;
 pub use cursor::Cursors;
 pub use deadline::Deadline;
-pub use draft::{AddError, Draft, Elements, Objects, ObservedTtl, direct};
+pub use draft::{AddError, Authors, Draft, Elements, Objects, ObservedTtl, direct};
 pub use effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Number, Watermark, Watermarks};
 pub use history::{Admission, History, Last, Refused};
 pub use object::{

@@ -6,6 +6,7 @@
 mod copy;
 mod disk;
 mod encode;
+mod expiry;
 pub(crate) mod fields;
 mod general;
 mod merge;
@@ -42,6 +43,7 @@ use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::position;
+use crate::rivals::Rivals;
 use crate::rules::{Rule, off};
 use crate::stamp::{End, NEVER, Stamp};
 use general::{General, Writer};
@@ -182,7 +184,7 @@ impl Object {
         stamp: Stamp,
         context: Context<'_>,
         origins: &Origins,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Rivals, DecodeError> {
         let from = Writer {
             dot,
             stamp: stamp.max(1),
@@ -200,7 +202,7 @@ impl Object {
             && Small::new(bytes).is_none()
             && apply_packed(bytes, effect, from)
         {
-            return Ok(());
+            return Ok(Rivals::Absent);
         }
         self.apply_and_tally(effect, from, origins)
     }
@@ -210,25 +212,25 @@ impl Object {
         effect: &Effect<'_>,
         from: Writer<'_>,
         origins: &Origins,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Rivals, DecodeError> {
         let mut names = [Vec::new(), Vec::new()];
         let effect = &position::located(effect, from.dot, origins, &mut names)?;
         general::check(effect)?;
         if let Repr::Inline(bytes) = &mut self.0
             && small::apply(bytes, effect, from, origins).is_some()
         {
-            return Ok(());
+            return Ok(Rivals::Absent);
         }
         if let (Form::Small(small), Effect::Clear { .. }, Context::Everything) =
             (self.form(), effect, from.context)
         {
             self.0 = Repr::Inline(Scalar::void(small.key()).pack(self.flags()));
-            return Ok(());
+            return Ok(Rivals::Absent);
         }
         let mut general = self.take_general();
-        general.apply(effect, from, origins);
+        let rivals = general.apply(effect, from, origins);
         *self = Self::settle(general);
-        Ok(())
+        Ok(rivals)
     }
 
     #[inline]

@@ -63,6 +63,16 @@ pub struct Data {
     pub objects: BTreeMap<Vec<u8>, Object>,
 }
 
+impl Objects for Data {
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        self.objects.object(key)
+    }
+
+    fn is_confirmed(&self, dot: Dot) -> bool {
+        self.history.is_confirmed(dot)
+    }
+}
+
 impl Objects for BTreeMap<Vec<u8>, Object> {
     fn object(&self, key: &[u8]) -> Option<&Object> {
         self.get(key)
@@ -232,7 +242,7 @@ impl Site {
         let mut out = EffectWriter::default();
         if let Some(commands) = commands {
             let Data { history, objects } = &self.data;
-            let mut draft = Draft::new(objects, &history.origins, known, stamp);
+            let mut draft = Draft::new(&self.data, &history.origins, known, stamp);
             commands(&mut draft, objects);
             draft.finish(&mut out);
             if out.is_empty() {

@@ -137,7 +137,10 @@ fn change_string(before: &KeyState<'_>, after: &KeyState<'_>, out: &mut Commands
     let (old, new) = (before.string(key), after.string(key));
     let (old, new) = (old.unwrap_or_default(), new.unwrap_or_default());
     // A follower caches the count of a HyperLogLog in its own copy of the header.
-    if old.len() < LONG_BYTES || new.len() < old.len() || old.starts_with(b"HYLL") {
+    if old.starts_with(b"HYLL") {
+        return old == new;
+    }
+    if old.len() < LONG_BYTES || new.len() < old.len() {
         return false;
     }
     // Comparing blocks is many times faster than comparing bytes, and the key is locked meanwhile.

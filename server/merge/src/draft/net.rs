@@ -175,7 +175,7 @@ impl KeyEffects<'_, '_> {
                 watermarks,
             });
         }
-        for (name, value) in &pending.patches {
+        for (name, value) in pending.patches.iter() {
             self.out.push(&Effect::Put {
                 key,
                 cell: CellId::Element(Kind::String, name),

@@ -13,11 +13,32 @@ use crate::collection::order::{Order, Target};
 use crate::collection::rows::Rows;
 use crate::effect::Kind;
 use crate::object::{Object, Table};
-use crate::origin::Origins;
+use crate::origin::{Dot, Origin, OriginIndex, Origins};
 use crate::position::Side;
 use crate::stamp::Stamp;
 use std::borrow::Cow;
 use std::ops::Range;
+
+/// Names the origins that wrote the elements of a draft.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Authors<'a> {
+    origins: Option<&'a Origins>,
+    own: Option<OriginIndex>,
+}
+
+impl Authors<'_> {
+    /// Returns the origin of a write, or one of all zeros if it is unknown.
+    fn of(self, dot: Dot) -> Origin {
+        // The pending writes of the draft have no dot yet.
+        let index = (dot.sequence > 0).then_some(dot.origin).or(self.own);
+        let known = index.and_then(|index| self.origins?.origin(index));
+        known.unwrap_or(Origin {
+            server_id: 0,
+            epoch: 0,
+            incarnation: 0,
+        })
+    }
+}
 
 /// An ordered view of the elements of one type of a key. A lookup by index or by name takes logarithmic time.
 #[derive(Debug)]
@@ -43,11 +64,16 @@ impl<'a> Elements<'a> {
         self.rows().value(&Target::new(self.order, name, &[]))
     }
 
-    /// Like [`Self::value`], but returns the values of all concurrent writes.
-    pub fn concurrent_values(&self, name: &[u8]) -> Vec<&[u8]> {
-        let row = self.rows().find(&Target::new(self.order, name, &[]));
-        let cell = row.map(|row| row.cell()).unwrap_or_default();
-        cell.dots.iter().map(|one| one.value).collect()
+    /// Like [`Self::value`], but returns all concurrent writes with their authors, beginning with the visible one.
+    pub fn concurrent_writes(&self, name: &[u8], authors: Authors<'_>) -> Vec<(Origin, &[u8])> {
+        let Some(row) = self.rows().find(&Target::new(self.order, name, &[])) else {
+            return Vec::new();
+        };
+        let cell = row.cell();
+        let writes = cell.dots.iter().map(|one| (authors.of(one.dot), one.value));
+        let mut writes: Vec<_> = writes.collect();
+        writes.sort_unstable_by_key(|(author, value)| (*value != row.value, *author));
+        writes
     }
 
     /// Returns the number of elements before a name, which need not exist. Must not be used in the order by score.
@@ -175,6 +201,14 @@ impl Draft<'_> {
             .dots
             .into_iter()
             .map(|one| one.value)
+    }
+
+    /// Returns the table for [`Elements::concurrent_writes`].
+    pub fn authors(&self) -> Authors<'_> {
+        Authors {
+            origins: Some(self.origins),
+            own: self.own,
+        }
     }
 
     /// Returns the elements of a type that is sorted by name; empty if the key has another type.

@@ -2,13 +2,14 @@
 
 use super::addition::{Addition, addition, parts_with_addition};
 use super::name_map::NameMap;
+use super::patches::Patches;
 use crate::cell::Cell;
 use crate::cell::counter::Parts;
 use crate::context::Context;
 use crate::effect::{Kind, Number};
 use crate::object::{Object, Table};
 use crate::origin::{OriginIndex, Origins};
-use crate::patch::{self, Patch};
+use crate::patch::Patch;
 use crate::position;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
@@ -64,7 +65,7 @@ pub(crate) struct Pending<'o> {
     /// The type from which they were removed.
     pub(super) cut_kind: Option<Kind>,
     /// Encoded patches to the base's string, or to an empty one. Writing the whole value discards them.
-    pub(crate) patches: Vec<(patch::Name, Vec<u8>)>,
+    pub(crate) patches: Patches,
     /// The visible elements as the transaction sees them. Built on the first ordered read and updated from then on, so
     /// a transaction that only writes never copies the collection.
     pub(super) view: OnceCell<Box<Table>>,
@@ -110,7 +111,7 @@ impl<'o> Pending<'o> {
             cells: [const { NameMap::new() }; Kind::ALL.len()],
             cuts: Vec::new(),
             cut_kind: None,
-            patches: Vec::new(),
+            patches: Patches::default(),
             view: OnceCell::new(),
             gain: [0; Kind::ALL.len()],
             fields_added: 0,
@@ -282,7 +283,7 @@ impl<'o> Pending<'o> {
         match self.ttl {
             Some(NEVER) => None,
             Some(deadline) => Some(deadline),
-            None if self.is_cleared || self.has_removed_expired => None,
+            None if self.is_cleared => None,
             None => self.base?.visible_deadline(now),
         }
     }
@@ -319,9 +320,7 @@ impl<'o> Pending<'o> {
         origins: &Origins,
         change: impl FnOnce(&mut Touched),
     ) {
-        while let Some((_, replaced)) = self.patches.pop() {
-            self.bytes -= replaced.len();
-        }
+        self.bytes -= self.patches.clear();
         let is_inserted = kind == Kind::List && position::drafted_index(element).is_some();
         let before = if is_inserted {
             self.touched(kind, element).is_some_and(Touched::has_value)

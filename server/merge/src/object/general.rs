@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::effect::{CellId, Effect, Kind, Watermark, Watermarks};
 use crate::origin::{Dot, OriginIndex, OriginSet, Origins};
 use crate::patch;
+use crate::rivals::Rivals;
 use crate::rules::{Rule, off};
 use crate::stamp::{End, NEVER, Stamp};
 use smallvec::SmallVec;
@@ -196,7 +197,13 @@ impl General {
     }
 
     /// Applies an effect that has passed [`check`], and therefore cannot fail halfway.
-    pub(crate) fn apply(&mut self, effect: &Effect<'_>, from: Writer<'_>, origins: &Origins) {
+    pub(crate) fn apply(
+        &mut self,
+        effect: &Effect<'_>,
+        from: Writer<'_>,
+        origins: &Origins,
+    ) -> Rivals {
+        let mut rivals = Rivals::Absent;
         let context = from.context;
         if !effect.watermarks().is_empty() {
             // Watermarks come first. They mark the contributions to remember; the removal drops all other observed
@@ -211,19 +218,19 @@ impl General {
             Effect::Expire { end, .. } => self.remove_all(Scope::UpTo(*end), context, origins),
             Effect::Others { kind, .. } => {
                 if off(Rule::Types) {
-                    return;
+                    return rivals;
                 }
                 self.remove_all(Scope::OtherThan(*kind), context, origins);
             }
-            Effect::Put { cell, value, .. } => self.put(cell, value, from, origins),
-            Effect::Remove { cell, .. } => self.remove(cell, context, origins),
+            Effect::Put { cell, value, .. } => rivals = self.put(cell, value, from, origins),
+            Effect::Remove { cell, .. } => rivals = self.remove(cell, context, origins),
             Effect::Cut { first, last, .. } => {
                 let list = self
                     .tables
                     .iter_mut()
                     .find(|table| table.kind == Kind::List);
                 if let Some(list) = list {
-                    list.cut((first, last), context, origins);
+                    rivals = list.cut((first, last), context, origins);
                 }
             }
             Effect::Add {
@@ -240,18 +247,19 @@ impl General {
                 };
                 let entry = Entry::new(start, from.dot.sequence, *sum, from.stamp);
                 let table = self.table_mut(*kind);
-                table.add(element, from.dot.origin, entry, origins);
+                rivals = table.add(element, from.dot.origin, entry, context, origins);
             }
             Effect::SetString {
                 value, deadline, ..
             } => {
                 self.remove_all(Scope::All, context, origins);
                 self.put(&CellId::Type(Kind::String), &[], from, origins);
-                self.put(&CellId::Element(Kind::String, &[]), value, from, origins);
+                rivals = self.put(&CellId::Element(Kind::String, &[]), value, from, origins);
                 self.put(&CellId::Ttl, &deadline.to_le_bytes(), from, origins);
             }
         }
         self.tidy();
+        rivals
     }
 
     fn remove_all(&mut self, scope: Scope, context: Context<'_>, origins: &Origins) {
@@ -271,7 +279,13 @@ impl General {
         }
     }
 
-    fn put(&mut self, cell: &CellId<'_>, value: &[u8], from: Writer<'_>, origins: &Origins) {
+    fn put(
+        &mut self,
+        cell: &CellId<'_>,
+        value: &[u8],
+        from: Writer<'_>,
+        origins: &Origins,
+    ) -> Rivals {
         let Writer {
             dot,
             stamp,
@@ -300,7 +314,7 @@ impl General {
                 }
             }
             CellId::Element(Kind::String, element) => {
-                self.table_mut(Kind::String).put_text(
+                return self.table_mut(Kind::String).put_text(
                     element,
                     context,
                     (dot, stamp),
@@ -309,13 +323,31 @@ impl General {
                 );
             }
             CellId::Element(kind, element) => {
-                self.table_mut(*kind)
-                    .put(element, context, (dot, stamp), value, origins);
+                let table = self.table_mut(*kind);
+                let rivals = table.put(element, context, (dot, stamp), value, origins);
+                if *kind != Kind::FieldExpiry {
+                    return rivals;
+                }
+                if let Some(field) = cell.expiring_field() {
+                    return Rivals::possible_if(
+                        rivals == Rivals::Possible || self.has_unseen_value(field, from, origins),
+                    );
+                }
             }
         }
+        Rivals::Absent
     }
 
-    fn remove(&mut self, cell: &CellId<'_>, context: Context<'_>, origins: &Origins) {
+    /// Whether a field has a value that a writer had not observed.
+    fn has_unseen_value(&self, field: &[u8], from: Writer<'_>, origins: &Origins) -> bool {
+        if matches!(from.context, Context::Everything) {
+            return false;
+        }
+        let mut values = self.cell(Kind::Hash, field, origins).dots.into_iter();
+        values.any(|one| one.dot != from.dot && !from.context.covers(one.dot))
+    }
+
+    fn remove(&mut self, cell: &CellId<'_>, context: Context<'_>, origins: &Origins) -> Rivals {
         match cell {
             CellId::Type(kind) => {
                 self.types
@@ -324,10 +356,11 @@ impl General {
             CellId::Ttl => self.ttl.retain(|one| !context.covers(one.dot)),
             CellId::Element(kind, element) => {
                 if let Some(table) = self.tables.iter_mut().find(|table| table.kind == *kind) {
-                    table.remove(element, context, origins);
+                    return table.remove(element, context, origins);
                 }
             }
         }
+        Rivals::Absent
     }
 
     fn apply_watermark(

@@ -61,6 +61,7 @@ impl<'a> Small<'a> {
             ttl,
             tables,
             store_flags,
+            tally: _,
         } = general;
         let ([born], [] | [_], [table, rest @ ..]) = (&types[..], &ttl[..], &tables[..]) else {
             return None;

@@ -1,63 +1,19 @@
 //! A key as clients see it at a given time (merge-model.md, rules 1, 9, 11 and 12).
 
-use super::general::{General, TtlDot, TypeDot};
+use super::general::{General, TypeDot};
 use super::small::Small;
 use super::table::{Table, TableBuilder};
 use super::{Form, Object, packed};
 use crate::cell::counter::Parts;
 use crate::cell::{Cell, Rank, rank};
 use crate::collection::leaf::Pair;
-use crate::deadline::Deadline;
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
-use crate::rules::{Rule, off};
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::Stamp;
 use std::borrow::Cow;
 
 impl Object {
-    /// Returns the winning deadline (rule 11), which may be [`NEVER`], or 0 if there is none.
-    #[inline]
-    pub fn deadline(&self) -> Stamp {
-        match self.form() {
-            Form::Packed(bytes) => packed::deadline(bytes),
-            Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.deadline),
-            Form::General(general) => general.deadline(),
-        }
-    }
-
-    /// Returns the stamp up to which content has expired at `now`, or 0 if nothing has.
-    #[inline]
-    pub fn hidden_upto(&self, now: Stamp) -> Stamp {
-        let end = self.deadline();
-        if end == 0 || end >= now {
-            0
-        } else if off(Rule::LateContent) {
-            NEVER - 1
-        } else {
-            end.max(self.ttl_stamp())
-        }
-    }
-
-    /// Returns the largest stamp in the TTL cell. Content that the writer of a deadline had observed expires with it,
-    /// even if a faster clock has stamped it.
-    pub(crate) fn ttl_stamp(&self) -> Stamp {
-        match self.form() {
-            Form::Packed(bytes) => packed::ttl_stamp(bytes),
-            Form::Small(small) => small.ttl().map_or(0, |ttl| ttl.stamp),
-            Form::General(general) => {
-                let stamps = general.ttl.iter().map(|one| one.stamp);
-                stamps.max().unwrap_or(0)
-            }
-        }
-    }
-
-    /// Returns the deadline that clients see: one that has not passed and is not [`NEVER`].
-    pub fn visible_deadline(&self, now: Stamp) -> Option<Stamp> {
-        let end = self.deadline();
-        (end != 0 && now <= end && end < NEVER).then_some(end)
-    }
-
     /// Returns the visible type, or `None` if the key is not visible.
     pub fn kind(&self, now: Stamp, origins: &Origins) -> Option<Kind> {
         let hide = self.hidden_upto(now);
@@ -211,7 +167,7 @@ impl Object {
     pub(crate) fn has_cell(&self, cell: &CellId<'_>, origins: &Origins) -> bool {
         match cell {
             CellId::Element(kind, element) => !self.cell(*kind, element, origins).is_void(),
-            CellId::Ttl => self.deadline() != 0,
+            CellId::Ttl => self.ttl_writes().next().is_some(),
             CellId::Type(kind) => self.types().any(|one| one.kind == *kind),
         }
     }
@@ -465,16 +421,6 @@ impl Object {
 }
 
 impl General {
-    /// Returns the latest deadline that no other supersedes, or 0 if there is none.
-    fn deadline(&self) -> Stamp {
-        let counts = |one: &&TtlDot| {
-            let mut all = self.ttl.iter().map(|other| Deadline::of(other.deadline));
-            !all.any(|other| other.supersedes(Deadline::of(one.deadline), one.stamp))
-        };
-        let deadlines = self.ttl.iter().filter(counts).map(|one| one.deadline);
-        deadlines.max().unwrap_or(0)
-    }
-
     fn has_visible(&self, kind: Kind, hide: Stamp) -> bool {
         self.table(kind).is_some_and(|table| table.is_visible(hide))
     }

@@ -36,7 +36,7 @@ impl Contest<'_> {
                 other.deadline > loser.deadline
                     && disagree(loser, *other)
                     && are_rivals(loser.dot, other.dot)
-                    && ms_of(other.deadline) <= ms_of(object.deadline())
+                    && ms_of(other.deadline) <= ms_of(object.first_deadline())
             });
             if let Some(winner) = winner
                 && !self.has_lost_key(loser.dot)

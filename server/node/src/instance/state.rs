@@ -272,14 +272,10 @@ impl Instance {
         self.expects_failover.store(true, Ordering::Relaxed);
     }
 
-    /// Returns a number that distinguishes the current origin from other writers, or 0 if no write can be concurrent.
+    /// Returns a number that distinguishes the current origin from other writers.
     #[inline]
     pub fn writer_tag(&self) -> u32 {
-        if self.concurrency().is_possible() {
-            self.writer_tag.load(Ordering::Relaxed)
-        } else {
-            0
-        }
+        self.writer_tag.load(Ordering::Relaxed)
     }
 
     /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.

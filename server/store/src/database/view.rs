@@ -8,7 +8,7 @@ use crate::tree::ReadScope;
 use smallvec::SmallVec;
 use std::sync::atomic::Ordering;
 use tandem_merge::draft::DueField;
-use tandem_merge::{Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
+use tandem_merge::{Dot, Draft, EffectWriter, Object, Objects, OriginIndex, Origins, Stamp};
 
 /// The objects of locked keys. An unreadable object or leaf appears to be absent, and fails [`Locked::read`].
 #[derive(Debug)]
@@ -104,6 +104,10 @@ impl Objects for LockedView<'_, '_> {
             return found;
         }
         cold.get(hash, key, || database.cells.read(self.scope, hash, key))
+    }
+
+    fn is_confirmed(&self, dot: Dot) -> bool {
+        self.locked.database.commit().history.is_confirmed(dot)
     }
 
     /// Whether the object is large, and a reference to it would neither cause a full resync nor interrupt one.

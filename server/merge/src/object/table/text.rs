@@ -5,7 +5,7 @@ use crate::cell::written::Written;
 use crate::context::Context;
 use crate::effect::Kind;
 use crate::origin::Origins;
-use crate::patch::Patch;
+use crate::patch::{Patch, Place};
 use crate::rivals::Rivals;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
@@ -49,6 +49,18 @@ impl Table {
         Some(Cow::Borrowed(self.text.get_or_init(|| Arc::new(text))))
     }
 
+    /// Returns the patch of this name and index, if the names show that no later patch changes its bits.
+    fn patch_on_top(&self, name: &[u8], index: usize) -> Option<Patch<'_>> {
+        let place = Place::read(name)?;
+        let (found, value) = self.shown.at(index)?;
+        let (last, _) = self.shown.at(self.shown.len() - 1)?;
+        let next = self.shown.at(index + 1).map(|(next, _)| next);
+        if found != name || !place.is_on_top(next, last) {
+            return None;
+        }
+        Patch::decode(value)
+    }
+
     /// Writes a patch or the value. The value also replaces the patches that its writer had observed.
     pub(crate) fn put_text(
         &mut self,
@@ -67,7 +79,13 @@ impl Table {
         // Only a patch with a later name can overwrite this one.
         let (Ok(index) | Err(index)) = rank;
         rivals |= Rivals::possible_if(!name.is_empty() && index + 1 < self.shown.len());
-        if let (Some(mut text), Err(at)) = (text, rank)
+        let Some(mut text) = text else {
+            return;
+        };
+        if let Some(patch) = self.patch_on_top(name, rank.unwrap_or_else(|at| at)) {
+            patch.apply(Arc::make_mut(&mut text));
+            self.text = text.into();
+        } else if let Err(at) = rank
             && self.shown.len() - at <= REAPPLIED_MAX
             && let Some(patch) = Patch::decode(value)
         {
