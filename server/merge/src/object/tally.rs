@@ -13,6 +13,7 @@ use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Effect, Kind};
 use crate::origin::Origins;
 use crate::position::Side;
+use crate::rivals::Rivals;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -225,7 +226,7 @@ impl Object {
         effect: &Effect<'_>,
         from: Writer<'_>,
         origins: &Origins,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Rivals, DecodeError> {
         match self.tally_mut().and_then(Option::take) {
             Some(tally) => self.apply_with(tally, effect, from, origins),
             None => self.apply_to_collection(effect, from, origins),
@@ -239,26 +240,27 @@ impl Object {
         effect: &Effect<'_>,
         from: Writer<'_>,
         origins: &Origins,
-    ) -> Result<(), DecodeError> {
+    ) -> Result<Rivals, DecodeError> {
         let failures = self.read_failures();
-        match Reach::of(effect) {
+        let rivals = match Reach::of(effect) {
             Reach::Any => return self.apply_to_collection(effect, from, origins),
             Reach::None => self.apply_to_collection(effect, from, origins)?,
             Reach::One(field) => {
                 let was_expired = tally.counts(self, field, origins);
-                self.apply_to_collection(effect, from, origins)?;
+                let rivals = self.apply_to_collection(effect, from, origins)?;
                 let is_expired = tally.counts(self, field, origins);
                 let is_stored = self.cell(Kind::Hash, field, origins).is_visible(0);
                 tally.recount(was_expired, is_expired);
                 tally.list(field, is_stored && !is_expired, origins);
+                rivals
             }
-        }
+        };
         if self.has_more_due_than(UNTALLIED_MAX, tally.now)
             && self.read_failures() == failures
             && let Some(slot) = self.tally_mut()
         {
             *slot = Some(tally);
         }
-        Ok(())
+        Ok(rivals)
     }
 }

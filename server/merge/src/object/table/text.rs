@@ -80,7 +80,7 @@ impl Table {
         let (Ok(index) | Err(index)) = rank;
         rivals |= Rivals::possible_if(!name.is_empty() && index + 1 < self.shown.len());
         let Some(mut text) = text else {
-            return;
+            return rivals;
         };
         if let Some(patch) = self.patch_on_top(name, rank.unwrap_or_else(|at| at)) {
             patch.apply(Arc::make_mut(&mut text));
