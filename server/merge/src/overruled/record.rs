@@ -151,7 +151,7 @@ impl<'a> Meeting<'a> {
                 | Effect::Add { kind, .. }
                     if kind != Kind::FieldExpiry =>
                 {
-                    written = Some(kind)
+                    written = Some(kind);
                 }
                 _ => {}
             }
