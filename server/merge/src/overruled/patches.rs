@@ -2,10 +2,10 @@
 
 use super::contest::{AreRivals, Contest, shown};
 use crate::cell::{Sibling, rank};
+use crate::collection::leaf::Content;
 use crate::context::Context;
 use crate::effect::Kind;
 use crate::object::Object;
-use crate::origin::Origins;
 use crate::patch::{Patch, Place};
 use std::ops::Range;
 use tandem_proto::conflict::Rule;
@@ -115,40 +115,44 @@ impl Contest<'_> {
         object: &Object,
         are_rivals: AreRivals<'_>,
     ) {
-        let mut observed = None;
-        for (winner, patch) in patches(object, self.origins) {
-            let mut overwritten = span(patch)
-                .filter(|index| written_bit(patch, *index) != bit_of(folded.value, *index));
-            if !are_rivals(folded.dot, winner.dot) || overwritten.clone().next().is_none() {
-                continue;
-            }
-            let Some(old) = observed.get_or_insert_with(|| self.observed_text(object, context))
-            else {
-                return;
+        let origins = self.origins;
+        let Some(table) = object.patched(Kind::String) else {
+            return;
+        };
+        let mut observed: Vec<u8> = Vec::new();
+        let mut unseen = Vec::with_capacity(table.len());
+        for row in table.shown().iter() {
+            let is_observed = match row.content {
+                Content::Plain((dot, _)) => context.covers(dot),
+                Content::Full(_) => row.cell().dots.iter().all(|one| context.covers(one.dot)),
             };
-            if overwritten.any(|index| bit_of(old, index) != bit_of(folded.value, index)) {
+            if row.name.is_empty() {
+                // A concurrent value has replaced the one that the writer had.
+                if !is_observed {
+                    return;
+                }
+                observed.extend_from_slice(row.value);
+            } else if let Some(patch) = Patch::decode(row.value) {
+                if is_observed {
+                    patch.apply(&mut observed);
+                } else {
+                    unseen.push((row.name, patch));
+                }
+            }
+        }
+        for (name, patch) in unseen {
+            let is_undone = |index| {
+                let wanted = bit_of(folded.value, index);
+                bit_of(&observed, index) != wanted && written_bit(patch, index) != wanted
+            };
+            if span(patch).any(is_undone)
+                && let Some(winner) = shown(&object.cell(Kind::String, name, origins), origins)
+                && are_rivals(folded.dot, winner.dot)
+            {
                 self.note_patch(folded, &describe_under(patch, folded.value), winner, patch);
                 return;
             }
         }
-    }
-
-    /// Returns the string that the writer of a record had, unless a concurrent value has replaced it.
-    fn observed_text(&self, object: &Object, context: Context<'_>) -> Option<Vec<u8>> {
-        let cell = object.cell(Kind::String, &[], self.origins);
-        if !cell.dots.iter().all(|one| context.covers(one.dot)) {
-            return None;
-        }
-        let mut text = cell
-            .read(Kind::String, 0, self.origins)
-            .unwrap_or_default()
-            .into_owned();
-        for (_, patch) in
-            patches(object, self.origins).filter(|(write, _)| context.covers(write.dot))
-        {
-            patch.apply(&mut text);
-        }
-        Some(text)
     }
 
     fn note_patch(
@@ -165,18 +169,4 @@ impl Contest<'_> {
             ((winner.dot, winner.stamp), Some(&describe(kept)[..])),
         );
     }
-}
-
-/// Iterates over the patches of a string in the order in which readers apply them.
-fn patches<'a>(
-    object: &'a Object,
-    origins: &'a Origins,
-) -> impl Iterator<Item = (Sibling<'a>, Patch<'a>)> {
-    let cells = object
-        .cells(Kind::String)
-        .filter(|(name, _)| !name.is_empty());
-    cells.filter_map(move |(_, cell)| {
-        let write = shown(&cell, origins)?;
-        Some((write, Patch::decode(write.value)?))
-    })
 }
