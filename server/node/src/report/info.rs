@@ -324,6 +324,7 @@ fn about_tandem(server: &Server, out: &mut String) {
     field(out, "conflicts_overruled", conflicts.total);
     field(out, "conflicts_kept", conflicts.kept);
     field(out, "conflicts_dropped", conflicts.dropped);
+    field(out, "conflicts_ignored", journal.ignored());
     let has_failed = journal.has_save_failed();
     field(out, "conflicts_save_failed", u8::from(has_failed));
 }

@@ -71,6 +71,11 @@ impl Journal {
         self.ring.lock().status()
     }
 
+    /// Returns the number of imports since the start that were too old to tell whether the counts include them.
+    pub fn ignored(&self) -> u64 {
+        self.ring.lock().ignored()
+    }
+
     /// Registers the callback that runs when there may be more to [export](Self::export). It must not block. Only the
     /// first call has an effect.
     pub fn set_on_entry(&self, notify: Box<dyn Fn() + Send + Sync>) {

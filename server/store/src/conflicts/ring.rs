@@ -73,6 +73,8 @@ pub(super) struct Ring {
     bytes: usize,
     /// Rises with each change of the contents.
     version: u64,
+    /// Number of imports from before the horizon, since the start.
+    ignored: u64,
 }
 
 impl Ring {
@@ -92,6 +94,10 @@ impl Ring {
 
     pub(super) fn version(&self) -> u64 {
         self.version
+    }
+
+    pub(super) fn ignored(&self) -> u64 {
+        self.ignored
     }
 
     pub(super) fn status(&self) -> ConflictsStatus {
@@ -122,16 +128,16 @@ impl Ring {
             fingerprint: entry.fingerprint,
             time_ms: entry.conflict.loser.time_ms,
         };
-        let may_be_forgotten = trace.time_ms < self.contents.horizon_ms;
-        if self.known.contains(&trace.fingerprint)
-            || (may_be_forgotten && report == Report::Replayed)
-        {
+        if self.known.contains(&trace.fingerprint) {
+            return;
+        }
+        // Its trace may have been discarded. It would then count twice, and could circle between instances.
+        if report != Report::Fresh && trace.time_ms < self.contents.horizon_ms {
+            self.ignored += u64::from(report == Report::Imported);
             return;
         }
         self.remember(trace);
-        // An entry would be exported again, and could circle between instances for ever.
-        let may_circle = may_be_forgotten && report == Report::Imported;
-        if may_circle || entry.conflict.key.len() > KEY_BYTES_MAX {
+        if entry.conflict.key.len() > KEY_BYTES_MAX {
             self.count_dropped(1);
             return;
         }

@@ -178,17 +178,17 @@ fn a_dropped_entry_never_returns_from_another_instance() {
 }
 
 #[test]
-fn an_import_from_before_the_oldest_trace_is_counted_once_and_not_passed_on() {
+fn an_import_from_before_the_oldest_trace_is_counted_apart_from_the_total() {
     let source = Journal::default();
     source.note(conflicts(0..5));
     let journal = Journal::default();
     journal.configure(THREE);
     let total = TRACES_MAX as u64 + 10;
-    journal.note(conflicts(5..total));
-    for _ in 0..2 {
-        journal.import(&source.export(&mut 0)).unwrap();
-        assert_eq!(kept_and_dropped(&journal), (3, total - 3));
-    }
+    journal.note(conflicts(0..total));
+    source.note(conflicts(total - 1..total));
+    journal.import(&source.export(&mut 0)).unwrap();
+    assert_eq!(journal.ignored(), 5);
+    assert_eq!(journal.status().total, total);
     assert_eq!(read(&journal, "").conflicts, conflicts(total - 3..total));
 }
 
