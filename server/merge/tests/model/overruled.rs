@@ -73,6 +73,7 @@ fn journal(sites: &[Site]) -> String {
             )
         })
         .collect();
+    lines.sort();
     lines.dedup();
     lines.join(", ")
 }
@@ -115,7 +116,12 @@ fn example(command: &str, draft: &mut Draft<'_>) {
 #[test]
 fn each_rule_names_its_loser_and_writes_that_both_survive_are_no_conflict() {
     for [start, earlier, later, expected] in [
-        ["", "SETEX 9000", "SETEX 5000", "later-value 9000 5000"],
+        [
+            "",
+            "SETEX 9000",
+            "SETEX 5000",
+            "later-value 9000 5000, longer-expiry 5000 9000",
+        ],
         ["", "SET a", "HSET f", "later-type a hash"],
         ["HSET f", "SET a", "HSET g", "later-type hash a"],
         [

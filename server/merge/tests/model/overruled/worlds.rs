@@ -252,15 +252,22 @@ impl Model {
         }
     }
 
-    /// Whether a removal was concurrent with the winner of an entry.
+    /// Whether a removal was concurrent with the winner of an entry, or with a value that the winner has replaced.
     fn has_removal(&self, entry: &Conflict) -> bool {
         let all = || self.held.iter().flatten();
         let winner = all().find(|one| one.ms == entry.winner.time_ms).unwrap();
-        all().any(|one| {
-            one.action == Remove
-                && one.cell == winner.cell
-                && !one.observed.contains(&winner.ms)
-                && !winner.observed.contains(&one.ms)
+        let mut values = all().filter(|one| {
+            one.cell == winner.cell
+                && matches!(one.action, Value(_))
+                && (one.ms == winner.ms || winner.replaces(one))
+        });
+        values.any(|value| {
+            all().any(|one| {
+                one.action == Remove
+                    && one.cell == value.cell
+                    && !one.observed.contains(&value.ms)
+                    && !value.observed.contains(&one.ms)
+            })
         })
     }
 }
