@@ -19,5 +19,5 @@ mod text;
 
 pub use found::Found;
 pub use record::Arrival;
-pub use search::Search;
+pub use search::{Search, mark_as_sweep};
 pub use state::compare_states;

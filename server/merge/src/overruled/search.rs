@@ -3,10 +3,20 @@
 
 use super::found::Found;
 use super::record::{Arrival, Meeting};
-use crate::effect::{CellId, Effect, EffectReader, Kind};
+use crate::effect::{CellId, Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use crate::object::Object;
 use crate::origin::Origins;
 use crate::rivals::Rivals;
+
+/// Marks the removal of a key that was written last as a sweep, which no client has asked for and so cannot lose. The
+/// added effect changes nothing, but a removal is compared only if it is the last effect on its key.
+pub fn mark_as_sweep(key: &[u8], out: &mut EffectWriter) {
+    out.push(&Effect::Remove {
+        key,
+        cell: CellId::Ttl,
+        watermarks: Watermarks::default(),
+    });
+}
 
 /// The search for the conflicts of one record.
 #[derive(Debug)]

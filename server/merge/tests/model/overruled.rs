@@ -3,10 +3,10 @@
 mod worlds;
 
 use crate::exchange::take;
-use tandem_merge::overruled::Found;
+use tandem_merge::overruled::{Found, mark_as_sweep};
 use tandem_merge::site::Site;
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
-use tandem_merge::{Concurrency, Draft, Kind, NEVER, Number, Patch, Side};
+use tandem_merge::{Concurrency, Draft, EffectWriter, Kind, NEVER, Number, Patch, Side, direct};
 use tandem_proto::conflict::Write;
 use tandem_proto::status::SYSTEM_DATABASE;
 
@@ -263,4 +263,26 @@ fn a_merge_of_states_lists_the_removals_that_it_can_prove() {
         let mut entries = sites[0].overruled.conflicts.iter();
         assert!(entries.all(|one| one.loser.server_id == 2));
     }
+}
+
+#[test]
+fn the_sweep_of_a_key_without_content_is_not_a_lost_removal() {
+    let mut sites = diverged(["SET x", "DEL", "EXPIRE 9000"], 20);
+    take(&mut sites, 1, 0, false);
+    run(&mut sites[0], 30, &|draft| example("SET a", draft));
+    let now = stamp_of_ms(40);
+    let data = &sites[1].data;
+    let mut effects = EffectWriter::default();
+    direct::sweep(
+        &data.objects[b"k".as_slice()],
+        now,
+        &data.history.origins,
+        &mut effects,
+    );
+    mark_as_sweep(b"k", &mut effects);
+    let origin = sites[1].origin().unwrap();
+    sites[1].commit(origin, now, effects.bytes(), false, &[]);
+    assert!(sites[1].data.objects.is_empty());
+    take(&mut sites, 0, 1, false);
+    assert_eq!(journal(&sites), "longer-expiry 9000 never");
 }
