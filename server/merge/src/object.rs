@@ -19,6 +19,7 @@ mod stub;
 mod summary;
 mod table;
 mod tally;
+mod tally_slot;
 mod unordered;
 mod view;
 mod writes;

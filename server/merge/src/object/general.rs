@@ -2,7 +2,7 @@
 
 use super::packed::Scalar;
 use super::table::{Table, TableBuilder};
-use super::tally::TallySlot;
+use super::tally_slot::TallySlot;
 use crate::cell::Cell;
 use crate::cell::counter::Entry;
 use crate::codec::DecodeError;

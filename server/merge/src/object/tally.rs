@@ -7,6 +7,7 @@
 use super::fields::{schedule_name, scheduled};
 use super::general::Writer;
 use super::table::Table;
+use super::tally_slot::Tally;
 use super::{Object, Repr};
 use crate::codec::DecodeError;
 use crate::collection::leaf::Pair;
@@ -16,47 +17,11 @@ use crate::position::Side;
 use crate::rivals::Rivals;
 use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// Most due entries of a schedule that a command checks one by one.
 const UNTALLIED_MAX: usize = 32;
 /// Number of expired fields per live one from which the live ones are listed.
 const LISTED_RATIO_MIN: usize = 2;
-
-/// The fields of a hash at one time.
-#[derive(Debug, Clone, Default)]
-struct Tally {
-    now: Stamp,
-    expired_count: usize,
-    /// Names of the other fields. Built on demand, and dropped when they are the majority.
-    live: Option<Table>,
-}
-
-/// The place of a tally in an object. No other lock is taken while it is held, except to read a page.
-#[derive(Debug, Default)]
-pub(crate) struct TallySlot(Mutex<Option<Box<Tally>>>);
-
-impl TallySlot {
-    #[inline]
-    pub(super) fn clear(&mut self) {
-        *self.get_mut() = None;
-    }
-
-    #[inline]
-    fn get_mut(&mut self) -> &mut Option<Box<Tally>> {
-        self.0.get_mut().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Option<Box<Tally>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Clone for TallySlot {
-    fn clone(&self) -> Self {
-        Self(Mutex::new(self.lock().clone()))
-    }
-}
 
 impl Tally {
     /// Moves to another time. It can be an earlier one, because each command reads the clock before it locks the key.
