@@ -12,6 +12,7 @@ use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
 use crate::stamp::Stamp;
 use std::borrow::Cow;
+use std::ops::Range;
 
 impl Object {
     /// Returns the visible type, or `None` if the key is not visible.
@@ -65,6 +66,12 @@ impl Object {
     /// Whether any visible content is stamped after `hide`.
     pub fn shows_after(&self, hide: Stamp) -> bool {
         Kind::ALL.iter().any(|kind| self.has_visible(*kind, hide))
+    }
+
+    /// Returns the stamps of the key's creation and of the last write of its TTL.
+    pub fn creation_to_ttl(&self) -> Range<Stamp> {
+        let created = self.types().map(|one| one.stamp).min();
+        created.unwrap_or(NEVER)..self.ttl_stamp()
     }
 
     /// Whether this origin created the key, with a record after `sequence`.

@@ -15,6 +15,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_merge::Origin;
+use tandem_merge::stamp::ms_of;
 use tandem_store::Database;
 
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
@@ -30,6 +31,8 @@ const RETAINED_MAX: usize = 10_000;
 pub struct Sweeper {
     /// Stripe and database at which the next round begins, so that none starves.
     hand: usize,
+    /// Unix millisecond up to which all replicas were heard. It outlasts their links.
+    heard_ms: u64,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
     /// By database: the origins whose group may still have unreplicated writes, and since when that is known.
@@ -48,7 +51,11 @@ impl Sweeper {
         budget: Duration,
         silence_ms: u64,
     ) -> SweepResult {
+        if let Some(heard_ms) = ms_of(instance.clock.now()).checked_sub(silence_ms) {
+            self.heard_ms = heard_ms;
+        }
         let silence = ReplicaSilence {
+            heard_ms: self.heard_ms,
             longest_ms: silence_ms,
             is_managed: instance.tenure.is_managed(),
             is_quorum: instance.quorum.is_member(),

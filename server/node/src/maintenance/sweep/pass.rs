@@ -5,11 +5,12 @@ mod fields;
 use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Instant;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
-use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
+use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
 use tandem_store::database::{Commit, Ended, Found, Garbage};
 use tandem_store::hash::{STRIPES, hash_key};
 use tandem_store::{Access, Database, StoreError};
@@ -20,6 +21,8 @@ const BATCH_KEYS: usize = 64;
 const GRACE_MS: u64 = 5_000;
 /// Time after the expiry at which a key that an absent member may need is moved to disk.
 const AWAY_MS: u64 = 10_000;
+/// Time after its last known message in which a replica may still have received writes.
+const UNREPORTED_MS: u64 = 2_000;
 
 /// Result of a round.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -39,6 +42,8 @@ pub struct SweepResult {
 /// The silence of this writer's replicas, one of which may have been promoted meanwhile.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReplicaSilence {
+    /// Unix millisecond at which the silence began, or 0 if a replica was never heard.
+    pub(super) heard_ms: u64,
     /// The longest time since a message from a replica.
     pub(super) longest_ms: u64,
     /// Whether an operator probes this writer.
@@ -50,6 +55,15 @@ impl ReplicaSilence {
     /// Whether a key that expired `passed_ms` ago has to wait. An operator's probes show that no replica was promoted.
     fn holds_key(self, passed_ms: u64) -> bool {
         !self.is_managed && passed_ms < self.longest_ms
+    }
+
+    /// Whether a replica may have a key but not its last TTL, and so could renew it after a later failover.
+    fn may_miss_ttl(self, creation_to_ttl: &Range<Stamp>) -> bool {
+        let can_fail_over = self.is_managed && !self.is_quorum && self.longest_ms > 0;
+        let created_ms = ms_of(creation_to_ttl.start);
+        let changed_ms = ms_of(creation_to_ttl.end);
+        let may_have_key = created_ms <= self.heard_ms + UNREPORTED_MS;
+        can_fail_over && may_have_key && changed_ms > created_ms && changed_ms >= self.heard_ms
     }
 
     /// Whether a field has to wait. An Async replica may not know its expiry, and extend it after a later promotion.
@@ -309,6 +323,10 @@ impl ExpiryPass<'_> {
                     continue;
                 };
                 let is_past = object.hidden_upto(now) > 0;
+                if is_past && object.has_content() && self.awaits_replica_for(object) {
+                    swept.awaits_replicas = true;
+                    continue;
+                }
                 if is_past || !object.holds_content() {
                     if is_past && object.has_content() {
                         expired.push(*key);
@@ -321,6 +339,11 @@ impl ExpiryPass<'_> {
             self.report_expired(&expired, swept);
         }
         Ok(())
+    }
+
+    fn awaits_replica_for(&self, expired: &Object) -> bool {
+        self.silence.may_miss_ttl(&expired.creation_to_ttl())
+            && self.passed_ms(expired.deadline()) <= self.absence_ms
     }
 
     /// Counts a record that has removed these keys, and publishes their events.
@@ -346,6 +369,23 @@ mod tests {
     use tandem_merge::stamp::stamp_of_ms;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
+
+    #[test]
+    fn a_silent_replica_holds_only_keys_that_it_knows_with_another_ttl() {
+        let silence = ReplicaSilence {
+            heard_ms: 10_000,
+            longest_ms: u64::MAX,
+            is_managed: true,
+            is_quorum: false,
+        };
+        let holds = |created_ms, changed_ms| {
+            silence.may_miss_ttl(&(stamp_of_ms(created_ms)..stamp_of_ms(changed_ms)))
+        };
+        assert!(holds(5_000, 11_000));
+        assert!(!holds(5_000, 9_000), "it has the TTL");
+        assert!(!holds(11_000, 11_000), "the TTL came with the key");
+        assert!(!holds(20_000, 21_000), "it lacks the key");
+    }
 
     #[test]
     fn a_member_that_may_have_a_successor_keeps_expired_keys_until_the_absence_bound() {
@@ -381,6 +421,7 @@ mod tests {
                 is_writer: true,
                 is_replaced,
                 silence: ReplicaSilence {
+                    heard_ms: 0,
                     longest_ms,
                     is_managed: false,
                     is_quorum: false,
