@@ -10,7 +10,7 @@ use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
-use crate::stamp::Stamp;
+use crate::stamp::{NEVER, Stamp};
 use std::borrow::Cow;
 use std::ops::Range;
 
