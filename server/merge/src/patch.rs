@@ -20,6 +20,7 @@ use crate::codec::{Reader, put_varint};
 use crate::effect::{CellId, Effect, Kind};
 use crate::hyperloglog::{HyperLogLog, REGISTERS};
 use crate::record::RECORD_BYTES_MAX;
+use std::ops::Range;
 
 /// Minimum length of a string whose patches are cheaper than its value. A dense HyperLogLog is longer.
 pub const LONG_BYTES: usize = 8 << 10;
@@ -57,11 +58,7 @@ impl Place {
 
     /// Returns the place of a patch in the layer of the element `last`, or `None` if it names no bits.
     pub(crate) fn of(patch: Patch<'_>, last: &[u8]) -> Option<Self> {
-        let bits = match patch {
-            Patch::Write { offset, bytes } => 8 * offset..8 * (offset + bytes.len()),
-            Patch::Bits { offset, count, .. } => offset..offset + count,
-            Patch::Append(_) | Patch::Raise(_) => return None,
-        };
+        let bits = patch.bits()?;
         Some(Self {
             layer: last.first_chunk().copied().map_or(0, u32::from_be_bytes),
             start: bits.start.try_into().ok()?,
@@ -191,6 +188,15 @@ impl<'a> Patch<'a> {
             3 => Self::Raise(rest.as_chunks().0),
             _ => return None,
         })
+    }
+
+    /// Returns the indexes of the bits that the patch writes, or `None` if they depend on the string.
+    pub(crate) fn bits(self) -> Option<Range<usize>> {
+        match self {
+            Self::Write { offset, bytes } => Some(8 * offset..8 * (offset + bytes.len())),
+            Self::Bits { offset, count, .. } => Some(offset..offset + count),
+            Self::Append(_) | Self::Raise(_) => None,
+        }
     }
 
     /// Returns the length of a string after this patch. For registers, the string must be a dense HyperLogLog.

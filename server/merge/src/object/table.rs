@@ -5,6 +5,7 @@ mod copy;
 mod dead;
 mod disk;
 mod latest;
+mod overlay;
 mod part;
 mod text;
 
@@ -42,7 +43,7 @@ pub(crate) struct Table {
     /// it is never built from pages, because reading them may fail.
     by_score: OnceLock<Box<Rows>>,
     /// A string with its patches applied. Built on first use.
-    text: OnceLock<Arc<Vec<u8>>>,
+    text: OnceLock<Arc<text::Text>>,
     counters: CounterCounts,
     /// Upper bound for the stamps of all elements.
     newest: Stamp,

@@ -15,11 +15,7 @@ const COMPARED_MAX: usize = 1_024;
 
 /// Returns the indexes of the bits that a patch names.
 fn span(patch: Patch<'_>) -> Range<usize> {
-    match patch {
-        Patch::Write { offset, bytes } => 8 * offset..8 * (offset + bytes.len()),
-        Patch::Bits { offset, count, .. } => offset..offset + count,
-        _ => 0..0,
-    }
+    patch.bits().unwrap_or_default()
 }
 
 /// Returns a bit of a string that is padded with zeros.
@@ -115,6 +111,10 @@ impl Contest<'_> {
         object: &Object,
         are_rivals: AreRivals<'_>,
     ) {
+        let table = object.patched(Kind::String);
+        if table.is_some_and(|table| table.spares_change(folded.value, context)) {
+            return;
+        }
         let origins = self.origins;
         let Some(table) = object.patched(Kind::String) else {
             return;

@@ -367,3 +367,28 @@ fn distant_bits_survive_and_count_as_memory() {
     assert!(sites[0].data.objects[KEY].heap_bytes() > 100_000);
     assert_eq!(converge(&mut sites, 1)[100_000..], [0xc0]);
 }
+
+#[test]
+fn the_values_of_a_cut_off_owner_appear_below_the_local_patches() {
+    let mut sites = sites();
+    make_heir(&mut sites[0]);
+    write(&mut sites[1], 1, |draft| {
+        draft.set_concurrency(Concurrency::Always);
+        for byte in 0..40 {
+            let low_half = Patch::Bits {
+                offset: 8 * byte + 4,
+                count: 4,
+                bits: 5,
+            };
+            draft.patch(KEY, low_half).unwrap();
+        }
+    });
+    for offset in 0..400 {
+        set_bit(&mut sites[0], offset);
+        take(&mut sites, 1, 0, false);
+        assert_eq!(shown(&sites[1], 1)[0] & 0x8f, 0x85);
+    }
+    let string = converge(&mut sites, 1);
+    assert_eq!(string[..40], [0xf5; 40]);
+    assert_eq!(string[40..], [0xff; 10]);
+}

@@ -1,6 +1,7 @@
 //! A string with patches (merge-model.md, rule 18). The visible value is built on first use and updated from then on.
 
 use super::Table;
+use super::overlay::Overlay;
 use crate::cell::written::Written;
 use crate::context::Context;
 use crate::effect::Kind;
@@ -14,6 +15,17 @@ use std::sync::Arc;
 /// Maximum number of patches that are reapplied when a concurrent patch sorts before them.
 const REAPPLIED_MAX: usize = 1_024;
 
+/// Number of patches from which a concurrent value is worth an [`Overlay`].
+const OVERLAID_MIN: usize = 16;
+
+/// A string with its patches applied.
+#[derive(Debug, Clone)]
+pub(super) struct Text {
+    bytes: Vec<u8>,
+    /// Built when concurrent changes meet many patches.
+    overlay: Option<Overlay>,
+}
+
 impl Table {
     /// Whether it is a string with patches.
     #[inline]
@@ -25,7 +37,7 @@ impl Table {
     /// Returns the string that results from the value and patches stamped after `hide`.
     pub(crate) fn text(&self, hide: Stamp, origins: &Origins) -> Option<Cow<'_, [u8]>> {
         if let Some(text) = self.text.get().filter(|_| hide == 0) {
-            return Some(Cow::Borrowed(text));
+            return Some(Cow::Borrowed(&text.bytes));
         }
         if !self.is_visible(hide) {
             return None;
@@ -46,19 +58,30 @@ impl Table {
         if count < self.shown.len() {
             return Some(Cow::Owned(text));
         }
-        Some(Cow::Borrowed(self.text.get_or_init(|| Arc::new(text))))
+        let built = Text {
+            bytes: text,
+            overlay: None,
+        };
+        let cached = self.text.get_or_init(|| Arc::new(built));
+        Some(Cow::Borrowed(&cached.bytes))
     }
 
-    /// Returns the patch of this name and index, if the names show that no later patch changes its bits.
-    fn patch_on_top(&self, name: &[u8], index: usize) -> Option<Patch<'_>> {
-        let place = Place::read(name)?;
-        let (found, value) = self.shown.at(index)?;
-        let (last, _) = self.shown.at(self.shown.len() - 1)?;
-        let next = self.shown.at(index + 1).map(|(next, _)| next);
-        if found != name || !place.is_on_top(next, last) {
-            return None;
+    /// Returns the value without patches; a missing one is empty.
+    fn unpatched(&self) -> &[u8] {
+        match self.shown.at(0) {
+            Some(([], value)) => value,
+            _ => &[],
         }
-        Patch::decode(value)
+    }
+
+    /// Whether it is known that no patch overwrites a bit that this concurrent value changes.
+    pub(crate) fn spares_change(&self, value: &[u8], context: Context<'_>) -> bool {
+        let Some(text) = self.text.get() else {
+            return false;
+        };
+        text.overlay.as_ref().is_some_and(|overlay| {
+            overlay.is_unseen_by(context) && !overlay.undoes(self.unpatched(), value, &text.bytes)
+        })
     }
 
     /// Writes a patch or the value. The value also replaces the patches that its writer had observed.
@@ -70,31 +93,93 @@ impl Table {
         value: &[u8],
         origins: &Origins,
     ) -> Rivals {
-        let text = self.text.take().filter(|_| !name.is_empty());
-        if name.is_empty() && self.is_patched() {
-            self.remove_all(context, NEVER, origins);
+        if name.is_empty() {
+            return self.put_value(context, written, value, origins);
         }
         let rank = self.shown.rank(&self.target(name, origins));
+        let (Ok(index) | Err(index)) = rank;
+        if !matches!(context, Context::Everything) && self.shown.len() - index >= REAPPLIED_MAX {
+            self.build_overlay();
+        }
+        let text = self.text.take();
         let mut rivals = self.put(name, context, written, value, origins);
         // Only a patch with a later name can overwrite this one.
-        let (Ok(index) | Err(index)) = rank;
-        rivals |= Rivals::possible_if(!name.is_empty() && index + 1 < self.shown.len());
-        let Some(mut text) = text else {
-            return rivals;
-        };
-        if let Some(patch) = self.patch_on_top(name, rank.unwrap_or_else(|at| at)) {
-            patch.apply(Arc::make_mut(&mut text));
-            self.text = text.into();
-        } else if let Err(at) = rank
-            && self.shown.len() - at <= REAPPLIED_MAX
-            && let Some(patch) = Patch::decode(value)
+        rivals |= Rivals::possible_if(index + 1 < self.shown.len());
+        if let Some(mut shared) = text
+            && let Some((found, shown)) = self.shown.at(index)
+            && found == name
+            && let Some(patch) = Patch::decode(shown)
         {
-            let later = self.shown.iter_range(at + 1..usize::MAX);
-            let later: Vec<_> = later.filter_map(|row| Patch::decode(row.value)).collect();
-            if patch.apply_before(&later, Arc::make_mut(&mut text)) {
-                self.text = text.into();
+            let text = Arc::make_mut(&mut shared);
+            if self.update_text(text, name, patch, rank) {
+                let overlay = text.overlay.take();
+                text.overlay = overlay.and_then(|overlay| overlay.with(patch, written.0));
+                self.text = shared.into();
             }
         }
         rivals
+    }
+
+    /// Applies a patch whose name had this `rank` before it was stored. Returns false if the text has to be rebuilt.
+    fn update_text(
+        &self,
+        text: &mut Text,
+        name: &[u8],
+        patch: Patch<'_>,
+        rank: Result<usize, usize>,
+    ) -> bool {
+        let (Ok(index) | Err(index)) = rank;
+        let name_at = |at: usize| self.shown.at(at).map(|(name, _)| name);
+        let is_on_top = Place::read(name).is_some_and(|place| {
+            let last = name_at(self.shown.len() - 1).unwrap_or_default();
+            place.is_on_top(name_at(index + 1), last)
+        });
+        let overlay = text.overlay.as_ref();
+        if is_on_top || overlay.is_some_and(|overlay| overlay.agrees_with(patch, &text.bytes)) {
+            patch.apply(&mut text.bytes);
+            return true;
+        }
+        if rank.is_ok() || self.shown.len() - index > REAPPLIED_MAX {
+            return false;
+        }
+        let later = self.shown.iter_range(index + 1..usize::MAX);
+        let later: Vec<_> = later.filter_map(|row| Patch::decode(row.value)).collect();
+        patch.apply_before(&later, &mut text.bytes)
+    }
+
+    fn put_value(
+        &mut self,
+        context: Context<'_>,
+        written: Written,
+        value: &[u8],
+        origins: &Origins,
+    ) -> Rivals {
+        if let Some(mut shared) = self.text.take()
+            && let Some(overlay) = &shared.overlay
+            && overlay.is_unseen_by(context)
+        {
+            let rivals = self.put(&[], context, written, value, origins);
+            let bytes = overlay.over(self.unpatched(), &shared.bytes);
+            Arc::make_mut(&mut shared).bytes = bytes;
+            self.text = shared.into();
+            return rivals;
+        }
+        if self.is_patched() {
+            self.remove_all(context, NEVER, origins);
+        }
+        let rivals = self.put(&[], context, written, value, origins);
+        if self.shown.len() > OVERLAID_MIN && self.text(0, origins).is_some() {
+            self.build_overlay();
+        }
+        rivals
+    }
+
+    /// Adds an overlay to the text, if that is built.
+    fn build_overlay(&mut self) {
+        if let Some(text) = self.text.get_mut()
+            && text.overlay.is_none()
+        {
+            Arc::make_mut(text).overlay = Overlay::of(&self.shown);
+        }
     }
 }

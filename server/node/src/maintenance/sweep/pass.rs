@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::time::Instant;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
+use tandem_merge::overruled::mark_as_sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
 use tandem_store::database::{Commit, Ended, Found, Garbage};
@@ -332,6 +333,9 @@ impl ExpiryPass<'_> {
                         expired.push(*key);
                     }
                     direct::sweep(object, now, view.origins(), &mut effects);
+                    if !is_past {
+                        mark_as_sweep(key, &mut effects);
+                    }
                 }
             }
         })?;
