@@ -13,11 +13,29 @@ use tandem_proto::{Protocol, Reply, command};
 /// The initial wall clock. All commands run in the following milliseconds.
 const START_MS: u64 = 1_700_000_000_000;
 
-/// Parts of the cases that need what only a writer that expects concurrent writes records.
-const NEEDS_CONCURRENCY: &[&str] = &[];
-
-/// Parts of the cases that need one owner of a string, which separate data sets cannot agree on.
-const NEEDS_ONE_OWNER: &[&str] = &[];
+/// Parts of the cases that end differently if servers write them while they are alone.
+const NEEDS_CONCURRENCY: &[&str] = &[
+    // Such a server neither repeats nor marks an expiry.
+    "| HEXPIRE h 100 FIELDS 1 f | HPERSIST h",
+    "| HEXPIRE h 100 FIELDS 1 f | HINCRBY h",
+    "EX 500 | DEL k | INCR k |",
+    "KEEPTTL | RENAME k j |",
+    "EXPIRE k 500 | SREM k a |",
+    "| EXPIRE k 10 | JSON.SET k",
+    // It does not record a write that changes nothing.
+    "| SREM s a | SADD s a |",
+    "| SPOP s | SADD s a b |",
+    "| ZREM z x | ZADD z 1 x |",
+    "| DEL h | PFADD h a |",
+    // It writes a short string whole.
+    "| SETRANGE k 0 b | SETRANGE k",
+    "| SETBIT k 1 1 | SETBIT k",
+    "| BITFIELD k SET u8 0 97 | BITFIELD k",
+    // It keeps the ids of a stream and the position of a group as Redis does.
+    "| DEL s | XDEL s",
+    "| XGROUP DESTROY s g | XREADGROUP",
+    "| DEL s; XADD s 2-1 f b | XGROUP CREATE",
+];
 
 /// The moment at which separate data sets are joined.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -30,13 +48,10 @@ enum Joined {
 /// Returns the circumstances under which the result of a case holds.
 fn circumstances(case: &str) -> Vec<(Topology, Joined)> {
     let words = case.split_whitespace().collect::<Vec<_>>().join(" ");
-    let has_any = |parts: &[&str]| parts.iter().any(|part| words.contains(part));
     let mut all = Topology::ALL.map(|it| (it, Joined::AfterStart)).to_vec();
-    if !has_any(NEEDS_ONE_OWNER) {
-        all.push((Topology::Duplication, Joined::AtEnd));
-        if !has_any(NEEDS_CONCURRENCY) {
-            all.push((Topology::FirstMerge, Joined::AtEnd));
-        }
+    all.push((Topology::Duplication, Joined::AtEnd));
+    if !NEEDS_CONCURRENCY.iter().any(|part| words.contains(part)) {
+        all.push((Topology::FirstMerge, Joined::AtEnd));
     }
     all
 }

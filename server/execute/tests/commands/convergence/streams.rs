@@ -110,7 +110,13 @@ fn run(seed: u64) {
         assert!(delivered.contains(&value), "skipped {value}{}", world.story);
     }
     check_pending(&mut world, at);
+    // A rewind also overrules a concurrent read.
+    world.converge();
+    world.now_ms += 100;
+    world.run((at + 1) % SITES, "XADD s * f last");
+    world.run((at + 1) % SITES, READ);
     world.run(at, "XGROUP SETID s g 0");
+    world.converge();
     let again = delivered_by(&world.run(at, "XREADGROUP GROUP g ann STREAMS s >"));
     assert_eq!(
         again,
