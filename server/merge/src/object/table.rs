@@ -43,7 +43,7 @@ pub(crate) struct Table {
     /// it is never built from pages, because reading them may fail.
     by_score: OnceLock<Box<Rows>>,
     /// A string with its patches applied. Built on first use.
-    text: OnceLock<Arc<text::Text>>,
+    text: OnceLock<Arc<overlay::Text>>,
     counters: CounterCounts,
     /// Upper bound for the stamps of all elements.
     newest: Stamp,

@@ -44,6 +44,22 @@ fn clash(one: Patch<'_>, other: Patch<'_>) -> bool {
     (start..end).any(|index| written_bit(one, index) != written_bit(other, index))
 }
 
+/// Whether a patch contradicts a part in which the `new` string differs from the `old` one. A patch of bytes is
+/// compared in bytes, because a character is lost even if its replacement has the same changed bits.
+fn undoes(patch: Patch<'_>, old: &[u8], new: &[u8]) -> bool {
+    let Patch::Write { offset, bytes } = patch else {
+        return span(patch).any(|index| {
+            let wanted = bit_of(new, index);
+            bit_of(old, index) != wanted && written_bit(patch, index) != wanted
+        });
+    };
+    let byte_of = |string: &[u8], index: usize| string.get(index).copied().unwrap_or(0);
+    bytes.iter().zip(offset..).any(|(written, index)| {
+        let wanted = byte_of(new, index);
+        byte_of(old, index) != wanted && *written != wanted
+    })
+}
+
 /// Returns a patch as text, such as `byte 3: abc` or `bit 7: 01`.
 fn describe(patch: Patch<'_>) -> Vec<u8> {
     match patch {
@@ -141,11 +157,7 @@ impl Contest<'_> {
             }
         }
         for (name, patch) in unseen {
-            let is_undone = |index| {
-                let wanted = bit_of(folded.value, index);
-                bit_of(&observed, index) != wanted && written_bit(patch, index) != wanted
-            };
-            if span(patch).any(is_undone)
+            if undoes(patch, &observed, folded.value)
                 && let Some(winner) = shown(&object.cell(Kind::String, name, origins), origins)
                 && are_rivals(folded.dot, winner.dot)
             {

@@ -6,6 +6,14 @@ use crate::context::Context;
 use crate::origin::Dot;
 use crate::patch::Patch;
 
+/// A string with its patches applied.
+#[derive(Debug, Clone)]
+pub(super) struct Text {
+    pub(super) bytes: Vec<u8>,
+    /// Built when concurrent changes meet many patches.
+    pub(super) overlay: Option<Overlay>,
+}
+
 /// The bits that the patches of a string write, and the records that they come from.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Overlay {
@@ -68,10 +76,13 @@ impl Overlay {
         (start..end).all(|at| (window[at - start] ^ text[at]) & self.mask[at] == 0)
     }
 
-    /// Whether the patched `text` contradicts a bit in which the `new` value differs from the `old` one.
+    /// Whether the patched `text` contradicts a bit, or a whole byte, in which the `new` value differs from the `old` one.
     pub(super) fn undoes(&self, old: &[u8], new: &[u8], text: &[u8]) -> bool {
         let mut bytes = self.mask.iter().zip(text).zip(padded(old).zip(padded(new)));
-        bytes.any(|((mask, shown), (old, new))| mask & (old ^ new) & (shown ^ new) != 0)
+        bytes.any(|((mask, shown), (old, new))| match *mask {
+            u8::MAX => old != new && *shown != new,
+            _ => mask & (old ^ new) & (shown ^ new) != 0,
+        })
     }
 
     /// Returns a new value with the written bits of the patched `text`.

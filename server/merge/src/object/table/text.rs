@@ -1,7 +1,7 @@
 //! A string with patches (merge-model.md, rule 18). The visible value is built on first use and updated from then on.
 
 use super::Table;
-use super::overlay::Overlay;
+use super::overlay::{Overlay, Text};
 use crate::cell::written::Written;
 use crate::context::Context;
 use crate::effect::Kind;
@@ -17,14 +17,6 @@ const REAPPLIED_MAX: usize = 1_024;
 
 /// Number of patches from which a concurrent value is worth an [`Overlay`].
 const OVERLAID_MIN: usize = 16;
-
-/// A string with its patches applied.
-#[derive(Debug, Clone)]
-pub(super) struct Text {
-    bytes: Vec<u8>,
-    /// Built when concurrent changes meet many patches.
-    overlay: Option<Overlay>,
-}
 
 impl Table {
     /// Whether it is a string with patches.
