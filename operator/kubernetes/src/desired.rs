@@ -132,9 +132,10 @@ mod tests {
     use tandem_api::DoubleMaster;
 
     use super::*;
+    use crate::decode::from_json;
 
     fn object(spec: &serde_json::Value) -> DoubleMaster {
-        let mut object = DoubleMaster::new("dm", serde_json::from_value(spec.clone()).unwrap());
+        let mut object = DoubleMaster::new("dm", from_json(spec).unwrap());
         object.metadata.namespace = Some("ns".into());
         object.metadata.uid = Some("u".into());
         object

@@ -4,7 +4,7 @@
 //!
 //! | Module | Contents |
 //! | --- | --- |
-//! | `error`, `names` | Errors; names, labels and ports |
+//! | `error`, `names`, `decode` | Errors; names, labels and ports; conversion from JSON |
 //! | `cache` | Watched objects, reduced to the fields that the operator reads |
 //! | `desired`, `patch`, `ownership` | The validated resource; merge patches; owner references |
 //! | `objects` | Builders of the desired objects |
@@ -28,6 +28,7 @@ pub mod archive;
 pub mod backups;
 pub mod cache;
 pub mod controller;
+pub mod decode;
 pub mod desired;
 pub mod error;
 pub mod names;

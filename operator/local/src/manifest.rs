@@ -12,6 +12,7 @@ use tandem_api::{DoubleMaster, Duplication, Object, labels};
 use tandem_operator_core::resource::invitation;
 use tandem_plan::duplication::Declared;
 
+pub(crate) use self::objects::from_json;
 use crate::error::Error;
 
 pub(crate) const SHARDED_CLUSTER: &str = tandem_api::sharded_cluster::KIND;

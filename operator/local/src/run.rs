@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::state::State;
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, from_json};
 use crate::resource::{Resource, to_json, validate};
 use crate::runtime::backend::{Options, ProcessRuntime};
 
@@ -143,7 +143,7 @@ pub(crate) fn uid_of(previous: Option<&State>) -> Result<String, Error> {
 /// fields that an earlier release did not have.
 fn has_spec_of<K: Kind>(stored: &Value, object: &K) -> bool {
     let spec = |object: &K| to_json(object).ok().map(|mut json| json["spec"].take());
-    serde_json::from_value::<K>(stored.clone()).is_ok_and(|stored| spec(&stored) == spec(object))
+    from_json::<K>(stored).is_ok_and(|stored| spec(&stored) == spec(object))
 }
 
 /// Serves the live page on its usual port, or on any other if that is taken.

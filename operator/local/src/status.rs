@@ -27,6 +27,7 @@ use crate::files::layout::Layout;
 use crate::files::reports::recent_reports;
 use crate::files::secret::read_password;
 use crate::files::state::{PublishedStatus, State, retained};
+use crate::manifest::from_json;
 use crate::net::ports::Ports;
 use crate::process::table::ProcessId;
 use crate::run::DIRECTORY;
@@ -162,11 +163,10 @@ fn only_directory(parent: &Path) -> Result<PathBuf, Error> {
 pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, Error> {
     let layout = Layout::new(root);
     let state = read_state(&layout)?;
-    let object: K =
-        serde_json::from_value(state.manifest.clone()).map_err(|source| Error::Decode {
-            path: layout.state(),
-            source,
-        })?;
+    let object: K = from_json(&state.manifest).map_err(|source| Error::Decode {
+        path: layout.state(),
+        source,
+    })?;
     let mut valid = object.validate()?;
     valid.timing.hang_ms = u64::MAX;
     let is_paused = valid.pause;

@@ -247,12 +247,13 @@ mod tests {
 
     use super::*;
     use crate::cache::nodes::NodeView;
+    use crate::decode::from_json;
 
     #[test]
     fn a_heartbeat_does_not_change_a_node_but_its_loss_does() {
         let node = |second: u8, status: &str| {
             let time = format!("2026-01-01T00:00:0{second}Z");
-            let mut node: Node = serde_json::from_value(json!({
+            let mut node: Node = from_json(&json!({
                 "metadata": {"name": "n", "resourceVersion": second.to_string()},
                 "spec": {"unschedulable": true},
                 "status": {"conditions": [{"type": "Ready", "status": status, "lastHeartbeatTime": time}]},

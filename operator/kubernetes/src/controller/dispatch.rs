@@ -27,6 +27,7 @@ use super::publish::{Publisher, patch, patch_all, refuse};
 use super::secured;
 use super::sight::Sight;
 use crate::cache::store::Key;
+use crate::decode::from_json;
 use crate::desired::Desired;
 use crate::error::{Error, sentence};
 use crate::names;
@@ -300,7 +301,7 @@ impl<K: Kind> Dispatcher<K> {
         let (key, generation) = (key_of(decoded), decoded.meta().generation.unwrap_or(1));
         let status = match &decoded.object {
             Ok(object) => object.status().cloned(),
-            Err(rest) => serde_json::from_value(rest.data["status"].clone()).ok(),
+            Err(rest) => from_json(&rest.data["status"]).ok(),
         };
         let mut status: FleetStatus = status.unwrap_or_default();
         let is_reported = status.condition("Ready").is_some_and(|condition| {

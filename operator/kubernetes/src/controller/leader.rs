@@ -328,13 +328,14 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::decode::from_json;
 
     #[test]
     fn a_standby_accepts_the_offer_of_the_holder_unless_it_was_just_blind_itself() {
         let offered_by = |identity: &str| -> Lease {
             let metadata = json!({"annotations": {OFFERED_BY: identity}});
             let lease = json!({"metadata": metadata, "spec": {"holderIdentity": "leader"}});
-            serde_json::from_value(lease).unwrap()
+            from_json(&lease).unwrap()
         };
         assert!(accepts_offer(&offered_by("leader"), None));
         assert!(!accepts_offer(&offered_by("former"), None));

@@ -17,6 +17,7 @@ use tandem_plan::suffix::{SUFFIX_ARCHIVE, SUFFIX_RW};
 use super::meta::{meta, meta_with};
 use super::pod::{self, CERTIFICATE};
 use super::security::{container_security, pod_security};
+use crate::decode::from_json;
 use crate::desired::Desired;
 use crate::names::{self, BACKUP_OF, CONTAINER, PORT_REDIS, RESTORE_OF, REVISION, VERIFICATION_OF};
 
@@ -90,7 +91,7 @@ fn cron_job(
     });
     Some(CronJob {
         metadata: meta(desired, name),
-        spec: serde_json::from_value(spec).ok()?,
+        spec: from_json(&spec).ok()?,
         status: None,
     })
 }
@@ -106,7 +107,7 @@ pub(crate) fn archiver(
     let arguments = ["archive".into(), format!("--keep={}", backup.keep)];
     let mut template = pod_template(desired, backup, SUFFIX_ARCHIVE, &arguments)?;
     template["spec"]["restartPolicy"] = "Always".into();
-    let mut own: Metadata = serde_json::from_value(template["metadata"].clone()).ok()?;
+    let mut own: Metadata = from_json(&template["metadata"]).ok()?;
     let versions = [&valid.secret_name, &backup.secret_name]
         .map(|name| name.as_ref().and_then(&secret_version));
     let revision = pod::hash(&json!([template, versions, desired.owner.uid]));
@@ -116,7 +117,7 @@ pub(crate) fn archiver(
     labels.extend(names::backup_selector(&valid.name));
     Some(Pod {
         metadata,
-        spec: serde_json::from_value(template["spec"].take()).ok()?,
+        spec: from_json(&template["spec"]).ok()?,
         status: None,
     })
 }
@@ -155,7 +156,7 @@ pub(crate) fn restore(desired: &Desired) -> Option<Job> {
         json!({"backoffLimit": 3, "podFailurePolicy": {"rules": [evicted]}, "template": pod});
     Some(Job {
         metadata,
-        spec: serde_json::from_value(spec).ok()?,
+        spec: from_json(&spec).ok()?,
         status: None,
     })
 }
@@ -200,7 +201,7 @@ pub(crate) fn growth(cluster: &Desired, first: &str, source: &str) -> Option<Job
     let spec = json!({"backoffLimit": 6, "podReplacementPolicy": "Failed", "template": pod});
     Some(Job {
         metadata: meta(cluster, &growth_name(cluster)),
-        spec: serde_json::from_value(spec).ok()?,
+        spec: from_json(&spec).ok()?,
         status: None,
     })
 }

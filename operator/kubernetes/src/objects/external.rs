@@ -120,16 +120,15 @@ mod tests {
 
     use super::*;
     use crate::cache::slim::Cached as _;
+    use crate::decode::from_json;
 
     #[test]
     fn the_address_comes_from_the_load_balancer_the_node_or_the_specification() {
         let found = |access: Value, ingress: Value| {
-            let spec =
-                serde_json::from_value(json!({"auth": {}, "externalAccess": access})).unwrap();
+            let spec = from_json(&json!({"auth": {}, "externalAccess": access})).unwrap();
             let fleet = SingleMaster::new("sm", spec).validate().unwrap();
-            let mut pod: Pod =
-                serde_json::from_value(json!({"status": {"hostIP": "10.0.0.9"}})).unwrap();
-            let mut service: DynamicObject = serde_json::from_value(json!({
+            let mut pod: Pod = from_json(&json!({"status": {"hostIP": "10.0.0.9"}})).unwrap();
+            let mut service: DynamicObject = from_json(&json!({
                 "metadata": {},
                 "spec": {"ports": [
                     {"name": "redis", "port": 6379, "nodePort": 30001},

@@ -168,6 +168,7 @@ mod tests {
 
     use super::*;
     use crate::cache::slim::Cached as _;
+    use crate::decode::from_json;
 
     /// Diagnoses a pod from the waiting state and the last termination of its container.
     fn trouble_of(waiting: &serde_json::Value, last: &serde_json::Value) -> String {
@@ -177,7 +178,7 @@ mod tests {
             "name": "tandem", "image": "i", "imageID": "", "ready": false, "restartCount": 5,
             "state": {"waiting": waiting}, "lastState": {"terminated": last}});
         pod["status"] = json!({"containerStatuses": [container]});
-        let mut pod: Pod = serde_json::from_value(pod).unwrap();
+        let mut pod: Pod = from_json(&pod).unwrap();
         pod.slim();
         let containers = pod.status.clone().unwrap().container_statuses.unwrap();
         let trouble = diagnose(&pod, containers.first(), None);
@@ -227,10 +228,10 @@ mod tests {
         let why = |message: &str, volume: Option<&PersistentVolumeClaim>| {
             let refusal = json!({"type": "PodScheduled", "status": "False", "message": message});
             let pod = json!({"status": {"conditions": [refusal]}});
-            let pod = serde_json::from_value(pod).unwrap();
+            let pod = from_json(&pod).unwrap();
             diagnose(&pod, None, volume).unwrap().to_string()
         };
-        let volume: PersistentVolumeClaim = serde_json::from_value(json!({"metadata": {
+        let volume: PersistentVolumeClaim = from_json(&json!({"metadata": {
             "name": "data-dm-a-0", "annotations": {SELECTED_NODE: "node1"}}}))
         .unwrap();
         let taints = "0/3 nodes are available: 3 node(s) had untolerated taint {gpu: true}. preemption: 0/3 \

@@ -81,6 +81,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::decode::from_json;
 
     fn slices(pods: &[&str]) -> BTreeMap<String, Arc<EndpointSlice>> {
         let endpoints: Vec<_> = pods
@@ -89,7 +90,7 @@ mod tests {
                 |pod| json!({"addresses": ["10.0.0.1"], "targetRef": {"kind": "Pod", "name": pod}}),
             )
             .collect();
-        let slice = serde_json::from_value(json!({
+        let slice = from_json(&json!({
             "metadata": {"name": "dm-rw-x", "labels": {SLICE_SERVICE: "dm-rw"}},
             "addressType": "IPv4", "endpoints": endpoints,
         }));

@@ -211,15 +211,16 @@ mod tests {
 
     use super::*;
     use crate::cache::slim::Cached as _;
+    use crate::decode::from_json;
 
-    fn pod(value: serde_json::Value) -> Pod {
-        let mut pod: Pod = serde_json::from_value(value).unwrap();
+    fn pod(value: &serde_json::Value) -> Pod {
+        let mut pod: Pod = from_json(value).unwrap();
         pod.slim();
         pod
     }
 
     fn running() -> Pod {
-        pod(json!({
+        pod(&json!({
             "metadata": {"name": "dm-a-0", "uid": "u"},
             "spec": {"nodeName": "n1", "containers": []},
             "status": {"phase": "Running", "podIP": "10.0.0.1", "containerStatuses": [{
@@ -265,8 +266,7 @@ mod tests {
             .as_mut()
             .unwrap();
         status[0].state =
-            serde_json::from_value(json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}}))
-                .unwrap();
+            from_json(&json!({"terminated": {"exitCode": 137, "reason": "OOMKilled"}})).unwrap();
         let seen = observe_pod(&ended, Some(Some(HEALTHY)), None, &Revision::default());
         assert_eq!(
             seen.run_state,
@@ -308,7 +308,7 @@ mod tests {
             status["conditions"] =
                 json!([{"type": "Ready", "status": "False", "lastTransitionTime": unready_since}]);
             let node = Some(Some(NodeView { reports, ..HEALTHY }));
-            let seen = observe_pod(&pod(value), node, None, &Revision::default());
+            let seen = observe_pod(&pod(&value), node, None, &Revision::default());
             seen.placement.is_failing
         };
         assert!(is_failing("2026-01-01T10:00:20Z", true));

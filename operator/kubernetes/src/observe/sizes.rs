@@ -112,6 +112,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::decode::from_json;
 
     fn storage(size: &str) -> Storage {
         let size = size.into();
@@ -122,7 +123,7 @@ mod tests {
     }
 
     fn volume(asked: &str, capacity: &str) -> PersistentVolumeClaim {
-        serde_json::from_value(json!({
+        from_json(&json!({
             "spec": {"resources": {"requests": {"storage": asked}}},
             "status": {"capacity": {"storage": capacity}},
         }))

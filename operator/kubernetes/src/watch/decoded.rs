@@ -11,7 +11,9 @@ use kube::api::DynamicObject;
 use serde::de::{self, DeserializeOwned, DeserializeSeed, IgnoredAny, MapAccess, SeqAccess};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Map, Value, json};
-use serde_path_to_error::Segment;
+use serde_path_to_error::{Path, Segment};
+
+use crate::decode::{from_json, from_json_with_path};
 
 /// Deepest nesting that is read. `serde_json` fails a whole list at 128 levels.
 const DEPTH_MAX: usize = 64;
@@ -37,16 +39,16 @@ impl<K: DeserializeOwned> Decoded<K> {
             meta.remove("managedFields");
         }
         for attempt in 0..ATTEMPTS_MAX {
-            let error = match K::deserialize(&json) {
+            let error = match from_json_with_path::<K>(&json) {
                 Ok(object) => {
                     let object = Ok(object);
                     return Self { object, problem };
                 }
                 Err(error) => error,
             };
-            let mut path = path_of_error::<K>(&json);
+            let mut path = names_in(error.path());
             if path.first().is_none_or(|field| field != "status") {
-                problem.get_or_insert_with(|| describe(&path, &error));
+                problem.get_or_insert_with(|| describe(&path, error.inner()));
             }
             if attempt >= VALUES_MAX {
                 path.truncate(2);
@@ -61,7 +63,7 @@ impl<K: DeserializeOwned> Decoded<K> {
         let meta = Value::Object(identity.into_iter().collect());
         let rest = DynamicObject {
             types: None,
-            metadata: serde_json::from_value(meta).unwrap_or_default(),
+            metadata: from_json(&meta).unwrap_or_default(),
             data: json!({"status": json["status"]}),
         };
         Self {
@@ -82,17 +84,14 @@ fn describe(path: &[String], error: &serde_json::Error) -> String {
     format!("{field} cannot be read: {cause}")
 }
 
-/// Returns the path of the first value that `K` rejects.
-fn path_of_error<K: DeserializeOwned>(json: &Value) -> Vec<String> {
-    let Err(error) = serde_path_to_error::deserialize::<_, K>(json) else {
-        return Vec::new();
-    };
+/// Returns the keys and indexes of a path, as far as they are known.
+fn names_in(path: &Path) -> Vec<String> {
     let name = |segment: &Segment| match segment {
         Segment::Seq { index } => Some(index.to_string()),
         Segment::Map { key } | Segment::Enum { variant: key } => Some(key.clone()),
         Segment::Unknown => None,
     };
-    error.path().iter().map_while(name).collect()
+    path.iter().map_while(name).collect()
 }
 
 fn remove(value: &mut Value, path: &[String]) -> Option<Value> {

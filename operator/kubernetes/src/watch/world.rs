@@ -28,6 +28,7 @@ use super::listing::Listings;
 use crate::cache::nodes::NodeView;
 use crate::cache::slim::Cached;
 use crate::cache::store::{Cache, Key};
+use crate::decode::from_json;
 use crate::objects::children::KINDS;
 
 /// Namespaces whose resources are managed; all when empty.
@@ -199,7 +200,7 @@ impl World {
             K: Resource + Cached + DeserializeOwned,
         {
             let value = serde_json::to_value(object).unwrap_or_default();
-            match serde_json::from_value(value) {
+            match from_json(&value) {
                 Ok(object) => drop(cache.put(key, object)),
                 Err(error) => {
                     tracing::error!(%error, "failed to parse a response of the API server");

@@ -3,6 +3,7 @@
 use k8s_openapi::api::coordination::v1::Lease;
 use serde_json::json;
 use tandem_api::{GroupName, InstanceName};
+use tandem_kubernetes::decode::from_json;
 use tandem_kubernetes::error::Error;
 use tandem_kubernetes::runtime::claims::Claims;
 use tandem_kubernetes::watch::world::World;
@@ -58,7 +59,7 @@ async fn only_one_of_two_competing_claims_succeeds() {
         swap(&server, expected, claim(2, "dm-a-0")).await,
         Claimed::Conflict
     );
-    let lease: Lease = serde_json::from_value(server.get("leases", "dm-a").unwrap()).unwrap();
+    let lease: Lease = from_json(&server.get("leases", "dm-a").unwrap()).unwrap();
     let spec = lease.spec.unwrap();
     assert_eq!(spec.holder_identity.as_deref(), Some("dm-a-1"));
     assert_eq!(spec.lease_transitions, Some(2));

@@ -28,13 +28,14 @@ mod watches;
 
 use tandem_api::double_master::ServerIds;
 use tandem_api::{DoubleMaster, InstanceName};
+use tandem_kubernetes::decode::from_json;
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::watch::world::Scope;
 use tandem_plan::outcome::DesiredInstance;
 
 /// A resource `dm` in namespace `ns` with this specification.
 fn object(spec: &serde_json::Value) -> DoubleMaster {
-    let mut object = DoubleMaster::new("dm", serde_json::from_value(spec.clone()).unwrap());
+    let mut object = DoubleMaster::new("dm", from_json(spec).unwrap());
     object.metadata.namespace = Some("ns".into());
     object
         .spec

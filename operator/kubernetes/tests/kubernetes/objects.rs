@@ -6,6 +6,7 @@ use expect_test::{expect, expect_file};
 use serde_json::{Value, json};
 use tandem_api::names::SERVICE_SUFFIXES;
 use tandem_api::{DoubleMaster, labels};
+use tandem_kubernetes::decode::from_json;
 use tandem_kubernetes::desired::Desired;
 use tandem_kubernetes::names;
 use tandem_kubernetes::objects::{children, pod, volume};
@@ -369,7 +370,7 @@ fn object_names_of_different_resources_never_collide() {
     let resources = admitted_names();
     assert!(resources.len() > 500);
     for resource in resources {
-        let spec = serde_json::from_value(json!({"replicasPerMaster": 2, "auth": {}})).unwrap();
+        let spec = from_json(&json!({"replicasPerMaster": 2, "auth": {}})).unwrap();
         let mut object = DoubleMaster::new(&resource, spec);
         object.metadata.uid = Some(resource.clone());
         let desired = Desired::read(&object, "tandem:operator").unwrap();

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tandem_api::FleetStatus;
+use tandem_kubernetes::decode::from_json;
 use tandem_kubernetes::desired::Desired;
 use tandem_operator_core::runtime::Runtime as _;
 use tandem_plan::ObstacleKind::{self, RestoreFailed, Restoring};
@@ -177,7 +178,7 @@ async fn the_operator_reports_a_pending_restore_from_the_start() {
     server.put("doublemasters", "dm", resource(&spec(UNTIL)));
     let is_pending = |server: &Server| {
         let object = server.get("doublemasters", "dm").unwrap();
-        let status = serde_json::from_value::<FleetStatus>(object["status"].clone());
+        let status = from_json::<FleetStatus>(&object["status"]);
         status.is_ok_and(|it| {
             it.condition("Restored")
                 .is_some_and(|it| it.reason == "Restoring")

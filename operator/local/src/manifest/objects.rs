@@ -90,8 +90,7 @@ pub(super) fn decode<T: DeserializeOwned>(mut object: Value) -> Result<(T, Vec<S
         let mut unknown = Vec::new();
         let mut note =
             |path: serde_ignored::Path<'_>| unknown.push(path.to_string().replace(".?", ""));
-        let fields = serde_ignored::Deserializer::new(&object, &mut note);
-        let error = match serde_path_to_error::deserialize(fields) {
+        let error = match deserialize(&object, &mut note) {
             Ok(decoded) => return Ok((decoded, unknown)),
             Err(error) => error,
         };
@@ -112,6 +111,23 @@ pub(super) fn decode<T: DeserializeOwned>(mut object: Value) -> Result<(T, Vec<S
             *field = other;
         }
     }
+}
+
+/// Converts an object that the runtime has stored or built itself, and ignores unknown fields.
+pub(crate) fn from_json<T: DeserializeOwned>(object: &Value) -> serde_json::Result<T> {
+    deserialize(object, &mut |_| {}).map_err(serde_path_to_error::Error::into_inner)
+}
+
+/// Converts an object, and calls `on_unknown` for each field that `T` does not have.
+///
+/// Serde compiles a type again for each deserializer. The callback is part of the deserializer's type, so it is a
+/// trait object: all kinds of resources then share the code for the fields that they have in common.
+fn deserialize<T: DeserializeOwned>(
+    object: &Value,
+    mut on_unknown: &mut dyn FnMut(serde_ignored::Path<'_>),
+) -> Result<T, serde_path_to_error::Error<serde_json::Error>> {
+    let fields = serde_ignored::Deserializer::new(object, &mut on_unknown);
+    serde_path_to_error::deserialize(fields)
 }
 
 fn other_meaning(value: &Value, error: &str) -> Option<Value> {

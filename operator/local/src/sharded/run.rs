@@ -16,7 +16,7 @@ use super::runtime::{Setting, Shards};
 use super::template::{self, DUPLICATED_SHARDS_MAX, SHARDS_MAX};
 use crate::error::Error;
 use crate::files::state::{PublishedStatus, State};
-use crate::manifest::Manifest;
+use crate::manifest::{Manifest, from_json};
 use crate::net::ports::{BASE_DEFAULT, Ports};
 use crate::process::table::ProcessId;
 use crate::resource::{UNDO_OR_RESTART, needs_restart, to_json, validate};
@@ -43,7 +43,7 @@ async fn run_with<K: Kind>(
     let (name, stored) = (wanted.name.clone(), to_json(&cluster)?);
     let (layout, _lock, before) = take(&local.root(&name), &name, &stored, local.reset).await?;
     if let Some(before) = before.as_ref().filter(|_| !layout.shards().is_empty()) {
-        let before = serde_json::from_value(before.manifest.clone());
+        let before = from_json(&before.manifest);
         let path = layout.state();
         let before = before.map_err(|source| Error::Decode { path, source })?;
         check_fixed(&manifest, &before, &cluster)?;

@@ -14,6 +14,7 @@ use super::template;
 use crate::error::Error;
 use crate::files::layout::Layout;
 use crate::files::state::{State, read_json};
+use crate::manifest::from_json;
 use crate::status::{Format, Report, gather, print, read_state};
 
 #[derive(Serialize)]
@@ -28,7 +29,7 @@ struct Status {
 pub(crate) async fn status(root: PathBuf, format: Format) -> Result<(), Error> {
     let layout = Layout::new(root);
     let (state, path) = (read_state(&layout)?, layout.state());
-    let cluster = serde_json::from_value(state.manifest.clone());
+    let cluster = from_json(&state.manifest);
     match template::kind(&cluster.map_err(|source| Error::Decode { path, source })?) {
         DoubleMaster::KIND => status_with::<DoubleMaster>(&layout, state, format).await,
         _ => status_with::<SingleMaster>(&layout, state, format).await,

@@ -9,6 +9,7 @@ use tandem_plan::sharding::{ShardSpec, Sharding};
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 
 use crate::error::Error;
+use crate::manifest::from_json;
 
 /// Distance between the base ports of two shards. It has room for the instances and their Sentinel ports.
 const PORT_STRIDE: u32 = 40;
@@ -47,7 +48,7 @@ pub(super) fn shard<K: Kind>(wanted: &Sharding, number: u32) -> Result<K, Error>
         "metadata": {"name": wanted.shard_name(number)},
         "spec": spec,
     });
-    serde_json::from_value(object).map_err(|source| Error::Encode {
+    from_json(&object).map_err(|source| Error::Encode {
         what: "the resource of a shard",
         source,
     })

@@ -5,11 +5,12 @@ use tandem_plan::RequestKind;
 use tandem_plan::state::State;
 
 use super::*;
+use crate::decode::from_json;
 use crate::objects;
 
-fn desired(spec: Value) -> Desired {
-    let mut object = DoubleMaster::new("dm", serde_json::from_value(spec).unwrap());
-    object.spec.server_ids = Some(serde_json::from_value(json!({"a": 1, "b": 2})).unwrap());
+fn desired(spec: &Value) -> Desired {
+    let mut object = DoubleMaster::new("dm", from_json(spec).unwrap());
+    object.spec.server_ids = Some(from_json(&json!({"a": 1, "b": 2})).unwrap());
     object.metadata.namespace = Some("ns".into());
     object.metadata.uid = Some("u".into());
     let asked = ("tandem.dev/switchover".to_string(), "a".to_string());
@@ -62,7 +63,7 @@ fn changes(repairs: Vec<Repair>) -> Vec<(String, Value)> {
 
 #[test]
 fn pods_that_match_the_plan_need_no_repair() {
-    let desired = desired(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let desired = desired(&json!({"scheduling": {"podLabels": {"team": "x"}}}));
     let (pods, groups) = (made(&desired), [group("dm-a-1", &[])]);
     let specification = Specification::of(desired);
     assert_eq!(super::pods(&specification, &pods, &[], &groups), []);
@@ -71,7 +72,7 @@ fn pods_that_match_the_plan_need_no_repair() {
 
 #[test]
 fn every_changed_label_of_a_pod_is_restored() {
-    let desired = desired(json!({"scheduling": {"podLabels": {"team": "x"}}}));
+    let desired = desired(&json!({"scheduling": {"podLabels": {"team": "x"}}}));
     let all = made(&desired);
     let specification = Specification::of(desired);
     let labels = all[&name("dm-a-1")].metadata.labels.clone().unwrap();
@@ -96,9 +97,9 @@ fn every_changed_label_of_a_pod_is_restored() {
 #[test]
 fn a_pod_of_another_revision_keeps_the_labels_it_was_made_with() {
     let pods = made(&desired(
-        json!({"scheduling": {"podLabels": {"team": "x"}}}),
+        &json!({"scheduling": {"podLabels": {"team": "x"}}}),
     ));
-    let desired = desired(json!({"scheduling": {"podLabels": {"team": "y"}}}));
+    let desired = desired(&json!({"scheduling": {"podLabels": {"team": "y"}}}));
     assert_eq!(
         super::pods(&Specification::of(desired), &pods, &[], &[]),
         []
@@ -107,7 +108,7 @@ fn a_pod_of_another_revision_keeps_the_labels_it_was_made_with() {
 
 #[test]
 fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
-    let desired = desired(json!({}));
+    let desired = desired(&json!({}));
     let pods = made(&desired);
     let specification = Specification::of(desired);
     let names = |readers: &[InstanceName], group: GroupPlan| -> Vec<String> {
@@ -124,7 +125,7 @@ fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
 
 #[test]
 fn a_wrong_selector_is_restored() {
-    let desired = desired(json!({}));
+    let desired = desired(&json!({}));
     let service = |suffix: &str| desired.valid.name.service(suffix);
     let targets: Services = [
         (service("rw"), vec![name("dm-a-0")]),
@@ -134,7 +135,7 @@ fn a_wrong_selector_is_restored() {
     let pointed = json!(pod_selector(&desired.valid.name, Some(&name("dm-a-0"))));
     let repairs = |selector: &Value| {
         let live = json!({"metadata": {"name": "dm-rw"}, "spec": {"selector": selector}});
-        let live: DynamicObject = serde_json::from_value(live).unwrap();
+        let live: DynamicObject = from_json(&live).unwrap();
         let live = Arc::new(live);
         changes(super::services(&desired, &targets, &RwPorts::new(), |_| {
             Some(Arc::clone(&live))
@@ -171,7 +172,7 @@ fn volume(desired: &Desired, change: impl FnOnce(&mut ObjectMeta)) -> Vec<(Strin
 
 #[test]
 fn a_volume_is_annotated_unless_it_holds_the_data_of_another_group() {
-    let plain = desired(json!({}));
+    let plain = desired(&json!({}));
     assert_eq!(volume(&plain, |_| {}), []);
     let unlabelled = volume(&plain, |meta| meta.labels = None);
     assert_eq!(unlabelled.len(), 1);
@@ -191,8 +192,8 @@ fn a_volume_is_annotated_unless_it_holds_the_data_of_another_group() {
 
 #[test]
 fn the_owner_reference_of_a_volume_follows_the_reclaim_policy() {
-    let deleted = desired(json!({"reclaimPolicy": "Delete"}));
-    let retained = desired(json!({}));
+    let deleted = desired(&json!({"reclaimPolicy": "Delete"}));
+    let retained = desired(&json!({}));
     assert_eq!(volume(&deleted, |_| {}), []);
     let tied = volume(&deleted, |meta| meta.owner_references = None);
     assert_eq!(tied[0].1["metadata"]["ownerReferences"][0]["uid"], "u");
@@ -204,7 +205,7 @@ fn the_owner_reference_of_a_volume_follows_the_reclaim_policy() {
 
 #[test]
 fn the_annotation_of_an_answered_request_is_removed() {
-    let desired = desired(json!({}));
+    let desired = desired(&json!({}));
     assert_eq!(super::answered(&desired, &BTreeSet::new()), None);
     let request = Request {
         kind: RequestKind::Switchover,
