@@ -32,7 +32,7 @@ impl Page<'_> {
         name: &str,
         help: &str,
         kind: MetricType,
-        samples: impl Fn(&mut MetricEncoder<'_>) -> Result,
+        samples: &dyn Fn(&mut MetricEncoder<'_>) -> Result,
     ) -> Result {
         samples(&mut self.0.encode_descriptor(name, help, None, kind)?)?;
         for (_, deprecated) in RENAMED.iter().filter(|(current, _)| *current == name) {
@@ -48,7 +48,7 @@ impl Page<'_> {
         help: &str,
         value: impl EncodeGaugeValue + Copy,
     ) -> Result {
-        self.write(name, help, MetricType::Gauge, |metric| {
+        self.write(name, help, MetricType::Gauge, &|metric| {
             metric.encode_gauge(&value)
         })
     }
@@ -61,7 +61,7 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, V)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write(name, help, MetricType::Gauge, |metric| {
+        self.write(name, help, MetricType::Gauge, &|metric| {
             samples
                 .iter()
                 .try_for_each(|(labels, value)| metric.encode_family(labels)?.encode_gauge(value))
@@ -75,7 +75,7 @@ impl Page<'_> {
         help: &str,
         value: impl EncodeCounterValue + Copy,
     ) -> Result {
-        self.write(name, help, MetricType::Counter, |metric| {
+        self.write(name, help, MetricType::Counter, &|metric| {
             metric.encode_counter::<NoLabelSet, _, u64>(&value, None)
         })
     }
@@ -88,7 +88,7 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, V)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write(name, help, MetricType::Counter, |metric| {
+        self.write(name, help, MetricType::Counter, &|metric| {
             samples.iter().try_for_each(|(labels, value)| {
                 metric
                     .encode_family(labels)?
@@ -105,7 +105,7 @@ impl Page<'_> {
         samples: impl IntoIterator<Item = (L, Latencies)>,
     ) -> Result {
         let samples: Vec<_> = samples.into_iter().collect();
-        self.write(name, help, MetricType::Histogram, |metric| {
+        self.write(name, help, MetricType::Histogram, &|metric| {
             samples.iter().try_for_each(|(labels, latencies)| {
                 encode_histogram(&mut metric.encode_family(labels)?, latencies)
             })
@@ -114,7 +114,7 @@ impl Page<'_> {
 
     /// Writes a histogram without labels.
     pub(super) fn histogram(&mut self, name: &str, help: &str, latencies: &Latencies) -> Result {
-        self.write(name, help, MetricType::Histogram, |metric| {
+        self.write(name, help, MetricType::Histogram, &|metric| {
             encode_histogram(metric, latencies)
         })
     }
