@@ -3,7 +3,7 @@
 use anyhow::Context as _;
 use serde::Deserialize;
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// A crate of the workspace.
@@ -15,6 +15,19 @@ pub struct Package {
     pub manifest_path: String,
     /// All dependencies, those of tests and build scripts included.
     pub dependencies: Vec<Dependency>,
+    /// Its library, programs and suites.
+    pub targets: Vec<Target>,
+}
+
+/// A library, program or suite of a crate.
+#[derive(Debug, Deserialize)]
+pub struct Target {
+    /// The file at its root.
+    pub src_path: PathBuf,
+    /// Whether `cargo test` builds and runs its tests.
+    pub test: bool,
+    /// Whether `cargo test` runs the examples in its documentation.
+    pub doctest: bool,
 }
 
 /// A dependency of a crate.

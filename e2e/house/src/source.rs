@@ -20,6 +20,24 @@ pub struct Source {
     pub is_test: bool,
 }
 
+impl Source {
+    /// Whether the file defines a test.
+    pub fn has_test(&self) -> bool {
+        let mut lines = self.text.lines().map(str::trim_start);
+        lines.any(|line| line.starts_with("#[test]") || line.starts_with("#[tokio::test"))
+    }
+
+    /// Whether the documentation has a fenced block that is not marked as `text`.
+    pub fn has_doctest(&self) -> bool {
+        let lines = self.text.lines().map(str::trim_start);
+        let comments =
+            lines.filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+        let fences = comments.filter_map(|comment| comment.trim().strip_prefix("```"));
+        // Every second fence closes a block.
+        fences.step_by(2).any(|language| language != "text")
+    }
+}
+
 /// Returns the root of the workspace. Cargo names the crate at run time: the compiled-in path may be another clone
 /// that shares the target directory.
 pub fn root() -> PathBuf {
@@ -60,6 +78,14 @@ pub fn read(
     }
     present.retain(|path| !reader.sources.contains_key(path));
     Ok((reader.sources, present))
+}
+
+/// Reads the files of the target whose root is `file`.
+pub fn read_target(root: &Path, package: &str, file: &Path) -> anyhow::Result<Vec<Source>> {
+    let mut reader = Reader::default();
+    let directory = file.parent().unwrap_or(root);
+    reader.follow(root, package, file, directory, false)?;
+    Ok(reader.sources.into_values().collect())
 }
 
 #[derive(Default)]

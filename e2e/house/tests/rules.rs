@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 use tandem_house::crates::{self, Package};
-use tandem_house::source::{read, root};
+use tandem_house::source::{read, read_target, root};
 use tandem_house::{Source, layers};
 
 /// Longest file in lines; 400 is the aim.
@@ -387,6 +387,29 @@ fn tests_reuse_the_build_of_the_program() {
         program.difference(&crates("--workspace --edges normal,build,dev")),
         "tests change the features of these crates; enable the same ones in `cli/Cargo.toml`",
     );
+}
+
+/// A test program without tests only lengthens the build, and a test without a program never runs.
+#[test]
+fn a_target_is_tested_exactly_if_it_has_tests() {
+    let root = root();
+    let mut findings = Vec::new();
+    for package in packages() {
+        for target in &package.targets {
+            let path = target.src_path.display();
+            let sources = read_target(&root, &package.directory(&root), &target.src_path).unwrap();
+            let has_test = sources.iter().any(Source::has_test);
+            if target.test != has_test {
+                findings.push(format!("{path} needs `test = {has_test}`"));
+            }
+            let is_library = target.src_path.ends_with("lib.rs");
+            let has_doctest = is_library && sources.iter().any(Source::has_doctest);
+            if target.doctest != has_doctest {
+                findings.push(format!("{path} needs `doctest = {has_doctest}`"));
+            }
+        }
+    }
+    assert_none(findings, "correct these targets in their `Cargo.toml`");
 }
 
 #[test]
