@@ -5,6 +5,7 @@
 
 mod copy;
 mod disk;
+mod earlier;
 mod encode;
 mod expiry;
 pub(crate) mod fields;
@@ -20,7 +21,6 @@ mod summary;
 mod table;
 mod tally;
 mod tally_slot;
-mod unordered;
 mod view;
 mod writes;
 
@@ -29,11 +29,11 @@ pub use crate::collection::order::{name_hash, score};
 pub use crate::collection::pages::{PageCheck, PageId, Pages};
 pub use crate::collection::rows::Subtree;
 pub use disk::{NewPage, is_leaf, is_paged};
+pub use earlier::is_unordered;
 pub use merge::merge_objects;
 pub use part::PartEnd;
 pub use prefetch::Wanted;
 pub use summary::Summary;
-pub use unordered::is_unordered;
 
 pub(crate) use general::{TtlDot, TypeDot};
 pub(crate) use table::Table;

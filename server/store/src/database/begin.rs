@@ -8,7 +8,7 @@
 //!
 //! Until the holes are filled, the lost tree may be the last copy. Its manifest is kept, and each start tries it again.
 
-use super::upgrade;
+use super::earlier;
 use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
@@ -143,7 +143,7 @@ fn resume(
     let tree = Arc::new(Tree::open(engine, &directory.join(&manifest.tree))?);
     if format == Format::Unordered {
         tracing::info!(directory = %directory.display(), "converting the data of an earlier version");
-        manifest.counts = upgrade::convert(&tree, &manifest.history.origins)?;
+        manifest.counts = earlier::convert(&tree, &manifest.history.origins)?;
     }
     let mut copies = Vec::new();
     // After a crash between a run and its manifest, the tree is newer.
@@ -155,7 +155,7 @@ fn resume(
         }
         if !summary.knows_rosters && summary.counts.expires != 0 {
             tracing::info!(directory = %directory.display(), "counting the keys of an earlier version");
-            manifest.counts = upgrade::convert(&tree, &manifest.history.origins)?;
+            manifest.counts = earlier::convert(&tree, &manifest.history.origins)?;
         }
     }
     Ok(ReplayStart {

@@ -461,7 +461,7 @@ fn first_commit(frame: Frame, history: History, last: Stamp) -> Commit {
         header: Vec::new(),
         numberings: Arc::default(),
         numbered_at: 0,
-        earlier_receivers: crate::module_types::EarlierReceivers::default(),
+        earlier_receivers: crate::earlier::EarlierReceivers::default(),
     }
 }
 

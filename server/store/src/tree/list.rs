@@ -12,8 +12,6 @@
 //!
 //! Other numbers are varints, and a key begins with its length.
 
-mod released;
-
 use std::io::{self, Write as _};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
@@ -23,7 +21,7 @@ use lsm_tree::{Checksum, Slice, TableId};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 
 use crate::disk::{Disk, RealDisk};
-use released::take;
+use crate::earlier::tables;
 
 const CURRENT: &str = "current";
 const SECTION: &str = "pieces";
@@ -145,7 +143,7 @@ impl List {
         };
         match section(SECTION) {
             Some(pieces) => Self::decode_pieces(&mut Reader::new(pieces)).ok(),
-            None => Self::decode_released(section("tables")?),
+            None => tables::decode(section(tables::SECTION)?).map(Self::of_whole_tables),
         }
     }
 
@@ -166,20 +164,20 @@ impl List {
         Ok(Self { runs, cursor })
     }
 
-    fn decode_released(section: &[u8]) -> Option<Self> {
+    fn of_whole_tables(runs: Vec<Vec<(TableId, Checksum)>>) -> Self {
         let whole = |(id, checksum)| Listed {
             id,
             checksum,
             bounds: None,
         };
         let mut list = Self::default();
-        for tables in released::decode(section)? {
+        for tables in runs {
             list.runs.push(ListedRun {
                 pieces: tables.into_iter().map(whole).collect(),
                 is_draining: false,
             });
         }
-        Some(list)
+        list
     }
 }
 
@@ -227,8 +225,10 @@ fn checksum_of(bytes: &[u8]) -> io::Result<u128> {
     Ok(sum.checksum().into_u128())
 }
 
-fn decode_current(mut rest: &[u8]) -> Option<(u64, u128)> {
-    let number = u64::from_le_bytes(take(&mut rest)?);
-    let checksum = u128::from_le_bytes(take(&mut rest)?);
+fn decode_current(bytes: &[u8]) -> Option<(u64, u128)> {
+    let (number, rest) = bytes.split_first_chunk()?;
+    let (checksum, rest) = rest.split_first_chunk()?;
+    let number = u64::from_le_bytes(*number);
+    let checksum = u128::from_le_bytes(*checksum);
     (rest == [0]).then_some((number, checksum))
 }

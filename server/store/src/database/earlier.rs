@@ -12,11 +12,13 @@ use tandem_merge::{Object, Origins, is_unordered};
 /// The tree may name origins that are newer than `origins`. Their records follow in the log, and the replay decides
 /// again which write is visible.
 pub(super) fn convert(tree: &Tree, origins: &Origins) -> Result<Counts, TreeError> {
-    let (mut counts, mut converted) = (Counts::default(), Vec::new());
+    let mut counts = Counts::default();
+    let mut converted = Vec::new();
     tree.ingest(|scope, sink| {
         for stored in tree.scan(0, u64::MAX - 1) {
             let stored = stored?;
-            let (key, state) = (stored.key(), stored.state());
+            let key = stored.key();
+            let state = stored.state();
             let object = if is_unordered(state) {
                 Object::decode_unordered(key, state, &Some, origins)
             } else {
@@ -34,7 +36,7 @@ pub(super) fn convert(tree: &Tree, origins: &Origins) -> Result<Counts, TreeErro
                     continue;
                 }
             };
-counts += Counts::of(&object);
+            counts += Counts::of(&object);
             if is_unordered(state) {
                 converted.clear();
                 object.encode(&mut converted);

@@ -7,12 +7,13 @@
 
 use lsm_tree::{Checksum, TableId};
 
+pub(crate) const SECTION: &str = "tables";
 const LEVELS: u8 = 7;
 
 /// The tables of a run, in the order of their keys.
 type Run = Vec<(TableId, Checksum)>;
 
-pub(super) fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
+fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
     let (taken, after) = rest.split_first_chunk()?;
     *rest = after;
     Some(*taken)
@@ -20,7 +21,7 @@ pub(super) fn take<const N: usize>(rest: &mut &[u8]) -> Option<[u8; N]> {
 
 /// Returns the runs, the newest one first. Only the lowest byte of the number of runs in the first level was written,
 /// so this adds 256 runs at a time until the other levels end with the section.
-pub(super) fn decode(mut rest: &[u8]) -> Option<Vec<Run>> {
+pub(crate) fn decode(mut rest: &[u8]) -> Option<Vec<Run>> {
     let [LEVELS, lowest_byte] = take(&mut rest)? else {
         return None;
     };
