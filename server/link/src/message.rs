@@ -29,6 +29,7 @@ pub use opening::{OPENING_BYTES_MAX, Opening, agreed_format};
 pub use packed::{PackedRecords, RecordsFrame};
 pub use repair::{RangeAnswer, RangeRequest};
 
+use crate::earlier::Version;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
@@ -42,12 +43,8 @@ pub const SYNC_WANTED: u64 = 1;
 /// Marks a `Pong` of the receiver that asks for [`Message::Conflicts`]. Earlier releases ignore it.
 pub const CONFLICTS_WANTED: u64 = 2;
 
-/// Version of the link protocol of this release. Each side sends its version in the hello, and both
-/// use the older one.
-pub const FORMAT: u32 = 2;
-/// Previous version, which is still supported for rolling upgrades. Its hello contains a password
-/// in clear text instead of a [`proof`](crate::proof).
-pub const FORMAT_FORMER: u32 = 1;
+/// The format that this release offers in a greeting. See [`Version`].
+pub const FORMAT: u32 = Version::CURRENT.format();
 
 /// Largest number of databases of a server, including the system database, which has the highest number.
 pub const DATABASES_MAX: usize = tandem_store::SYSTEM as usize + 1;
@@ -235,7 +232,7 @@ pub enum Message<'a> {
         /// Content of the message.
         payload: &'a [u8],
     },
-    /// Asks a receiver that [can be audited](Hello::answers_audits) to compare some of its data.
+    /// Asks a receiver that [can be audited](Version::AUDITS) to compare some of its data.
     AuditQuestion {
         /// Number of the database.
         database: u32,

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! base          clocks, memory limits, certificates, the inbox of an I/O thread
+//! earlier       support for earlier releases
 //! instance      identity, role, clock and data directory
 //! auth          users, failed logins, unauthenticated connections
 //! stats         counters, slow log, latency
@@ -31,6 +32,7 @@ pub mod auth;
 pub mod base;
 pub mod commands;
 mod duplication;
+mod earlier;
 mod feed;
 pub mod import;
 pub mod instance;

@@ -11,7 +11,7 @@ use tandem_link::proof::Challenge;
 use tandem_link::reservations::Start;
 use tandem_link::{
     Ack, Frontier, FullMode, Hello, HelloDatabase, Message, Owner, Refusal, RefuseCode,
-    Reservations, Welcome,
+    Reservations, Version, Welcome,
 };
 use tandem_merge::codec::Reader;
 use tandem_merge::{History, OriginIndex, Row, VersionVector};
@@ -68,7 +68,7 @@ fn vector() -> VersionVector {
 fn handshake() -> [Message<'static>; 5] {
     let origins = Keyspace::new().origins;
     let hello = Hello {
-        format: FORMAT,
+        version: Version::CURRENT,
         kind: LinkKind::Peer,
         cluster_id: "c".to_owned(),
         cluster_agreed: true,
@@ -88,12 +88,7 @@ fn handshake() -> [Message<'static>; 5] {
             vv: vector(),
             requested_resync: None,
         }],
-        can_vote: false,
-        knows_swaps: false,
-        answers_audits: false,
-        knows_module_types: false,
         compares: false,
-        resumes: false,
     };
     let welcome = Welcome {
         cluster_id: "c".to_owned(),

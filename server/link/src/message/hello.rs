@@ -1,5 +1,6 @@
 //! Hello, welcome and refusal.
 
+use crate::earlier::Version;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
@@ -33,7 +34,7 @@ pub struct HelloDatabase {
 #[expect(clippy::struct_excessive_bools, reason = "they are independent flags")]
 pub struct Hello {
     /// Version of the link protocol.
-    pub format: u32,
+    pub version: Version,
     /// Purpose of the link.
     pub kind: LinkKind,
     /// Id of the receiver's data set.
@@ -55,23 +56,13 @@ pub struct Hello {
     /// Whether the receiver merges the source's state if the log it needs was purged. Otherwise it waits until an
     /// administrator requests a resync.
     pub merges_lost_place: bool,
-    /// Whether its release has quorum mode, and so understands [`Lead`] and the messages of a leader.
-    pub can_vote: bool,
-    /// Whether its release shows databases under the numbers that `SWAPDB` has given them.
-    pub knows_swaps: bool,
-    /// Whether its release answers the questions of an audit.
-    pub answers_audits: bool,
-    /// Whether its release can decode JSON documents and Bloom filters.
-    pub knows_module_types: bool,
-    /// Whether it wants outlines in a full resync, to compare with its own data. Earlier releases ignore this.
+    /// Whether it wants outlines in a full resync, to compare with its own data. The source may ignore this.
     pub compares: bool,
-    /// Whether it takes records during the scan of a full resync, and can continue one. Earlier releases ignore this.
-    pub resumes: bool,
     /// Host at which others can reach it; empty to use the address of the connection.
     pub host: String,
     /// Its client port.
     pub port: u16,
-    /// Password for the previous protocol version; empty in later ones.
+    /// Password for [`Version::OLDEST`]; empty in later versions.
     pub password: Vec<u8>,
     /// Data of each database.
     pub databases: Vec<HelloDatabase>,

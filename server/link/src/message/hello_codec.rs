@@ -5,10 +5,16 @@ use super::hello::{
 };
 use super::text::{take_host, take_id, take_reason};
 use super::{DATABASES_MAX, MessageError};
+use crate::earlier::Version;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
+
+// The flags of a hello. The other five bits belong to its version.
+const BY_HAND: u8 = 1;
+const MERGES_LOST_PLACE: u8 = 1 << 1;
+const COMPARES: u8 = 1 << 5;
 
 pub(super) fn put_refusal(refusal: &Refusal, out: &mut Vec<u8>) {
     out.push(refusal.code as u8);
@@ -41,8 +47,22 @@ pub(super) fn take_mode(r: &mut Reader<'_>) -> Result<FullMode, DecodeError> {
     }
 }
 
+fn flags_of(hello: &Hello) -> u8 {
+    let mut flags = hello.version.flags();
+    if hello.by_hand {
+        flags |= BY_HAND;
+    }
+    if hello.merges_lost_place {
+        flags |= MERGES_LOST_PLACE;
+    }
+    if hello.compares {
+        flags |= COMPARES;
+    }
+    flags & hello.version.permitted_flags()
+}
+
 pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
-    put_varint(out, u64::from(hello.format));
+    put_varint(out, u64::from(hello.version.format()));
     out.push(match hello.kind {
         LinkKind::Replica => 1,
         LinkKind::Peer => 2,
@@ -58,16 +78,7 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
         own.encode(out);
     }
     put_varint(out, hello.epoch);
-    out.push(
-        u8::from(hello.by_hand)
-            | u8::from(hello.merges_lost_place) << 1
-            | u8::from(hello.can_vote) << 2
-            | u8::from(hello.knows_swaps) << 3
-            | u8::from(hello.knows_module_types) << 4
-            | u8::from(hello.compares) << 5
-            | u8::from(hello.resumes) << 6
-            | u8::from(hello.answers_audits) << 7,
-    );
+    out.push(flags_of(hello));
     put_prefixed(out, hello.host.as_bytes());
     put_varint(out, u64::from(hello.port));
     put_prefixed(out, &hello.password);
@@ -100,6 +111,8 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
     };
     let epoch = r.varint("epoch")?;
     let flags = r.byte("flags")?;
+    let version = Version::decode(format, flags);
+    let flags = flags & version.permitted_flags();
     let host = take_host(r)?;
     let port = take_port(r)?;
     let password = r.prefixed("password")?.to_vec();
@@ -121,7 +134,7 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         });
     }
     Ok(Hello {
-        format,
+        version,
         kind,
         cluster_id,
         cluster_agreed,
@@ -130,14 +143,9 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
         run,
         own,
         epoch,
-        by_hand: flags & 1 != 0,
-        merges_lost_place: flags & 2 != 0,
-        can_vote: flags & 4 != 0,
-        knows_swaps: flags & 8 != 0,
-        answers_audits: flags & 128 != 0,
-        knows_module_types: flags & 16 != 0,
-        compares: flags & 32 != 0,
-        resumes: flags & 64 != 0,
+        by_hand: flags & BY_HAND != 0,
+        merges_lost_place: flags & MERGES_LOST_PLACE != 0,
+        compares: flags & COMPARES != 0,
         host,
         port,
         password,

@@ -1,13 +1,13 @@
 //! The first frame of the dialling side, which is all that a source reads before authentication.
 //!
-//! Its layout is that of a hello of the previous protocol version, with a different version number
-//! and with the nonce in place of the password. A source of the previous release can therefore
-//! decode and refuse it, and this release can authenticate a hello of the previous one from its
-//! first bytes.
+//! Its layout is that of a hello of [`Version::OLDEST`], with another format, and with the nonce in place of the
+//! password. A source of that version can therefore decode and refuse it, and this release can authenticate such a
+//! hello from its first bytes.
 
 use super::codec::kind;
 use super::frame::{close_frame, open_frame};
-use super::{FORMAT, FORMAT_FORMER, MessageError};
+use super::{FORMAT, MessageError};
+use crate::earlier::Version;
 use crate::proof::Greeting;
 use tandem_merge::Origin;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
@@ -20,7 +20,7 @@ pub const OPENING_BYTES_MAX: usize = 64 << 10;
 pub enum Opening<'a> {
     /// The sender will prove a secret.
     Greeting(Greeting),
-    /// A hello of the previous protocol version.
+    /// A hello of [`Version::OLDEST`].
     Former {
         /// The password.
         password: &'a [u8],
@@ -33,7 +33,7 @@ impl Greeting {
         let at = open_frame(out);
         out.push(kind::HELLO);
         put_varint(out, u64::from(self.format));
-        // Kind, cluster id, its flag, server id, instance id: the previous release decodes them
+        // Kind, cluster id, its flag, server id, instance id: the oldest release decodes them
         // all.
         out.extend_from_slice(&[1, 0, 0, 0, 0]);
         out.extend_from_slice(&[0; 8]);
@@ -69,7 +69,7 @@ impl<'a> Opening<'a> {
         r.prefixed("host")?;
         r.varint("port")?;
         let password = r.prefixed("password")?;
-        if format <= FORMAT_FORMER {
+        if format < Version::PROOFS.format() {
             return Ok(Self::Former { password });
         }
         let nonce = password.try_into().map_err(|_| r.error("nonce"))?;
@@ -77,7 +77,7 @@ impl<'a> Opening<'a> {
     }
 }
 
-/// Returns the protocol version that both sides support.
+/// Returns the latest format that both sides support.
 pub fn agreed_format(theirs: u32) -> u32 {
     theirs.min(FORMAT)
 }
@@ -108,7 +108,7 @@ mod tests {
         }
     }
 
-    /// The previous release must be able to decode these bytes, or it could not report the version
+    /// The oldest release must be able to decode these bytes, or it could not report the version
     /// conflict.
     #[test]
     fn the_layout_of_a_greeting_never_changes() {
@@ -123,7 +123,7 @@ mod tests {
     #[test]
     fn a_former_hello_is_authenticated_by_its_beginning() {
         let hello = Hello {
-            format: FORMAT_FORMER,
+            version: Version::OLDEST,
             password: b"word".to_vec(),
             ..super::super::tests::hello()
         };

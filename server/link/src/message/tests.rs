@@ -37,7 +37,7 @@ pub(super) fn hello() -> Hello {
         requested_resync,
     };
     Hello {
-        format: FORMAT,
+        version: Version::CURRENT,
         kind: LinkKind::Peer,
         cluster_id: "c".repeat(40),
         cluster_agreed: true,
@@ -52,12 +52,7 @@ pub(super) fn hello() -> Hello {
         port: 6379,
         password: b"secret".to_vec(),
         databases: vec![database(0, None), database(3, Some(FullMode::Overwrite))],
-        can_vote: false,
-        knows_swaps: false,
-        answers_audits: false,
-        knows_module_types: false,
         compares: true,
-        resumes: true,
     }
 }
 
@@ -377,6 +372,66 @@ fn an_empty_records_frame_is_removed() {
     let frame = RecordsFrame::begin(&mut out, 4);
     assert_eq!(frame.finish(&mut out, 99), 0);
     assert_eq!(out, b"before");
+}
+
+/// Returns the format and the flags of a hello on the wire, and the version that is read from them.
+fn announced(hello: Hello) -> (u8, u8, Version) {
+    let hello = Hello {
+        host: "host".to_owned(),
+        ..hello
+    };
+    let mut frame = Vec::new();
+    Message::Hello(Box::new(hello)).encode(&mut frame);
+    let bytes = payload(&frame);
+    let host_at = bytes.windows(5).position(|it| it == b"\x04host").unwrap();
+    let Ok(Message::Hello(decoded)) = Message::decode(bytes) else {
+        panic!("it is a hello");
+    };
+    (bytes[1], bytes[host_at - 1], decoded.version)
+}
+
+#[test]
+fn versions_ascend_and_keep_the_bytes_that_releases_read() {
+    let versions = [
+        (1, 0b0000_0000, Version::OLDEST),
+        (2, 0b0000_0000, Version::PROOFS),
+        (2, 0b0000_0100, Version::QUORUM),
+        (2, 0b0000_1100, Version::SWAPS),
+        (2, 0b0001_1100, Version::MODULE_TYPES),
+        (2, 0b0101_1100, Version::RESUMPTION),
+        (2, 0b1101_1100, Version::AUDITS),
+        (3, 0b1101_1100, Version::latest_in(3)),
+    ];
+    assert!(versions.is_sorted_by(|one, next| one.2 < next.2));
+    for (format, flags, version) in versions {
+        let plain = Hello {
+            version,
+            by_hand: false,
+            merges_lost_place: false,
+            compares: false,
+            ..hello()
+        };
+        assert_eq!(announced(plain), (format, flags, version));
+    }
+    assert_eq!(announced(hello()), (2, u8::MAX, Version::CURRENT));
+}
+
+#[test]
+fn a_later_release_is_brought_down_to_the_current_version() {
+    let format = agreed_format(FORMAT + 1);
+    assert_eq!(Version::latest_in(format), Version::CURRENT);
+}
+
+#[test]
+fn the_oldest_release_gets_no_flag_that_it_would_read_as_by_hand() {
+    for by_hand in [false, true] {
+        let oldest = Hello {
+            version: Version::latest_in(1),
+            by_hand,
+            ..hello()
+        };
+        assert_eq!(announced(oldest), (1, u8::from(by_hand), Version::OLDEST));
+    }
 }
 
 #[test]

@@ -10,7 +10,7 @@ pub use crate::message::Verdict;
 pub use databases::{Held, judge, shorten};
 pub use overlap::Overlap;
 
-use crate::message::{FORMAT, FORMAT_FORMER, Hello, Refusal, RefuseCode, Welcome};
+use crate::message::{FORMAT, Hello, Refusal, RefuseCode, Welcome};
 use tandem_proto::status::LinkKind;
 
 /// Identity of the source.
@@ -50,10 +50,10 @@ pub struct Decision {
 
 /// Decides about a hello. Its sender has already proved a secret if one is required.
 pub fn decide(hello: &Hello, local: &Local<'_>) -> Result<Decision, Refusal> {
-    if !(FORMAT_FORMER..=FORMAT).contains(&hello.format) {
+    if !hello.version.is_supported() {
         let text = format!(
             "link protocol {} is not supported, {FORMAT} is; releases may differ by at most one",
-            hello.format
+            hello.version.format()
         );
         return Err(Refusal::new(RefuseCode::Format, text));
     }

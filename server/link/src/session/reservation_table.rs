@@ -8,9 +8,10 @@
 //! ```
 
 use crate::clock::Now;
+use crate::earlier::Version;
 use crate::message::{
-    FORMAT_FORMER, FRAME_HEAD, FrameError, Hello, Message, MessageError, Refusal, RefuseCode,
-    Verdict, Welcome, check_frame,
+    FRAME_HEAD, FrameError, Hello, Message, MessageError, Refusal, RefuseCode, Verdict, Welcome,
+    check_frame,
 };
 use crate::reservations::{
     Bounds, DurableFrontier, End, Frontier, Owner, Removed, Reservation, Reservations, ReviewInput,
@@ -113,11 +114,10 @@ impl ReservationTable {
 
     /// Creates or continues the reservation of a receiver that was accepted, and returns its owner.
     /// Returns `None` for receivers without a reservation, and if log that the receiver needs was
-    /// purged. A receiver of the previous release has none, because it does not report its
-    /// progress.
+    /// purged.
     pub fn attach(&self, store: &Store, hello: &Hello, welcome: &Welcome) -> Option<Owner> {
         let owner = match hello.kind {
-            _ if hello.format <= FORMAT_FORMER => return None,
+            _ if hello.version < Version::RESERVATIONS => return None,
             LinkKind::Peer => Owner::Member(hello.server_id),
             LinkKind::Replica => Owner::Replica(hello.instance_id.clone()),
             LinkKind::Handover => return None,

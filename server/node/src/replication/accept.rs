@@ -1,7 +1,7 @@
 //! The source's side of links: listener, handshake, and one task per receiver.
 
 use super::authenticate::{HandshakeError, Purpose, accept_hello};
-use super::downstream::{Downstream, admit_release};
+use super::downstream::Downstream;
 use super::handshake::{local, remember_as_source, welcome};
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
@@ -9,6 +9,7 @@ use super::wire::{WireError, read_frame, write_message};
 use super::{audit, conflicts, handover, overruled, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
+use crate::earlier;
 use crate::instance::identity::Target;
 use crate::instance::socket;
 use crate::instance::socket::Socket;
@@ -20,7 +21,7 @@ use tandem_link::message::CONFLICTS_WANTED;
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
 use tandem_proto::status::LinkKind;
-use tandem_store::module_types::EarlierReceiver;
+use tandem_store::earlier::EarlierReceiver;
 use tokio::io::{AsyncRead, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
@@ -142,8 +143,8 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
         reservations.check_removed(hello.server_id, held.clone())?;
         swaps::check_peer(&instance.store, held.clone())?;
     }
-    swaps::check_release(&instance.store, hello.knows_swaps)?;
-    let earlier = admit_release(&instance.store, hello)?;
+    earlier::links::check_swaps(&instance.store, hello.version)?;
+    let token = earlier::links::admit_receiver(&instance.store, hello.version)?;
     let decision = decide(hello, &local(&meta, &meta.peer_ids()));
     if let Err(refusal) = &decision
         && refusal.code == RefuseCode::Superseded
@@ -174,7 +175,7 @@ fn answer(shared: &Shared, settings: &Settings, hello: &Hello) -> Result<HelloOu
     Ok(HelloOutcome {
         welcome,
         cluster_id,
-        _earlier: earlier,
+        _earlier: token,
     })
 }
 

@@ -4,14 +4,15 @@
 use super::shared::{Settings, Shared};
 use super::wire::{Begun, WireError, begin_frame, read_frame, within, write_message};
 use crate::auth::unauthenticated::Permit;
+use crate::earlier;
 use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tandem_link::message::{
-    FORMAT, FORMAT_FORMER, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
+    FORMAT, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
 };
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
-use tandem_link::{Hello, Message, Refusal, RefuseCode};
+use tandem_link::{Hello, Message, Refusal, RefuseCode, Version};
 use tokio::time::sleep;
 
 /// Timeout for the receiver's proof.
@@ -37,7 +38,7 @@ pub(super) enum HandshakeError {
 enum Introduction {
     /// A greeting. The hello follows.
     Greeted,
-    /// The beginning of a hello of the previous protocol version.
+    /// The beginning of a hello of [`Version::OLDEST`].
     Former(Begun, Vec<u8>),
 }
 
@@ -116,8 +117,7 @@ async fn admit(
     let greeting = match Opening::decode(&beginning).map_err(WireError::from)? {
         Opening::Greeting(greeting) => greeting,
         Opening::Former { password } => {
-            let matches = taken.iter().map(|secret| secret.is_matched_by(password));
-            return if taken.is_empty() || matches.fold(false, |any, one| any | one) {
+            return if earlier::links::accepts_password(&settings.secrets, password) {
                 Ok(Introduction::Former(begun, beginning))
             } else {
                 Err(authentication_failure(settings).into())
@@ -173,7 +173,7 @@ fn random_nonce() -> Result<Nonce, WireError> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct SourceInfo {
     /// Common protocol version.
-    pub(super) format: u32,
+    pub(super) version: Version,
     /// Whether messages that stop this instance are accepted: the source has proved the secret, or
     /// this instance has none.
     pub(super) is_trusted: bool,
@@ -184,7 +184,8 @@ pub(super) async fn introduce(
     settings: &Settings,
     socket: &mut Socket,
 ) -> Result<SourceInfo, HandshakeError> {
-    let (secrets, timeout) = (&settings.secrets, settings.timeout);
+    let secrets = &settings.secrets;
+    let timeout = settings.timeout;
     let greeting = Greeting {
         format: FORMAT,
         nonce: random_nonce()?,
@@ -196,12 +197,16 @@ pub(super) async fn introduce(
     let challenge = match Message::decode(&buffer).map_err(WireError::from)? {
         Message::Challenge(challenge) => challenge,
         Message::Refuse(refusal) if refusal.code == RefuseCode::Format => {
-            return former(settings);
+            return Ok(SourceInfo {
+                version: earlier::links::fall_back(secrets, settings.allows_cleartext)?,
+                is_trusted: secrets.given.is_empty(),
+            });
         }
         Message::Refuse(refusal) => return Err(refusal.into()),
         _ => return Err(WireError::Unexpected("neither challenge nor refusal").into()),
     };
-    if challenge.format <= FORMAT_FORMER || challenge.format > FORMAT {
+    let version = Version::latest_in(challenge.format);
+    if !(Version::PROOFS..=Version::CURRENT).contains(&version) {
         let text = format!("the source requires link protocol {}", challenge.format);
         return Err(Refusal::new(RefuseCode::Format, text).into());
     }
@@ -230,26 +235,7 @@ pub(super) async fn introduce(
         return Err(Refusal::new(RefuseCode::Auth, text).into());
     }
     Ok(SourceInfo {
-        format: challenge.format,
+        version,
         is_trusted: is_proved.is_some() || secrets.given.is_empty(),
-    })
-}
-
-/// Handles a source of the previous release. It needs the password in clear text, and any server can
-/// claim to be one. So that is only allowed by a setting, and never for a link secret.
-fn former(settings: &Settings) -> Result<SourceInfo, HandshakeError> {
-    if settings.secrets.is_mutual {
-        let text = "the source runs a release that does not know `link-secret`; upgrade it, or remove \
-                    `link-secret` here until then";
-        return Err(Refusal::new(RefuseCode::Format, text).into());
-    }
-    if !settings.secrets.given.is_empty() && !settings.allows_cleartext {
-        let text = "the source runs a release that needs the password in clear text; upgrade it, or start \
-                    this instance with `link-allow-cleartext yes` until then";
-        return Err(Refusal::new(RefuseCode::Format, text).into());
-    }
-    Ok(SourceInfo {
-        format: FORMAT_FORMER,
-        is_trusted: settings.secrets.given.is_empty(),
     })
 }

@@ -4,11 +4,9 @@ use super::outbox::Outbox;
 use super::wire::WireError;
 use std::sync::Arc;
 use tandem_link::source::Receiver;
-use tandem_link::{Hello, Refusal, RefuseCode};
+use tandem_link::{Hello, Version};
 use tandem_lock::Mutex;
 use tandem_proto::status::LinkKind;
-use tandem_store::Store;
-use tandem_store::module_types::EarlierReceiver;
 use tokio::sync::{Notify, oneshot};
 
 /// A linked receiver.
@@ -19,8 +17,8 @@ pub(crate) struct Downstream {
     pub(crate) wake: Notify,
     /// Published messages that were not sent yet.
     pub(crate) outbox: Outbox,
-    /// Whether its release follows `SWAPDB`.
-    pub(crate) knows_swaps: bool,
+    /// Version of the protocol on its link.
+    pub(crate) version: Version,
     /// Whether its data is compared with this instance's.
     pub(super) is_audited: bool,
     /// Signals that it has asked for the journal of conflicts.
@@ -37,8 +35,8 @@ impl Downstream {
             receiver,
             wake: Notify::new(),
             outbox: Outbox::new(hello),
-            knows_swaps: hello.knows_swaps,
-            is_audited: hello.answers_audits && hello.kind != LinkKind::Handover,
+            version: hello.version,
+            is_audited: hello.version >= Version::AUDITS && hello.kind != LinkKind::Handover,
             conflicts_wanted: Notify::new(),
             asker: Mutex::default(),
             closing: Mutex::default(),
@@ -76,20 +74,4 @@ impl Downstream {
             self.close.notified().await;
         }
     }
-}
-
-/// Refuses a receiver whose release cannot decode the data. Otherwise returns the token, if it needs one, that keeps
-/// such data from being written while it is linked.
-pub(super) fn admit_release(
-    store: &Store,
-    hello: &Hello,
-) -> Result<Option<EarlierReceiver>, Refusal> {
-    if hello.knows_module_types {
-        return Ok(None);
-    }
-    let text = "the data set uses JSON or Bloom filters, which the release of the receiver cannot store; upgrade it";
-    let token = store.admit_earlier_receiver();
-    token
-        .map(Some)
-        .ok_or_else(|| Refusal::new(RefuseCode::Format, text))
 }

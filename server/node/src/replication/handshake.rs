@@ -2,14 +2,14 @@
 
 use super::shared::{Settings, Shared};
 use super::upstream::LinkSpec;
+use crate::earlier;
 use crate::instance::Instance;
 use crate::instance::identity::{Meta, Sibling, StoredRole};
 use std::io;
 use tandem_link::handshake::Local;
-use tandem_link::message::{FORMAT_FORMER, Lead};
 use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::answer_databases;
-use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Welcome};
+use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Version, Welcome};
 use tandem_proto::status::LinkKind;
 use tandem_store::StoreError;
 
@@ -17,7 +17,7 @@ use tandem_store::StoreError;
 pub(crate) fn hello(
     shared: &Shared,
     settings: &Settings,
-    format: u32,
+    version: Version,
     kind: LinkKind,
     by_hand: bool,
     requested: Option<FullMode>,
@@ -27,14 +27,12 @@ pub(crate) fn hello(
     let run = shared.endpoint.run();
     let meta = shared.instance.meta();
     let own = shared.own();
-    let password = settings.secrets.given.first();
-    let password = password.filter(|_| format <= FORMAT_FORMER);
     let mut databases = held_databases(&shared.instance.store, kind, requested);
     if let Some(number) = only {
         databases.retain(|held| held.number == number);
     }
     Hello {
-        format,
+        version,
         kind,
         cluster_id: meta.cluster_id,
         cluster_agreed: meta.cluster_agreed,
@@ -45,15 +43,10 @@ pub(crate) fn hello(
         epoch: meta.epoch,
         by_hand,
         merges_lost_place: kind == LinkKind::Peer && settings.merges_lost_place,
-        can_vote: true,
-        knows_swaps: true,
-        answers_audits: true,
-        knows_module_types: true,
         compares: has_objects_to_compare(&shared.instance.store, only),
-        resumes: true,
         host: settings.announce_host.clone(),
         port: settings.announce_port,
-        password: password.map_or_else(Vec::new, |secret| secret.expose().into()),
+        password: earlier::links::cleartext_password(&settings.secrets, version),
         databases,
     }
 }
@@ -104,7 +97,7 @@ pub(crate) fn welcome(
         epoch: meta.epoch,
         port: settings.port,
         databases,
-        lead: if hello.can_vote { lead } else { Lead::Unknown },
+        lead: earlier::links::lead_for(hello.version, lead),
     })
 }
 

@@ -17,8 +17,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tandem_link::Endpoint;
 use tandem_link::source::Receiver;
+use tandem_link::{Endpoint, Version};
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
 use tandem_store::Database;
 use tokio::net::TcpListener;
@@ -101,7 +101,7 @@ impl Links {
     /// Whether a linked receiver runs a release that does not know `SWAPDB`.
     pub(crate) fn has_receiver_without_swaps(&self) -> bool {
         let receivers = self.shared.receivers.lock();
-        receivers.iter().any(|one| !one.knows_swaps)
+        receivers.iter().any(|one| one.version < Version::SWAPS)
     }
 
     /// Ends the links of receivers that would show swapped databases under the wrong numbers.

@@ -2,8 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use tandem_link::message::FORMAT_FORMER;
-use tandem_link::{Hello, SourceSession};
+use tandem_link::{Hello, SourceSession, Version};
 use tandem_lock::Mutex;
 use tandem_proto::status::LinkKind;
 
@@ -30,7 +29,7 @@ impl Outbox {
     pub(super) fn new(hello: &Hello) -> Self {
         Self {
             waiting: Mutex::default(),
-            is_open: hello.format > FORMAT_FORMER && hello.kind != LinkKind::Handover,
+            is_open: hello.version >= Version::PUBLICATIONS && hello.kind != LinkKind::Handover,
         }
     }
 

@@ -26,11 +26,13 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::LINK_PORT_OFFSET;
 use tandem_link::handshake::check_welcome;
-use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, Lane, RECEIVING, SYNC_WANTED};
+use tandem_link::message::{FRAME_BYTES_MAX, Lane, RECEIVING, SYNC_WANTED};
 use tandem_link::quorum::BEACON_PERIOD_MS;
 use tandem_link::receiver::{self, ACK_PERIOD_MS, Acks, ReceiveError};
 use tandem_link::source::check_not_cloned;
-use tandem_link::{FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict};
+use tandem_link::{
+    FullMode, Message, ReceiverSession, Refusal, RefuseCode, Throttle, Verdict, Version,
+};
 use tandem_merge::history::Refused;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::StoreError;
@@ -155,7 +157,7 @@ async fn session(
     }
     let mut socket = connect(shared, &upstream.wanted.target).await?;
     let source = introduce(&settings, &mut socket).await?;
-    if source.format <= FORMAT_FORMER {
+    if source.version < Version::PROOFS {
         // The source has refused the greeting and closed the connection.
         socket = connect(shared, &upstream.wanted.target).await?;
     }
@@ -345,7 +347,7 @@ async fn exchange_hello(
     let mut hello = hello(
         shared,
         settings,
-        source.format,
+        source.version,
         kind,
         by_hand,
         requested,

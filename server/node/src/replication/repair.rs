@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use tandem_link::message::{FORMAT_FORMER, FRAME_BYTES_MAX, RangeAnswer, RangeRequest};
+use tandem_link::message::{FRAME_BYTES_MAX, RangeAnswer, RangeRequest};
 use tandem_link::{Message, Refusal, RefuseCode, Throttle};
 use tandem_store::Database;
 use tandem_store::repair::{LostRange, RepairError, RepairStep};
@@ -19,6 +19,7 @@ use super::receive::{Failure, connect};
 use super::shared::Shared;
 use super::wire::{WireError, read_frame, write_bytes};
 use crate::base::machine::uptime_ms;
+use crate::earlier;
 use crate::instance::identity::Target;
 use crate::instance::socket::Socket;
 
@@ -168,9 +169,8 @@ async fn fetch(
         settings.secrets.given.insert(0, password);
     }
     let mut socket = connect(shared, source).await?;
-    if introduce(&settings, &mut socket).await?.format <= FORMAT_FORMER {
-        return Err(Refusal::new(RefuseCode::Format, "it runs an earlier release").into());
-    }
+    let version = introduce(&settings, &mut socket).await?.version;
+    earlier::links::check_repairs(version)?;
     let mut buffer = Vec::new();
     request.encode(&mut buffer);
     write_bytes(&mut socket, &buffer, settings.timeout).await?;

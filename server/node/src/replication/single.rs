@@ -2,7 +2,7 @@
 //! data set and its members. Duplications and moves of partitions bring their own.
 
 use super::accept::read_receiver;
-use super::downstream::{Downstream, admit_release};
+use super::downstream::Downstream;
 use super::handshake::{Adoption, Agreed, hello};
 use super::pieces::SentPiece;
 use super::receive::pull;
@@ -11,14 +11,15 @@ use super::shared::{Settings, Shared};
 use super::upstream::{LinkSpec, Upstream};
 use super::wire::{read_frame, write_message};
 use crate::base::machine::now;
+use crate::earlier;
 use crate::instance::identity::Target;
 use anyhow::{Result, bail};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
+use tandem_link::message::{FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
 use tandem_link::source::Receiver;
-use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Welcome};
+use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Version, Welcome};
 use tandem_proto::status::LinkKind;
 use tokio::io::DuplexStream;
 use tokio::task::{JoinSet, block_in_place};
@@ -79,7 +80,7 @@ pub(crate) async fn send(
     };
     let run = run_of(shared, hello.databases.first().map(|it| it.number));
     let mut answer = block_in_place(|| answer(&hello))?;
-    let admitted = block_in_place(|| admit_release(store, &hello));
+    let admitted = block_in_place(|| earlier::links::admit_receiver(store, hello.version));
     if let Err(refusal) = &admitted {
         answer.verdict = Verdict::Refused(refusal.clone());
     }
@@ -128,7 +129,7 @@ pub(crate) async fn receive(
     let mut hello = hello(
         shared,
         &settings,
-        FORMAT,
+        Version::CURRENT,
         LinkKind::Peer,
         false,
         *requested,

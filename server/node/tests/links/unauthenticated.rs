@@ -3,9 +3,9 @@
 use crate::support::{Node, Setup, converged, let_in, listen, read_message, send, until};
 use std::net::Ipv4Addr;
 use tandem_config::{Config, LINK_PORT_OFFSET, Secret};
-use tandem_link::message::{FORMAT, FORMAT_FORMER, WelcomeDatabase};
+use tandem_link::message::{FORMAT, WelcomeDatabase};
 use tandem_link::proof::Greeting;
-use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Welcome};
+use tandem_link::{Hello, HelloDatabase, Message, Refusal, RefuseCode, Verdict, Version, Welcome};
 use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
 use tandem_node::instance::identity::StoredRole;
 use tandem_proto::status::LinkKind;
@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 /// A hello of the former release, which carries its password.
 pub(crate) fn hello(password: &str) -> Hello {
     Hello {
-        format: FORMAT_FORMER,
+        version: Version::OLDEST,
         kind: LinkKind::Replica,
         cluster_id: "f".repeat(40),
         cluster_agreed: false,
@@ -32,12 +32,7 @@ pub(crate) fn hello(password: &str) -> Hello {
         port: 1,
         password: password.into(),
         databases: Vec::new(),
-        can_vote: false,
-        knows_swaps: false,
-        answers_audits: false,
-        knows_module_types: false,
         compares: false,
-        resumes: false,
     }
 }
 
@@ -206,8 +201,8 @@ async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_s
         send(&mut socket, &Message::Refuse(refusal)).await;
     };
     assert_eq!(
-        (hello.format, &hello.password[..]),
-        (FORMAT_FORMER, &b"right"[..])
+        (hello.version, &hello.password[..]),
+        (Version::OLDEST, &b"right"[..])
     );
     node.instance.config.write().link_secret = Secret::new("of the links");
     drop(socket);

@@ -1,10 +1,11 @@
 use super::*;
+use crate::earlier::Version;
 use crate::message::{FullMode, WelcomeDatabase};
 use tandem_merge::{History, Origin, OriginIndex, Origins, Row, VersionVector};
 
 fn hello(kind: LinkKind) -> Hello {
     Hello {
-        format: FORMAT,
+        version: Version::CURRENT,
         kind,
         cluster_id: "bbb".to_owned(),
         cluster_agreed: false,
@@ -19,12 +20,7 @@ fn hello(kind: LinkKind) -> Hello {
         port: 7002,
         password: Vec::new(),
         databases: Vec::new(),
-        can_vote: false,
-        knows_swaps: false,
-        answers_audits: false,
-        knows_module_types: false,
         compares: false,
-        resumes: false,
     }
 }
 
@@ -54,10 +50,10 @@ fn code(hello: &Hello, local: &Local<'_>) -> Option<RefuseCode> {
 #[test]
 fn this_and_the_former_release_are_understood_and_no_other() {
     let with = |format| Hello {
-        format,
+        version: Version::latest_in(format),
         ..hello(LinkKind::Peer)
     };
-    for spoken in [FORMAT_FORMER, FORMAT] {
+    for spoken in [Version::OLDEST.format(), FORMAT] {
         assert_eq!(code(&with(spoken), &local()), None, "{spoken}");
     }
     for other in [0, FORMAT + 1] {

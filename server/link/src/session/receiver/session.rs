@@ -7,9 +7,9 @@ use super::incoming::{Incoming, Resync, Switched};
 use super::reason::Reason;
 use super::voting::{self, Voting};
 use crate::clock::Now;
+use crate::earlier::Version;
 use crate::message::{
-    FORMAT_FORMER, Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome,
-    WelcomeDatabase,
+    Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
 use crate::session::endpoint::Endpoint;
 use crate::session::host::Host;
@@ -80,7 +80,8 @@ impl ReceiverSession {
         (hello, welcome): (&Hello, &Welcome),
         now: Now,
     ) -> Result<Self, ReceiveError> {
-        let has_reservation = hello.kind != LinkKind::Handover && hello.format > FORMAT_FORMER;
+        let has_reservation =
+            hello.kind != LinkKind::Handover && hello.version >= Version::RESERVATIONS;
         let quorum = &endpoint.quorum;
         let mut tenure = quorum.tenure();
         let mut voting = None;

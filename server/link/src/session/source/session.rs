@@ -6,6 +6,7 @@ use super::pulse::Pulse;
 use super::receiver::{DatabaseProgress, Receiver};
 use super::settings::SourceSettings;
 use crate::clock::Now;
+use crate::earlier::Version;
 use crate::message::WelcomeDatabase;
 use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
@@ -94,7 +95,7 @@ impl SourceSession {
             behind: Vec::new(),
         };
         let is_early = hello.kind == LinkKind::Replica
-            && hello.can_vote
+            && hello.version >= Version::QUORUM
             && matches!(welcome.lead, Lead::Unknown | Lead::Member);
         if welcome
             .databases
@@ -273,7 +274,8 @@ impl SourceSession {
     pub fn pulse(&mut self, now: Now, out: &mut Vec<u8>) -> Result<Option<u64>, FeedError> {
         let quorum = &self.endpoint.quorum;
         let Some(pulse) = &mut self.pulse else {
-            let could_follow = self.hello.can_vote && self.hello.kind == LinkKind::Replica;
+            let could_follow =
+                self.hello.version >= Version::QUORUM && self.hello.kind == LinkKind::Replica;
             let is_over = could_follow && quorum.is_member() && quorum.leading().is_some();
             return if is_over {
                 Err(FeedError::TermOver)

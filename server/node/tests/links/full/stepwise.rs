@@ -3,14 +3,12 @@
 use std::io;
 use std::sync::Arc;
 
-use tandem_link::message::{
-    FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, HelloDatabase, Lead, frame_length,
-};
+use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, HelloDatabase, Lead, frame_length};
 use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases, scan_inline};
 use tandem_link::{
     Endpoint, FullMode, Hello, Host, Message, Now, ReceiverSession, ReservationTable,
-    SourceSession, Welcome,
+    SourceSession, Version, Welcome,
 };
 use tandem_proto::status::LinkKind;
 use tandem_store::Store;
@@ -94,9 +92,8 @@ impl Pair {
         let store = &self.primary.instance.store;
         let endpoint = &self.endpoint;
         let hello = Arc::new(Hello {
-            format: FORMAT,
+            version: Version::CURRENT,
             compares: true,
-            resumes: true,
             databases,
             ..crate::unauthenticated::hello("")
         });

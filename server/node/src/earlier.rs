@@ -1,0 +1,5 @@
+//! Support for earlier releases: their links, their files and their names of metrics.
+
+pub(crate) mod files;
+pub(crate) mod links;
+pub(crate) mod metrics;
