@@ -11,6 +11,7 @@ mod cluster;
 mod compare;
 mod copy;
 mod crds;
+mod earlier;
 mod eviction;
 mod exchange;
 mod export;

@@ -15,7 +15,7 @@
 //! has the positions before and after its records, which is all that connects a chunk with a backup or another chunk.
 //! So the chunks of two archivers may overlap, and a missing one shows as a gap.
 
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
@@ -30,6 +30,7 @@ use tandem_operator_core::system::clock::unix_ms;
 use super::archive::{Base, Manifest};
 use super::masters::Masters;
 use super::store::{Damaged, Store, pack};
+use crate::earlier::FlatFolder;
 
 /// Number of chunks that are fetched at once.
 const FETCHED_MAX: usize = 8;
@@ -136,8 +137,7 @@ pub(super) struct Log<'s> {
     store: &'s Store,
     data_set: String,
     page: RefCell<Rc<Page>>,
-    /// Time from which there are no chunks of earlier releases.
-    flat_end_ms: Cell<u64>,
+    flat: FlatFolder,
 }
 
 impl<'s> Log<'s> {
@@ -147,7 +147,7 @@ impl<'s> Log<'s> {
             // That of a sharded cluster has an address.
             data_set: data_set.replace(['@', '.', ':', '[', ']'], "_"),
             page: RefCell::default(),
-            flat_end_ms: Cell::new(u64::MAX),
+            flat: FlatFolder::default(),
         }
     }
 
@@ -223,7 +223,7 @@ impl<'s> Log<'s> {
         for is_flat in [true, false] {
             let prefix = format!("log/{}{}", self.data_set, if is_flat { '/' } else { '.' });
             let (mut after, mut last_ms) = (self.start_of_key(from_ms, is_flat), None);
-            let mut has_more = !is_flat || from_ms < self.flat_end_ms.get();
+            let mut has_more = !is_flat || self.flat.may_reach(from_ms);
             while has_more && last_ms <= Some(from_ms) {
                 let mut keys;
                 (keys, has_more) = self.store.page(&prefix, &after).await?;
@@ -239,8 +239,7 @@ impl<'s> Log<'s> {
             if has_more {
                 page.end_ms = page.end_ms.min(last_ms.unwrap_or(u64::MAX));
             } else if is_flat {
-                self.flat_end_ms
-                    .update(|known| known.min(last_ms.map_or(from_ms, |ms| ms + 1)));
+                self.flat.note_end(last_ms.map_or(from_ms, |ms| ms + 1));
             }
         }
         page.names.retain(|name| name.read_ms < page.end_ms);

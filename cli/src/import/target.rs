@@ -2,12 +2,12 @@
 //!
 //! The conflicts between options are checked here, because clap would count a variable as an option.
 
-use std::net::SocketAddr;
-
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, Error, FromArgMatches};
-use tandem_operator_core::instance_client::{Endpoint, Server};
+use tandem_operator_core::instance_client::Endpoint;
+
+use crate::earlier;
 
 /// The destination of the imported keys.
 #[derive(Debug)]
@@ -49,8 +49,7 @@ impl FromArgMatches for Target {
             if is_given("server") {
                 return Err(conflict("--server cannot be used with --host or --port"));
             }
-            let host = options.host.as_deref().unwrap_or("127.0.0.1");
-            endpoint.server = server_at(host, options.port.unwrap_or(6379))?;
+            endpoint.server = earlier::server_at(options.host.as_deref(), options.port)?;
         }
         // With the name of the user, a server that needs no password accepts any.
         endpoint.user.get_or_insert_with(|| "default".to_owned());
@@ -78,12 +77,4 @@ fn ignore_empty_variable(option: Arg) -> Arg {
         Some(value) if value.is_empty() => option.env(None),
         _ => option,
     }
-}
-
-fn server_at(host: &str, port: u16) -> Result<Server, Error> {
-    let address = match host.parse() {
-        Ok(ip) => SocketAddr::new(ip, port).to_string(),
-        Err(_) => format!("{host}:{port}"),
-    };
-    Server::parse(&address).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))
 }

@@ -18,6 +18,8 @@ use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
 use tokio::time::timeout;
 
+use crate::earlier;
+
 pub use access::{
     AUTHORITIES_KEY, Access, CERTIFICATE_KEY, Identity, IdentityError, PRIVATE_KEY_KEY,
 };
@@ -259,22 +261,15 @@ impl InstanceClient {
         self.run(AdminCommand::Disconnect).await
     }
 
-    /// Replaces the peers. A single one is sent as `TANDEM PEER`, because older releases do not know `PEERS`.
+    /// Replaces the peers.
     pub async fn set_peers(&mut self, peers: &[(Address, u32)]) -> Result<(), Error> {
-        let command = if let [(address, server_id)] = peers {
-            AdminCommand::Peer {
-                address: address.clone(),
-                server_id: *server_id,
-            }
-        } else {
-            let peer = |(target, server_id)| Peer {
-                target,
-                server_id,
-                password: None,
-            };
-            AdminCommand::Peers(peers.iter().cloned().map(peer).collect())
+        let peer = |(target, server_id)| Peer {
+            target,
+            server_id,
+            password: None,
         };
-        self.run(command).await
+        let peers = peers.iter().cloned().map(peer).collect();
+        self.run(earlier::peers_command(peers)).await
     }
 
     /// Sends [`AdminCommand::Remove`] without `FORCE`.

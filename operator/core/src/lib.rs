@@ -19,6 +19,7 @@
 
 pub mod act;
 mod duplicate;
+mod earlier;
 pub mod error;
 pub mod instance_client;
 pub mod journal;

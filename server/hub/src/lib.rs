@@ -13,6 +13,7 @@ pub mod config;
 
 mod commands;
 mod consensus;
+mod earlier;
 mod info;
 mod listen;
 mod node;

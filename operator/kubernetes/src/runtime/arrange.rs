@@ -18,6 +18,7 @@ use tandem_plan::suffix::SUFFIX_RW;
 use super::specification::Specification;
 use crate::cache::slim;
 use crate::desired::{Desired, request_annotation};
+use crate::earlier;
 use crate::names::{
     self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, instance_of_volume,
     pod_selector, slot_labels,
@@ -72,7 +73,7 @@ impl Repair {
 }
 
 /// Returns patches for Services with a wrong selector. Those with several targets select by labels. The port of
-/// `-rw` changes in the same patch, because a pod of an earlier release has only the ordinary one.
+/// `-rw` changes in the same patch, because it can differ between pods.
 pub(crate) fn services(
     desired: &Desired,
     targets: &Services,
@@ -89,7 +90,7 @@ pub(crate) fn services(
         {
             selected["ports"] = ports.clone();
             if let Some(target) = selected.pointer_mut(TARGET_PORT) {
-                *target = port.map_or(json!("redis"), |port| json!(port));
+                *target = port.map_or_else(earlier::rw_target_port, |port| json!(port));
             }
         }
         let change = content(&selected, spec.as_ref(), false)?;

@@ -27,6 +27,7 @@ use super::certificate::Certificate;
 use super::secret::{self, Replacement, SecretValue};
 use crate::cache::store::Key;
 use crate::desired::Desired;
+use crate::earlier;
 use crate::error::Error;
 use crate::objects::{self, LINK_SECRET_KEY};
 use crate::patch::is_merged;
@@ -181,9 +182,7 @@ impl Passwords {
                 announcer.event(&Event::new(Reason::PasswordChanging, line));
             }
         }
-        // Servers of earlier releases treat a trailing newline as part of the password.
-        let verbatim = value.filter(|value| !self.known.contains(value));
-        runtime.set_passwords(self.known.iter().cloned().chain(verbatim).collect());
+        runtime.set_passwords(earlier::passwords_to_try(&self.known, value));
         Ok(())
     }
 
