@@ -8,7 +8,15 @@
 //! - A [`Native`] returns its error, which is raised after its frame has ended.
 //!
 //! A [`Value`] borrows a slot of the stack. Each method of a [`Stack`] pops only what was pushed while it ran, and
-//! lends such values only to a closure, so no value outlives its slot.
+//! lends such values only to a closure, so no value outlives its slot. It finds them by counting, which is why
+//! `Push` is an unsafe trait. Other modules describe their tables with [`Contents`].
+//!
+//! Lua also raises an error if a table is rearranged during a traversal. So the two ways to change an existing table,
+//! [`Lua::call`] and [`Lua::set_fields`], borrow the interpreter exclusively. Code that holds a [`Stack`] or a
+//! [`Table`] can reach neither.
+//!
+//! These rules cover what Rust code can do. `sandbox.lua` keeps scripts from the faults of Lua's own library, such as
+//! loading bytecode.
 
 #![expect(unsafe_code, reason = "Lua is a C library")]
 
@@ -19,15 +27,16 @@ mod native;
 mod stack;
 mod value;
 
-pub(crate) use code::Kept;
+pub(crate) use code::{Kept, Outcome};
 pub(crate) use error::{Error, Result, check_size};
 pub(crate) use native::{Call, Native};
-pub(crate) use stack::{Push, Stack};
-pub(crate) use value::{Table, Value};
+pub(crate) use stack::Stack;
+pub(crate) use value::{Contents, NewTable, Table, Value};
 
 use crate::state::State;
 use heap::Heap;
 use mlua_sys as ffi;
+use stack::Push;
 use std::ptr::NonNull;
 use std::rc::Rc;
 
@@ -65,6 +74,12 @@ impl Lua {
                 ffi::lua_call(thread.as_ptr(), 0, 0);
             }
         }
+        // Only `newproxy` can create a finalizer, which would run Lua code within any allocation.
+        // SAFETY: the stack is empty, and the globals have no metatable yet.
+        unsafe {
+            ffi::lua_pushnil(thread.as_ptr());
+            ffi::lua_setfield(thread.as_ptr(), ffi::LUA_GLOBALSINDEX, c"newproxy".as_ptr());
+        }
         let mut lua = Self { thread, heap };
         lua.enter(|stack| {
             let mut messages = UNPROTECTED_MESSAGES.into_iter();
@@ -78,6 +93,44 @@ impl Lua {
         // SAFETY: no other `Stack` of this thread exists, and the thread has `LUA_MINSTACK` free slots.
         let stack = unsafe { Stack::new(self.thread.as_ptr(), &self.heap) };
         stack.scope(|| work(&stack))
+    }
+
+    /// Calls a function with the arguments that `push_arguments` pushes, and lends its outcome to `read`. `handler`
+    /// converts an error where it is raised.
+    pub(crate) fn call<T>(
+        &mut self,
+        handler: Option<&Kept>,
+        function: &Kept,
+        push_arguments: impl FnOnce(&Stack<'_>) -> Result,
+        read: impl FnOnce(&Stack<'_>, Outcome<'_>) -> Result<T>,
+    ) -> Result<T> {
+        self.enter(|stack| {
+            // SAFETY: the stack is new, so nothing else refers to it. It is emptied after `read`.
+            let outcome = unsafe { stack.call(handler, function, push_arguments) }?;
+            read(stack, outcome)
+        })
+    }
+
+    /// Sets a few fields, without checking the memory limit for the table. Stops at the first error.
+    pub(crate) fn set_fields<const COUNT: usize>(
+        &mut self,
+        table: &Kept,
+        fields: [(&'static str, impl Push); COUNT],
+    ) -> Result {
+        self.enter(|stack| {
+            stack.push(table)?;
+            let index = stack.top.get();
+            // SAFETY: the value is not used after this statement.
+            unsafe { stack.value(index) }.to_table()?;
+            for (name, value) in fields {
+                stack.push(name)?;
+                stack.push(value)?;
+                // SAFETY: a string is a valid key. The stack is new, so no table is being traversed.
+                unsafe { ffi::lua_rawset(stack.thread, index) };
+                stack.top.set(index);
+            }
+            Ok(())
+        })
     }
 
     /// Makes Lua code check now and then whether it must stop. This also lets it run again after it was stopped.
@@ -104,3 +157,6 @@ impl Drop for Lua {
         unsafe { ffi::lua_close(self.thread.as_ptr()) };
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -80,7 +80,7 @@ impl Machine {
 
     fn open(state: Rc<State>) -> lua::Result<Self> {
         let mut lua = Lua::new(Rc::clone(&state))?;
-        let sandbox = lua.enter(Sandbox::build)?;
+        let sandbox = Sandbox::build(&mut lua)?;
         lua.poll_regularly();
         Ok(Self {
             runner: Runner {
@@ -208,14 +208,14 @@ impl Machine {
         } = &mut self.runner;
         let body = lua.enter(|stack| stack.compile(code(text), c"@user_function"));
         let body = body.map_err(|error| LibraryError::Compile(error.to_string()))?;
-        let mut ran = lua.enter(|stack| sandbox.begin_loading(stack, &body));
+        let mut ran = sandbox.begin_loading(lua, &body);
         lua.enter(|stack| stack.release(body));
         if state.is_stopped.replace(false) {
             ran = Err(lua::Error::new("ERR FUNCTION LOAD timeout"));
         }
         lua.poll_regularly();
         let mut callbacks = BTreeMap::new();
-        let functions = lua.enter(|stack| sandbox.end_loading(stack, &mut callbacks));
+        let functions = sandbox.end_loading(lua, &mut callbacks);
         library.functions = match ran.and(functions) {
             Ok(functions) if functions.is_empty() => return Err(LibraryError::NoFunctions),
             Ok(functions) => functions,
@@ -254,9 +254,7 @@ impl Runner {
         let start = reply.written().len();
         state.protocol.set(Protocol::Resp2);
         state.json.set(JsonSettings::default());
-        let ran = call::with_host(host, || {
-            lua.enter(|stack| sandbox.run(stack, entry, inputs, reply))
-        });
+        let ran = call::with_host(host, || sandbox.run(lua, entry, inputs, reply));
         for (level, line) in state.log.take() {
             host.log(level, &line);
         }

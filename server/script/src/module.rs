@@ -5,7 +5,7 @@ pub(crate) mod cjson;
 pub(crate) mod cmsgpack;
 pub(crate) mod structure;
 
-use crate::lua::{Native, Push, Result, Stack, Value};
+use crate::lua::{Contents, Native, NewTable, Result, Value};
 
 /// A table of functions and constants.
 #[derive(Clone, Copy)]
@@ -15,18 +15,15 @@ pub(crate) struct Module {
 }
 
 /// A constant without a text is `cjson.null`.
-impl Push for Module {
-    fn push_onto(self, stack: &Stack<'_>) -> Result {
-        stack.push_table(0, 0, |table| {
-            for function in self.functions.iter().copied().flatten() {
-                table.set(function.0, function)?;
-            }
-            self.constants.iter().try_for_each(|(name, text)| {
-                table.set(
-                    *name,
-                    text.map_or(Value::Null, |text| Value::String(text.as_bytes())),
-                )
-            })
-        })
+impl Contents for Module {
+    fn fill(self, table: &mut NewTable<'_>) -> Result {
+        for function in self.functions.iter().copied().flatten() {
+            table.set(function.0, function)?;
+        }
+        for (name, text) in self.constants {
+            let value = text.map_or(Value::Null, |text| Value::String(text.as_bytes()));
+            table.set(*name, value)?;
+        }
+        Ok(())
     }
 }

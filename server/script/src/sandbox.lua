@@ -15,7 +15,7 @@ local concat, insert, floor = table.concat, table.insert, math.floor
 
 -- Files and processes stay unreachable, even if a script obtains this table.
 lua.os = { clock = lua.os.clock }
-for _, name in next, { 'dofile', 'loadfile', 'print', 'io', 'debug', 'package', 'require', 'module', 'newproxy' } do
+for _, name in next, { 'dofile', 'loadfile', 'print', 'io', 'debug', 'package', 'require', 'module' } do
   lua[name] = nil
 end
 

@@ -11,10 +11,15 @@ const BINARY_MARK: u8 = 0x1B;
 /// Most stack frames that are searched for a caller.
 const LEVELS_MAX: c_int = 20;
 
-/// A value that is safe from the collector until [`Stack::release`], or the end of its interpreter.
+/// The first result of a function, or its error.
+pub(crate) type Outcome<'s> = std::result::Result<Value<'s>, Value<'s>>;
+
+/// A value that is safe from the collector until [`Stack::release`], or the end of its interpreter. In another
+/// interpreter it stands for an arbitrary value, so unsafe code assumes nothing about its type.
 pub(crate) struct Kept(c_int);
 
-impl Push for &Kept {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for &Kept {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
         // SAFETY: the slot is claimed.
         unsafe { ffi::lua_rawgeti_(stack.claim_slot()?, ffi::LUA_REGISTRYINDEX, self.0) };
@@ -55,23 +60,33 @@ impl Stack<'_> {
             return Err(Error::new("attempt to load a binary chunk (mode is 't')"));
         }
         self.scope(|| {
-            self.load(source, name)?;
+            // SAFETY: this is not bytecode.
+            unsafe { self.load(source, name) }?;
             let mut compiled = Vec::<u8>::new();
             // SAFETY: a function is on top, and `append` takes a `Vec<u8>`.
             unsafe { ffi::lua_dump_(self.thread, append, (&raw mut compiled).cast()) };
             if let Some(changed) = crate::calls::keep_callers(compiled) {
-                self.load(&changed, name)?;
+                // SAFETY: this is the compiler's output. A call is valid wherever a tail call is.
+                unsafe { self.load(&changed, name) }?;
             }
             // SAFETY: the function stays on top.
             self.keep(unsafe { self.value(self.top.get()) })
         })
     }
 
-    fn load(&self, code: &[u8], name: &CStr) -> Result {
-        let (thread, start) = (self.claim_slot()?, code.as_ptr().cast());
+    /// Pushes the function of a chunk.
+    ///
+    /// # Safety
+    /// Bytecode must be valid, because Lua checks it only in part.
+    unsafe fn load(&self, code: &[u8], name: &CStr) -> Result {
+        let start = code.as_ptr().cast();
         // SAFETY: Lua catches its own errors, and pushes the function or a message.
-        let load = || unsafe { ffi::luaL_loadbuffer(thread, start, code.len(), name.as_ptr()) };
-        if self.heap.enforcing(true, load) == 0 {
+        let status = unsafe {
+            let thread = self.claim_slot()?;
+            let load = || ffi::luaL_loadbuffer(thread, start, code.len(), name.as_ptr());
+            self.heap.with_limit(load)
+        };
+        if status == 0 {
             return Ok(());
         }
         // SAFETY: the message is copied at once.
@@ -80,32 +95,34 @@ impl Stack<'_> {
         Err(Error::new(message))
     }
 
-    /// Calls a function with the arguments that `push_arguments` pushes. `handler` converts an error where it is
-    /// raised. Lends the first result or the error to `read`.
-    pub(crate) fn call<T>(
+    /// Calls a function, and leaves its outcome on top.
+    ///
+    /// # Safety
+    /// The function can change any table, and runs natives in frames of their own. So no table may be in a traversal,
+    /// and no native may be able to reach this `Stack`. The outcome must not be used after it is popped.
+    pub(super) unsafe fn call(
         &self,
         handler: Option<&Kept>,
-        function: impl Push,
-        push_arguments: impl FnOnce() -> Result,
-        read: impl FnOnce(std::result::Result<Value<'_>, Value<'_>>) -> Result<T>,
-    ) -> Result<T> {
-        self.scope(|| {
-            let handler = match handler {
-                Some(handler) => self.push(handler).map(|()| self.top.get())?,
-                None => 0,
-            };
-            self.push(function)?;
-            let index = self.top.get();
-            push_arguments()?;
-            let count = self.top.get() - index;
-            // SAFETY: Lua catches all errors. It replaces the function and the arguments, which are not lent.
-            let call = || unsafe { ffi::lua_pcall(self.thread, count, 1, handler) };
-            let is_done = self.heap.enforcing(true, call) == 0;
-            self.top.set(index);
-            // SAFETY: the slot is popped after `read`.
-            let value = unsafe { self.value(index) };
-            read(if is_done { Ok(value) } else { Err(value) })
-        })
+        function: &Kept,
+        push_arguments: impl FnOnce(&Stack<'_>) -> Result,
+    ) -> Result<Outcome<'_>> {
+        let handler = match handler {
+            Some(handler) => self.push(handler).map(|()| self.top.get())?,
+            None => 0,
+        };
+        self.push(function)?;
+        let index = self.top.get();
+        push_arguments(self)?;
+        let count = self.top.get() - index;
+        // SAFETY: Lua catches all errors. It replaces the function and the arguments, which are not lent.
+        let status = unsafe {
+            let call = || ffi::lua_pcall(self.thread, count, 1, handler);
+            self.heap.with_limit(call)
+        };
+        self.top.set(index);
+        // SAFETY: the slot exists, and the caller keeps it.
+        let value = unsafe { self.value(index) };
+        Ok(if status == 0 { Ok(value) } else { Err(value) })
     }
 
     /// Returns the chunk name and the line of the innermost Lua code outside the chunk `skipped`.

@@ -9,7 +9,7 @@ use std::ptr::null_mut;
 use std::rc::Rc;
 
 /// Highest limit. Lua counts in 32 bits, so no string may reach 2 GiB, and no table 2^26 fields.
-const BYTES_MAX: usize = 1 << 30;
+pub(super) const BYTES_MAX: usize = 1 << 30;
 /// Alignment of Lua's largest types, which are pointers and doubles.
 const ALIGNMENT: usize = 8;
 
@@ -53,8 +53,20 @@ impl Heap {
         self.limit.saturating_sub(self.used.get())
     }
 
-    /// Runs `work` with or without enforcing the limit. No error of Lua may leave `work`.
-    pub(super) fn enforcing<T>(&self, is_enforcing: bool, work: impl FnOnce() -> T) -> T {
+    /// Runs `work` while the allocator refuses memory beyond the limit.
+    ///
+    /// # Safety
+    /// A refusal raises an error, so `work` may call only functions of Lua that catch their errors.
+    pub(super) unsafe fn with_limit<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.enforcing(true, work)
+    }
+
+    /// Runs `work` while the allocator refuses nothing.
+    pub(super) fn without_limit<T>(&self, work: impl FnOnce() -> T) -> T {
+        self.enforcing(false, work)
+    }
+
+    fn enforcing<T>(&self, is_enforcing: bool, work: impl FnOnce() -> T) -> T {
         let before = self.is_enforcing.replace(is_enforcing);
         let result = work();
         self.is_enforcing.set(before);

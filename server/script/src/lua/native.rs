@@ -125,11 +125,12 @@ impl Call<'_> {
     }
 }
 
-impl Push for &'static Native {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for &'static Native {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
-        let thread = stack.claim_slot()?;
         // SAFETY: the slot is claimed. The closure replaces its upvalue, which `run` only reads.
         unsafe {
+            let thread = stack.claim_slot()?;
             ffi::lua_pushlightuserdata(thread, std::ptr::from_ref(self).cast_mut().cast());
             ffi::lua_pushcclosure(thread, enter, 1);
         }
@@ -158,7 +159,7 @@ unsafe extern "C" fn run(thread: *mut ffi::lua_State) -> c_int {
         let native = ffi::lua_touserdata(thread, ffi::lua_upvalueindex(1));
         (Heap::of(thread), &*native.cast::<Native>())
     };
-    heap.enforcing(false, || {
+    heap.without_limit(|| {
         // SAFETY: the frame is new.
         let stack = unsafe { Stack::new(thread, heap) };
         let base = stack.top.get();
@@ -169,10 +170,11 @@ unsafe extern "C" fn run(thread: *mut ffi::lua_State) -> c_int {
         let polled = if is_due { call.check_running() } else { Ok(()) };
         let error = match polled.and_then(|()| body(&call)) {
             Ok(()) => return call.stack.top.get() - base,
-            Err(Error::Pushed) => return FAILED,
+            Err(Error::Pushed) if call.stack.top.get() > base => return FAILED,
             Err(error) => error,
         };
-        call.truncate(0);
+        // SAFETY: the body has returned, so nothing is lent.
+        unsafe { call.truncate(0) };
         let message = error.to_string();
         // SAFETY: the stack has room for both parts of the message.
         unsafe {
@@ -207,10 +209,15 @@ pub(super) unsafe fn poll_every(thread: *mut ffi::lua_State, instructions: c_int
 unsafe extern "C-unwind" fn poll(thread: *mut ffi::lua_State, _: *mut ffi::lua_Debug) {
     // SAFETY: a hook has free slots, and this frame has nothing to drop.
     unsafe {
-        if Heap::of(thread).state.check_stop() {
+        if must_stop(Heap::of(thread)) {
             poll_every(thread, 1);
             ffi::lua_pushnil(thread);
             ffi::lua_error(thread);
         }
     }
+}
+
+/// Asks the owner of the interpreter. As in [`run`], a panic ends the process here.
+extern "C" fn must_stop(heap: &Heap) -> bool {
+    heap.state.check_stop()
 }

@@ -1,7 +1,7 @@
 //! The stack through which Rust and Lua exchange values.
 
 use super::error::{Error, Result, check_size};
-use super::heap::Heap;
+use super::heap::{BYTES_MAX, Heap};
 use crate::state::State;
 use mlua_sys as ffi;
 use std::cell::Cell;
@@ -67,24 +67,31 @@ impl<'l> Stack<'l> {
         Ok(())
     }
 
-    /// Runs `work`, and pops what it has pushed.
+    /// Runs `work`, and pops what it has pushed, even after a panic.
     pub(super) fn scope<T>(&self, work: impl FnOnce() -> T) -> T {
-        let top = self.top.get();
-        let result = work();
-        self.truncate(top);
-        result
+        let _scope = Scope {
+            stack: self,
+            top: self.top.get(),
+        };
+        work()
     }
 
-    /// Pops all values above `top`, which must not be lent any more.
-    pub(super) fn truncate(&self, top: c_int) {
+    /// Pops all values above `top`.
+    ///
+    /// # Safety
+    /// The stack must hold at least `top` values, and those above must not be lent any more.
+    pub(super) unsafe fn truncate(&self, top: c_int) {
         // SAFETY: the stack only shrinks.
         unsafe { ffi::lua_settop(self.thread, top) };
         self.top.set(top);
     }
 
     /// Counts a value that the caller pushes next, and returns the thread.
+    ///
+    /// # Safety
+    /// The caller must push that value, or truncate the stack, before anything else uses it.
     #[inline]
-    pub(super) fn claim_slot(&self) -> Result<*mut ffi::lua_State> {
+    pub(super) unsafe fn claim_slot(&self) -> Result<*mut ffi::lua_State> {
         if self.top.get() >= self.room.get() {
             self.grow()?;
         }
@@ -104,21 +111,39 @@ impl<'l> Stack<'l> {
 
     /// Pushes a string without checking the memory limit.
     fn push_text(&self, text: &[u8]) -> Result {
-        let thread = self.claim_slot()?;
         // An empty slice may dangle, which C does not allow.
         let start = if text.is_empty() { &[0] } else { text }.as_ptr();
         // SAFETY: the slot is claimed, and Lua copies the bytes.
-        unsafe { ffi::lua_pushlstring_(thread, start.cast(), text.len()) };
+        unsafe { ffi::lua_pushlstring_(self.claim_slot()?, start.cast(), text.len()) };
         Ok(())
     }
 }
 
-/// A Rust value that becomes exactly one Lua value.
-pub(crate) trait Push {
+/// Restores the height of a stack when it is dropped.
+struct Scope<'s> {
+    stack: &'s Stack<'s>,
+    top: c_int,
+}
+
+impl Drop for Scope<'_> {
+    #[inline]
+    fn drop(&mut self) {
+        // SAFETY: work within a scope pops only its own values, and lends them no longer than it runs.
+        unsafe { self.stack.truncate(self.top) };
+    }
+}
+
+/// A Rust value that becomes one Lua value.
+///
+/// # Safety
+/// If `push_onto` succeeds, the stack must have grown by exactly one value. After an error, it may have grown by any
+/// number. The values below must stay as they are.
+pub(crate) unsafe trait Push {
     fn push_onto(self, stack: &Stack<'_>) -> Result;
 }
 
-impl Push for &[u8] {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for &[u8] {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
         check_size(STRING_HEADER_BYTES + self.len(), stack.bytes_left())?;
         stack.push_text(self)
@@ -126,26 +151,28 @@ impl Push for &[u8] {
 }
 
 /// For names and short messages, which are needed even when the memory limit is reached.
-impl Push for &str {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for &str {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
+        check_size(self.len(), BYTES_MAX)?;
         stack.push_text(self.as_bytes())
     }
 }
 
-impl Push for f64 {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for f64 {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
-        let thread = stack.claim_slot()?;
         // SAFETY: the slot is claimed.
-        unsafe { ffi::lua_pushnumber(thread, self) };
+        unsafe { ffi::lua_pushnumber(stack.claim_slot()?, self) };
         Ok(())
     }
 }
 
-impl Push for bool {
+// SAFETY: it fills the one slot that it claims.
+unsafe impl Push for bool {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
-        let thread = stack.claim_slot()?;
         // SAFETY: the slot is claimed.
-        unsafe { ffi::lua_pushboolean(thread, self.into()) };
+        unsafe { ffi::lua_pushboolean(stack.claim_slot()?, self.into()) };
         Ok(())
     }
 }

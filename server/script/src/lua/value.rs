@@ -31,15 +31,33 @@ pub(crate) struct Slot<'s> {
     index: c_int,
 }
 
-/// A table on the stack. Its metatable is ignored.
+/// A table on the stack, which can only be read. Its metatable is ignored.
 #[derive(Clone, Copy)]
 pub(crate) struct Table<'s>(Slot<'s>);
 
-/// A table that is being filled.
+/// A table that is being filled. Nothing else refers to it, so it cannot be traversed meanwhile.
 pub(crate) struct NewTable<'s> {
-    table: Table<'s>,
+    slot: Slot<'s>,
     count: usize,
     capacity: usize,
+}
+
+/// A Rust value that becomes a table.
+pub(crate) trait Contents {
+    /// Returns the number of array elements for which the table should have room.
+    fn elements(&self) -> usize {
+        0
+    }
+
+    fn fill(self, table: &mut NewTable<'_>) -> Result;
+}
+
+// SAFETY: `push_table` asserts that it leaves only the table.
+unsafe impl<T: Contents> Push for T {
+    fn push_onto(self, stack: &Stack<'_>) -> Result {
+        let elements = self.elements();
+        stack.push_table(elements, 0, |table| self.fill(table))
+    }
 }
 
 impl<'s> Value<'s> {
@@ -75,6 +93,11 @@ impl<'s> Value<'s> {
         }
     }
 
+    /// Like [`Self::as_table`], but fails for any other value.
+    pub(crate) fn to_table(self) -> Result<Table<'s>> {
+        self.as_table().ok_or_else(|| Error::new("table expected"))
+    }
+
     /// Returns a number that is an integer. -0 is none.
     pub(crate) fn as_integer(self) -> Option<i64> {
         let Self::Number(number) = self else {
@@ -85,7 +108,8 @@ impl<'s> Value<'s> {
     }
 }
 
-impl Push for Value<'_> {
+// SAFETY: each arm pushes one value.
+unsafe impl Push for Value<'_> {
     fn push_onto(self, stack: &Stack<'_>) -> Result {
         match self {
             Self::Boolean(value) => return stack.push(value),
@@ -146,19 +170,6 @@ impl Stack<'_> {
         }
     }
 
-    /// Lends the Lua form of a value.
-    pub(crate) fn with<T>(
-        &self,
-        value: impl Push,
-        read: impl FnOnce(Value<'_>) -> Result<T>,
-    ) -> Result<T> {
-        self.scope(|| {
-            self.push(value)?;
-            // SAFETY: the slot is popped after `read`.
-            read(unsafe { self.value(self.top.get()) })
-        })
-    }
-
     /// Pushes a table with room for `elements` in its array and `fields` others, and lets `fill` add to it.
     pub(crate) fn push_table(
         &self,
@@ -172,12 +183,14 @@ impl Stack<'_> {
         check_size(bytes.saturating_add(TABLE_BYTES), self.bytes_left())?;
         // SAFETY: the slot is claimed, and the sizes are below the limit.
         unsafe { ffi::lua_createtable(self.claim_slot()?, elements as c_int, fields as c_int) };
-        let (stack, index) = (self, self.top.get());
+        let index = self.top.get();
         fill(&mut NewTable {
-            table: Table(Slot { stack, index }),
+            slot: Slot { stack: self, index },
             count: 0,
             capacity: elements + fields,
-        })
+        })?;
+        assert_eq!(self.top.get(), index, "only the table");
+        Ok(())
     }
 }
 
@@ -206,13 +219,14 @@ impl Table<'_> {
         })
     }
 
-    /// Lends each key with its value. `read` must not change the table.
+    /// Lends each key with its value.
     pub(crate) fn each(self, mut read: impl FnMut(Value<'_>, Value<'_>) -> Result) -> Result {
         let Slot { stack, index } = self.0;
         stack.scope(|| {
             stack.push(Value::Nil)?;
             let key = stack.top.get();
             // SAFETY: the previous key is on top, and a slot is claimed for the value. Both stay during `read`.
+            // Lua finds that key again: `read` cannot change the table, and the collector does not move its entries.
             unsafe {
                 while ffi::lua_next(stack.claim_slot()?, index) != 0 {
                     read(stack.value(key), stack.value(key + 1))?;
@@ -225,7 +239,8 @@ impl Table<'_> {
 
     /// Returns the number of keys, and the highest one if all are positive integers.
     pub(crate) fn survey(self) -> Result<(i64, Option<i64>)> {
-        let (mut count, mut last) = (0, Some(0));
+        let mut count = 0;
+        let mut last = Some(0);
         self.each(|key, _| {
             let index = key.as_integer().filter(|index| *index > 0);
             last = last.zip(index).map(|(last, index)| index.max(last));
@@ -234,17 +249,34 @@ impl Table<'_> {
         })?;
         Ok((count, last))
     }
+}
 
-    /// Sets one of a few fields, without checking the memory limit for the table.
-    pub(crate) fn set(self, key: impl Push, value: impl Push) -> Result {
-        let stack = self.0.stack;
-        self.store(|| stack.push(key).and_then(|()| stack.push(value)))
+impl NewTable<'_> {
+    /// Adds the value that `push` pushes to the array.
+    #[inline]
+    pub(crate) fn append(&mut self, push: impl FnOnce() -> Result) -> Result {
+        self.count_entry(ELEMENT_BYTES)?;
+        let Slot { stack, index } = self.slot;
+        let top = stack.top.get();
+        push()?;
+        assert_eq!(stack.top.get(), top + 1, "one value");
+        // SAFETY: the slot was pushed here, so it is not lent. The memory limit bounds the count.
+        unsafe { ffi::lua_rawseti_(stack.thread, index, self.count as c_int) };
+        stack.top.set(top);
+        Ok(())
     }
 
-    /// Sets the key and the value that `push_pair` pushes.
+    /// Adds a value to the array.
     #[inline]
-    fn store(self, push_pair: impl FnOnce() -> Result) -> Result {
-        let Slot { stack, index } = self.0;
+    pub(crate) fn push(&mut self, value: impl Push) -> Result {
+        let stack = self.slot.stack;
+        self.append(|| stack.push(value))
+    }
+
+    /// Adds the key and the value that `push_pair` pushes.
+    pub(crate) fn insert(&mut self, push_pair: impl FnOnce() -> Result) -> Result {
+        self.count_entry(FIELD_BYTES)?;
+        let Slot { stack, index } = self.slot;
         let top = stack.top.get();
         push_pair()?;
         assert_eq!(stack.top.get(), top + 2, "a key and a value");
@@ -259,39 +291,20 @@ impl Table<'_> {
         stack.top.set(top);
         Ok(())
     }
-}
-
-impl NewTable<'_> {
-    /// Adds the value that `push` pushes to the array.
-    #[inline]
-    pub(crate) fn append(&mut self, push: impl FnOnce() -> Result) -> Result {
-        self.count_entry(ELEMENT_BYTES)?;
-        let Slot { stack, index } = self.table.0;
-        let top = stack.top.get();
-        push()?;
-        assert_eq!(stack.top.get(), top + 1, "one value");
-        // SAFETY: the slot was pushed here, so it is not lent. The memory limit bounds the count.
-        unsafe { ffi::lua_rawseti_(stack.thread, index, self.count as c_int) };
-        stack.top.set(top);
-        Ok(())
-    }
-
-    /// Adds the key and the value that `push_pair` pushes.
-    pub(crate) fn insert(&mut self, push_pair: impl FnOnce() -> Result) -> Result {
-        self.count_entry(FIELD_BYTES)?;
-        self.table.store(push_pair)
-    }
 
     pub(crate) fn set(&mut self, key: impl Push, value: impl Push) -> Result {
-        self.count_entry(FIELD_BYTES)?;
-        self.table.set(key, value)
+        let stack = self.slot.stack;
+        self.insert(|| {
+            stack.push(key)?;
+            stack.push(value)
+        })
     }
 
     /// Counts a new entry. Fails if the table would double, and the memory for that is not left.
     fn count_entry(&mut self, bytes: usize) -> Result {
         if self.count >= self.capacity {
             self.capacity = (self.count + 1).next_power_of_two();
-            check_size(self.capacity * bytes, self.table.0.stack.bytes_left())?;
+            check_size(self.capacity * bytes, self.slot.stack.bytes_left())?;
         }
         self.count += 1;
         Ok(())

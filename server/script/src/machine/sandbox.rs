@@ -2,7 +2,9 @@
 
 use super::native::{self, SANDBOX, read_flags};
 use crate::library::Function;
-use crate::lua::{Error, Kept, Push, Result, Stack, Table, Value, check_size};
+use crate::lua::{
+    Contents, Error, Kept, Lua, NewTable, Outcome, Result, Stack, Table, Value, check_size,
+};
 use crate::number::general;
 use crate::reply::{self, FIELDS};
 use std::collections::BTreeMap;
@@ -37,14 +39,17 @@ pub(super) struct Sandbox {
 }
 
 impl Sandbox {
-    pub(super) fn build(stack: &Stack<'_>) -> Result<Self> {
-        // Each table of a result is asked for these. Strings that exist are not allocated again.
-        FIELDS
-            .into_iter()
-            .try_for_each(|name| stack.keep(name).map(drop))?;
-        let code = stack.compile(include_bytes!("../sandbox.lua"), SANDBOX)?;
-        let read = |built: Table<'_>| {
-            built.get("shown", |shown| stack.set_globals(table_of(shown)?))?;
+    pub(super) fn build(lua: &mut Lua) -> Result<Self> {
+        let code = lua.enter(|stack| {
+            // Each table of a result is asked for these. Strings that exist are not allocated again.
+            for name in FIELDS {
+                stack.keep(name)?;
+            }
+            stack.compile(include_bytes!("../sandbox.lua"), SANDBOX)
+        })?;
+        let sandbox = lua.call(None, &code, native::push, |stack, outcome| {
+            let built = outcome.map_err(error_of)?.to_table()?;
+            built.get("shown", |shown| stack.set_globals(shown.to_table()?))?;
             let keep = |name: &str| built.get(name, |value| stack.keep(value));
             Ok(Self {
                 globals: keep("globals")?,
@@ -52,79 +57,74 @@ impl Sandbox {
                 begin_loading: keep("begin_loading")?,
                 end_loading: keep("end_loading")?,
             })
-        };
-        let sandbox = stack.call(
-            None,
-            &code,
-            || native::push(stack),
-            |built| read(table_of(built.map_err(error_of)?)?),
-        );
-        stack.release(code);
+        });
+        lua.enter(|stack| stack.release(code));
         sandbox
     }
 
     /// Runs a script or a function, and writes its result or its error.
     pub(super) fn run(
         &self,
-        stack: &Stack<'_>,
+        lua: &mut Lua,
         entry: Entry<'_>,
         inputs: Inputs<'_>,
         reply: &mut Reply<'_>,
     ) -> Result {
-        let (keys, arguments) = (List(inputs.keys), List(inputs.arguments));
-        let mut call = |push_arguments: &dyn Fn() -> Result| {
-            stack.call(
-                Some(&self.locate),
-                entry.body,
-                push_arguments,
-                |ran| match ran {
-                    Ok(result) => reply::write_result(stack, result, reply),
-                    Err(error) => describe(error, entry.name).map(|text| reply.error(&text)),
-                },
-            )
+        let keys = List(inputs.keys);
+        let arguments = List(inputs.arguments);
+        let write = |stack: &Stack<'_>, outcome: Outcome<'_>| match outcome {
+            Ok(result) => reply::write_result(stack, result, reply),
+            Err(error) => describe(error, entry.name).map(|text| reply.error(&text)),
         };
         if entry.is_function {
-            return call(&|| stack.push(keys).and_then(|()| stack.push(arguments)));
+            let push_inputs = |stack: &Stack<'_>| {
+                stack.push(keys)?;
+                stack.push(arguments)
+            };
+            return lua.call(Some(&self.locate), entry.body, push_inputs, write);
         }
-        stack.with(&self.globals, |globals| {
-            let globals = table_of(globals)?;
-            let set = globals
-                .set("KEYS", keys)
-                .and_then(|()| globals.set("ARGV", arguments));
-            let ran = set.and_then(|()| call(&|| Ok(())));
-            globals.set("KEYS", Value::Nil)?;
-            globals.set("ARGV", Value::Nil)?;
-            ran
-        })
+        let set = lua.set_fields(&self.globals, [("KEYS", keys), ("ARGV", arguments)]);
+        let ran = set.and_then(|()| lua.call(Some(&self.locate), entry.body, |_| Ok(()), write));
+        lua.set_fields(&self.globals, [("KEYS", Value::Nil), ("ARGV", Value::Nil)])?;
+        ran
     }
 
     /// Runs the code of a library. [`Self::end_loading`] must follow, even after an error.
-    pub(super) fn begin_loading(&self, stack: &Stack<'_>, body: &Kept) -> Result {
-        [&self.begin_loading, body]
-            .into_iter()
-            .try_for_each(|function| {
-                stack.call(
-                    Some(&self.locate),
-                    function,
-                    || Ok(()),
-                    |ran| ran.map(drop).map_err(error_of),
-                )
-            })
+    pub(super) fn begin_loading(&self, lua: &mut Lua, body: &Kept) -> Result {
+        let check = |_: &Stack<'_>, outcome: Outcome<'_>| outcome.map(drop).map_err(error_of);
+        lua.call(Some(&self.locate), &self.begin_loading, |_| Ok(()), check)?;
+        lua.call(Some(&self.locate), body, |_| Ok(()), check)
     }
 
     /// Returns the functions that the library has registered. Their callbacks are added to `callbacks`.
     pub(super) fn end_loading(
         &self,
-        stack: &Stack<'_>,
+        lua: &mut Lua,
         callbacks: &mut BTreeMap<String, Kept>,
     ) -> Result<Vec<Function>> {
-        let (mut functions, mut copied_bytes) = (Vec::new(), 0);
-        let mut read = |entry: Table<'_>| {
+        let read = |stack: &Stack<'_>, outcome: Outcome<'_>| {
+            let registered = outcome.map_err(error_of)?.to_table()?;
+            read_functions(stack, registered, callbacks)
+        };
+        lua.call(None, &self.end_loading, |_| Ok(()), read)
+    }
+}
+
+fn read_functions(
+    stack: &Stack<'_>,
+    registered: Table<'_>,
+    callbacks: &mut BTreeMap<String, Kept>,
+) -> Result<Vec<Function>> {
+    let mut functions = Vec::new();
+    let mut copied_bytes = 0;
+    for index in 1..=registered.len() {
+        registered.get(index as f64, |entry| {
+            let entry = entry.to_table()?;
             let function = Function {
                 name: text_of(entry, "name")?.unwrap_or_default(),
                 description: text_of(entry, "description")?,
                 flags: entry
-                    .get("flags", |flags| read_flags(table_of(flags)?))?
+                    .get("flags", |flags| read_flags(flags.to_table()?))?
                     .unwrap_or_default(),
             };
             copied_bytes += function.description.as_ref().map_or(0, String::len);
@@ -133,38 +133,23 @@ impl Sandbox {
             callbacks.insert(function.name.clone(), callback);
             functions.push(function);
             Ok(())
-        };
-        stack.call(
-            None,
-            &self.end_loading,
-            || Ok(()),
-            |registered| {
-                let registered = table_of(registered.map_err(error_of)?)?;
-                (1..=registered.len()).try_for_each(|index| {
-                    registered.get(index as f64, |entry| read(table_of(entry)?))
-                })
-            },
-        )?;
-        Ok(functions)
+        })?;
     }
+    Ok(functions)
 }
 
 /// An array of strings.
 #[derive(Clone, Copy)]
 struct List<'a>(&'a [&'a [u8]]);
 
-impl Push for List<'_> {
-    fn push_onto(self, stack: &Stack<'_>) -> Result {
-        stack.push_table(self.0.len(), 0, |table| {
-            self.0
-                .iter()
-                .try_for_each(|word| table.append(|| stack.push(*word)))
-        })
+impl Contents for List<'_> {
+    fn elements(&self) -> usize {
+        self.0.len()
     }
-}
 
-fn table_of(value: Value<'_>) -> Result<Table<'_>> {
-    value.as_table().ok_or_else(|| Error::new("table expected"))
+    fn fill(self, table: &mut NewTable<'_>) -> Result {
+        self.0.iter().try_for_each(|word| table.push(*word))
+    }
 }
 
 fn text_of(table: Table<'_>, field: &str) -> Result<Option<String>> {
