@@ -47,3 +47,14 @@ fn saved_inputs_reveal_no_fault() {
     let directories = corpus.read_dir().unwrap().count();
     assert_eq!(replayed, directories, "a directory belongs to no target");
 }
+
+#[test]
+fn rewritten_tail_calls_change_no_result_of_a_random_script() {
+    let target = TARGETS.iter().find(|target| target.name == "calls");
+    let target = target.expect("a target");
+    for seed in 0..500 {
+        let mut random = fastrand::Rng::with_seed(seed);
+        let letters: String = (0..40).map(|_| random.lowercase()).collect();
+        assert!(target.run(letters.as_bytes()), "{letters}");
+    }
+}

@@ -10,6 +10,7 @@
 //! function = source | two ints | four bytes | code | constants | functions | lines | variables | upvalues
 //! ```
 
+const REGISTERS: usize = 256;
 const HEADER_BYTES: usize = 12;
 const INT_BYTES: usize = 4;
 const NUMBER_BYTES: usize = 8;
@@ -17,6 +18,7 @@ const NUMBER_BYTES: usize = 8;
 const OPCODE_MASK: u32 = 0x3F;
 const CALL: u32 = 28;
 const TAIL_CALL: u32 = 29;
+const SET_LIST: u32 = 34;
 /// `GETTABLE` and `SELF`: a member of a table, such as `redis.call`.
 const MEMBERS: [u32; 2] = [6, 11];
 /// The other opcodes that can load the callee: `MOVE`, `GETUPVAL`, `GETGLOBAL`, `CALL`, `CLOSURE` and `VARARG`.
@@ -26,18 +28,39 @@ fn opcode(instruction: u32) -> u32 {
     instruction & OPCODE_MASK
 }
 
-fn register(instruction: u32) -> u32 {
-    instruction >> 6 & 0xFF
+fn register(instruction: u32) -> usize {
+    (instruction >> 6) as usize % REGISTERS
 }
 
-/// Whether the function in a register is a member of a table.
-fn calls_member(before: &[[u8; INT_BYTES]], called: u32) -> bool {
-    let before = before.iter().rev().map(|one| u32::from_ne_bytes(*one));
-    let mut writes = before
-        .filter(|one| register(*one) == called)
-        .map(opcode)
-        .filter(|one| MEMBERS.contains(one) || OTHERS.contains(one));
-    writes.next().is_some_and(|one| MEMBERS.contains(&one))
+/// Whether the next word is a plain number, which may look like any instruction.
+///
+/// A table constructor stores its elements in numbered blocks of 50. The number is in the 9 bits after the register.
+/// If it does not fit, those are zero, and it takes a word of its own.
+fn is_followed_by_number(instruction: u32) -> bool {
+    let block = instruction >> 14 & 0x1FF;
+    opcode(instruction) == SET_LIST && block == 0
+}
+
+/// Changes the instructions of one function.
+fn rewrite(code: &mut [[u8; INT_BYTES]]) {
+    let mut holds_member = [false; REGISTERS];
+    let mut words = code.iter_mut();
+    while let Some(word) = words.next() {
+        let instruction = u32::from_ne_bytes(*word);
+        let operation = opcode(instruction);
+        let is_member = &mut holds_member[register(instruction)];
+        if operation == TAIL_CALL && *is_member {
+            let call = instruction & !OPCODE_MASK | CALL;
+            *word = call.to_ne_bytes();
+            *is_member = false;
+        } else if MEMBERS.contains(&operation) {
+            *is_member = true;
+        } else if OTHERS.contains(&operation) {
+            *is_member = false;
+        } else if is_followed_by_number(instruction) {
+            words.next();
+        }
+    }
 }
 
 /// Turns tail calls of table members into ordinary calls. Returns `None` if the bytes are not a compiled chunk.
@@ -79,14 +102,7 @@ impl Cursor<'_> {
         self.take(2 * INT_BYTES + 4)?;
         let instructions = self.int()?;
         let (code, _) = self.take(instructions * INT_BYTES)?.as_chunks_mut();
-        for at in 0..code.len() {
-            let instruction = u32::from_ne_bytes(code[at]);
-            if opcode(instruction) == TAIL_CALL && calls_member(&code[..at], register(instruction))
-            {
-                let call = instruction & !OPCODE_MASK | CALL;
-                code[at] = call.to_ne_bytes();
-            }
-        }
+        rewrite(code);
         for _ in 0..self.int()? {
             match self.take(1)? {
                 [0] => {}

@@ -74,7 +74,12 @@ impl Host for NoServer {
     fn log(&mut self, _: LogLevel, _: &[u8]) {}
 }
 
-fn run(script: &Script, input: &[u8]) -> Value {
+pub(super) fn forget_scripts() {
+    MACHINE.with_borrow_mut(Machine::forget_scripts);
+}
+
+/// Runs a script with one argument. It must not fail.
+pub(super) fn run(script: &Script, input: &[u8]) -> Value {
     let reply = encoded(|out| {
         let mut reply = Reply::new(out, Protocol::Resp2);
         MACHINE.with_borrow_mut(|machine| {
