@@ -43,6 +43,7 @@ use name_map::NameMap;
 use pending::Pending;
 use std::borrow::Cow;
 use std::cell::Cell;
+use std::collections::BTreeMap;
 
 /// The stored objects that a draft overlays.
 pub trait Objects {
@@ -57,6 +58,12 @@ pub trait Objects {
     /// Whether a record may refer to this collection instead of listing its elements (rule 19).
     fn may_refer_to(&self, _object: &Object) -> bool {
         false
+    }
+}
+
+impl Objects for BTreeMap<Vec<u8>, Object> {
+    fn object(&self, key: &[u8]) -> Option<&Object> {
+        self.get(key)
     }
 }
 

@@ -151,7 +151,8 @@ impl History {
         Self::default()
     }
 
-    pub(crate) fn named(&self, index: OriginIndex) -> Origin {
+    /// Returns the origin at an index, which must be in the table.
+    pub fn named(&self, index: OriginIndex) -> Origin {
         self.origins.named(index)
     }
 

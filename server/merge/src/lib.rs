@@ -36,7 +36,6 @@ pub mod record;
 mod rivals;
 mod roster;
 pub mod rules;
-pub mod site;
 pub mod stamp;
 pub mod steady;
 pub mod vv;

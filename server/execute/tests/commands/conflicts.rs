@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use crate::site::split;
 use crate::world::{Topology, shown};
-use tandem_execute::testing::split;
 use tandem_execute::{Env, execute};
-use tandem_merge::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
+use tandem_model::Site;
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command};
 

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 use tandem_execute::{Env, execute};
-use tandem_merge::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Concurrency, Draft};
+use tandem_model::Site;
 use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command};
 

@@ -3,9 +3,9 @@
 use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
-use tandem_merge::site::Site;
 use tandem_merge::stamp::{deadline_of_ms, ms_of, stamp_of_ms};
 use tandem_merge::{Concurrency, Draft, Kind, Object};
+use tandem_model::Site;
 
 const KEY: &[u8] = b"k";
 

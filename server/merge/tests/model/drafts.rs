@@ -5,11 +5,11 @@ use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
 use tandem_merge::draft::direct;
-use tandem_merge::site::{Shown, Site};
 use tandem_merge::{
     AddError, Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Elements, Kind, NEVER,
     Number, Object, ObservedTtl, OriginIndex, Origins, Stamp, name_hash, score,
 };
+use tandem_model::{Shown, Site};
 
 type Objects = BTreeMap<Vec<u8>, Object>;
 

@@ -1,6 +1,6 @@
 //! Replication between sites.
 
-use tandem_merge::site::Site;
+use tandem_model::Site;
 
 /// Replicates from one site to another, by log or by full resync.
 pub(crate) fn take(sites: &mut [Site], to: usize, from: usize, by_state: bool) {

@@ -7,11 +7,11 @@
 
 use serde_json::Value;
 use std::collections::BTreeMap;
-use tandem_merge::site::{Record, Shown, Site};
 use tandem_merge::{
     CellId, Draft, Effect, EffectWriter, Kind, NEVER, Number, Object, Origin, Row, Side, Watermark,
     Watermarks,
 };
+use tandem_model::{Record, Shown, Site};
 
 const MODEL_NEVER: u64 = 1 << 50;
 const MODEL_SKEW: u64 = 30;

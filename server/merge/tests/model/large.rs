@@ -4,8 +4,8 @@
 use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
-use tandem_merge::site::Site;
 use tandem_merge::{Draft, Kind, Number, Object, score};
+use tandem_model::Site;
 
 const KINDS: [Kind; 3] = [Kind::Hash, Kind::Set, Kind::Zset];
 

@@ -3,11 +3,11 @@
 use crate::exchange::take;
 use crate::random::Random;
 use std::collections::BTreeMap;
-use tandem_merge::site::Site;
 use tandem_merge::{
     Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Kind, Object, ObservedTtl,
     OriginIndex, Side, direct,
 };
+use tandem_model::Site;
 
 const KEY: &[u8] = b"l";
 

@@ -4,9 +4,9 @@ mod worlds;
 
 use crate::exchange::take;
 use tandem_merge::overruled::{Found, mark_as_sweep};
-use tandem_merge::site::Site;
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_merge::{Concurrency, Draft, EffectWriter, Kind, NEVER, Number, Patch, Side, direct};
+use tandem_model::Site;
 use tandem_proto::conflict::Write;
 use tandem_proto::status::SYSTEM_DATABASE;
 

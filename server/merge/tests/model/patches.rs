@@ -5,9 +5,9 @@ use crate::random::Random;
 use tandem_merge::hyperloglog::HyperLogLog;
 use tandem_merge::origin::Heir;
 use tandem_merge::patch::LONG_BYTES;
-use tandem_merge::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{CellId, Concurrency, Draft, Kind, NEVER, Number, Object, Patch};
+use tandem_model::Site;
 
 const KEY: &[u8] = b"k";
 

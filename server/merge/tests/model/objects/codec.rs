@@ -3,11 +3,11 @@
 use super::sample::{OwnedEffect, Table};
 use crate::random::Random;
 use tandem_merge::codec::Reader;
-use tandem_merge::site::Site;
 use tandem_merge::{
     DecodeError, Draft, EffectReader, EffectWriter, History, Kind, NEVER, Number, Object, Origin,
     OriginIndex, Origins, RecordHeader, Row, VersionVector,
 };
+use tandem_model::Site;
 
 fn read_all(bytes: &[u8]) -> Result<Vec<String>, DecodeError> {
     let mut reader = EffectReader::new(bytes);
@@ -150,7 +150,7 @@ fn history() -> History {
     }
     two.start_from_now(&one);
     two.declare_lost(first.origin, 9);
-    two.data.history.raise_base(OriginIndex(0), 1);
+    two.data.history.base.raise(OriginIndex(0), 1);
     two.data.history
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 use tandem_merge::rules::{Rule, without};
-use tandem_merge::site::Site;
 use tandem_merge::{Draft, Kind, Object, Origin};
+use tandem_model::Site;
 
 /// The master that fails, its successor, and the master of the other group.
 const FAILED: usize = 0;

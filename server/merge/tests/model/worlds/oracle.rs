@@ -2,8 +2,8 @@
 //! is slow, and shares no merge logic with the crate.
 
 use std::collections::BTreeMap;
-use tandem_merge::site::{Held, Record, Shown};
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, Number, Origin};
+use tandem_model::{Held, Record, Shown};
 
 /// A cell: a key and one of its parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use tandem_merge::history::Refused;
 use tandem_merge::rules::{Rule, without};
-use tandem_merge::site::Site;
 use tandem_merge::{Draft, Kind, Number, Object, Origin};
+use tandem_model::Site;
 
 struct Trio {
     sites: Vec<Site>,

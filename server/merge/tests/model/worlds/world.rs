@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use tandem_merge::rules::Rule;
-use tandem_merge::site::{Data, Held, Record, Shown, Site};
 use tandem_merge::{Draft, Kind, NEVER, Number, Object, Origin, Refused};
+use tandem_model::{Data, Held, Record, Shown, Site};
 
 /// A failed check: its class, and the details.
 #[derive(Debug, Clone, PartialEq)]

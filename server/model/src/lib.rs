@@ -1,20 +1,20 @@
 //! One database at one instance, in memory: a reference implementation that combines history, objects and log.
 //!
-//! Only tests and the simulator use it. The store does the same with stripes, files and locks.
+//! The tests of `merge` and `execute` use it. The store does the same with stripes, files and locks.
 
-use crate::context::Context;
-use crate::draft::{Draft, Objects};
-use crate::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
-use crate::history::{Admission, Expired, History, Refused, Sweep};
-use crate::object::{Object, merge_objects};
-use crate::origin::{Dot, Origin, OriginIndex, Origins};
-use crate::overruled::{Arrival, Found, Search, compare_states};
-use crate::record::RecordHeader;
-use crate::rules::{Rule, off};
-use crate::stamp::{Clock, Stamp};
-use crate::vv::{Row, VersionVector};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_merge::context::Context;
+use tandem_merge::draft::{Draft, Objects};
+use tandem_merge::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
+use tandem_merge::history::{Admission, Expired, History, Refused, Sweep};
+use tandem_merge::object::{Object, merge_objects};
+use tandem_merge::origin::{Dot, Origin, OriginIndex, Origins};
+use tandem_merge::overruled::{Arrival, Found, Search, compare_states};
+use tandem_merge::record::RecordHeader;
+use tandem_merge::rules::{Rule, off};
+use tandem_merge::stamp::{Clock, Stamp};
+use tandem_merge::vv::{Row, VersionVector};
 
 /// A record with full origins instead of indexes, so that it means the same at every site.
 #[derive(Debug, Clone, PartialEq)]
@@ -70,12 +70,6 @@ impl Objects for Data {
 
     fn is_confirmed(&self, dot: Dot) -> bool {
         self.history.is_confirmed(dot)
-    }
-}
-
-impl Objects for BTreeMap<Vec<u8>, Object> {
-    fn object(&self, key: &[u8]) -> Option<&Object> {
-        self.get(key)
     }
 }
 
@@ -301,7 +295,6 @@ impl Site {
             &mut self.overruled,
         );
         history.note_own(own, sequence, stamp, settled, closes);
-        let (closes, effects) = (closes.to_vec(), effects.to_vec());
         let record = Record {
             origin,
             sequence,
@@ -309,8 +302,8 @@ impl Site {
             gains,
             whole,
             settled,
-            closes,
-            effects,
+            closes: closes.to_vec(),
+            effects: effects.to_vec(),
         };
         let record = Arc::new(record);
         self.log.push(Arc::clone(&record));
