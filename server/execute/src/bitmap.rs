@@ -59,6 +59,3 @@ fn getbit(args: &[&[u8]], draft: &Draft<'_>, reply: &mut Reply<'_>) -> Done {
     reply.integer(bit_at(draft, args[1], offset)?.unwrap_or(false).into());
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

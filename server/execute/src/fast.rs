@@ -45,6 +45,3 @@ pub fn fast(
     };
     done.is_some()
 }
-
-#[cfg(test)]
-mod tests;

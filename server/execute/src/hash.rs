@@ -174,6 +174,3 @@ pub(crate) fn hincrbyfloat(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Re
     reply.bulk(&sum.to_text());
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

@@ -108,6 +108,3 @@ fn pfmerge(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>) -> Done
     reply.ok();
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

@@ -89,6 +89,3 @@ pub(crate) fn renamenx(
     reply.integer(is_free.into());
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

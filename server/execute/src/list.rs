@@ -104,6 +104,3 @@ pub(crate) fn ltrim(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<'_>
     reply.ok();
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

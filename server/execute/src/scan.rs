@@ -136,6 +136,3 @@ fn answer(values: Values, next: u64, found: &[Pair<'_>], reply: &mut Reply<'_>) 
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -109,6 +109,3 @@ pub(crate) fn smove(
     reply.integer(moves.into());
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

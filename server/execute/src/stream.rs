@@ -56,6 +56,3 @@ pub(crate) use request::{blocks, time_limit, with_last_ids, with_time_limit};
 
 /// The encoding that Redis would use.
 pub(crate) const ENCODING: &str = "stream";
-
-#[cfg(test)]
-mod tests;

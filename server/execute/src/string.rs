@@ -194,6 +194,3 @@ pub(crate) fn setrange(args: &[&[u8]], draft: &mut Draft<'_>, reply: &mut Reply<
     reply.integer(length as i64);
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

@@ -142,6 +142,3 @@ pub(crate) fn zrank(
     }
     Ok(())
 }
-
-#[cfg(test)]
-mod tests;

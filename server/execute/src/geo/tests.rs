@@ -1,39 +1,27 @@
-//! Tests of geospatial indexes.
+//! Tests of scores, and of the cells that a search reads.
 
 use super::area::{Shape, distance};
 use super::polygon::Polygon;
 use super::position::{Cell, LATITUDES, Position};
-use crate::testing::{next_random, run_cases};
-
-#[test]
-fn geospatial_indexes_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/geo.txt"));
-    assert!(commands > 100, "{commands} commands");
-}
-
-#[test]
-fn polygon_searches_answer_as_valkey_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/geo_polygon.txt"));
-    assert!(commands > 20, "{commands} commands");
-}
+use fastrand::Rng;
 
 /// Returns a random number between `min` and `max`.
-fn between(min: f64, max: f64, seed: &mut u64) -> f64 {
-    min + (max - min) * (next_random(seed) >> 11) as f64 / (1u64 << 53) as f64
+fn between(min: f64, max: f64, random: &mut Rng) -> f64 {
+    min + (max - min) * random.f64()
 }
 
-fn position(seed: &mut u64) -> Position {
+fn position(random: &mut Rng) -> Position {
     Position {
-        longitude: between(-180.0, 180.0, seed),
-        latitude: between(-85.0, 85.0, seed),
+        longitude: between(-180.0, 180.0, random),
+        latitude: between(-85.0, 85.0, random),
     }
 }
 
 #[test]
 fn a_score_keeps_a_position_to_less_than_a_metre() {
-    let mut seed = 5;
+    let mut random = Rng::with_seed(5);
     for _ in 0..10_000 {
-        let position = position(&mut seed);
+        let position = position(&mut random);
         let kept = Position::of_score(position.score());
         assert!(distance(position, kept) < 1.0, "{position:?} as {kept:?}");
         assert_eq!(kept.score() as u64, position.score() as u64, "{position:?}");
@@ -43,14 +31,14 @@ fn a_score_keeps_a_position_to_less_than_a_metre() {
 /// Redis misses points across the antimeridian and around the poles, so the test stays away from those.
 #[test]
 fn the_cells_of_a_search_cover_its_shape() {
-    let mut seed = 7;
+    let mut random = Rng::with_seed(7);
     for _ in 0..20_000 {
         let centre = Position {
-            longitude: between(-90.0, 90.0, &mut seed),
-            latitude: between(-60.0, 60.0, &mut seed),
+            longitude: between(-90.0, 90.0, &mut random),
+            latitude: between(-60.0, 60.0, &mut random),
         };
-        let size = 10f64.powf(between(0.0, 6.0, &mut seed));
-        let shape = if next_random(&mut seed).is_multiple_of(2) {
+        let size = 10f64.powf(between(0.0, 6.0, &mut random));
+        let shape = if random.bool() {
             Shape::Circle { radius: size }
         } else {
             Shape::Box {
@@ -61,8 +49,8 @@ fn the_cells_of_a_search_cover_its_shape() {
         // Close enough that most points are inside the shape.
         let reach = size / 150_000.0;
         let point = Position {
-            longitude: centre.longitude + between(-reach, reach, &mut seed),
-            latitude: (centre.latitude + between(-reach, reach, &mut seed)).clamp(-85.0, 85.0),
+            longitude: centre.longitude + between(-reach, reach, &mut random),
+            latitude: (centre.latitude + between(-reach, reach, &mut random)).clamp(-85.0, 85.0),
         };
         if shape.distance(centre, point).is_none() {
             continue;
@@ -78,16 +66,18 @@ fn the_cells_of_a_search_cover_its_shape() {
 
 #[test]
 fn the_cells_of_a_polygon_hold_each_of_its_points_once() {
-    let (mut seed, mut inside) = (11, 0);
+    let mut random = Rng::with_seed(11);
+    let mut inside = 0;
     for _ in 0..20_000 {
         let (centre, reach) = (
-            position(&mut seed),
-            10f64.powf(between(-4.0, 2.6, &mut seed)),
+            position(&mut random),
+            10f64.powf(between(-4.0, 2.6, &mut random)),
         );
         // Large polygons touch the edges of the map.
         let mut near = |reach: f64| Position {
-            longitude: (centre.longitude + between(-reach, reach, &mut seed)).clamp(-180.0, 180.0),
-            latitude: (centre.latitude + between(-reach, reach, &mut seed))
+            longitude: (centre.longitude + between(-reach, reach, &mut random))
+                .clamp(-180.0, 180.0),
+            latitude: (centre.latitude + between(-reach, reach, &mut random))
                 .clamp(LATITUDES.min, LATITUDES.max),
         };
         let polygon = Polygon([reach; 5].map(&mut near).into());

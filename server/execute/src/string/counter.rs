@@ -73,6 +73,3 @@ pub(crate) fn answer_integer(sum: Number, reply: &mut Reply<'_>) {
         Number::Float(value) => reply.integer(value as i64),
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -5,10 +5,10 @@
 
 mod streams;
 
+use crate::site::{Site, Step, shown, split, steps};
 use std::collections::VecDeque;
 use streams::STREAMS;
 use tandem_execute::CopyRequest;
-use tandem_execute::testing::{self, Site, Step, shown, steps};
 use tandem_proto::Protocol;
 use tandem_proto::value::decode;
 use tandem_support::reference::Redis;
@@ -59,7 +59,7 @@ fn case_files_are_what_redis_answers() {
                 Step::Begin(_) => redis.begin(Protocol::Resp2),
                 Step::Resp3 => redis.begin(Protocol::Resp3),
                 Step::Command { line, reply } => {
-                    let args = testing::split(&line);
+                    let args = split(&line);
                     if is_disputed(&args) {
                         continue;
                     }
@@ -94,9 +94,9 @@ fn redis_restores_what_tandem_dumps() {
         let (value, _) = decode(&dumped).expect("a reply").expect("a whole reply");
         let payload = value.as_bytes().expect("a payload").to_vec();
         redis.begin(Protocol::Resp2);
-        let restore = [testing::split("RESTORE k 0"), vec![payload]].concat();
+        let restore = [split("RESTORE k 0"), vec![payload]].concat();
         assert_eq!(shown(&redis.run(&restore)), "+OK", "{question}");
-        let theirs = redis.run(&testing::split(question));
+        let theirs = redis.run(&split(question));
         assert_eq!(shown(&theirs), shown(&site.run(question)));
     }
 }

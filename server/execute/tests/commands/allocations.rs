@@ -1,11 +1,11 @@
 //! Heap allocation as a measure of work. Simple commands allocate nothing on a warm connection, and stream commands
 //! allocate no more with a larger backlog.
 
+use crate::site::{Site, split};
 use crate::world::{World, list};
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 use tandem_execute::fast;
-use tandem_execute::testing::{Site, split};
 use tandem_merge::{EffectWriter, Objects};
 use tandem_proto::{Protocol, Reply, command};
 

@@ -1,8 +1,8 @@
 //! Bloom filters on one site: replies, the formats of Redis, and the size of records.
 
 use crate::modules::{call, run_cases};
+use crate::site::Site;
 use crate::world::{list, shown};
-use tandem_execute::testing::Site;
 use tandem_execute::{Dialect, KeyState, PieceWriter, RdbError, RdbFile, RdbItem, RdbWriter};
 use tandem_merge::Objects as _;
 

@@ -1,7 +1,7 @@
 //! Values that are written in the RDB format can be read back.
 
 use crate::modules::call;
-use tandem_execute::testing::Site;
+use crate::site::Site;
 use tandem_execute::{RdbError, RdbFile, RdbItem};
 
 #[test]

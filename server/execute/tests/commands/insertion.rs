@@ -1,9 +1,9 @@
 //! A small hash keeps the order of insertion, like a list of pairs (merge-model.md, rule 21).
 
+use crate::site::{Site, split, texts};
 use crate::world::list;
 use fastrand::Rng;
 use std::collections::BTreeMap;
-use tandem_execute::testing::{Site, split, texts};
 use tandem_merge::{Kind, Object, Objects, name_hash};
 use tandem_proto::value::{Value, decode};
 

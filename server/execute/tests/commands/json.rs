@@ -1,8 +1,8 @@
 //! JSON documents on one site: replies, the size of records, and limits.
 
 use crate::modules::{call, run_cases};
+use crate::site::Site;
 use crate::world::shown;
-use tandem_execute::testing::Site;
 use tandem_merge::Kind;
 
 fn run(site: &mut Site, line: &str) -> String {

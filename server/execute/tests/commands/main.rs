@@ -10,4 +10,6 @@ mod exports;
 mod insertion;
 mod json;
 mod modules;
+mod replies;
+mod site;
 mod world;

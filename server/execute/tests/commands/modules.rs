@@ -1,7 +1,7 @@
 //! Tests of transactions, dumps and follower commands, for both JSON documents and Bloom filters.
 
+use crate::site::{Site, Step, steps};
 use crate::world::shown;
-use tandem_execute::testing::{Site, Step, steps};
 use tandem_execute::{Commands, KeyState, describe_change};
 use tandem_merge::{Dot, EffectReader, Objects as _};
 use tandem_proto::value::{Value, decode};

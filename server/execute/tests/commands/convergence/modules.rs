@@ -211,7 +211,7 @@ fn the_items_of_masters_that_were_alone_all_count() {
 #[test]
 fn false_positives_stay_below_the_configured_rate_after_a_merge() {
     const PROBES: usize = 100_000;
-    let mut alone = tandem_execute::testing::Site::new();
+    let mut alone = crate::site::Site::new();
     let mut world = World::new(0);
     // Both masters fill the first three layers without hearing of each other.
     for (at, prefix) in ["a", "b"].into_iter().enumerate() {

@@ -1,4 +1,6 @@
-use crate::testing::{Site, shown};
+//! Tests of HyperLogLogs.
+
+use crate::site::{Site, shown};
 
 #[test]
 fn counts_are_those_of_redis() {

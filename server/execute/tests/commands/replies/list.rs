@@ -1,10 +1,10 @@
 //! Tests of lists.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::site::{Site, run_cases, shown};
 
 #[test]
 fn lists_answer_as_redis_does() {
-    let (commands, fast) = run_cases(include_str!("../../tests/cases/list.txt"));
+    let (commands, fast) = run_cases(include_str!("../../cases/list.txt"));
     assert!(commands > 250, "{commands} commands");
     assert!(fast > 20, "{fast} without a draft");
 }
@@ -17,7 +17,7 @@ fn pushes_insertions_and_removals_keep_the_order() {
     let mut model = vec!["0".to_owned()];
     let mut seed = 11;
     for n in 1..600 {
-        let random = crate::testing::next_random(&mut seed) as usize;
+        let random = crate::site::next_random(&mut seed) as usize;
         let value = n.to_string();
         let at = random / 8 % model.len();
         match random % 8 {

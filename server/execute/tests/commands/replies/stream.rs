@@ -1,6 +1,6 @@
 //! Tests of streams that the comparison with Redis does not cover.
 
-use crate::testing::{Site, WALL_MS, run_cases, shown, split};
+use crate::site::{Site, WALL_MS, run_cases, shown, split};
 use tandem_merge::{Concurrency, Kind};
 
 /// Creates a site with a stream `s` of `count` entries, all of which are pending for `ann` in the group `g`.
@@ -17,7 +17,7 @@ fn site_with_pending(count: u64) -> Site {
 /// The replies are those of Redis 8.8.
 #[test]
 fn commands_newer_than_redis_7_reply_as_in_redis() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/stream.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/stream.txt"));
     assert!(commands > 100, "only {commands} commands");
 }
 
@@ -254,7 +254,7 @@ fn a_dump_has_a_group_before_its_late_entries() {
     let mut site = site_with_pending(3);
     site.run("XGROUP SETID s g 3 UNREAD 2 2");
     let dump = site.value("DUMP s");
-    let position = crate::dumped_position(dump.as_bytes().expect("a payload"), b"g");
+    let position = tandem_execute::dumped_position(dump.as_bytes().expect("a payload"), b"g");
     assert_eq!(
         position.expect("a group").to_string(),
         format!("1-{}", u64::MAX)

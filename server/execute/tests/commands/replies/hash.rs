@@ -1,13 +1,13 @@
 //! Tests of hashes.
 
-use crate::testing::{Site, run_cases, texts};
+use crate::site::{Site, run_cases, texts};
 use std::collections::BTreeSet;
 use tandem_proto::Protocol;
 use tandem_proto::value::Value;
 
 #[test]
 fn hashes_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/hash.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/hash.txt"));
     assert!(commands > 200, "{commands} commands");
 }
 
@@ -179,7 +179,7 @@ fn all_fields_keep_their_values() {
 /// The cases are the answers of Redis 7.4, and those of Redis 8 for HSETEX and for syntax errors.
 #[test]
 fn the_expiry_of_fields_is_answered_as_in_redis() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/hash_expiry.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/hash_expiry.txt"));
     assert!(commands > 50, "{commands} commands");
 }
 

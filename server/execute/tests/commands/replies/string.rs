@@ -1,17 +1,17 @@
 //! Tests of strings.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::site::{Site, run_cases, shown};
 
 #[test]
 fn strings_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/string.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/string.txt"));
     assert!(commands > 300, "{commands} commands");
 }
 
 /// The cases are the answers of Redis 8.8, except where their title names Valkey 9.1.
 #[test]
 fn newer_commands_answer_as_redis_8_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/redis8.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/redis8.txt"));
     assert!(commands > 200, "{commands} commands");
 }
 

@@ -1,11 +1,11 @@
 //! Tests of sorted sets.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::site::{Site, run_cases, shown};
 use tandem_proto::Protocol;
 
 #[test]
 fn sorted_sets_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/zset.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/zset.txt"));
     assert!(commands > 380, "{commands} commands");
 }
 

@@ -1,11 +1,11 @@
 //! Tests of the bits of strings.
 
-use crate::testing::{Site, run_cases, shown};
+use crate::site::{Site, run_cases, shown};
 use tandem_merge::Concurrency;
 
 #[test]
 fn bits_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/bitmap.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/bitmap.txt"));
     assert!(commands > 90, "{commands} commands");
 }
 

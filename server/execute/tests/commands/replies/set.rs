@@ -1,11 +1,11 @@
 //! Tests of sets.
 
-use crate::testing::{Site, run_cases, shown, texts};
+use crate::site::{Site, run_cases, shown, texts};
 use std::collections::BTreeSet;
 
 #[test]
 fn sets_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/set.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/set.txt"));
     assert!(commands > 200, "{commands} commands");
 }
 

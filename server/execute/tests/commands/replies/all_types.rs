@@ -1,7 +1,7 @@
 //! Tests that apply to the commands of all types.
 
-use crate::testing::{Site, next_random, shown};
-use crate::{execute, is_data_command};
+use crate::site::{Site, next_random, shown};
+use tandem_execute::{execute, is_data_command};
 use tandem_merge::{Kind, Objects};
 use tandem_proto::{CommandId, Flags, Group, Protocol, Reply, command};
 

@@ -1,7 +1,7 @@
-//! Tests of the fast path. `testing::Site::run_args` also compares it with the draft path for every command of every
+//! Tests of the fast path. `Site::run_args` also compares it with the draft path for every command of every
 //! other test.
 
-use crate::testing::{Site, shown};
+use crate::site::{Site, shown};
 
 #[test]
 fn simple_commands_take_the_fast_path() {

@@ -1,7 +1,7 @@
-//! One site in memory for tests: commands in, replies out, effects applied as a record would be.
+//! One site in memory: commands in, replies out, effects applied as a record would be.
 
-use crate::{Env, execute, fast};
 use std::collections::BTreeMap;
+use tandem_execute::{Env, Style, execute, fast};
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
     Clock, Concurrency, Context, Dot, Draft, EffectReader, EffectWriter, Object, Objects, Origin,
@@ -11,46 +11,30 @@ use tandem_proto::value::{Value, decode};
 use tandem_proto::{Protocol, Reply, command, words};
 
 /// The wall clock at which a site begins.
-pub const WALL_MS: u64 = 1_700_000_000_000;
-
-/// The objects of a site.
-#[derive(Debug, Clone, Default)]
-pub struct Table(BTreeMap<Vec<u8>, Object>);
-
-impl Objects for Table {
-    fn object(&self, key: &[u8]) -> Option<&Object> {
-        self.0.get(key)
-    }
-}
+pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
 
 /// A database of one writer.
 #[derive(Debug, Clone)]
-pub struct Site {
-    pub table: Table,
-    pub origins: Origins,
-    pub own: OriginIndex,
-    pub sequence: u64,
-    pub clock: Clock,
-    pub wall_ms: u64,
-    pub protocol: Protocol,
-    pub concurrency: Concurrency,
+pub(crate) struct Site {
+    pub(crate) table: BTreeMap<Vec<u8>, Object>,
+    pub(crate) origins: Origins,
+    pub(crate) own: OriginIndex,
+    pub(crate) sequence: u64,
+    pub(crate) clock: Clock,
+    pub(crate) wall_ms: u64,
+    pub(crate) protocol: Protocol,
+    pub(crate) concurrency: Concurrency,
     /// State of the random numbers.
-    pub seed: u64,
+    pub(crate) seed: u64,
     /// How many commands took the hot path.
-    pub fast_count: usize,
+    pub(crate) fast_count: usize,
     /// The effects of the last record.
-    pub effects: Vec<u8>,
-}
-
-impl Default for Site {
-    fn default() -> Self {
-        Self::new()
-    }
+    pub(crate) effects: Vec<u8>,
 }
 
 impl Site {
     /// An empty database.
-    pub fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let mut origins = Origins::default();
         let own = origins.intern(Origin {
             server_id: 1,
@@ -58,7 +42,7 @@ impl Site {
             incarnation: 42,
         });
         Self {
-            table: Table::default(),
+            table: BTreeMap::new(),
             origins,
             own,
             sequence: 0,
@@ -74,7 +58,7 @@ impl Site {
 
     /// Runs one command line, quoted as for an inline command, and gives the bytes of its reply;
     /// `@5` lets five milliseconds pass.
-    pub fn run(&mut self, line: &str) -> Vec<u8> {
+    pub(crate) fn run(&mut self, line: &str) -> Vec<u8> {
         if let Some(ms) = line.strip_prefix('@') {
             self.wall_ms += ms.parse::<u64>().expect("milliseconds");
             return Vec::new();
@@ -83,7 +67,7 @@ impl Site {
     }
 
     /// Runs several lines, each as a command of its own.
-    pub fn run_all(&mut self, lines: &[&str]) {
+    pub(crate) fn run_all(&mut self, lines: &[&str]) {
         for line in lines {
             self.run(line);
         }
@@ -91,20 +75,20 @@ impl Site {
 
     /// Runs each line, and asserts that it has this reply, as [`shown`] shows it.
     #[track_caller]
-    pub fn check(&mut self, cases: &[(&str, &str)]) {
+    pub(crate) fn check(&mut self, cases: &[(&str, &str)]) {
         for (line, reply) in cases {
             assert_eq!(shown(&self.run(line)), *reply, "{line}");
         }
     }
 
     /// Runs one line, and decodes its reply.
-    pub fn value(&mut self, line: &str) -> Value {
+    pub(crate) fn value(&mut self, line: &str) -> Value {
         let reply = self.run(line);
         decode(&reply).expect("a reply").expect("a whole reply").0
     }
 
     /// Runs one command by both ways, holds them against each other, and keeps its effects.
-    pub fn run_args(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
+    pub(crate) fn run_args(&mut self, args: &[Vec<u8>]) -> Vec<u8> {
         let stamp = self.clock.tick(stamp_of_ms(self.wall_ms));
         let quick = self.by_fast(args, stamp);
         let (reply, effects) = self.by_draft(&[args], stamp);
@@ -127,7 +111,7 @@ impl Site {
     }
 
     /// Runs several lines over one draft, as EXEC does, and gives their replies.
-    pub fn run_as_one(&mut self, lines: &[&str]) -> Vec<u8> {
+    pub(crate) fn run_as_one(&mut self, lines: &[&str]) -> Vec<u8> {
         let stamp = self.clock.tick(stamp_of_ms(self.wall_ms));
         let commands: Vec<Vec<Vec<u8>>> = lines.iter().map(|line| split(line)).collect();
         let commands: Vec<&[Vec<u8>]> = commands.iter().map(Vec::as_slice).collect();
@@ -156,25 +140,28 @@ impl Site {
     }
 
     /// Returns the environment of a command at this site.
-    pub fn env<'e>(&self, now: Stamp, random: &'e mut dyn FnMut() -> u64) -> Env<'e> {
+    pub(crate) fn env<'e>(&self, now: Stamp, random: &'e mut dyn FnMut() -> u64) -> Env<'e> {
         Env {
             now,
             wall_ms: self.wall_ms,
             concurrency: self.concurrency,
             writer: self.concurrency.is_possible().into(),
-            style: crate::Style::USUAL,
+            style: Style::USUAL,
             random,
         }
     }
 
     /// A draft that reads at this moment.
-    pub fn draft(&self) -> Draft<'_> {
+    pub(crate) fn draft(&self) -> Draft<'_> {
         let now = self.clock.last.max(stamp_of_ms(self.wall_ms));
         Draft::new(&self.table, &self.origins, Some(self.own), now)
     }
 
     /// Runs something else than a command on a draft, keeps its effects, and gives its reply.
-    pub fn with_draft(&mut self, run: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>)) -> Vec<u8> {
+    pub(crate) fn with_draft(
+        &mut self,
+        run: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>),
+    ) -> Vec<u8> {
         let stamp = self.clock.tick(stamp_of_ms(self.wall_ms));
         let mut out = Vec::new();
         let mut effects = EffectWriter::default();
@@ -232,35 +219,34 @@ impl Site {
             let key = effect.key().expect("no command here flushes").to_vec();
             let object = self
                 .table
-                .0
                 .entry(key.clone())
                 .or_insert_with(|| Object::new(&key));
             object
                 .apply(&effect, dot, stamp, Context::Everything, &self.origins)
                 .expect("effects that can be applied");
             if object.is_void() {
-                self.table.0.remove(&key);
+                self.table.remove(&key);
             }
         }
     }
 }
 
 /// Splits a line as an inline command.
-pub fn split(line: &str) -> Vec<Vec<u8>> {
+pub(crate) fn split(line: &str) -> Vec<Vec<u8>> {
     let mut args = Vec::new();
     words::split(line.as_bytes(), |word| args.push(word.to_vec())).expect("quotes that close");
     args
 }
 
 /// Returns the elements of an array of texts.
-pub fn texts(array: &Value) -> Vec<String> {
+pub(crate) fn texts(array: &Value) -> Vec<String> {
     let text = |element: &Value| element.as_str().expect("text").to_owned();
     let elements = array.as_elements().expect("an array");
     elements.iter().map(text).collect()
 }
 
 /// A reply as the case files have it: `|` for an end of line, the last one left out.
-pub fn shown(reply: &[u8]) -> String {
+pub(crate) fn shown(reply: &[u8]) -> String {
     let mut text = String::new();
     let mut rest = reply;
     loop {
@@ -285,7 +271,7 @@ pub fn shown(reply: &[u8]) -> String {
 
 /// One step of a case file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Step {
+pub(crate) enum Step {
     /// `# title`: begin with nothing.
     Begin(String),
     /// `@resp3`
@@ -300,7 +286,7 @@ pub enum Step {
 }
 
 /// Reads a case file.
-pub fn steps(file: &str) -> Vec<Step> {
+pub(crate) fn steps(file: &str) -> Vec<Step> {
     file.lines()
         .filter(|line| !line.is_empty())
         .map(|line| match line.strip_prefix("# ") {
@@ -318,7 +304,7 @@ pub fn steps(file: &str) -> Vec<Step> {
 }
 
 /// Runs a case file; gives how many commands it has and how many took the hot path.
-pub fn run_cases(file: &str) -> (usize, usize) {
+pub(crate) fn run_cases(file: &str) -> (usize, usize) {
     let mut site = Site::new();
     let mut title = String::new();
     let mut wrong = Vec::new();
@@ -350,7 +336,7 @@ pub fn run_cases(file: &str) -> (usize, usize) {
 }
 
 /// The next of a row of random numbers (`SplitMix64`).
-pub fn next_random(seed: &mut u64) -> u64 {
+pub(crate) fn next_random(seed: &mut u64) -> u64 {
     *seed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
     let mut z = *seed;
     z = (z ^ (z >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);

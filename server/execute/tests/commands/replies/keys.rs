@@ -1,19 +1,19 @@
 //! Tests of keys.
 
-use crate::testing::{Site, run_cases, shown, split};
-use crate::{CopyRequest, copy_across};
+use crate::site::{Site, run_cases, shown, split};
+use tandem_execute::{CopyRequest, copy_across};
 use tandem_merge::{Concurrency, Deadline, Objects};
 use tandem_proto::CommandId;
 
 #[test]
 fn keys_answer_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/keys.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/keys.txt"));
     assert!(commands > 250, "{commands} commands");
 }
 
 #[test]
 fn sort_answers_as_redis_does() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/sort.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/sort.txt"));
     assert!(commands > 90, "{commands} commands");
 }
 

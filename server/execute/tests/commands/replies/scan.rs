@@ -1,10 +1,13 @@
 //! Tests of cursors, and of the order of small collections.
 
-use super::cursor_of;
-use crate::testing::{Site, run_cases, shown};
+use crate::site::{Site, run_cases, shown};
 use std::collections::BTreeMap;
-use tandem_merge::{Origin, name_hash};
+use tandem_merge::{Cursors, Origin, name_hash};
 use tandem_proto::value::Value;
+
+fn cursor_of(name: &[u8]) -> u64 {
+    Cursors::ELEMENTS.of(name_hash(name))
+}
 
 /// Returns the texts of a reply, in order.
 fn texts(site: &mut Site, line: &str) -> Vec<String> {
@@ -29,7 +32,7 @@ fn site_with_set() -> Site {
 /// The cases are the answers of Redis 8.8, and those of Valkey 9.1 for `ZSCAN NOSCORES`.
 #[test]
 fn small_collections_have_the_order_that_redis_gives_them() {
-    let (commands, _) = run_cases(include_str!("../../tests/cases/order.txt"));
+    let (commands, _) = run_cases(include_str!("../../cases/order.txt"));
     assert!(commands > 40, "{commands} commands");
 }
 
