@@ -3,9 +3,6 @@
 use kube::CustomResourceExt;
 use serde_json::Value;
 
-/// Maximum size of one CRD as minified JSON with all descriptions, in bytes.
-pub const SIZE_MAX_BYTES: usize = 96 * 1024;
-
 /// Returns the definition of a kind, and the name of its file under `crds/`.
 pub fn definition<K: CustomResourceExt>() -> serde_json::Result<(String, Value)> {
     let mut crd = serde_json::to_value(K::crd())?;
@@ -65,6 +62,9 @@ fn drop_unknown_formats(value: &mut Value) {
 mod tests {
     use super::*;
     use crate::{DoubleMaster, Duplication, HubCluster, ShardedCluster, SingleMaster};
+
+    /// Maximum size of one CRD as minified JSON with all descriptions, in bytes.
+    const SIZE_MAX_BYTES: usize = 96 * 1024;
 
     #[test]
     fn definitions_are_structural_and_small() {

@@ -54,28 +54,6 @@ pub enum Rule {
     Packing,
 }
 
-impl Rule {
-    /// All rules of the data, except those of streams and repeated deadlines, which commands implement.
-    pub const ALL: [Self; 16] = [
-        Self::Dense,
-        Self::ContextCheck,
-        Self::Idempotence,
-        Self::Holes,
-        Self::RepairOrder,
-        Self::HoleSource,
-        Self::Contexts,
-        Self::Incarnation,
-        Self::Watermarks,
-        Self::Owner,
-        Self::ClosedLives,
-        Self::Heard,
-        Self::Unclosed,
-        Self::LateContent,
-        Self::Types,
-        Self::SideTree,
-    ];
-}
-
 thread_local! {
     static LEFT_OUT: Cell<u32> = const { Cell::new(0) };
 }

@@ -1,7 +1,8 @@
-//! A simulated disk and a seeded random generator, for the tests of the store and for the simulator.
+//! A simulated disk, a seeded random generator and a deterministic scan, for the simulator and other tests.
 //!
 //! The simulator itself is the test `seeds`. It needs the planner and the hub, which the tests of the store
 //! should not have to build.
 
 pub mod disk;
 pub mod random;
+pub mod scan;

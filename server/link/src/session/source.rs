@@ -22,4 +22,4 @@ pub use answer::{answer_database, answer_databases, check_not_cloned, check_serv
 pub use feed::FeedError;
 pub use receiver::{MessageOutcome, ProtocolViolation, Receiver};
 pub use session::SourceSession;
-pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings, scan_inline};
+pub use settings::{BatchSizes, BeginScan, Scan, Scanned, SourceSettings};

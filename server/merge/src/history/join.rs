@@ -251,12 +251,6 @@ impl History {
         }
     }
 
-    /// Records that the log was purged of an origin's records up to `sequence`. Must not be called while there are
-    /// holes, because the repair needs the log.
-    pub fn raise_base(&mut self, origin: OriginIndex, sequence: u64) {
-        self.base.raise(origin, sequence);
-    }
-
     /// Records that the whole log was purged. Returns false, and changes nothing, while there are holes.
     pub fn purge_all(&mut self) -> bool {
         if self.vv.has_holes() {

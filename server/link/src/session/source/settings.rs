@@ -24,33 +24,6 @@ pub trait Scan: Send {
     fn recycle(&mut self, packed: Vec<u8>);
 }
 
-struct InlineScan {
-    source: Source,
-    chunk_bytes: usize,
-}
-
-impl Scan for InlineScan {
-    fn next(&mut self) -> Result<Scanned, StoreError> {
-        let mut packed = Vec::new();
-        let chunk = self.source.next_chunk(self.chunk_bytes, &mut packed)?;
-        Ok(chunk.map_or(Scanned::End, |chunk| Scanned::Chunk(chunk, packed)))
-    }
-
-    fn recycle(&mut self, _packed: Vec<u8>) {}
-}
-
-/// A [`BeginScan`] that reads on the session's own thread, and so is deterministic.
-pub fn scan_inline(
-    source: Source,
-    _database: u32,
-    chunk_bytes: usize,
-) -> Result<Box<dyn Scan>, StoreError> {
-    Ok(Box::new(InlineScan {
-        source,
-        chunk_bytes,
-    }))
-}
-
 /// Sizes of batches. The simulator uses small ones to produce more interleavings.
 #[derive(Debug, Clone, Copy)]
 pub struct BatchSizes {
