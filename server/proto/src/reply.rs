@@ -9,6 +9,7 @@
 use std::fmt;
 
 use crate::number;
+use crate::refusal::Refusal;
 
 /// Redis's error for an unknown option or a wrong combination of arguments.
 pub const SYNTAX: &str = "ERR syntax error";
@@ -140,6 +141,15 @@ impl<'a> Reply<'a> {
         write!(self.out, "{text}").expect("writing into a Vec cannot fail");
         blank_line_ends(&mut self.out[start..]);
         self.out.extend_from_slice(b"\r\n");
+    }
+
+    /// Writes a refusal, with line breaks replaced by spaces.
+    pub fn refusal(&mut self, refusal: &Refusal) {
+        let [code, space, text] = refusal.parts();
+        self.out.push(b'-');
+        self.out.extend_from_slice(code.as_bytes());
+        self.out.extend_from_slice(space.as_bytes());
+        self.line(text.as_bytes());
     }
 
     /// Writes `+OK`, or the error.
@@ -412,5 +422,19 @@ mod tests {
         reply.rewind(before);
         reply.null();
         assert_eq!(out, b"+OK\r\n$-1\r\n");
+    }
+
+    #[test]
+    fn a_refusal_has_the_bytes_of_its_line() {
+        for (refusal, line) in [
+            (Refusal::SYNTAX, SYNTAX),
+            (Refusal::NOT_INTEGER, NOT_INTEGER),
+            (Refusal::err("a\r\nb"), "ERR a  b"),
+            (Refusal::parse("no code"), "no code"),
+        ] {
+            let written = encoded(Protocol::Resp2, |reply| reply.refusal(&refusal));
+            assert_eq!(written, format!("-{line}\r\n").as_bytes());
+            assert_eq!(refusal.to_resp(), written);
+        }
     }
 }

@@ -3,6 +3,8 @@
 
 mod decode;
 
+use crate::refusal::Refusal;
+
 pub use decode::{DEPTH_MAX, decode};
 
 /// A reply of RESP2 or RESP3.
@@ -71,6 +73,11 @@ impl Value {
             Self::Error(text) => Some(text),
             _ => None,
         }
+    }
+
+    /// Parses an error, for a caller that acts on it.
+    pub fn to_refusal(&self) -> Option<Refusal> {
+        self.as_error().map(Refusal::parse)
     }
 
     /// Returns the elements of an array, set or message.

@@ -9,6 +9,7 @@ use super::command::{
 };
 use crate::address::{Address, is_host};
 use crate::number::parse_i64;
+use crate::refusal::Refusal;
 use crate::secret::Secret;
 use crate::shards::Move;
 use crate::status::quorum::{Term, Voters};
@@ -85,6 +86,12 @@ pub enum ParseError {
     NoSuchSlice,
     #[error("ERR database {0} does not exist")]
     NoSuchDatabase(u32),
+}
+
+impl From<ParseError> for Refusal {
+    fn from(error: ParseError) -> Self {
+        Self::parse(&error.to_string())
+    }
 }
 
 impl AdminCommand {
