@@ -10,8 +10,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::shards::{ArrivalPhase, Assignment, Map, NOT_SERVED, ShardStatus};
+use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -24,22 +25,6 @@ const ATTEMPTS_MIN: u32 = 5;
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which a silent shard is given up, because its address may lead to a new primary by then.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(5);
-/// Codes of the refusals that a move or a failover causes.
-const TRANSIENT_CODES: [&str; 6] = [
-    "TRYAGAIN",
-    "LOADING",
-    "READONLY",
-    "NOREPLICAS",
-    "MASTERDOWN",
-    "CLUSTERDOWN",
-];
-/// Words in the refusals to which earlier releases give the code `ERR` instead of `TRYAGAIN`.
-const RELEASED_WORDS: [&str; 4] = [
-    "try again",
-    "repeat",
-    "not a master",
-    "has not received all data",
-];
 const NO_MAP: &str = "this shard has no map yet; see the status of its ShardedCluster";
 
 /// A shard that cannot do its part at the moment.
@@ -78,18 +63,18 @@ pub(crate) struct Cluster {
 pub(crate) async fn shard_status(server: &mut Connection) -> Result<Option<ShardStatus>> {
     let args = AdminCommand::Shards(ShardsCommand::Status).to_args();
     match server.call(&args, BULK_TIMEOUT).await {
-        Err(Failure::Refused(text)) if text.starts_with("ERR") => Ok(None),
+        Err(Failure::Refused(refusal)) if refusal.is_generic() => Ok(None),
         // Its first map is not committed yet.
-        Err(Failure::Refused(text)) if text.starts_with("TRYAGAIN") => {
+        Err(Failure::Refused(refusal)) if refusal.code == Code::TryAgain => {
             Ok(Some(ShardStatus::default()))
         }
         // Users of an unsharded server need no permission for the command.
-        Err(Failure::Refused(text)) if text.starts_with("NOPERM") => {
+        Err(Failure::Refused(refusal)) if refusal.code == Code::NoPerm => {
             // Every user may run this one.
             let hello = server.call(&["HELLO", "2"], BULK_TIMEOUT).await?;
             ensure!(
                 field(&hello, "mode").and_then(Value::as_str) == Some("standalone"),
-                text
+                refusal
             );
             Ok(None)
         }
@@ -276,17 +261,9 @@ fn has_received(status: &ShardStatus, partition: u32) -> bool {
         || matches!(phase, Some(ArrivalPhase::Serving | ArrivalPhase::Complete))
 }
 
-/// Whether a refusal has one of these codes, or is about a partition that is elsewhere.
-pub(crate) fn has_code(refusal: &str, codes: &[&str]) -> bool {
-    let (code, text) = refusal.split_once(' ').unwrap_or((refusal, ""));
-    codes.contains(&code) || text.starts_with(NOT_SERVED)
-}
-
 fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
-        Some(Failure::Refused(text)) => {
-            has_code(text, &TRANSIENT_CODES) || RELEASED_WORDS.iter().any(|it| text.contains(it))
-        }
+        Some(Failure::Refused(refusal)) => refusal.is_transient(),
         Some(failure) => matches!(failure, Failure::Io(_) | Failure::Timeout(_)),
         // The store of backups wraps its own errors of input and output.
         None => error.is::<Unavailable>() || error.is::<io::Error>(),

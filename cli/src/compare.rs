@@ -9,6 +9,7 @@ use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure};
 use tandem_operator_core::tools::compare::{Comparison, KEYS_MAX, ROUND_PAUSE, SHOWN_MAX, Side};
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::admin::AdminCommand;
 use tokio::time::{Instant, sleep};
 
@@ -53,7 +54,7 @@ async fn is_whole_tandem(server: &mut Connection) -> Result<bool> {
     {
         Ok(_) => Ok(shard_status(server).await?.is_none()),
         // Servers word "unknown command" differently. A user without the permission can still read.
-        Err(Failure::Refused(text)) if text.starts_with("ERR") || text.starts_with("NOPERM") => {
+        Err(Failure::Refused(refusal)) if refusal.is_generic() || refusal.code == Code::NoPerm => {
             Ok(false)
         }
         Err(error) => Err(error.into()),

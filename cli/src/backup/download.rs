@@ -166,7 +166,7 @@ impl Download {
             match stop {
                 Ok(Stop::Complete) => return Ok(()),
                 Ok(Stop::Full) => {}
-                Ok(Stop::Refused(text)) => bail!(Failure::Refused(text)),
+                Ok(Stop::Refused(refusal)) => bail!(Failure::Refused(refusal)),
                 Err(failure) => self.note_break(failure.into())?,
             }
         }

@@ -5,6 +5,7 @@ use tandem_link::backup::{Digest, Scanned};
 use tandem_operator_core::instance_client::Failure;
 use tandem_operator_core::view;
 use tandem_proto::status::DatabaseStatus;
+use tandem_proto::{Code, Wording};
 use tokio::sync::mpsc::{Receiver, Sender, channel};
 
 use super::archive::{Archive, Manifest};
@@ -75,10 +76,14 @@ async fn fetch(
 
 /// Whether the server does not know a command, or the user may not run it.
 fn is_unsupported(error: &anyhow::Error) -> bool {
-    let Some(Failure::Refused(text)) = error.downcast_ref::<Failure>() else {
+    let Some(Failure::Refused(refusal)) = error.downcast_ref::<Failure>() else {
         return false;
     };
-    text.starts_with("ERR unknown") || text.starts_with("NOPERM")
+    let is_unknown = matches!(
+        refusal.wording(),
+        Some(Wording::UnknownCommand | Wording::UnknownSubcommand)
+    );
+    is_unknown || refusal.code == Code::NoPerm
 }
 
 /// Stores pieces as parts until their queue is closed, and returns the checksums of the parts.

@@ -10,6 +10,7 @@ use tandem_execute::dump_libraries;
 use tandem_link::backup::{Digest, Head};
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Failure, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
+use tandem_proto::Code;
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 
 use super::archive::{Archive, Manifest};
@@ -177,7 +178,7 @@ pub(super) async fn head(server: &mut Connection) -> Result<Option<Head>> {
     let args = AdminCommand::Bulk(BulkCommand::Archive(ArchiveCommand::Head)).to_args();
     match server.call(&args, BULK_TIMEOUT).await {
         // Other codes pass, and a backup without its place in the log would be of no use to an archive.
-        Err(Failure::Refused(text)) if text.starts_with("ERR") || text.starts_with("NOPERM") => {
+        Err(Failure::Refused(refusal)) if refusal.is_generic() || refusal.code == Code::NoPerm => {
             Ok(None)
         }
         reply => Ok(Some(serde_json::from_slice(

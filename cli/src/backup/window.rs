@@ -3,6 +3,7 @@
 use tandem_link::backup::{Content, Request, WINDOW_PIECES};
 use tandem_operator_core::instance_client::{Failure, Pipeline};
 use tandem_proto::value::{Value, encode_command};
+use tandem_proto::{Code, Refusal};
 use tokio::sync::mpsc::Sender;
 
 /// Number of requests with which a sequence begins. A small database needs no more.
@@ -17,7 +18,7 @@ pub(super) enum Stop {
     /// The queue of pieces has no room.
     Full,
     /// The server has replied with this error.
-    Refused(String),
+    Refused(Refusal),
 }
 
 /// A client's position in a sequence of pieces.
@@ -60,8 +61,8 @@ impl Window {
                     }
                     self.received += 1;
                 }
-                Value::Error(text) => break Stop::Refused(text),
-                _ => break Stop::Refused("the reply is not a string".to_owned()),
+                Value::Error(line) => break Stop::Refused(Refusal::parse(&line)),
+                _ => break Stop::Refused(Refusal::fixed(Code::Other, "the reply is not a string")),
             }
         };
         for _ in self.received + 1..requested {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use anyhow::{Result, ensure};
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::value::Value;
 
 use crate::exchange::{Request, errors, info_field};
@@ -109,8 +110,8 @@ pub(super) async fn report_the_rest(source: &mut Remote) -> Result<()> {
     if functions.as_elements().is_some_and(|all| !all.is_empty()) {
         view::put("note: the source has functions; load them with FUNCTION LOAD\n");
     } else if functions
-        .as_error()
-        .is_some_and(|text| text.starts_with("NOPERM") || source.dialect.has_expiry_time)
+        .to_refusal()
+        .is_some_and(|refusal| refusal.code == Code::NoPerm || source.dialect.has_expiry_time)
     {
         view::put(
             "note: the source refuses FUNCTION LIST, so it is unknown whether it has functions\n",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
 use tandem_operator_core::view;
+use tandem_proto::Wording;
 use tandem_proto::admin::HandOverCommand;
 use tandem_proto::value::Value;
 use tokio::time::{Instant, sleep};
@@ -132,15 +133,16 @@ impl Copier {
         {
             return Ok(Err("the copy was not complete within the pause".to_owned()));
         }
-        Ok(
-            match call(&mut self.source, HandOverCommand::To(address)).await? {
-                Value::Error(text) if text.contains("try again") => Err(text),
-                Value::Error(text) => bail!(
-                    "it is unknown whether the cluster has taken over; repeat the command: {text}"
-                ),
-                _ => Ok(()),
-            },
-        )
+        let reply = call(&mut self.source, HandOverCommand::To(address)).await?;
+        let Some(refusal) = reply.to_refusal() else {
+            return Ok(Ok(()));
+        };
+        // After any other refusal, even a transient one, the source may have stored the redirection.
+        ensure!(
+            refusal.wording() == Some(Wording::TryAgain),
+            "it is unknown whether the cluster has taken over; repeat the command: {refusal}"
+        );
+        Ok(Err(refusal.to_string()))
     }
 
     async fn ensure_whole(&mut self) -> Result<()> {

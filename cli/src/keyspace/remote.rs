@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 use tandem_operator_core::instance_client::{Connection, Endpoint, Pipeline, Server};
 use tandem_operator_core::view;
+use tandem_proto::Code;
 use tandem_proto::value::Value;
 
 use super::late::LateSupport;
@@ -16,7 +17,7 @@ use super::pace::Pace;
 use super::router::{Router, Topology};
 use super::shards::SliceScan;
 use crate::cluster::Cluster;
-use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, errors, field, info_field, page};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, field, info_field, page};
 
 /// Environment variable with the password of the second server.
 pub(crate) const OTHER_PASSWORD_VARIABLE: &str = "TANDEM_OTHER_PASSWORD";
@@ -170,8 +171,8 @@ impl Remote {
             has_expiry_time: expiry.as_error().is_none(),
             // A missing permission must fail later, instead of losing the expiry times.
             has_field_expiry: field_expiry
-                .as_error()
-                .is_none_or(|text| code_of(text) != "ERR"),
+                .to_refusal()
+                .is_none_or(|refusal| refusal.code_in_any_case() != Code::Err),
         };
         ensure!(
             remote.dialect.has_field_expiry
@@ -201,25 +202,20 @@ impl Remote {
         if let Some(mode) = self.hello("mode").await? {
             return Ok(mode == "cluster");
         }
-        match self
-            .call(&["EXISTS", PROBE_KEY, &format!("{{b}}{PROBE_KEY}")])
-            .await?
-        {
-            Value::Error(text)
-                if ["CROSSSLOT", "MOVED", "CLUSTERDOWN"]
-                    .iter()
-                    .any(|code| text.starts_with(code)) =>
-            {
-                Ok(true)
-            }
-            Value::Error(text) => {
-                bail!(
-                    "it is unknown whether {} is a node of a cluster; allow INFO: {text}",
-                    self.address
-                )
-            }
-            _ => Ok(false),
-        }
+        let other_key = format!("{{b}}{PROBE_KEY}");
+        let reply = self.call(&["EXISTS", PROBE_KEY, &other_key]).await?;
+        let Some(refusal) = reply.to_refusal() else {
+            return Ok(false);
+        };
+        ensure!(
+            matches!(
+                refusal.code,
+                Code::CrossSlot | Code::Moved | Code::ClusterDown
+            ),
+            "it is unknown whether {} is a node of a cluster; allow INFO: {refusal}",
+            self.address
+        );
+        Ok(true)
     }
 
     /// Returns a field of the reply to `HELLO`, which access rules cannot forbid.
@@ -362,19 +358,17 @@ impl Remote {
     /// Returns the first error among replies about one key. Fails on an error that concerns the whole server, such as
     /// `LOADING` or `READONLY`.
     pub(crate) fn refusal(&self, replies: &[Value]) -> Result<Option<String>> {
-        let Some(text) = errors(replies).next() else {
+        let Some(refusal) = replies.iter().find_map(Value::to_refusal) else {
             return Ok(None);
         };
-        let refusal = format!("{} replies: {text}", self.address);
-        let is_about_key = matches!(&*code_of(text), "ERR" | "WRONGTYPE" | "NOGROUP");
-        ensure!(is_about_key, refusal);
-        Ok(Some(refusal))
+        let message = format!("{} replies: {refusal}", self.address);
+        let is_about_key = matches!(
+            refusal.code_in_any_case(),
+            Code::Err | Code::WrongType | Code::NoGroup
+        );
+        ensure!(is_about_key, message);
+        Ok(Some(message))
     }
-}
-
-/// Returns the first word of an error in upper case. Pika 3.2 and older write `Err`.
-fn code_of(error: &str) -> String {
-    error.split(' ').next().unwrap_or_default().to_uppercase()
 }
 
 /// Tells from `INFO server` whether a server is Tandem, which may appear as a node of a cluster without being one.

@@ -9,26 +9,27 @@ use futures::future::join_all;
 use tandem_operator_core::instance_client::{Endpoint, Pipeline};
 use tandem_proto::shards::{partition_of, slots_of};
 use tandem_proto::value::{Value, encode_command_into};
+use tandem_proto::{Code, Refusal, Wording};
 use tokio::time::{Instant, sleep};
 
 use super::nodes::{MASTER_TIMEOUT, Nodes};
-use crate::cluster::{Cluster, Goal, Visit, has_code};
-use crate::exchange::{Bytes, REPLY_TIMEOUT, Request, errors};
+use crate::cluster::{Cluster, Goal, Visit};
+use crate::exchange::{Bytes, REPLY_TIMEOUT, Request};
 
 /// Pause before commands that were refused are sent again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Codes of the errors that a move or a failover causes. The command has had no effect.
-const REFUSALS: [&str; 7] = [
-    "MOVED",
-    "ASK",
-    "TRYAGAIN",
-    "CLUSTERDOWN",
-    "READONLY",
-    "LOADING",
-    "MASTERDOWN",
+const REFUSALS: [Code; 7] = [
+    Code::Moved,
+    Code::Ask,
+    Code::TryAgain,
+    Code::ClusterDown,
+    Code::ReadOnly,
+    Code::Loading,
+    Code::MasterDown,
 ];
 /// The same, if the command may have run. The first also stands for a lost connection.
-const DOUBTS: [&str; 2] = ["UNCERTAIN", "NOREPLICAS"];
+const DOUBTS: [Code; 2] = [Code::Uncertain, Code::NoReplicas];
 
 /// The source of a router's knowledge.
 pub(crate) enum Topology {
@@ -149,7 +150,9 @@ impl Router {
                 first_refusal.get_or_insert_with(Instant::now).elapsed() < REPLY_TIMEOUT,
                 "no master serves slot {}: {}",
                 unit.slot,
-                refusal(&replies[unit.commands.clone()]).unwrap_or_default()
+                find_refusal(&replies[unit.commands.clone()])
+                    .map(|it| it.to_string())
+                    .unwrap_or_default()
             );
             if units.iter().any(|unit| unit.importer.is_none()) {
                 sleep(RETRY_PAUSE).await;
@@ -160,31 +163,32 @@ impl Router {
 
     /// Keeps the units that have to be sent again, and learns from their replies.
     fn keep_refused(&mut self, units: &mut Vec<Unit>, replies: &[Value]) {
-        let (mut refused, mut is_doubtful) = (BTreeSet::new(), false);
+        let mut refused = BTreeSet::new();
+        let mut is_doubtful = false;
         units.retain_mut(|unit| {
-            let Some(text) = refusal(&replies[unit.commands.clone()]) else {
+            let Some(refusal) = find_refusal(&replies[unit.commands.clone()]) else {
                 // It has overtaken an earlier command of its slot.
                 is_doubtful |= refused.contains(&unit.slot);
                 return false;
             };
-            is_doubtful |= has_code(text, &DOUBTS) && !text.starts_with("ERR");
-            self.late_writes += usize::from(text.starts_with("READONLY"));
-            let route = self.route(unit.slot);
+            is_doubtful |= DOUBTS.contains(&refusal.code);
+            self.late_writes += usize::from(refusal.code == Code::ReadOnly);
+            if let Topology::Nodes(nodes) = &self.topology
+                && let Some(importer) = refusal.importer()
+            {
+                self.open_slot = Some(unit.slot);
+                unit.importer = Some(nodes.complete(importer));
+                return true;
+            }
             unit.importer = None;
-            match (
-                &self.topology,
-                text.split(' ').collect::<Vec<_>>().as_slice(),
-            ) {
-                (Topology::Nodes(nodes), ["ASK", _, to]) => {
-                    self.open_slot = Some(unit.slot);
-                    unit.importer = Some(nodes.complete(to));
-                }
-                (_, words) => {
-                    refused.insert(unit.slot);
-                    // The connection of a shard may lead to its previous primary.
-                    let owner = self.owners.remove(&route).filter(|_| words[0] != "MOVED");
-                    owner.and_then(|owner| self.pipelines.remove(&owner));
-                }
+            refused.insert(unit.slot);
+            let route = self.route(unit.slot);
+            let owner = self.owners.remove(&route);
+            // The connection of a shard may lead to its previous primary.
+            if refusal.code != Code::Moved
+                && let Some(owner) = owner
+            {
+                self.pipelines.remove(&owner);
             }
             true
         });
@@ -231,7 +235,7 @@ impl Router {
         });
         for (master, indexes, outcome) in join_all(exchanges).await {
             let (pipeline, received) = outcome.map_or_else(
-                |text| (None, vec![Value::Error(text); indexes.len()]),
+                |refusal| (None, vec![Value::Error(refusal.to_string()); indexes.len()]),
                 |(pipeline, received)| (Some(pipeline), received),
             );
             self.pipelines
@@ -279,17 +283,28 @@ async fn call(
     master: &str,
     pipeline: Option<Pipeline>,
     (bytes, indexes): &Batch,
-) -> Result<(Pipeline, Vec<Value>), String> {
+) -> Result<(Pipeline, Vec<Value>), Refusal> {
     let connected = match (pipeline, topology) {
         (None, Topology::Nodes(nodes)) => nodes.connect(master).await,
         (pipeline, _) => pipeline.context("the connection is closed"),
     };
-    let mut pipeline = connected.map_err(|error| format!("CLUSTERDOWN {error:#}"))?;
+    let mut pipeline =
+        connected.map_err(|error| Refusal::new(Code::ClusterDown, format!("{error:#}")))?;
     let replies = pipeline.exchange(bytes, indexes.len()).await;
-    let replies = replies.map_err(|error| format!("UNCERTAIN {master} does not reply: {error}"))?;
+    let replies = replies.map_err(|error| {
+        Refusal::new(Code::Uncertain, format!("{master} does not reply: {error}"))
+    })?;
     Ok((pipeline, replies))
 }
 
-fn refusal(replies: &[Value]) -> Option<&str> {
-    errors(replies).find(|text| has_code(text, &REFUSALS) || has_code(text, &DOUBTS))
+/// Returns the first error after which the commands have to be sent again.
+fn find_refusal(replies: &[Value]) -> Option<Refusal> {
+    replies
+        .iter()
+        .filter_map(Value::to_refusal)
+        .find(|refusal| {
+            REFUSALS.contains(&refusal.code)
+                || DOUBTS.contains(&refusal.code)
+                || refusal.wording() == Some(Wording::NotServed)
+        })
 }

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tandem_api::instances::GatewayStatus;
-use tandem_plan::duplication::{DuplicationStep, Outcome, Planner, TRY_AGAIN};
+use tandem_plan::duplication::{DuplicationStep, Outcome, Planner};
 use tandem_plan::fleet::Fleet;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::{Address, Observed};
+use tandem_proto::{Code, Refusal};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::error::chain;
@@ -115,30 +116,25 @@ async fn send(
             Ok(client) => client
                 .dup(&arguments.join(&"AND".to_owned()))
                 .await
-                .map_err(|error| message(&error)),
-            Err(error) => Err(message(error)),
+                .map_err(|error| to_refusal(&error)),
+            Err(error) => Err(to_refusal(error)),
         };
         match &answer {
             Ok(()) => tracing::info!(%address, ?step, count, "duplication changed"),
-            Err(error) => tracing::debug!(%address, ?step, count, error, "step failed"),
+            Err(error) => tracing::debug!(%address, ?step, count, %error, "step failed"),
         }
         outcomes.extend(batch.iter().map(|step| (step.clone(), answer.clone())));
     }
     outcomes
 }
 
-/// Returns the text for a condition. For a refusal, that is the message without the error code, unless the
-/// planner needs the code.
-fn message(error: &Error) -> String {
+/// Returns the gateway's refusal. Any other failure becomes a refusal without a code.
+fn to_refusal(error: &Error) -> Refusal {
     match error {
         Error::Command {
-            source: Failure::Refused(text),
+            source: Failure::Refused(refusal),
             ..
-        } => text
-            .split_once(' ')
-            .filter(|_| !text.starts_with(TRY_AGAIN))
-            .map_or(text.as_str(), |(_, rest)| rest)
-            .into(),
-        _ => chain(error),
+        } => refusal.clone(),
+        _ => Refusal::new(Code::Other, chain(error)),
     }
 }

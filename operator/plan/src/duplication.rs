@@ -26,6 +26,6 @@ pub use declared::Declared;
 pub use invitation::{Invitation, SharedKey, check_cluster_name};
 pub use plan::{DuplicationPlan, Ingress, Planner};
 pub use status::Report;
-pub use step::{Command, DuplicationStep, Outcome, TRY_AGAIN};
+pub use step::{Command, DuplicationStep, Outcome};
 pub use summary::add_summary;
 pub(crate) use summary::{WRITER_ELSEWHERE, WRITER_UNREACHABLE};

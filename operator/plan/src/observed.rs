@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
 pub use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus};
+use tandem_proto::{Code, Refusal};
 
 use crate::claim::Claim;
 use crate::obstacle::Obstacle;
@@ -243,8 +244,8 @@ impl Observed {
 
 /// Whether a write would succeed. A master with too few replicas for `durableAcks` still reports `writable`.
 pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
-    let refusal = status.not_writable_reason.as_deref().unwrap_or_default();
-    status.writable && !refusal.starts_with("NOREPLICAS")
+    let refusal = status.not_writable_reason.as_deref().map(Refusal::parse);
+    status.writable && refusal.is_none_or(|it| it.code != Code::NoReplicas)
 }
 
 /// Returns what is wrong with the disk of an instance that works otherwise. It is promoted only if no other can be.

@@ -4,8 +4,8 @@
 use std::time::Duration;
 use std::{fmt, io};
 
-use tandem_proto::ProtocolError;
 use tandem_proto::value::{Value, decode, encode_command_into};
+use tandem_proto::{Code, ProtocolError, Refusal};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpStream, ToSocketAddrs};
 
@@ -19,10 +19,10 @@ const REPLY_BYTES_MAX: usize = 64 << 20;
 pub enum Error {
     /// The server replied with this error. The connection remains usable.
     #[error("{0}")]
-    Refused(String),
+    Refused(Refusal),
     /// The server replied to `AUTH` with this error.
     #[error("the password is refused: {0}")]
-    WrongPassword(String),
+    WrongPassword(Refusal),
     /// The reply did not arrive within this time. The command may have run.
     #[error("no answer within {} ms", .0.as_millis())]
     Timeout(Duration),
@@ -112,7 +112,7 @@ impl Connection {
     /// Sends `AUTH`. Any error reply becomes [`Error::WrongPassword`].
     pub async fn authenticate(&mut self, password: &str, timeout: Duration) -> Result<(), Error> {
         match self.call(&["AUTH", password], timeout).await {
-            Err(Error::Refused(text)) => Err(Error::WrongPassword(text)),
+            Err(Error::Refused(refusal)) => Err(Error::WrongPassword(refusal)),
             result => result.map(drop),
         }
     }
@@ -142,7 +142,7 @@ impl Connection {
         encode_command_into(args, &mut request);
         let exchange = tokio::time::timeout(timeout, self.exchange(request, password.is_some()));
         match exchange.await.map_err(|_| Error::Timeout(timeout))?? {
-            Value::Error(text) => Err(Error::Refused(text)),
+            Value::Error(line) => Err(Error::Refused(Refusal::parse(&line))),
             reply => Ok(reply),
         }
     }
@@ -153,12 +153,13 @@ impl Connection {
         stream.write_all(&request).await?;
         stream.flush().await?;
         let mut input = Vec::new();
-        if has_auth
-            && let Value::Error(text) =
-                read_reply(&mut stream, &mut input, self.reply_bytes_max).await?
-            && text.starts_with("WRONGPASS")
-        {
-            return Err(Error::WrongPassword(text));
+        if has_auth {
+            let login = read_reply(&mut stream, &mut input, self.reply_bytes_max).await?;
+            if let Some(refusal) = login.to_refusal()
+                && refusal.code == Code::WrongPass
+            {
+                return Err(Error::WrongPassword(refusal));
+            }
         }
         let reply = read_reply(&mut stream, &mut input, self.reply_bytes_max).await?;
         self.stream = Some(stream);

@@ -16,6 +16,7 @@ use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
 };
+use tandem_proto::{Refusal, Wording};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
@@ -191,7 +192,8 @@ impl Trust {
             BufReader::new((&mut session).take(REPLY_BYTES_MAX))
                 .read_line(&mut reply)
                 .await?;
-            if !reply.starts_with("-ERR wrong number of arguments") {
+            let refusal = reply.trim_end().strip_prefix('-').map(Refusal::parse);
+            if refusal.and_then(|it| it.wording()) != Some(Wording::WrongArity) {
                 return Err(io::Error::other(format!(
                     "the certificate is not valid for name `{host}`; {NAME_REMEDY}"
                 )));

@@ -203,10 +203,10 @@ async fn log_in(connection: &mut Connection, credentials: &[String]) -> Result<(
     let login: Vec<&str> = ["AUTH"].into_iter().chain(words).collect();
     match (connection.call(&login, CONNECT_TIMEOUT).await, &login[1..]) {
         // Kvrocks and Redis 5 have no users.
-        (Err(Error::Refused(text)), ["default", password]) if text.starts_with("ERR") => {
+        (Err(Error::Refused(refusal)), ["default", password]) if refusal.is_generic() => {
             connection.authenticate(password, CONNECT_TIMEOUT).await
         }
-        (Err(Error::Refused(text)), _) => Err(Error::WrongPassword(text)),
+        (Err(Error::Refused(refusal)), _) => Err(Error::WrongPassword(refusal)),
         (reply, _) => reply.map(drop),
     }
 }

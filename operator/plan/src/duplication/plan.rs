@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use tandem_api::InstanceName;
 use tandem_api::duplication::Dial;
 use tandem_api::instances::{GatewayStatus, RemoteSummary};
+use tandem_proto::{Code, Refusal};
 
 use super::declared::Declared;
 use super::gateway::{Gateway, GatewayChoice, RemoteView};
 use super::invitation::check_cluster_name;
 use super::removal::{Removal, was_member, writes_for_others};
 use super::status::{self, Report};
-use super::step::{Command, DuplicationStep, Outcome, TRY_AGAIN};
+use super::step::{Command, DuplicationStep, Outcome};
 use super::wanted::{Wanted, collect, misdirected};
 use super::{summary, writer};
 use crate::events::{Event, Reason};
@@ -144,10 +145,10 @@ impl Planner {
     }
 
     /// Returns the error of the last attempt at one of these steps.
-    fn refusal(&self, steps: &[DuplicationStep], remote: &str) -> Option<&str> {
+    fn refusal(&self, steps: &[DuplicationStep], remote: &str) -> Option<&Refusal> {
         self.outcomes.iter().find_map(|(step, answer)| {
             let is_due = [remote, ""].contains(&step.remote.as_str()) && steps.contains(step);
-            answer.as_ref().err().filter(|_| is_due).map(String::as_str)
+            if is_due { answer.as_ref().err() } else { None }
         })
     }
 
@@ -197,9 +198,7 @@ impl Planner {
             let switches = &plan.steps[first..];
             let why = self
                 .refusal(switches, remote)
-                .map_or("it is being requested", |why| {
-                    why.trim_start_matches(TRY_AGAIN)
-                });
+                .map_or("it is being requested", |refusal| &*refusal.text);
             let pending = (!switches.is_empty()).then_some(why);
             report.describe_writer(&spec.writer, found, pending, now_ms);
         }
@@ -241,14 +240,18 @@ impl Planner {
             self.removals.insert(key, removal);
             let mut reasons = found.duplications.iter().map(|one| one.reason.as_str());
             let obstacle = reasons.find(|reason| is_member && !reason.is_empty());
-            let why = self
+            let refused = self
                 .refusal(&plan.steps, name)
-                .or(obstacle)
-                .unwrap_or(if is_member {
-                    "It hands its writes over to the hub"
-                } else {
-                    "Its Duplication was deleted"
+                .map(|refusal| match refusal.code {
+                    // Only the code tells the reader that this obstacle ends without help.
+                    Code::TryAgain => refusal.to_string(),
+                    _ => refusal.text.to_string(),
                 });
+            let why = refused.as_deref().or(obstacle).unwrap_or(if is_member {
+                "It hands its writes over to the hub"
+            } else {
+                "Its Duplication was deleted"
+            });
             plan.describe(summary::remote(
                 name,
                 is_member,

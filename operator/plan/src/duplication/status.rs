@@ -6,9 +6,9 @@ use tandem_api::condition::rfc3339;
 use tandem_api::duplication::{DatabaseStatus, DuplicationStatus};
 use tandem_api::{Condition, ConditionStatus, Duplication};
 use tandem_proto::status::duplication::{self as server, Phase};
+use tandem_proto::{Code, Refusal};
 
 use super::gateway::RemoteView;
-use super::step::TRY_AGAIN;
 use super::wanted::{Problem, Wanted};
 use super::writer;
 use crate::events::{Event, Reason};
@@ -44,17 +44,18 @@ pub(super) fn writers(found: &RemoteView<'_>) -> String {
 pub(super) fn problem(
     wanted: &Wanted<'_>,
     found: Option<&RemoteView<'_>>,
-    refusal: Option<&str>,
+    refusal: Option<&Refusal>,
 ) -> Option<Problem> {
     let terms = match (&wanted.terms, &wanted.invitation) {
         (Err(problem), _) | (_, Err(problem)) => return Some(problem.clone()),
         (Ok(terms), Ok(_)) => terms,
     };
     if let Some(refusal) = refusal {
-        return Some(match refusal.strip_prefix(TRY_AGAIN) {
-            Some(why) => ("Starting", why.into()),
-            None => ("Refused", refusal.into()),
-        });
+        let reason = match refusal.code {
+            Code::TryAgain => "Starting",
+            _ => "Refused",
+        };
+        return Some((reason, refusal.text.to_string()));
     }
     let Some(found) = found else {
         let source = &wanted.spec.source.name;

@@ -1,6 +1,7 @@
 //! Commands for the gateway. Each one can be repeated; a forced writer then counts as forced again.
 
 use tandem_api::duplication::ANY;
+use tandem_proto::Refusal;
 use tandem_proto::status::duplication::{FailMode, Terms};
 
 use super::invitation::SharedKey;
@@ -47,11 +48,8 @@ pub struct DuplicationStep {
     pub command: Command,
 }
 
-/// Prefix of a refusal that ends without help, for example when a shard has reported.
-pub const TRY_AGAIN: &str = "TRYAGAIN ";
-
-/// A step and the answer of the gateway. A refusal has no error code, except for [`TRY_AGAIN`].
-pub type Outcome = (DuplicationStep, Result<(), String>);
+/// A step and the answer of the gateway.
+pub type Outcome = (DuplicationStep, Result<(), Refusal>);
 
 impl DuplicationStep {
     /// Returns the arguments of `DUP`. They may contain keys, and must not be logged.

@@ -3,7 +3,7 @@
 use tandem_api::instances::{InstanceAddress, MemberStatus, ServiceStatus};
 use tandem_proto::shards::{Health, Node, Roster};
 use tandem_proto::status::{LinkState, Role};
-use tandem_proto::{Contact, Contacts};
+use tandem_proto::{Code, Contact, Contacts, Refusal};
 
 use crate::contact::to_contact;
 use crate::reach::ROLE_UNREACHABLE;
@@ -65,9 +65,11 @@ impl ShardInstances {
         };
         let mut nodes: Vec<Node> = self.members.iter().map(node).collect();
         nodes.sort_by_key(|it| it.name != master.name);
+        // The reason of a master begins with the error that its writes get, if there is one.
+        let lacks_replicas = Refusal::parse(&master.reason).code == Code::NoReplicas;
         let serves = holder.is_some()
             && (role(master).is_some_and(Role::is_primary) || master.role == ROLE_UNREACHABLE)
-            && !master.reason.contains("NOREPLICAS");
+            && !lacks_replicas;
         Roster {
             is_down: !serves,
             nodes,

@@ -10,6 +10,7 @@ use tandem_plan::duplication::{
 };
 use tandem_plan::fleet::Fleet;
 use tandem_plan::{Kind as _, Observed};
+use tandem_proto::Refusal;
 use tandem_proto::status::duplication::{
     ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
@@ -144,7 +145,7 @@ impl World {
         let steps = self.last.steps.iter().cloned();
         self.planner.record(
             steps
-                .map(|step| (step, answer.map_err(String::from)))
+                .map(|step| (step, answer.map_err(Refusal::parse)))
                 .collect(),
         );
     }
