@@ -6,8 +6,8 @@ use crate::registry::{Member, Outcome, not_found};
 use crate::{info, topology};
 use std::net::SocketAddr;
 use tandem_config::{SERVER_ID_MAX, Secret};
-use tandem_proto::Address;
 use tandem_proto::reply::{Protocol, Reply};
+use tandem_proto::{Address, Refusal};
 
 /// A client of either port.
 pub(crate) struct Client {
@@ -51,7 +51,7 @@ pub(crate) async fn run(node: &Node, client: &mut Client, words: &[String]) -> V
         )),
         Some(true) if name == "auth" => match authenticate(node, client, &args.concat()).await {
             Ok(()) => reply.ok(),
-            Err(refusal) => reply.error(refusal),
+            Err(refusal) => reply.refusal(&refusal),
         },
         Some(true) if !client.is_authenticated => reply.error("NOAUTH Authentication required."),
         Some(true) => match (name.as_str(), args.as_slice()) {
@@ -63,32 +63,28 @@ pub(crate) async fn run(node: &Node, client: &mut Client, words: &[String]) -> V
             },
             _ => match change(node, &name, &args).await {
                 Ok(()) => reply.ok(),
-                Err(refusal) => reply.error(&refusal),
+                Err(refusal) => reply.refusal(&refusal),
             },
         },
     }
     out
 }
 
-async fn authenticate(
-    node: &Node,
-    client: &mut Client,
-    password: &str,
-) -> Result<(), &'static str> {
+async fn authenticate(node: &Node, client: &mut Client, password: &str) -> Result<(), Refusal> {
     let is_correct = node
         .instance
         .config
         .read()
         .takes_password(password.as_bytes());
     match is_correct {
-        None => Err("ERR Client sent AUTH, but no password set"),
+        None => Err(Refusal::err("Client sent AUTH, but no password set")),
         Some(true) => {
             client.is_authenticated = true;
             Ok(())
         }
         Some(false) => {
             tokio::time::sleep(node.frontend.failures.note(client.peer, "hub")).await;
-            Err("ERR invalid password")
+            Err(Refusal::err("invalid password"))
         }
     }
 }
@@ -119,47 +115,43 @@ async fn change(node: &Node, name: &str, args: &[&str]) -> Outcome {
         ("add", [at]) => {
             let added = match address(at) {
                 Ok(address) => topology::add_node(node, address).await,
-                Err(_) => Err("give HOST:PORT, as in `floyd-servers`".to_owned()),
+                Err(_) => Err(Refusal::err("give HOST:PORT, as in `floyd-servers`")),
             };
-            added.map_err(|cause| {
-                let cause = cause.trim_start_matches("ERR ");
-                format!("ERR Add pika hub failed: {cause}")
-            })
+            added.map_err(|cause| Refusal::err(format!("Add pika hub failed: {}", cause.text)))
         }
         ("remove", [at]) => match address(at) {
             Ok(address) => topology::remove_node(node, address).await,
             Err(_) => topology::remove(node, number("server_id", at)?, false).await,
         },
         ("remove", [at, word]) if word.eq_ignore_ascii_case("force") => match address(at) {
-            Ok(_) => Err(
-                "ERR FORCE is for members; to drop hub nodes without a majority, use RECOVER"
-                    .to_owned(),
-            ),
+            Ok(_) => Err(Refusal::err(
+                "FORCE is for members; to drop hub nodes without a majority, use RECOVER",
+            )),
             Err(_) => topology::remove(node, number("server_id", at)?, true).await,
         },
         ("recover", []) => node.recover().await,
-        _ => Err("ERR syntax error".to_owned()),
+        _ => Err(Refusal::SYNTAX),
     }
 }
 
-fn number(name: &str, text: &str) -> Result<u32, String> {
+fn number(name: &str, text: &str) -> Result<u32, Refusal> {
     text.parse()
         .map_err(|_| not_found(name, text.escape_debug()))
 }
 
 /// Parses the server id of a new member, which must differ from that of the hub.
-fn new_id(node: &Node, text: &str) -> Result<u32, String> {
+fn new_id(node: &Node, text: &str) -> Result<u32, Refusal> {
     let own = node.instance.meta().server_id;
     let is_valid = |id: &u32| (1..=SERVER_ID_MAX).contains(id) && *id != own;
     let id = text.parse().ok().filter(is_valid);
-    id.ok_or_else(|| format!("ERR `{}` is no server id", text.escape_debug()))
+    id.ok_or_else(|| Refusal::err(format!("`{}` is no server id", text.escape_debug())))
 }
 
-fn target(host: &str, port: &str) -> Result<Address, String> {
-    parse_address(host, port).ok_or_else(|| "ERR give the address as HOST PORT".to_owned())
+fn target(host: &str, port: &str) -> Result<Address, Refusal> {
+    parse_address(host, port).ok_or_else(|| Refusal::err("give the address as HOST PORT"))
 }
 
-fn member(host: &str, port: &str, password: &[&str]) -> Result<Member, String> {
+fn member(host: &str, port: &str, password: &[&str]) -> Result<Member, Refusal> {
     let password = password.first();
     let password = password.and_then(|password| Secret::new(password));
     Ok(Member::new(target(host, port)?, password))

@@ -19,7 +19,7 @@ use tandem_node::base::random::random_u64;
 use tandem_node::instance::Instance;
 use tandem_node::instance::caller::Caller;
 use tandem_node::notify::Frontend;
-use tandem_proto::Address;
+use tandem_proto::{Address, Refusal};
 use tokio::time::sleep;
 
 /// Name of the file that stores the registry.
@@ -70,25 +70,31 @@ pub(crate) struct NodeStatus {
     pub(crate) is_unfit: bool,
 }
 
-/// Failure of a change. The message is the complete error reply.
+/// Failure of a change.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ChangeError {
-    #[error("ERR this node does not belong to a hub yet; see its log")]
+    #[error("this node does not belong to a hub yet; see its log")]
     Unformed,
     #[error(
-        "ERR only {0} of {1} hub nodes is reachable; nothing was changed. A majority must be running before and \
+        "only {0} of {1} hub nodes is reachable; nothing was changed. A majority must be running before and \
          after the change"
     )]
     NoMajority(usize, usize),
-    #[error("ERR other changes are being made; nothing was changed, repeat the command")]
+    #[error("other changes are being made; nothing was changed, repeat the command")]
     Contended,
     #[error(
-        "ERR too few hub nodes have confirmed the change; it may still take effect. Repeat the command when a \
+        "too few hub nodes have confirmed the change; it may still take effect. Repeat the command when a \
          majority is reachable"
     )]
     Unknown,
-    #[error("ERR failed to write the registry: {0}; nothing was changed")]
+    #[error("failed to write the registry: {0}; nothing was changed")]
     Write(io::Error),
+}
+
+impl From<ChangeError> for Refusal {
+    fn from(error: ChangeError) -> Self {
+        Self::err(error)
+    }
 }
 
 /// Statistics of the ports since the start.
@@ -258,37 +264,39 @@ impl Node {
             .is_some_and(|now| now.ballot == version.ballot)
     }
 
-    /// Returns the latest version, as confirmed by a majority. The error is the text of the reply.
-    pub(crate) async fn latest(&self) -> Result<Version, String> {
+    /// Returns the latest version, as confirmed by a majority.
+    pub(crate) async fn latest(&self) -> Result<Version, Refusal> {
         let known = self.known().await?;
         if known.registry.former_nodes.is_empty() && self.confirm(&known).await {
             return Ok(known);
         }
         match self.propose(false, |_| Ok(())).await {
             Ok(_) => self.known().await,
-            Err(ChangeError::NoMajority(reachable, count)) => Err(format!(
-                "ERR only {reachable} of {count} hub nodes is reachable; nothing was changed. Start the others, \
+            Err(ChangeError::NoMajority(reachable, count)) => Err(Refusal::err(format!(
+                "only {reachable} of {count} hub nodes is reachable; nothing was changed. Start the others, \
                  or run RECOVER if their disks are lost"
-            )),
-            Err(ChangeError::Unknown) => Err(ChangeError::Contended.to_string()),
-            Err(failure) => Err(failure.to_string()),
+            ))),
+            Err(ChangeError::Unknown) => Err(ChangeError::Contended.into()),
+            Err(failure) => Err(failure.into()),
         }
     }
 
     /// Returns the version that this node knows, if it belongs to the hub.
-    async fn known(&self) -> Result<Version, String> {
+    async fn known(&self) -> Result<Version, Refusal> {
         let deadline = Instant::now() + FORM_TIMEOUT;
         while self.chosen().is_none() && Instant::now() < deadline {
             sleep(PROBE_PERIOD / 4).await;
         }
         match self.chosen() {
             Some(known) if known.registry.nodes.contains_key(&self.id()) => Ok(known),
-            Some(_) => Err("ERR this node was removed from the hub; ask another one".to_owned()),
-            None => Err(ChangeError::Unformed.to_string()),
+            Some(_) => Err(Refusal::err(
+                "this node was removed from the hub; ask another one",
+            )),
+            None => Err(ChangeError::Unformed.into()),
         }
     }
 
-    /// Makes a change on all nodes. The error is the text of the reply.
+    /// Makes a change on all nodes.
     pub(crate) async fn change(&self, change: &Change) -> Outcome {
         self.change_by(|registry| registry.apply(change)).await
     }
@@ -298,8 +306,7 @@ impl Node {
         &self,
         change: impl Fn(&mut Registry) -> Outcome + Send + Sync,
     ) -> Outcome {
-        let proposed = self.propose(false, change).await;
-        let outcome = proposed.map_err(|failure| failure.to_string())?;
+        let outcome = self.propose(false, change).await?;
         if self.is_changing_nodes() {
             // Ends the joint configuration, so that the new nodes decide alone. `watch::complete_changes` retries if
             // this fails.
@@ -312,17 +319,19 @@ impl Node {
     pub(crate) async fn recover(&self) -> Outcome {
         self.known().await?;
         match self.propose(false, |_| Ok(())).await {
-            Ok(_) => Err(
-                "ERR a majority of the hub nodes is reachable; nothing was changed. Replace a lost node with \
-                 `ADD HOST:PORT`, or drop it with `REMOVE HOST:PORT`"
-                    .to_owned(),
-            ),
+            Ok(_) => Err(Refusal::err(
+                "a majority of the hub nodes is reachable; nothing was changed. Replace a lost node with \
+                 `ADD HOST:PORT`, or drop it with `REMOVE HOST:PORT`",
+            )),
             Err(ChangeError::NoMajority(reachable, count)) => {
-                tracing::warn!(reachable, count, "dropping the hub nodes that do not answer");
-                let forced = self.propose(true, |_| Ok(())).await;
-                forced.map_err(|failure| failure.to_string())?
+                tracing::warn!(
+                    reachable,
+                    count,
+                    "dropping the hub nodes that do not answer"
+                );
+                self.propose(true, |_| Ok(())).await?
             }
-            Err(failure) => Err(failure.to_string()),
+            Err(failure) => Err(failure.into()),
         }
     }
 

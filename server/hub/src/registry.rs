@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use tandem_config::Secret;
-use tandem_proto::Address;
+use tandem_proto::{Address, Refusal};
 
 /// Number of replaced masters that are remembered for a member, besides the last one.
 const EARLIER_MAX: usize = 8;
@@ -130,8 +130,8 @@ pub enum Change {
     RemoveNode { address: Address },
 }
 
-/// Result of a change. The error is the text of the reply.
-pub type Outcome = Result<(), String>;
+/// Result of a change.
+pub type Outcome = Result<(), Refusal>;
 
 /// The state that the nodes agree on.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -156,8 +156,8 @@ pub struct Registry {
 }
 
 /// Returns the reply for a server id that is not a member.
-pub(crate) fn not_found(name: &str, id: impl std::fmt::Display) -> String {
-    format!("ERR {name} {id} is not found in pika_servers")
+pub(crate) fn not_found(name: &str, id: impl std::fmt::Display) -> Refusal {
+    Refusal::err(format!("{name} {id} is not found in pika_servers"))
 }
 
 impl Registry {
@@ -220,14 +220,16 @@ impl Registry {
                 source: Some(source),
                 ..
             } if !is_member(source) => Err(not_found("src_server_id", source)),
-            Change::Add { id, .. } if self.leaving.contains_key(id) => Err(format!(
-                "ERR server_id {id} is still being removed; wait until INFO no longer lists it, or give up its \
+            Change::Add { id, .. } if self.leaving.contains_key(id) => Err(Refusal::err(format!(
+                "server_id {id} is still being removed; wait until INFO no longer lists it, or give up its \
                  last writes with `REMOVE {id} FORCE`"
-            )),
+            ))),
             Change::Add { id, source, member } => match self.members.get(id) {
-                Some(known) if known.target != member.target || *source == Some(*id) => Err(
-                    format!("ERR new_server_id {id} is already exist in pika_servers"),
-                ),
+                Some(known) if known.target != member.target || *source == Some(*id) => {
+                    Err(Refusal::err(format!(
+                        "new_server_id {id} is already exist in pika_servers"
+                    )))
+                }
                 _ => self.check_unused(*id, &member.target),
             },
             Change::Transfer { id, .. } if self.transferable(*id).is_none() => {
@@ -238,10 +240,9 @@ impl Registry {
                 Err(not_found("server_id", id))
             }
             Change::AddNode { .. } | Change::RemoveNode { .. } if !self.former_nodes.is_empty() => {
-                Err(
-                    "ERR another change of the hub nodes is not complete; repeat the command"
-                        .to_owned(),
-                )
+                Err(Refusal::err(
+                    "another change of the hub nodes is not complete; repeat the command",
+                ))
             }
             Change::RemoveNode { address } => {
                 let mut nodes = self.nodes.values();
@@ -252,7 +253,9 @@ impl Registry {
                 } else {
                     return Ok(());
                 };
-                Err(format!("ERR Remove pika hub failed: {address} is {cause}"))
+                Err(Refusal::err(format!(
+                    "Remove pika hub failed: {address} is {cause}"
+                )))
             }
             Change::Promoted { .. }
             | Change::Remove { .. }
@@ -266,9 +269,9 @@ impl Registry {
     fn check_unused(&self, id: u32, target: &Address) -> Outcome {
         let mut members = self.with_leaving();
         match members.find(|(other, member)| *other != id && member.target == *target) {
-            Some((other, _)) => Err(format!(
-                "ERR {target} is the master of server_id {other}; give another address, or remove that member first"
-            )),
+            Some((other, _)) => Err(Refusal::err(format!(
+                "{target} is the master of server_id {other}; give another address, or remove that member first"
+            ))),
             None => Ok(()),
         }
     }
@@ -391,7 +394,8 @@ mod tests {
             (Change::Left { id: 2 }, ""),
         ];
         for (change, wanted) in cases {
-            let answer = registry.apply(&change).err().unwrap_or_default();
+            let refusal = registry.apply(&change).err();
+            let answer = refusal.map(|it| it.to_string()).unwrap_or_default();
             assert_eq!(answer, wanted, "{change:?}");
         }
         let transferred = Member {

@@ -9,8 +9,8 @@ use crate::relay::send;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 use tandem_node::instance::caller::Caller;
-use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, Role};
+use tandem_proto::{Address, Refusal};
 use tokio::time::sleep;
 
 /// Maximum number of records that a replica may lack when `COPY` makes it a member.
@@ -25,25 +25,26 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_PERIOD: Duration = Duration::from_millis(50);
 
 /// Returns the status of an instance without which a command fails.
-async fn fetch_status(node: &Node, member: &Member) -> Result<InstanceStatus, String> {
+async fn fetch_status(node: &Node, member: &Member) -> Result<InstanceStatus, Refusal> {
     status_within(node, member, OFFLINE_AFTER).await
 }
 
-/// Returns the status of an instance. The error is the text of the reply.
+/// Returns the status of an instance.
 pub(crate) async fn status_within(
     node: &Node,
     member: &Member,
     timeout: Duration,
-) -> Result<InstanceStatus, String> {
+) -> Result<InstanceStatus, Refusal> {
     let target = &member.target;
     let mut caller = Caller::new(target.clone(), member.password.clone());
     let answer = caller.status(&node.instance, timeout).await;
-    let answer = answer.map_err(|error| format!("ERR {target} does not answer: {error}"))?;
-    answer.ok_or_else(|| format!("ERR {target} is not a Tandem server"))
+    let answer =
+        answer.map_err(|error| Refusal::err(format!("{target} does not answer: {error}")))?;
+    answer.ok_or_else(|| Refusal::err(format!("{target} is not a Tandem server")))
 }
 
 /// Returns the status of the server in this node.
-async fn own_status(node: &Node) -> Result<InstanceStatus, String> {
+async fn own_status(node: &Node) -> Result<InstanceStatus, Refusal> {
     fetch_status(node, &Member::new(node.own().server(), None)).await
 }
 
@@ -52,10 +53,10 @@ pub(crate) async fn add(node: &Node, id: u32, member: Member) -> Outcome {
     let registry = node.latest().await?.registry;
     let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id {
-        return Err(format!(
-            "ERR {target} has server_id {}; start it with `server-id {id}`, or use COPY if it is a replica",
+        return Err(Refusal::err(format!(
+            "{target} has server_id {}; start it with `server-id {id}`, or use COPY if it is a replica",
             found.server_id
-        ));
+        )));
     }
     let change = Change::Add {
         id,
@@ -66,14 +67,14 @@ pub(crate) async fn add(node: &Node, id: u32, member: Member) -> Outcome {
     if !registry.members.contains_key(&id) {
         let own = own_status(node).await?;
         if registry.removed.contains(&id) && found.members.contains(&own.server_id) {
-            return Err(format!(
-                "ERR server_id {id} was removed from this hub; start it with an empty data directory"
-            ));
+            return Err(Refusal::err(format!(
+                "server_id {id} was removed from this hub; start it with an empty data directory"
+            )));
         }
         if !is_writer(&found) {
-            return Err(format!(
-                "ERR {target} is not a master; give its master, or promote it with `REPLICAOF NO ONE`"
-            ));
+            return Err(Refusal::err(format!(
+                "{target} is not a master; give its master, or promote it with `REPLICAOF NO ONE`"
+            )));
         }
         check_data_set(&own, target, &found)?;
     }
@@ -86,18 +87,18 @@ fn check_data_set(own: &InstanceStatus, target: &Address, found: &InstanceStatus
     let is_bound = origins.any(|origin| origin.server_id != own.server_id);
     let has_replicated = found.members.len() > 1 || found.role == Role::Replica;
     if is_bound && has_replicated && found.cluster_id != own.cluster_id {
-        return Err(format!(
-            "ERR {target} belongs to another data set; start it with an empty data directory"
-        ));
+        return Err(Refusal::err(format!(
+            "{target} belongs to another data set; start it with an empty data directory"
+        )));
     }
     Ok(())
 }
 
 fn check_eligible(target: &Address, found: &InstanceStatus) -> Outcome {
     match &found.not_eligible_reason {
-        Some(reason) => Err(format!(
-            "ERR {target} cannot be promoted: {reason}; give another replica"
-        )),
+        Some(reason) => Err(Refusal::err(format!(
+            "{target} cannot be promoted: {reason}; give another replica"
+        ))),
         None => Ok(()),
     }
 }
@@ -124,14 +125,16 @@ pub(crate) async fn transfer(node: &Node, id: u32, target: Address) -> Outcome {
     let current = registry.transferable(id);
     let current = current.ok_or_else(|| not_found("server_id", id))?;
     if is_online(node, id, current).await {
-        return Err(format!("ERR server_id {id} is online, could not transfer"));
+        return Err(Refusal::err(format!(
+            "server_id {id} is online, could not transfer"
+        )));
     }
     let found = fetch_status(node, &Member::new(target.clone(), current.password.clone())).await?;
     if found.server_id != id {
-        return Err(format!(
-            "ERR {target} belongs to server_id {}; give an instance of server_id {id}",
+        return Err(Refusal::err(format!(
+            "{target} belongs to server_id {}; give an instance of server_id {id}",
             found.server_id
-        ));
+        )));
     }
     check_eligible(&target, &found)?;
     check_data_set(&own_status(node).await?, &target, &found)?;
@@ -140,10 +143,12 @@ pub(crate) async fn transfer(node: &Node, id: u32, target: Address) -> Outcome {
         target: target.clone(),
     };
     node.change_by(|registry| match registry.transferable(id) {
-        Some(now) if now.target != current.target && now.target != target => Err(format!(
-            "ERR server_id {id} was transferred to {} meanwhile; nothing was changed",
-            now.target
-        )),
+        Some(now) if now.target != current.target && now.target != target => {
+            Err(Refusal::err(format!(
+                "server_id {id} was transferred to {} meanwhile; nothing was changed",
+                now.target
+            )))
+        }
         _ => registry.apply(&change),
     })
     .await?;
@@ -165,16 +170,16 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
     }
     let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id && (found.server_id != source || is_writer(&found)) {
-        return Err(format!(
-            "ERR {target} is not a replica of server_id {source}"
-        ));
+        return Err(Refusal::err(format!(
+            "{target} is not a replica of server_id {source}"
+        )));
     }
     let own = own_status(node).await?;
     let missing = own.missing_at(&found, source);
     if missing > MISSING_MAX {
-        return Err(format!(
-            "ERR {target} lacks {missing} records of server_id {source}; wait until it is close"
-        ));
+        return Err(Refusal::err(format!(
+            "{target} lacks {missing} records of server_id {source}; wait until it is close"
+        )));
     }
     check_eligible(target, &found)?;
     check_data_set(&own, target, &found)?;
@@ -191,7 +196,9 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
         let member = registry.members.get(&id);
         let member = member.filter(|member| member.target == *target);
         let member = member.ok_or_else(|| {
-            format!("ERR another command has changed server_id {id} meanwhile; see INFO")
+            Refusal::err(format!(
+                "another command has changed server_id {id} meanwhile; see INFO"
+            ))
         })?;
         if let Ok(found) = status_within(node, member, REQUEST_TIMEOUT).await {
             // A relay of an earlier release expects the command to promote the replica, and records nothing.
@@ -205,10 +212,10 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
             }
         }
         if is_late {
-            return Err(format!(
-                "ERR the change is recorded, but {target} is not a master yet; the hub promotes it when it \
+            return Err(Refusal::err(format!(
+                "the change is recorded, but {target} is not a master yet; the hub promotes it when it \
                  answers, see INFO"
-            ));
+            )));
         }
         sleep(POLL_PERIOD).await;
     }
@@ -239,10 +246,10 @@ pub(crate) async fn remove(node: &Node, id: u32, is_forced: bool) -> Outcome {
             return Err(not_found("server_id", id));
         }
         if !is_forced {
-            return Err(format!(
-                "ERR the hub does not know the address of server_id {id}; ADD it first, or give up its last \
+            return Err(Refusal::err(format!(
+                "the hub does not know the address of server_id {id}; ADD it first, or give up its last \
                  writes with `REMOVE {id} FORCE`"
-            ));
+            )));
         }
     }
     let change = if is_forced {
@@ -266,7 +273,7 @@ pub(crate) async fn remove(node: &Node, id: u32, is_forced: bool) -> Outcome {
 pub(crate) async fn add_node(node: &Node, address: Address) -> Outcome {
     let latest = node.latest().await?;
     let found = node.probe(&address).await;
-    let found = found.map_err(|error| error.to_string())?;
+    let found = found.map_err(Refusal::err)?;
     let added = HubNode {
         address,
         server_port: found.server_port,
@@ -279,11 +286,11 @@ pub(crate) async fn add_node(node: &Node, address: Address) -> Outcome {
             is_foreign = theirs.cluster_id != node.instance.meta().cluster_id;
         }
         if is_foreign {
-            return Err(format!(
+            return Err(Refusal::err(format!(
                 "{} belongs to another hub; start it with an empty `floyd-path`, and name a node of this hub in \
                  its `floyd-servers`",
                 added.address
-            ));
+            )));
         }
     }
     let change = Change::AddNode {
