@@ -19,6 +19,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
 use tandem_lock::{Mutex, RwLock, order};
+use tandem_proto::Refusal;
 use tandem_store::{Locked, SYSTEM, StoreError};
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
@@ -167,21 +168,21 @@ impl Users {
             .collect()
     }
 
-    /// Checks whether commands can change a user. The error is the text of the reply.
-    pub fn check_changeable(&self, name: &str) -> Result<(), String> {
+    /// Checks whether commands can change a user.
+    pub fn check_changeable(&self, name: &str) -> Result<(), Refusal> {
         let table = self.table.read();
         if name == DEFAULT_USER && table.is_reserved {
-            return Err(format!("ERR {}", acl_file::DEFAULT_USER_IS_RESERVED));
+            return Err(Refusal::err(acl_file::DEFAULT_USER_IS_RESERVED));
         }
         if table.lines.contains_key(name) {
-            return Err(format!(
-                "ERR user '{name}' is defined in the configuration; edit its line and restart"
-            ));
+            return Err(Refusal::err(format!(
+                "user '{name}' is defined in the configuration; edit its line and restart"
+            )));
         }
         if table.file.contains_key(name) {
-            return Err(format!(
-                "ERR user '{name}' is defined in `aclfile`; edit that file"
-            ));
+            return Err(Refusal::err(format!(
+                "user '{name}' is defined in `aclfile`; edit that file"
+            )));
         }
         Ok(())
     }

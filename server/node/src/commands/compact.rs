@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use tandem_proto::Refusal;
 use tandem_proto::reply::Reply;
 use tandem_store::Store;
 
@@ -14,8 +15,8 @@ const TYPES: [&str; 6] = ["all", "string", "hash", "set", "zset", "list"];
 pub(super) fn run(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     let databases = match choose(&server.instance.store, &args[1..]) {
         Ok(databases) => databases,
-        Err(text) => {
-            reply.error(text);
+        Err(refusal) => {
+            reply.refusal(&refusal);
             return Flow::Next;
         }
     };
@@ -35,7 +36,7 @@ pub(super) fn run_in_transaction(server: &Server, args: &[&[u8]], reply: &mut Re
             request(server, &databases);
             reply.ok();
         }
-        Err(text) => reply.error(text),
+        Err(refusal) => reply.refusal(&refusal),
     }
 }
 
@@ -49,14 +50,18 @@ fn request(server: &Server, databases: &[u32]) {
 }
 
 /// Returns the stored numbers of the databases to compact.
-fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<u32>, &'static str> {
+fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<u32>, Refusal> {
     match args {
         [] => Ok(all(store)),
         [kind] if is_type(kind) => Ok(all(store)),
         [names] => named(store, names),
         [names, kind] if is_type(kind) => named(store, names),
-        [_, _] => Err("ERR invalid DB type; use all, string, hash, set, zset or list"),
-        _ => Err("ERR wrong number of arguments for 'compact' command"),
+        [_, _] => Err(Refusal::err(
+            "invalid DB type; use all, string, hash, set, zset or list",
+        )),
+        _ => Err(Refusal::err(
+            "wrong number of arguments for 'compact' command",
+        )),
     }
 }
 
@@ -71,7 +76,7 @@ fn all(store: &Store) -> Vec<u32> {
 }
 
 /// Resolves a list such as `db0,db3`. The only database of a shard consists of all its partitions.
-fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, &'static str> {
+fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, Refusal> {
     let is_shard = store.is_partitioned();
     let count = if is_shard { 1 } else { store.count() };
     let numbering = store.numberings().current();
@@ -82,7 +87,11 @@ fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, &'static str> {
     {
         match name.strip_prefix("db").map(str::parse::<u32>) {
             Some(Ok(number)) if number < count => stored.push(numbering.stored(number)),
-            _ => return Err("ERR invalid DB; name existing databases, as in COMPACT db0,db1"),
+            _ => {
+                return Err(Refusal::err(
+                    "invalid DB; name existing databases, as in COMPACT db0,db1",
+                ));
+            }
         }
     }
     Ok(if is_shard { all(store) } else { stored })

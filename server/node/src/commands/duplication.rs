@@ -3,17 +3,14 @@
 use super::flow::Flow;
 use super::store_errors::refuse;
 use crate::duplication::Gateway;
-use crate::state::server::Server;
-use crate::state::session::Session;
 use serde_json::json;
 use std::str::FromStr;
 use std::sync::Arc;
 use tandem_config::is_host;
 use tandem_link::duplication::{Command, CommandError, Key, Remote};
-use tandem_proto::command::CommandId;
+use tandem_proto::Refusal;
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, FailMode, Phase, Terms};
-use tandem_store::StoreError;
 
 const USAGE: [&str; 12] = [
     "CLUSTER name",
@@ -39,7 +36,7 @@ enum DupRequest {
 
 pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
     if let Some(refusal) = gateway.misdirection() {
-        reply.error(refusal);
+        reply.refusal(&refusal);
         return Flow::Next;
     }
     let all = || gateway.status().unwrap_or_default().duplications;
@@ -57,29 +54,9 @@ pub(super) fn run(gateway: &Arc<Gateway>, args: &[&[u8]], reply: &mut Reply<'_>)
             Err(error) => reply.error_display(error),
         },
         Ok(DupRequest::Help) => reply.bulks(&USAGE),
-        Err(text) => reply.error_display(format_args!("ERR {text}")),
+        Err(refusal) => reply.refusal(&refusal),
     }
     Flow::Next
-}
-
-/// Refuses a write command in a database that another cluster writes, even if it would change nothing. Commands that
-/// may write to another database are left to the store, which checks again.
-#[cold]
-pub(super) fn refuses_write(
-    server: &Server,
-    session: &Session,
-    id: CommandId,
-    reply: &mut Reply<'_>,
-) -> bool {
-    if session.transaction.is_some() || id == CommandId::Copy {
-        return false;
-    }
-    let database = server.instance.store.get(session.database);
-    let Some(Err(error @ StoreError::Closed(_))) = database.map(|one| one.check_open()) else {
-        return false;
-    };
-    refuse(&error, reply);
-    true
 }
 
 fn change(gateway: Arc<Gateway>, command: Command) -> Flow {
@@ -141,7 +118,7 @@ type Parsed<T> = Result<T, &'static str>;
 const SYNTAX: &str = "syntax error";
 
 impl Arguments<'_> {
-    fn requests(mut self) -> Result<DupRequest, String> {
+    fn requests(mut self) -> Result<DupRequest, Refusal> {
         let mut request = self.request()?;
         let mut all = Vec::new();
         while self.take("and") {
@@ -152,21 +129,24 @@ impl Arguments<'_> {
         }
         let changes = all.into_iter().chain([request]).map(|one| match one {
             DupRequest::Change(command) => Ok(command),
-            _ => Err("AND joins only subcommands that change something".to_owned()),
+            _ => Err(Refusal::err(
+                "AND joins only subcommands that change something",
+            )),
         });
         Ok(DupRequest::Change(Command::All(
             changes.collect::<Result<_, _>>()?,
         )))
     }
 
-    fn request(&mut self) -> Result<DupRequest, String> {
+    fn request(&mut self) -> Result<DupRequest, Refusal> {
         let name = self.value::<String>().unwrap_or_default().to_uppercase();
         let usage = USAGE
             .iter()
             .find(|line| line.split(' ').next() == Some(&name));
         let request = self.arguments(&name);
         let request = request.and_then(|all| self.is_at_end().then_some(all).ok_or(SYNTAX));
-        request.map_err(|text| format!("{text}; use DUP {}", usage.unwrap_or(&"HELP")))
+        let usage = usage.unwrap_or(&"HELP");
+        request.map_err(|text| Refusal::err(format!("{text}; use DUP {usage}")))
     }
 
     /// Whether the current subcommand has no more arguments.

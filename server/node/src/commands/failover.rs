@@ -16,6 +16,7 @@ use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_proto::Refusal;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
 use tokio::task::JoinSet;
@@ -42,9 +43,11 @@ pub(super) struct FailoverRequest {
 }
 
 /// Starts a failover. Writes are paused from now on.
-pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(), &'static str> {
+pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(), Refusal> {
     if !server.instance.is_writable() {
-        return Err("ERR FAILOVER is not valid when server is a replica.");
+        return Err(Refusal::err(
+            "FAILOVER is not valid when server is a replica.",
+        ));
     }
     let named = server
         .failover
@@ -98,23 +101,23 @@ fn is_online(replica: &ReceiverStatus) -> bool {
 }
 
 /// Returns the requested replica, or `None` if one has to be chosen from the linked replicas.
-fn choose_named(server: &Server, target: Option<&Target>) -> Result<Option<Chosen>, &'static str> {
+fn choose_named(server: &Server, target: Option<&Target>) -> Result<Option<Chosen>, Refusal> {
     let replicas = replicas(server);
     let Some(target) = target else {
         let any = replicas.iter().any(is_online);
         return any
             .then_some(None)
-            .ok_or("ERR FAILOVER requires connected replicas.");
+            .ok_or_else(|| Refusal::err("FAILOVER requires connected replicas."));
     };
     if replicas.is_empty() {
-        return Err("ERR FAILOVER requires connected replicas.");
+        return Err(Refusal::err("FAILOVER requires connected replicas."));
     }
     let found = replicas
         .iter()
         .find(|one| one.port == target.port && is_same_host(&one.host, &target.host))
-        .ok_or("ERR FAILOVER target HOST and PORT is not a replica.")?;
+        .ok_or_else(|| Refusal::err("FAILOVER target HOST and PORT is not a replica."))?;
     if !is_online(found) {
-        return Err("ERR FAILOVER target replica is not online.");
+        return Err(Refusal::err("FAILOVER target replica is not online."));
     }
     Ok(Some(found.into()))
 }
@@ -233,7 +236,7 @@ async fn promote(server: &Server, target: &Target, epoch: u64) -> Result<u64, St
         match call(&server.instance, target, &command, PROMOTION_TIMEOUT).await {
             Ok(_) => return Ok(epoch),
             Err(error) => match error.refusal() {
-                Some(text) => return Err(text.to_owned()),
+                Some(refusal) => return Err(refusal.to_string()),
                 None => reason = error.to_string(),
             },
         }

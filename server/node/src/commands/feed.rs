@@ -8,7 +8,8 @@ use crate::state::session::{Replies, Session};
 use std::sync::Arc;
 use tandem_execute::Dialect;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
+use tandem_proto::reply::Reply;
+use tandem_proto::{Code, Refusal};
 
 /// `REPLCONF [option value]...`
 pub(super) fn configure(session: &mut Session, args: &[&[u8]], reply: &mut Reply<'_>) -> Flow {
@@ -27,15 +28,15 @@ pub(super) fn configure(session: &mut Session, args: &[&[u8]], reply: &mut Reply
             session.feed.options = options;
             reply.ok();
         }
-        Err(error) => reply.error(&error),
+        Err(refusal) => reply.refusal(&refusal),
     }
     Flow::Next
 }
 
-fn parse(mut options: Options, words: &[&[u8]]) -> Result<Options, String> {
+fn parse(mut options: Options, words: &[&[u8]]) -> Result<Options, Refusal> {
     for pair in words.chunks(2) {
         let [name, value] = pair else {
-            return Err(SYNTAX.to_owned());
+            return Err(Refusal::SYNTAX);
         };
         let [name, value] = [name, value].map(|it| it.escape_ascii().to_string().to_lowercase());
         match (name.as_str(), value.as_str()) {
@@ -52,7 +53,11 @@ fn parse(mut options: Options, words: &[&[u8]]) -> Result<Options, String> {
                     _ => Dialect::Redis,
                 };
             }
-            _ => return Err(format!("ERR Unrecognized REPLCONF option: {name}")),
+            _ => {
+                return Err(Refusal::err(format!(
+                    "Unrecognized REPLCONF option: {name}"
+                )));
+            }
         }
     }
     Ok(options)
@@ -65,32 +70,34 @@ pub(super) fn follow(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Flow {
-    if let Err(error) = start(server, session, args) {
-        reply.error(error);
+    if let Err(refusal) = start(server, session, args) {
+        reply.refusal(&refusal);
     }
     Flow::Next
 }
 
-fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &'static str> {
+fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), Refusal> {
     let request = match args {
         [_] => Request::Sync,
         [_, id, offset] => {
-            let next = parse_i64(offset).ok_or(NOT_INTEGER)?;
+            let next = parse_i64(offset).ok_or(Refusal::NOT_INTEGER)?;
             let held = u64::try_from(next).ok().and_then(|it| it.checked_sub(1));
             Request::PSync(held.map(|held| (id.escape_ascii().to_string(), held)))
         }
         _ => {
-            return Err(
-                "ERR PSYNC FAILOVER is not supported; use REPLICAOF NO ONE on the follower",
-            );
+            return Err(Refusal::err(
+                "PSYNC FAILOVER is not supported; use REPLICAOF NO ONE on the follower",
+            ));
         }
     };
     let (instance, options) = (&server.instance, session.feed.options);
     if session.feed.outlet.is_some() {
-        return Err("ERR this connection already receives the feed");
+        return Err(Refusal::err("this connection already receives the feed"));
     }
     if options.omits_keys && !options.is_snapshot_only {
-        return Err("ERR a filtered snapshot cannot be followed; send REPLCONF rdb-only 1 first");
+        return Err(Refusal::err(
+            "a filtered snapshot cannot be followed; send REPLCONF rdb-only 1 first",
+        ));
     }
     // Redis tries again after errors that begin like these.
     if instance
@@ -99,10 +106,16 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
         .any(|it| it.has_holes() || it.is_resyncing())
         || instance.lost_database().is_some()
     {
-        return Err("LOADING this instance lacks data until its resync ends; try again");
+        return Err(Refusal::fixed(
+            Code::Loading,
+            "this instance lacks data until its resync ends; try again",
+        ));
     }
     if instance.import.is_active() && !options.is_snapshot_only {
-        return Err("NOMASTERLINK this instance imports from Redis; end the import first");
+        return Err(Refusal::fixed(
+            Code::NoMasterLink,
+            "this instance imports from Redis; end the import first",
+        ));
     }
     let outlet = Arc::new(Outlet::new(Arc::clone(&session.inbox), session.ticket()));
     let follower = Follower {
@@ -115,7 +128,9 @@ fn start(server: &Server, session: &mut Session, args: &[&[u8]]) -> Result<(), &
     };
     let thread = std::thread::Builder::new().name("follower".to_owned());
     if thread.spawn(move || follower.run()).is_err() {
-        return Err("ERR failed to start a thread for the follower; try again");
+        return Err(Refusal::err(
+            "failed to start a thread for the follower; try again",
+        ));
     }
     // A reply would corrupt the feed.
     (session.feed.outlet, session.activity.replies) = (Some(outlet), Replies::Off);

@@ -18,11 +18,10 @@ use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_merge::NEVER;
-use tandem_proto::Value;
 use tandem_proto::admin::HandOverCommand;
-use tandem_proto::command::{CommandId, CommandSpec, Group, Named};
 use tandem_proto::reply::{Protocol, Reply, encoded};
-use tandem_proto::shards::{Successor, slot_of};
+use tandem_proto::shards::Successor;
+use tandem_proto::{Code, Refusal, Value};
 use tandem_store::hash::hash_key;
 use tandem_store::{Listener as _, SYSTEM, StoreError};
 use tokio::task::block_in_place;
@@ -143,37 +142,14 @@ fn store(server: &Server, successor: Option<&Successor>) -> Result<()> {
     Ok(())
 }
 
-/// Returns the error that sends a command to the cluster, unless it concerns only this instance.
-#[cold]
-pub(super) fn redirection(server: &Server, named: Named, args: &[&[u8]]) -> Option<String> {
-    use CommandId::{DbSize, Exec, Keys, PSubscribe, Publish, RandomKey, Scan, Subscribe};
-    let spec: &CommandSpec = named.spec;
-    let key = spec
-        .routed()
-        .iter()
-        .flat_map(|keys| keys.indexes(args))
-        .next();
-    let is_for_cluster = named.is_write()
-        || matches!(
-            spec.id,
-            Exec | DbSize | Keys | RandomKey | Scan | Publish | Subscribe | PSubscribe
-        )
-        || (spec.group == Group::Scripting && !spec.keys.is_empty());
-    moved(
-        server,
-        key.map(|at| slot_of(args[at]))
-            .or(is_for_cluster.then_some(0))?,
-    )
-}
-
 /// Returns the error that sends a client to the cluster, if one has taken over.
-pub(crate) fn moved(server: &Server, slot: u16) -> Option<String> {
+pub(crate) fn moved(server: &Server, slot: u16) -> Option<Refusal> {
     let instance = &server.instance;
     Some(match instance.succession.destination(&instance.store)? {
         (_, false) if instance.is_writable() => {
-            "TRYAGAIN a cluster is taking over the keys".to_owned()
+            Refusal::fixed(Code::TryAgain, "a cluster is taking over the keys")
         }
-        (address, _) => format!("MOVED {slot} {address}"),
+        (address, _) => Refusal::new(Code::Moved, format!("{slot} {address}")),
     })
 }
 
@@ -200,11 +176,10 @@ pub(super) fn relay(server: &Arc<Server>, args: &[&[u8]], protocol: Protocol) ->
         let answer = answer.await;
         encoded(protocol, |reply| match answer {
             Ok(value) => write(&value, reply),
-            Err(error) => reply.error(
-                &error
-                    .refusal()
-                    .map_or_else(|| format!("CLUSTERDOWN {error}"), str::to_owned),
-            ),
+            Err(error) => match error.refusal() {
+                Some(refusal) => reply.refusal(refusal),
+                None => reply.refusal(&Refusal::new(Code::ClusterDown, &error)),
+            },
         })
     })))
 }

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{Reply, SYNTAX};
+use tandem_proto::reply::Reply;
+use tandem_proto::{Code, Refusal};
 
-const IN_PROGRESS: &str = "ERR hotkey tracking session already in progress";
+const IN_PROGRESS: Refusal =
+    Refusal::fixed(Code::Err, "hotkey tracking session already in progress");
 /// The last slot of Redis Cluster. A report names the range of all slots.
 const SLOT_MAX: i64 = 16_383;
 
@@ -29,7 +31,7 @@ pub(super) fn run(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     }
 }
 
-fn start(server: &Arc<Server>, words: &[&[u8]]) -> Result<(), &'static str> {
+fn start(server: &Arc<Server>, words: &[&[u8]]) -> Result<(), Refusal> {
     let (plan, duration) = parse(words)?;
     let ended = server.stats.hotkeys.start(plan, wall_ms());
     let ended = ended.ok_or(IN_PROGRESS)?;
@@ -48,15 +50,16 @@ fn start(server: &Arc<Server>, words: &[&[u8]]) -> Result<(), &'static str> {
 }
 
 /// Reads `METRICS count [CPU] [NET] [COUNT k] [DURATION seconds] [SAMPLE ratio]`.
-fn parse(words: &[&[u8]]) -> Result<(Plan, Option<Duration>), &'static str> {
+fn parse(words: &[&[u8]]) -> Result<(Plan, Option<Duration>), Refusal> {
     let (count, rest) = match words {
         [word, count, rest @ ..] if word.eq_ignore_ascii_case(b"metrics") => (count, rest),
-        _ => return Err("ERR METRICS parameter is required"),
+        _ => return Err(Refusal::err("METRICS parameter is required")),
     };
-    let count = up_to(count, 2).ok_or("ERR METRICS count must be > 0 and <= 2")?;
-    let (metrics, options) = rest
-        .split_at_checked(count as usize)
-        .ok_or("ERR METRICS count does not match number of metric types provided")?;
+    let count =
+        up_to(count, 2).ok_or_else(|| Refusal::err("METRICS count must be > 0 and <= 2"))?;
+    let (metrics, options) = rest.split_at_checked(count as usize).ok_or_else(|| {
+        Refusal::err("METRICS count does not match number of metric types provided")
+    })?;
     let mut plan = Plan {
         by_time: false,
         by_bytes: false,
@@ -65,34 +68,48 @@ fn parse(words: &[&[u8]]) -> Result<(Plan, Option<Duration>), &'static str> {
     };
     for metric in metrics {
         match metric.to_ascii_lowercase().as_slice() {
-            b"cpu" if plan.by_time => return Err("ERR METRICS CPU defined more than once!"),
-            b"net" if plan.by_bytes => return Err("ERR METRICS NET defined more than once!"),
+            b"cpu" if plan.by_time => {
+                return Err(Refusal::err("METRICS CPU defined more than once!"));
+            }
+            b"net" if plan.by_bytes => {
+                return Err(Refusal::err("METRICS NET defined more than once!"));
+            }
             b"cpu" => plan.by_time = true,
             b"net" => plan.by_bytes = true,
-            _ => return Err("ERR METRICS no valid metrics passed. Supported: CPU|NET"),
+            _ => {
+                return Err(Refusal::err(
+                    "METRICS no valid metrics passed. Supported: CPU|NET",
+                ));
+            }
         }
     }
     let mut duration = None;
     for pair in options.chunks(2) {
         let [option, value] = pair else {
-            return Err(SYNTAX);
+            return Err(Refusal::SYNTAX);
         };
         match option.to_ascii_lowercase().as_slice() {
             b"count" => {
-                let count = up_to(value, 64).ok_or("ERR COUNT must be between 1 and 64")?;
+                let count = up_to(value, 64)
+                    .ok_or_else(|| Refusal::err("COUNT must be between 1 and 64"))?;
                 plan.count = count as usize;
             }
             b"duration" => {
                 let seconds = up_to(value, 1_000_000);
-                let seconds = seconds.ok_or("ERR DURATION must be between 1 and 1000000")?;
+                let seconds = seconds
+                    .ok_or_else(|| Refusal::err("DURATION must be between 1 and 1000000"))?;
                 duration = Some(Duration::from_secs(seconds.into()));
             }
             b"sample" => {
                 let ratio = up_to(value, i32::MAX as u32);
-                plan.ratio = ratio.ok_or("ERR SAMPLE ratio must be positive")?;
+                plan.ratio = ratio.ok_or_else(|| Refusal::err("SAMPLE ratio must be positive"))?;
             }
-            b"slots" => return Err("ERR SLOTS parameter cannot be used in non-cluster mode"),
-            _ => return Err(SYNTAX),
+            b"slots" => {
+                return Err(Refusal::err(
+                    "SLOTS parameter cannot be used in non-cluster mode",
+                ));
+            }
+            _ => return Err(Refusal::SYNTAX),
         }
     }
     Ok((plan, duration))

@@ -15,12 +15,14 @@ use std::time::Duration;
 use tandem_config::is_host;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX, encoded};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{Code, Refusal};
 use tokio::task::block_in_place;
 
 /// Reply to a command that needs the links before they have started.
-pub(super) const LINKS_NOT_UP: &str = "LOADING links are not up yet; try again";
+pub(super) const LINKS_NOT_UP: Refusal =
+    Refusal::fixed(Code::Loading, "links are not up yet; try again");
 /// Longest wait of a shard for the server that `REPLICAOF` names. One that does not answer may start later.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -31,7 +33,7 @@ pub(super) fn run(
     reply: &mut Reply<'_>,
 ) -> Flow {
     let Some((links, gateway)) = server.links().zip(server.gateway()) else {
-        reply.error(LINKS_NOT_UP);
+        reply.refusal(&LINKS_NOT_UP);
         return Flow::Next;
     };
     let instance = &server.instance;
@@ -133,14 +135,14 @@ fn failover(server: &Arc<Server>, args: &[&[u8]], reply: &mut Reply<'_>) {
     reply.ok_or_error(request.and_then(|request| failover::begin(server, &request)));
 }
 
-fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
+fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, Refusal> {
     let mut request = FailoverRequest::default();
     let mut words = words.iter();
     while let Some(word) = words.next() {
         match word.to_ascii_lowercase().as_slice() {
             b"to" if request.target.is_none() => {
-                let (host, to) = words.next().zip(words.next()).ok_or(SYNTAX)?;
-                let port = port(to).ok_or("ERR value is out of range")?;
+                let (host, to) = words.next().zip(words.next()).ok_or(Refusal::SYNTAX)?;
+                let port = port(to).ok_or_else(|| Refusal::err("value is out of range"))?;
                 request.target = Some(Target {
                     host: text(host),
                     port,
@@ -149,18 +151,19 @@ fn failover_request(words: &[&[u8]]) -> Result<FailoverRequest, &'static str> {
             b"force" if request.target.is_some() => request.force = true,
             b"timeout" if request.timeout.is_none() => {
                 let ms = words.next().and_then(|word| parse_i64(word));
-                let ms = ms.ok_or(NOT_INTEGER)?;
+                let ms = ms.ok_or(Refusal::NOT_INTEGER)?;
                 let ms = u64::try_from(ms).ok().filter(|ms| *ms > 0);
-                let ms = ms.ok_or("ERR FAILOVER timeout must be greater than 0")?;
+                let ms =
+                    ms.ok_or_else(|| Refusal::err("FAILOVER timeout must be greater than 0"))?;
                 request.timeout = Some(Duration::from_millis(ms));
             }
-            _ => return Err(SYNTAX),
+            _ => return Err(Refusal::SYNTAX),
         }
     }
     if request.force && request.timeout.is_none() {
-        return Err(
-            "ERR FAILOVER with force option requires both a timeout and target HOST and IP.",
-        );
+        return Err(Refusal::err(
+            "FAILOVER with force option requires both a timeout and target HOST and IP.",
+        ));
     }
     Ok(request)
 }
@@ -192,7 +195,7 @@ fn slaveof_in_shard(server: &Arc<Server>, links: &Arc<Links>, args: &[&[u8]]) ->
             let target = Target { host, port };
             let probe = is_redis(&server.instance, &target);
             if let Ok(Ok(true)) = tokio::time::timeout(PROBE_TIMEOUT, probe).await {
-                return quorum::encode(Err(ImportError::Sharded.into_reply()));
+                return Refusal::from(ImportError::Sharded).to_resp();
             }
         }
         let args: Vec<&[u8]> = words.iter().map(Vec::as_slice).collect();
@@ -209,7 +212,7 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
     let is_importing = instance.is_writable() && instance.import.is_active();
     if is_no_one(args) {
         if is_importing {
-            return reply.ok_or_error(import.cut_over(false).map_err(ImportError::into_reply));
+            return reply.ok_or_error(import.cut_over(false).map_err(Refusal::from));
         }
         return reply.ok_or_error(links.slaveof_no_one());
     }
@@ -224,7 +227,7 @@ fn slaveof(server: &Arc<Server>, links: &Links, args: &[&[u8]], reply: &mut Repl
                 import.interrupt();
             }
             let started = import.replicate(Target { host, port });
-            reply.ok_or_error(started.map_err(ImportError::into_reply));
+            reply.ok_or_error(started.map_err(Refusal::from));
         }
         (Some(host), Some(port)) => reply.ok_or_error(links.slaveof(&host, port, force)),
         (None, _) => reply.error("ERR Invalid master host"),

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tandem_link::duplication::Flow;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
+use tandem_proto::{Code, Refusal};
 use tokio::io::{AsyncReadExt as _, ReadHalf, WriteHalf, split};
 use tokio::time::timeout;
 
@@ -65,11 +66,16 @@ impl Gateway {
     }
 
     /// Returns the error for `DUP` commands, if this instance is in a shard that cannot have the gateway.
-    pub(crate) fn misdirection(&self) -> Option<&'static str> {
+    pub(crate) fn misdirection(&self) -> Option<Refusal> {
         let shards = &self.shared.instance.shards;
         match shards.layout().map(|it| it.assignment.shard) {
-            Some(1..) => Some("ERR shard 0 has the gateway; send DUP commands there"),
-            None if shards.is_enabled() => Some("TRYAGAIN this shard has no map yet"),
+            Some(1..) => Some(Refusal::fixed(
+                Code::Err,
+                "shard 0 has the gateway; send DUP commands there",
+            )),
+            None if shards.is_enabled() => {
+                Some(Refusal::fixed(Code::TryAgain, "this shard has no map yet"))
+            }
             _ => None,
         }
     }

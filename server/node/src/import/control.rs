@@ -20,6 +20,7 @@ use tandem_config::BootRole;
 use tandem_lock::MutexGuard;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
+use tandem_proto::{Code, Wording};
 use tandem_store::checked_json;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
@@ -288,10 +289,10 @@ pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<boo
     // Only the error replies matter, so a long status need not be read.
     let mut connection = Connection::new(socket).with_reply_bytes_max(4 << 10);
     let mut error_of = async |args: &[&str]| match connection.call(args, PROBE_TIMEOUT).await {
-        Err(ClientError::Refused(text)) => Ok(text),
-        result => result.map(|_| String::new()),
+        Err(ClientError::Refused(refusal)) => Ok(Some(refusal.code)),
+        result => result.map(|_| None),
     };
-    if error_of(&["TANDEM-PROBE"]).await?.starts_with("NOAUTH")
+    if error_of(&["TANDEM-PROBE"]).await? == Some(Code::NoAuth)
         && let Some(password) = instance.password_of(target)
     {
         if !is_named {
@@ -306,5 +307,8 @@ pub(crate) async fn is_redis(instance: &Instance, target: &Target) -> Result<boo
     let reply = connection
         .call(&AdminCommand::Status.to_args(), PROBE_TIMEOUT)
         .await;
-    Ok(matches!(reply, Err(ClientError::Refused(text)) if text.starts_with("ERR unknown command")))
+    let Err(ClientError::Refused(refusal)) = reply else {
+        return Ok(false);
+    };
+    Ok(refusal.wording() == Some(Wording::UnknownCommand))
 }

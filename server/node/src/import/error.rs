@@ -2,6 +2,7 @@
 
 use std::io;
 use tandem_execute::RdbError;
+use tandem_proto::Refusal;
 use tandem_store::StoreError;
 use tandem_store::hash::KEY_BYTES_MAX;
 
@@ -63,11 +64,13 @@ impl From<RdbError> for ImportError {
     }
 }
 
-impl ImportError {
-    pub(crate) fn into_reply(self) -> String {
-        format!("ERR {}", self.into_line())
+impl From<ImportError> for Refusal {
+    fn from(error: ImportError) -> Self {
+        Self::err(error.into_line())
     }
+}
 
+impl ImportError {
     /// Returns the message with its causes, in one line.
     pub(crate) fn into_line(self) -> String {
         format!("{:#}", anyhow::Error::new(self)).replace(['\r', '\n'], " ")

@@ -16,6 +16,7 @@ use tandem_merge::{Draft, Kind};
 use tandem_proto::command::{CommandId, CommandSpec, Group, lookup};
 use tandem_proto::number::{parse_f64, parse_i64};
 use tandem_proto::reply::{Protocol, Reply, encoded};
+use tandem_proto::{Code, Refusal};
 use tandem_store::{SYSTEM, StoreError};
 
 /// Timeout for compiling libraries of functions.
@@ -59,11 +60,17 @@ fn failed(command: &str, reason: &dyn std::fmt::Display) -> ImportError {
 
 /// Runs a command and fails if its reply is an error.
 fn checked(name: &str, run: impl FnOnce(&mut Reply<'_>)) -> Result<(), ImportError> {
-    let reply = encoded(Protocol::Resp2, run);
-    match reply.strip_prefix(b"-") {
-        Some(error) => Err(failed(name, &String::from_utf8_lossy(error.trim_ascii()))),
+    match refusal_of(run) {
+        Some(refusal) => Err(failed(name, &refusal)),
         None => Ok(()),
     }
+}
+
+/// Runs a command, and returns its reply if that is an error.
+fn refusal_of(run: impl FnOnce(&mut Reply<'_>)) -> Option<Refusal> {
+    let reply = encoded(Protocol::Resp2, run);
+    let line = reply.strip_prefix(b"-")?.trim_ascii();
+    Some(Refusal::parse(&String::from_utf8_lossy(line)))
 }
 
 /// Redis turns approximate trimming into exact trimming, but leaves `LIMIT` for its replicas to ignore.
@@ -165,10 +172,11 @@ fn write(
                 });
             }
             restore_emptied(spec.id, args, draft, env);
-            match checked(spec.name, |reply| execute(spec, args, draft, env, reply)) {
+            match refusal_of(|reply| execute(spec, args, draft, env, reply)) {
                 // Redis sends an addition even if its own filter has refused it.
-                Err(ImportError::Command { reason, .. }) if reason.ends_with(FILTER_FULL) => Ok(()),
-                result => result,
+                Some(refusal) if refusal == Refusal::fixed(Code::Err, FILTER_FULL) => Ok(()),
+                Some(refusal) => Err(failed(spec.name, &refusal)),
+                None => Ok(()),
             }
         })
     });

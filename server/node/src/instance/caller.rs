@@ -5,7 +5,7 @@ use std::time::Duration;
 use tandem_client::{Connection, Error, Stream};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::{Secret, Value};
+use tandem_proto::{Refusal, Secret, Value};
 
 use super::identity::Target;
 use super::socket;
@@ -23,9 +23,9 @@ pub struct CallError {
 
 impl CallError {
     /// Returns the error reply, if the instance sent one.
-    pub fn refusal(&self) -> Option<&str> {
+    pub fn refusal(&self) -> Option<&Refusal> {
         match &self.cause {
-            Error::Refused(text) | Error::WrongPassword(text) => Some(text),
+            Error::Refused(refusal) | Error::WrongPassword(refusal) => Some(refusal),
             _ => None,
         }
     }
@@ -35,8 +35,8 @@ impl fmt::Display for CallError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { target, cause } = self;
         match cause {
-            Error::Refused(text) | Error::WrongPassword(text) => {
-                write!(f, "{target} answered: {text}")
+            Error::Refused(refusal) | Error::WrongPassword(refusal) => {
+                write!(f, "{target} answered: {refusal}")
             }
             Error::Timeout(_) => write!(f, "{target} does not answer in time"),
             Error::Protocol(_) => write!(f, "{target} does not speak RESP: {cause}"),

@@ -6,6 +6,7 @@ use super::upstream::Request;
 use crate::instance::RoleError;
 use crate::instance::identity::{StoredRole, Target};
 use tandem_link::FullMode;
+use tandem_proto::Refusal;
 use tandem_proto::status::LinkState;
 use tandem_store::StoreError;
 
@@ -36,6 +37,12 @@ pub enum CommandError {
     /// The change could not be stored.
     #[error("ERR failed to persist the change: {0}")]
     Persist(#[from] std::io::Error),
+}
+
+impl From<CommandError> for Refusal {
+    fn from(error: CommandError) -> Self {
+        Self::parse(&error.to_string())
+    }
 }
 
 fn nothing_to_resync(server_id: Option<u32>) -> String {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus};
+use tandem_proto::{Code, Refusal};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -17,18 +18,18 @@ const ASK_TIMEOUT: Duration = Duration::from_millis(400);
 /// Timeout for the group's last records. The operator gives the whole command two seconds, and then retries.
 const RECORDS_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Removes a group. The error is the text of the reply.
+/// Removes a group.
 pub(crate) async fn remove(
     instance: &Instance,
     links: &Links,
     server_id: u32,
     is_forced: bool,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let meta = instance.meta();
     if server_id == meta.server_id {
-        return Err(format!(
-            "ERR server id {server_id} is this group itself; run the command on the groups that stay"
-        ));
+        return Err(Refusal::err(format!(
+            "server id {server_id} is this group itself; run the command on the groups that stay"
+        )));
     }
     let mut peers = meta.peers.iter();
     if let Some(peer) = peers.find(|peer| peer.server_id == server_id)
@@ -36,21 +37,23 @@ pub(crate) async fn remove(
     {
         collect_writes(instance, links, peer).await?;
     }
-    let removed = links.remove(server_id).await;
-    let was_peer = removed.map_err(|error| error.to_string())?;
+    let was_peer = links.remove(server_id).await?;
     tracing::info!(server_id, was_peer, is_forced, "group removed");
     Ok(())
 }
 
 /// Makes the group stop accepting writes, and waits until this instance has all its records.
-async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Result<(), String> {
+async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Result<(), Refusal> {
     let Peer {
         target, server_id, ..
     } = peer;
     let lost = |cause: &str| {
-        format!(
-            "TRYAGAIN server id {server_id} at {target} {cause}; what it alone holds would be lost. Repeat \
-             the command when it is back, or give that up with `TANDEM REMOVE {server_id} FORCE`"
+        Refusal::new(
+            Code::TryAgain,
+            format!(
+                "server id {server_id} at {target} {cause}; what it alone holds would be lost. Repeat \
+                 the command when it is back, or give that up with `TANDEM REMOVE {server_id} FORCE`"
+            ),
         )
     };
     let ask = || ask_status(instance, target, ASK_TIMEOUT);
@@ -77,16 +80,23 @@ async fn collect_writes(instance: &Instance, links: &Links, peer: &Peer) -> Resu
         // The removed group may have the only other copy, so the records are synced.
         let mut opened = instance.store.opened();
         let synced = block_in_place(|| opened.try_for_each(|database| database.sync().map(drop)));
-        return synced
-            .map_err(|error| format!("TRYAGAIN its last records are not durable: {error}"));
+        return synced.map_err(|error| {
+            Refusal::new(
+                Code::TryAgain,
+                format!("its last records are not durable: {error}"),
+            )
+        });
     }
     let (links, _) = links.status();
     let link = links.iter().find(|link| link.server_id == *server_id);
-    Err(format!(
-        "TRYAGAIN server id {server_id} holds {} records that are missing here (the link is {}); it takes no \
-         more writes, repeat the command until they have arrived",
-        missing_records(instance, &held),
-        link.map_or("down", |link| link.state.as_str()),
+    Err(Refusal::new(
+        Code::TryAgain,
+        format!(
+            "server id {server_id} holds {} records that are missing here (the link is {}); it takes no \
+             more writes, repeat the command until they have arrived",
+            missing_records(instance, &held),
+            link.map_or("down", |link| link.state.as_str()),
+        ),
     ))
 }
 

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_lock::{Mutex, order};
+use tandem_proto::Refusal;
 
 /// Phase of a `FAILOVER`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -41,11 +42,11 @@ impl Failover {
     /// Starts a failover. `choose` can reject it.
     pub(crate) fn begin<T>(
         &self,
-        choose: impl FnOnce() -> Result<T, &'static str>,
-    ) -> Result<T, &'static str> {
+        choose: impl FnOnce() -> Result<T, Refusal>,
+    ) -> Result<T, Refusal> {
         let mut phase = self.phase.lock();
         if *phase != FailoverPhase::None {
-            return Err("ERR FAILOVER already in progress.");
+            return Err(Refusal::err("FAILOVER already in progress."));
         }
         let chosen = choose()?;
         *phase = FailoverPhase::WaitingForSync;
@@ -74,9 +75,9 @@ impl Failover {
     }
 
     /// Aborts the failover unless the promotion has begun.
-    pub fn abort(&self) -> Result<(), &'static str> {
+    pub fn abort(&self) -> Result<(), Refusal> {
         match self.phase() {
-            FailoverPhase::None => Err("ERR No failover in progress."),
+            FailoverPhase::None => Err(Refusal::err("No failover in progress.")),
             FailoverPhase::WaitingForSync | FailoverPhase::InProgress => {
                 self.aborted.store(true, Ordering::Release);
                 Ok(())

@@ -4,7 +4,7 @@ use crate::state::session::Delivery;
 use std::time::{Duration, Instant};
 use tandem_client::{Connection, Error, connect};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, SYNTAX};
+use tandem_proto::{Code, Refusal};
 
 /// Timeout of a request that gives none above zero, as in Redis.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(1);
@@ -27,7 +27,7 @@ pub(super) struct Request {
 
 impl Request {
     /// Parses a command with at least six words.
-    pub(super) fn parse(args: &[&[u8]]) -> Result<Self, &'static str> {
+    pub(super) fn parse(args: &[&[u8]]) -> Result<Self, Refusal> {
         let (mut keeps_keys, mut replaces, mut credentials) = (false, false, &args[..0]);
         let mut rest = &args[6..];
         while let [option, tail @ ..] = rest {
@@ -39,17 +39,19 @@ impl Request {
                 b"auth2" if tail.len() >= 2 => (credentials, rest) = tail.split_at(2),
                 b"keys" if args[3].is_empty() => break,
                 b"keys" => {
-                    return Err(
-                        "ERR When using MIGRATE KEYS option, the key argument must be set to the empty string",
-                    );
+                    return Err(Refusal::err(
+                        "When using MIGRATE KEYS option, the key argument must be set to the empty string",
+                    ));
                 }
-                _ => return Err(SYNTAX),
+                _ => return Err(Refusal::SYNTAX),
             }
         }
-        let integer = |at: usize| parse_i64(args[at]).ok_or(NOT_INTEGER);
+        let integer = |at: usize| parse_i64(args[at]).ok_or(Refusal::NOT_INTEGER);
         Ok(Self {
             host: String::from_utf8_lossy(args[1]).into_owned(),
-            port: u16::try_from(integer(2)?).ok().ok_or(NOT_INTEGER)?,
+            port: u16::try_from(integer(2)?)
+                .ok()
+                .ok_or(Refusal::NOT_INTEGER)?,
             database: integer(4)?,
             timeout: match integer(5)? {
                 timeout_ms @ 1.. => Duration::from_millis(timeout_ms.unsigned_abs()),
@@ -110,10 +112,13 @@ pub(super) async fn deliver(request: &Request, dumps: Vec<Dumped>) -> Delivery {
 }
 
 /// Connects, authenticates and selects the database.
-async fn open(request: &Request) -> Result<Connection, String> {
+async fn open(request: &Request) -> Result<Connection, Refusal> {
     let connecting = connect((request.host.as_str(), request.port));
     let Ok(Ok(stream)) = tokio::time::timeout(request.timeout, connecting).await else {
-        return Err("IOERR error or timeout connecting to the client".to_owned());
+        return Err(Refusal::fixed(
+            Code::IoErr,
+            "error or timeout connecting to the client",
+        ));
     };
     let mut connection = Connection::new(stream).with_reply_bytes_max(REPLY_BYTES_MAX);
     if !request.credentials.is_empty() {
@@ -136,11 +141,18 @@ async fn call(
     connection: &mut Connection,
     args: &[&[u8]],
     timeout: Duration,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     match connection.call(args, timeout).await {
         Ok(reply) if reply.as_str() == Some("OK") => Ok(()),
-        Ok(_) => Err("ERR Target instance replied with neither OK nor an error".to_owned()),
-        Err(Error::Refused(text)) => Err(format!("ERR Target instance replied with error: {text}")),
-        Err(_) => Err("IOERR error or timeout reading to target instance".to_owned()),
+        Ok(_) => Err(Refusal::err(
+            "Target instance replied with neither OK nor an error",
+        )),
+        Err(Error::Refused(refusal)) => Err(Refusal::err(format!(
+            "Target instance replied with error: {refusal}"
+        ))),
+        Err(_) => Err(Refusal::fixed(
+            Code::IoErr,
+            "error or timeout reading to target instance",
+        )),
     }
 }

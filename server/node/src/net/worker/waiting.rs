@@ -67,7 +67,7 @@ impl Worker {
             connection.session.awaited.shown = None;
             let key = connection.wait.as_ref().and_then(|wait| wait.keys.first());
             let reply = match key.and_then(|key| hand_over::moved(&self.server, slot_of(key))) {
-                Some(redirection) => format!("-{redirection}\r\n").into(),
+                Some(redirection) => redirection.to_resp(),
                 None if self.server.instance.closes_silently() => {
                     connection.closing = true;
                     Vec::new()

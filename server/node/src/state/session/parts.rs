@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use tandem_link::tenure::Doubt;
-use tandem_proto::Side;
 use tandem_proto::command::Named;
+use tandem_proto::{Refusal, Side};
 
 /// The way in which a client has arrived, and where its commands go in a sharded cluster.
 #[derive(Debug, Clone, Copy, Default)]
@@ -150,7 +150,7 @@ pub struct Delivery {
     /// The keys that the target has stored.
     pub acknowledged: Vec<Vec<u8>>,
     /// The error to reply with, unless it has stored all.
-    pub failure: Option<String>,
+    pub failure: Option<Refusal>,
 }
 
 /// State of `CLIENT REPLY`.
