@@ -80,7 +80,7 @@ pub(super) fn check(input: &[u8]) -> bool {
 fn recover(disk: &Arc<dyn Disk>, known: Known) -> io::Result<(Vec<Record>, Recovered)> {
     let (directory, first) = (Path::new(DIRECTORY), head(1, 0, Origins::default()));
     let mut records = Vec::new();
-    let recovered = scan(disk, directory, known, (&first, &first), |entry, _| {
+    let recovered = scan(disk, directory, known, &first, &first, |entry, _| {
         if entry.class == Class::Record {
             records.push((entry.start, entry.end, entry.payload.to_vec()));
         }

@@ -79,7 +79,9 @@ impl<'f> Cursor<'f> {
 
     /// Returns the next entry, or `None` at the end.
     pub(super) fn next(&mut self) -> io::Result<Result<Option<EntryAt>, Damage>> {
-        let (start, mut offset, mut class) = (self.offset, self.offset, None);
+        let start = self.offset;
+        let mut offset = start;
+        let mut class = None;
         self.whole.clear();
         if offset >= self.len {
             return Ok(Ok(None));
@@ -123,7 +125,8 @@ impl<'f> Cursor<'f> {
     /// is trusted if a valid fragment follows it. Otherwise the search continues at the next block, because a value in
     /// between may look like an entry.
     pub(super) fn skip_damage(&mut self) -> io::Result<bool> {
-        let (start, mut offset) = (self.offset, self.offset);
+        let start = self.offset;
+        let mut offset = start;
         loop {
             offset += block_padding(offset) as u64;
             let bytes = self.bytes(offset)?;

@@ -22,8 +22,8 @@ pub struct LogOptions {
 #[derive(Debug)]
 pub struct Frame {
     pending: Vec<u8>,
-    /// Offsets in `pending` at which new segments begin.
-    rolls: Vec<(usize, SegmentInfo)>,
+    /// The segments that begin in `pending`.
+    rolls: Vec<Roll>,
     segment: u64,
     base: u64,
     offset: u64,
@@ -34,11 +34,19 @@ pub struct Frame {
     sync_point: u64,
 }
 
+/// The start of a new segment within bytes that are not written yet.
+#[derive(Debug)]
+pub(super) struct Roll {
+    /// Number of those bytes that belong to earlier segments.
+    pub(super) at: usize,
+    pub(super) segment: SegmentInfo,
+}
+
 /// Bytes taken from a [`Frame`] for writing.
 #[derive(Debug, Default)]
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
-    pub(super) rolls: Vec<(usize, SegmentInfo)>,
+    pub(super) rolls: Vec<Roll>,
     pub(super) end: u64,
 }
 
@@ -118,7 +126,10 @@ impl Frame {
             origins: origins.clone(),
             vv: vv.clone(),
         };
-        self.rolls.push((self.pending.len(), head.info()));
+        self.rolls.push(Roll {
+            at: self.pending.len(),
+            segment: head.info(),
+        });
         self.offset = append_entry(&mut self.pending, 0, Class::Head, [&head.encode(), &[]]);
         self.announced = origins.len();
     }
@@ -126,11 +137,12 @@ impl Frame {
     /// Moves the pending bytes to `batch`. Adds a sync point if `durable` has advanced and the block has room for it,
     /// because recovery only recognises unfragmented ones.
     pub(super) fn take(&mut self, durable: u64, batch: &mut Batch) {
+        assert!(batch.bytes.is_empty(), "the previous batch is written");
+        assert!(batch.rolls.is_empty(), "the previous segments have begun");
         let room = block_room(self.offset);
         if durable > self.sync_point && !self.pending.is_empty() && room >= SYNC_POINT_BYTES {
             self.append_sync_point(durable);
         }
-        batch.bytes.clear();
         std::mem::swap(&mut batch.bytes, &mut self.pending);
         batch.rolls = std::mem::take(&mut self.rolls);
         batch.end = self.head();
@@ -140,6 +152,11 @@ impl Frame {
         assert!(
             durable <= self.head(),
             "a sync point never claims bytes beyond the head"
+        );
+        assert!(durable > self.sync_point, "sync points only grow");
+        assert!(
+            block_room(self.offset) >= SYNC_POINT_BYTES,
+            "a sync point is never fragmented"
         );
         self.sync_point = durable;
         let sync_point = durable.to_le_bytes();

@@ -195,7 +195,8 @@ fn overlapping(
 ) -> io::Result<Option<u64>> {
     for (number, head) in heads.iter().rev() {
         let file = disk.open(&path_of(directory, *number))?;
-        let (mut cursor, limit) = (Cursor::new(&*file)?, lsn.saturating_sub(head.base));
+        let mut cursor = Cursor::new(&*file)?;
+        let limit = lsn.saturating_sub(head.base);
         while cursor.len > limit {
             match cursor.next()? {
                 Ok(Some(EntryAt {

@@ -129,6 +129,7 @@ impl LogReader {
                 return Err(error);
             }
         };
+        debug_assert!(self.offset > begun, "each entry moves the reader");
         let payload = match range {
             Some(range) => &self.chunk[range],
             None => &self.whole,
@@ -144,7 +145,9 @@ impl LogReader {
     /// Releases the buffers until the next read. For a reader that may be idle for long.
     pub fn rest(&mut self) {
         buffers::READ.give(std::mem::take(&mut self.chunk));
-        (self.held, self.chunk_at, self.whole) = (0, 0, Vec::new());
+        self.held = 0;
+        self.chunk_at = 0;
+        self.whole = Vec::new();
     }
 
     /// Skips a damaged entry in the same way as recovery. Returns false if no entry follows.
@@ -176,7 +179,9 @@ impl LogReader {
             let position = self.position();
             let damaged = |damage| ReadError::Damaged { position, damage };
             let fragment = read_fragment(&self.chunk[at..self.held], offset).map_err(damaged)?;
-            let (advance, part, length) = (fragment.advance, fragment.part, fragment.payload.len());
+            let advance = fragment.advance;
+            let part = fragment.part;
+            let length = fragment.payload.len();
             let in_order = class.is_none()
                 == matches!(part, FragmentKind::Full | FragmentKind::First)
                 && class.is_none_or(|begun| begun == fragment.class);

@@ -77,7 +77,8 @@ pub fn scan(
     disk: &Arc<dyn Disk>,
     directory: &Path,
     known: Known,
-    (first, synced): (&SegmentHead, &SegmentHead),
+    first: &SegmentHead,
+    synced: &SegmentHead,
     mut each: impl FnMut(Entry<'_>, &Origins) -> io::Result<()>,
 ) -> io::Result<Recovered> {
     disk.create_dir(directory)?;
@@ -128,6 +129,7 @@ pub fn scan(
     // Later segments are removed durably, newest first, so that a crash here leads to the same truncation again.
     pass.torn_bytes += pass.files.remove_after(last.number)?;
     if last.is_cut {
+        assert!(last.end() >= known.saved(), "durable bytes are never cut");
         last.file.truncate(last.offset)?;
     }
     let safe = pass.sync_point.max(known.saved());
@@ -295,7 +297,8 @@ impl Pass<'_> {
                     range,
                 })) => {
                     let payload = cursor.payload(&range);
-                    let (start, end) = (head.base + at, head.base + cursor.offset);
+                    let start = head.base + at;
+                    let end = head.base + cursor.offset;
                     let entry = Entry {
                         class,
                         start,

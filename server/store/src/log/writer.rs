@@ -10,7 +10,7 @@
 mod files;
 
 use super::buffers;
-use super::frame::{Batch, Tail};
+use super::frame::{Batch, Roll, Tail};
 use super::recover::Recovered;
 use super::segment::{SegmentInfo, path_of};
 use super::timing::Timing;
@@ -263,6 +263,11 @@ impl Log {
     }
 
     fn write_batch(&self, writer: &mut Writer) -> Result<(), LogError> {
+        assert_eq!(
+            writer.base + writer.offset + writer.batch.bytes.len() as u64,
+            writer.batch.end,
+            "a batch continues where the file ends"
+        );
         match self.write_parts(writer) {
             // A failed sync has lost data, even if its cause was a full disk.
             _ if self.is_poisoned() => Err(self.poison()),
@@ -313,17 +318,19 @@ impl Log {
     /// Writes the batch, and removes the written parts from it. A retry therefore continues where an error stopped it,
     /// and overwrites a partial write in place.
     fn write_parts(&self, writer: &mut Writer) -> io::Result<()> {
-        while let Some((at, _)) = writer.batch.rolls.first() {
-            let at = *at;
+        while let Some(roll) = writer.batch.rolls.first() {
+            let at = roll.at;
             write_at(writer, at)?;
             for later in &mut writer.batch.rolls {
-                later.0 -= at;
+                later.at -= at;
             }
+            // A closed segment normally waits for the next sync, and keeps its file open until then. If syncs fall
+            // behind, the writer syncs it here, which bounds the number of open files.
             let waits = writer.ended.len() < ENDED_MAX;
             if !waits {
                 self.sync_file(&*writer.file).map_err(io::Error::other)?;
             }
-            let Some((_, info)) = writer.batch.rolls.first() else {
+            let Some(Roll { segment: info, .. }) = writer.batch.rolls.first() else {
                 break;
             };
             assert_eq!(
@@ -353,13 +360,21 @@ impl Log {
     fn begin_segment(&self, info: &SegmentInfo) -> io::Result<Arc<dyn DiskFile>> {
         let mut ahead = self.ahead.lock();
         let path = path_of(&self.directory, info.number);
-        let created = ahead.take().filter(|number| *number == info.number);
-        let file = match created.and_then(|_| self.disk.open(&path).ok()) {
+        let mut prepared = None;
+        if let Some(number) = ahead.take() {
+            assert_eq!(
+                number, info.number,
+                "only the next segment is created ahead"
+            );
+            prepared = self.disk.open(&path).ok();
+        }
+        let file = match prepared {
             Some(file) => file,
             None => self.disk.create(&path)?,
         };
         *self.open.lock() = (info.number, Arc::clone(&file));
-        self.segments.lock().insert(info.number, info.clone());
+        let replaced = self.segments.lock().insert(info.number, info.clone());
+        assert!(replaced.is_none(), "a segment begins once");
         self.newest.store(info.number, Ordering::Release);
         Ok(file)
     }
@@ -371,18 +386,22 @@ impl Log {
         if self.is_poisoned() {
             return Err(self.poison());
         }
-        let (ended, file, upto) = {
-            let mut writer = self.writer.lock();
-            let upto = self.written();
-            if upto <= self.durable() {
-                return Ok(self.durable());
-            }
-            let ended = std::mem::take(&mut writer.ended);
-            (ended, Arc::clone(&writer.file), upto)
-        };
-        for file in ended.iter().chain([&file]) {
+        // The position and the files are taken together, so the files hold every byte up to it. Writes continue during
+        // the fsync, and become durable with the next one.
+        let mut writer = self.writer.lock();
+        let upto = self.written();
+        assert!(self.durable() <= upto, "only written bytes are durable");
+        if upto == self.durable() {
+            return Ok(upto);
+        }
+        let ended = std::mem::take(&mut writer.ended);
+        let newest = Arc::clone(&writer.file);
+        drop(writer);
+
+        for file in ended.iter().chain([&newest]) {
             self.sync_file(&**file)?;
         }
+        // A writer may have synced one of these files meanwhile, and received the error that this sync would have got.
         if self.is_poisoned() {
             return Err(self.poison());
         }
@@ -401,8 +420,10 @@ impl Log {
         let mut ahead = self.ahead.lock();
         if ahead.is_none() {
             let number = self.newest() + 1;
-            let file = self.disk.create(&path_of(&self.directory, number));
-            *ahead = file.ok().map(|_| number);
+            let created = self.disk.create(&path_of(&self.directory, number));
+            if created.is_ok() {
+                *ahead = Some(number);
+            }
         }
     }
 

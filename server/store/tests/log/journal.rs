@@ -93,7 +93,8 @@ pub(crate) fn read_through(
         disk,
         Path::new(DIRECTORY),
         known,
-        (&first, &first),
+        &first,
+        &first,
         |entry, origins| {
             if entry.class == Class::Head {
                 return Ok(());
