@@ -54,20 +54,21 @@ impl<A: PartialEq> Campaign<A> {
         self.skips_voters || self.voters.are_covered_by(&ballots)
     }
 
-    /// Returns the voters whose records the candidate needs, and permits handovers from them. Those of an earlier term
-    /// have no committed record that it lacks, and may have discarded ones.
+    /// Returns the voters whose records the candidate needs. Those of an earlier term have no committed record that it
+    /// lacks, and may have discarded ones.
     ///
     /// A handover counts only if its source has the id and the run in the ballot. Otherwise the voter may have lost
     /// data since, and its ballot must be [removed](Self::remove).
-    pub(super) fn sources(&self, quorum: &Quorum) -> Vec<&(A, Ballot)> {
-        let is_source =
-            |it: &Ballot| it.synced == self.own.synced && it.is_complete && it.has_records;
-        let sources: Vec<_> = self.others.iter().filter(|(_, it)| is_source(it)).collect();
-        quorum.set_sources(sources.iter().map(|(_, it)| it.id.clone()).collect());
-        sources
+    pub(super) fn sources(&self) -> impl Iterator<Item = &(A, Ballot)> {
+        self.others.iter().filter(|(_, ballot)| {
+            ballot.synced == self.own.synced && ballot.is_complete && ballot.has_records
+        })
     }
 
     /// Returns the time from which no earlier leader serves reads.
+    ///
+    /// A lease needs the votes of a majority, and the ballots intersect every majority. So one of them reports each
+    /// lease that may still run.
     pub(super) fn leases_end_ms(&self) -> u64 {
         let leases = self.leases.iter();
         let held = leases.filter(|(holder, _)| !self.sealed.contains(holder));
@@ -109,7 +110,7 @@ mod tests {
         let quorum = Quorum::default();
         let mut campaign = Campaign::new(&quorum, voters, ballot("a", own_epoch), 0);
         campaign.add("b", ballot("b", voter_epoch), 0);
-        assert!(campaign.sources(&quorum).is_empty());
+        assert!(campaign.sources().next().is_none());
         campaign.is_won()
     }
 

@@ -11,6 +11,7 @@ use super::campaign::Campaign;
 use super::state::{Quorum, QuorumError};
 use crate::Rule;
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::{Code, Refusal};
 
 /// Timeout for the ballot of another instance.
 pub const BALLOT_TIMEOUT_MS: u64 = 1_000;
@@ -28,8 +29,27 @@ pub struct Nomination<A> {
     pub from: Vec<A>,
 }
 
-/// The answer to a request for a ballot. The error is the refusal, or `None` if there was no answer in time.
-pub type Answer = Result<Ballot, Option<String>>;
+/// The answer to a request for a ballot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// The instance has promised the term.
+    Granted(Ballot),
+    /// It knows of a later term, or of another candidate for this epoch. Holds its reply.
+    Superseded(Refusal),
+    /// It has refused for another reason, such as a failed disk.
+    Refused,
+    /// No readable answer has arrived in time.
+    Silent,
+}
+
+impl From<Refusal> for Answer {
+    fn from(refusal: Refusal) -> Self {
+        match refusal.code {
+            Code::Stale => Self::Superseded(refusal),
+            _ => Self::Refused,
+        }
+    }
+}
 
 /// The outcome of an [`Action`].
 #[derive(Debug)]
@@ -65,18 +85,23 @@ pub enum Defeat {
     NoMajority(String),
     /// A voter has promised a later term. Holds its reply.
     #[error("{0}")]
-    Superseded(String),
+    Superseded(Refusal),
 }
 
 #[derive(Debug)]
 enum Phase<A> {
-    /// Waits for the old primary, and then for its own ballot.
+    /// Waits for the answer of the old primary.
     Opening,
+    /// Waits for its own ballot.
+    Sealing,
+    /// Waits for enough ballots of others.
     Counting(Box<Campaign<A>>),
+    /// Waits for the records of the campaign's sources.
+    Collecting(Box<Campaign<A>>),
     /// Waits for the leases of earlier leaders to end.
-    Won {
-        at_ms: u64,
-    },
+    Won { at_ms: u64 },
+    /// Has ended with [`Action::Lead`] or a [`Defeat`].
+    Ended,
 }
 
 /// A promotion in progress. An instance runs one at a time.
@@ -89,10 +114,8 @@ pub struct Candidacy<A> {
     awaited: usize,
     /// The ballots that are not counted yet.
     ballots: Vec<(A, Ballot)>,
-    /// The voters that the last `Collect` has named.
-    sources: Vec<(A, Ballot)>,
     /// The refusal of a voter that has promised a later term.
-    superseded: Option<String>,
+    superseded: Option<Refusal>,
 }
 
 impl<A: Clone + PartialEq> Candidacy<A> {
@@ -105,7 +128,8 @@ impl<A: Clone + PartialEq> Candidacy<A> {
         let term = quorum.next_term(nomination.epoch);
         quorum.check_seal(term, id)?;
         if quorum.omits(Rule::Seal) {
-            (nomination.first, nomination.from) = (None, Vec::new());
+            nomination.first = None;
+            nomination.from.clear();
         }
         let first = Vec::from_iter(nomination.first.clone());
         let candidacy = Self {
@@ -114,7 +138,6 @@ impl<A: Clone + PartialEq> Candidacy<A> {
             phase: Phase::Opening,
             awaited: first.len(),
             ballots: Vec::new(),
-            sources: Vec::new(),
             superseded: None,
         };
         Ok((candidacy, Action::Ask(first)))
@@ -126,80 +149,205 @@ impl<A: Clone + PartialEq> Candidacy<A> {
     }
 
     /// Returns the next action, given the outcome of the last one. `now_ms` is on the clock that leases use.
+    ///
+    /// # Panics
+    ///
+    /// If the event is not the outcome of the last action, or the promotion has ended.
     pub fn step(
         &mut self,
         quorum: &Quorum,
         event: Event<A>,
         now_ms: u64,
     ) -> Result<Action<A>, Defeat> {
-        match event {
-            Event::Answers(answers) => {
-                self.awaited -= answers.len();
-                for (voter, answer) in answers {
-                    match answer {
-                        Ok(ballot) => self.ballots.push((voter, ballot)),
-                        Err(Some(refusal)) if refusal.starts_with("STALE") => {
-                            self.superseded.get_or_insert(refusal);
-                        }
-                        Err(_) => {}
-                    }
-                }
-                self.decide(quorum, now_ms)
+        let phase = std::mem::replace(&mut self.phase, Phase::Ended);
+        match (phase, event) {
+            (Phase::Opening, Event::Answers(answers)) => {
+                self.receive(answers);
+                Ok(self.await_old_primary())
             }
-            Event::Sealed(own) => {
-                let Nomination { voters, from, .. } = &self.nomination;
-                let campaign = Campaign::new(quorum, voters.clone(), own, now_ms);
-                self.phase = Phase::Counting(Box::new(campaign));
-                self.awaited += from.len();
-                Ok(Action::Ask(from.clone()))
+            (Phase::Sealing, Event::Sealed(own)) => Ok(self.ask_others(quorum, own, now_ms)),
+            (Phase::Counting(campaign), Event::Answers(answers)) => {
+                self.receive(answers);
+                self.count(quorum, campaign, now_ms)
             }
-            Event::Collected(runs) => Ok(Action::Wait(Some(self.confirm(&runs).unwrap_or(now_ms)))),
+            (Phase::Collecting(campaign), Event::Collected(runs)) => {
+                Ok(self.confirm(campaign, &runs, now_ms))
+            }
+            (Phase::Won { at_ms }, Event::Answers(_)) => Ok(self.await_leases(at_ms, now_ms)),
+            _ => unreachable!("an event is the outcome of the last action"),
         }
     }
 
-    fn decide(&mut self, quorum: &Quorum, now_ms: u64) -> Result<Action<A>, Defeat> {
-        let campaign = match &mut self.phase {
-            Phase::Opening if self.awaited > 0 => return Ok(Action::Wait(None)),
-            Phase::Opening => return Ok(Action::Seal),
-            Phase::Won { at_ms } if now_ms < *at_ms => return Ok(Action::Wait(Some(*at_ms))),
-            Phase::Won { .. } => return Ok(Action::Lead(self.nomination.voters.clone())),
-            Phase::Counting(campaign) => campaign,
-        };
-        // All ballots are added even if fewer suffice: that of a former leader saves the wait for its lease.
+    fn receive(&mut self, answers: Vec<(A, Answer)>) {
+        assert!(answers.len() <= self.awaited, "each request has one answer");
+        self.awaited -= answers.len();
+        for (voter, answer) in answers {
+            match answer {
+                Answer::Granted(ballot) => self.ballots.push((voter, ballot)),
+                Answer::Superseded(refusal) => {
+                    self.superseded.get_or_insert(refusal);
+                }
+                Answer::Refused | Answer::Silent => {}
+            }
+        }
+    }
+
+    /// Delays the candidate's own promise, which ends its link. The old primary may need that link to commit its last
+    /// writes.
+    fn await_old_primary(&mut self) -> Action<A> {
+        if self.awaited > 0 {
+            self.phase = Phase::Opening;
+            return Action::Wait(None);
+        }
+        self.phase = Phase::Sealing;
+        Action::Seal
+    }
+
+    fn ask_others(&mut self, quorum: &Quorum, own: Ballot, now_ms: u64) -> Action<A> {
+        assert_eq!(self.awaited, 0, "the old primary is sealed first");
+        assert!(own.synced <= self.term, "a ballot promises the term");
+        let campaign = Campaign::new(quorum, self.nomination.voters.clone(), own, now_ms);
+        self.phase = Phase::Counting(Box::new(campaign));
+        self.awaited = self.nomination.from.len();
+        Action::Ask(self.nomination.from.clone())
+    }
+
+    /// Counts the new ballots. All are added even if fewer suffice: that of a former leader saves the wait for its
+    /// lease.
+    ///
+    /// A voter that knows of a later term does not defeat the candidate, because the candidacy for that term may have
+    /// failed. Its refusal is reported only if the other ballots do not suffice.
+    fn count(
+        &mut self,
+        quorum: &Quorum,
+        mut campaign: Box<Campaign<A>>,
+        now_ms: u64,
+    ) -> Result<Action<A>, Defeat> {
         for (voter, ballot) in self.ballots.drain(..) {
             campaign.add(voter, ballot, now_ms);
         }
         if campaign.is_won() {
-            self.sources = campaign.sources(quorum).into_iter().cloned().collect();
-            Ok(Action::Collect(
-                self.sources
-                    .iter()
-                    .map(|(voter, _)| voter.clone())
-                    .collect(),
-            ))
-        } else if self.awaited > 0 {
-            Ok(Action::Wait(None))
-        } else {
-            Err(self.superseded.take().map_or_else(
-                || Defeat::NoMajority(campaign.shortfall()),
-                Defeat::Superseded,
-            ))
+            let ids = campaign.sources().map(|(_, ballot)| ballot.id.clone());
+            quorum.set_sources(ids.collect());
+            let sources = campaign.sources().map(|(voter, _)| voter.clone()).collect();
+            self.phase = Phase::Collecting(campaign);
+            return Ok(Action::Collect(sources));
+        }
+        if self.awaited > 0 {
+            self.phase = Phase::Counting(campaign);
+            return Ok(Action::Wait(None));
+        }
+        match self.superseded.take() {
+            Some(refusal) => Err(Defeat::Superseded(refusal)),
+            None => Err(Defeat::NoMajority(campaign.shortfall())),
         }
     }
 
-    /// Drops the ballots of voters whose records are missing, or that have restarted. If the others suffice, returns
-    /// the end of the leases.
-    fn confirm(&mut self, runs: &[(String, u64)]) -> Option<u64> {
-        let Phase::Counting(campaign) = &mut self.phase else {
-            return None;
-        };
-        for (voter, ballot) in self.sources.drain(..) {
+    /// Drops the ballots of voters whose records are missing, or that have restarted. If the others do not suffice, the
+    /// count continues at once, with the answers that have arrived meanwhile.
+    fn confirm(
+        &mut self,
+        mut campaign: Box<Campaign<A>>,
+        runs: &[(String, u64)],
+        now_ms: u64,
+    ) -> Action<A> {
+        assert!(campaign.is_won(), "only a winner collects");
+        let sources: Vec<_> = campaign.sources().cloned().collect();
+        for (voter, ballot) in sources {
             if !runs.contains(&(ballot.id, ballot.run)) {
                 campaign.remove(&voter);
             }
         }
-        let at_ms = campaign.is_won().then(|| campaign.leases_end_ms())?;
+        if !campaign.is_won() {
+            self.phase = Phase::Counting(campaign);
+            return Action::Wait(Some(now_ms));
+        }
+        let at_ms = campaign.leases_end_ms();
         self.phase = Phase::Won { at_ms };
-        Some(at_ms)
+        Action::Wait(Some(at_ms))
+    }
+
+    fn await_leases(&mut self, at_ms: u64, now_ms: u64) -> Action<A> {
+        if now_ms < at_ms {
+            self.phase = Phase::Won { at_ms };
+            return Action::Wait(Some(at_ms));
+        }
+        Action::Lead(self.nomination.voters.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    type Voter = &'static str;
+
+    const STALE: &str = "STALE term 1.0 is over";
+
+    fn ballot(id: Voter) -> Ballot {
+        Ballot {
+            id: id.to_owned(),
+            is_complete: true,
+            has_records: true,
+            lease_left_ms: 300,
+            ..Ballot::default()
+        }
+    }
+
+    fn granted(id: Voter) -> Event<Voter> {
+        Event::Answers(vec![(id, Answer::Granted(ballot(id)))])
+    }
+
+    fn refused(id: Voter, line: &str) -> Event<Voter> {
+        Event::Answers(vec![(id, Refusal::parse(line).into())])
+    }
+
+    /// Lets `a` seal itself and ask `b` and `c`. Returns its action after these further events.
+    fn after(events: Vec<Event<Voter>>) -> Result<Action<Voter>, Defeat> {
+        let quorum = Quorum::default();
+        let nomination = Nomination {
+            epoch: 1,
+            voters: Voters {
+                current: ["a", "b", "c"].map(String::from).into(),
+                ..Voters::default()
+            },
+            first: None,
+            from: vec!["b", "c"],
+        };
+        let (mut candidacy, mut action) = Candidacy::begin(&quorum, "a", nomination).unwrap();
+        let opening = [Event::Answers(Vec::new()), Event::Sealed(ballot("a"))];
+        for event in opening.into_iter().chain(events) {
+            action = candidacy.step(&quorum, event, 0)?;
+        }
+        Ok(action)
+    }
+
+    #[test]
+    fn a_majority_outvotes_a_later_promise_and_waits_for_the_leases() {
+        let collected = Event::Collected(vec![("c".to_owned(), 0)]);
+        let action = after(vec![refused("b", STALE), granted("c"), collected]);
+        assert_eq!(action.unwrap(), Action::Wait(Some(300)));
+    }
+
+    #[test]
+    fn only_a_stale_refusal_supersedes_the_candidate() {
+        let silent = || Event::Answers(vec![("c", Answer::Silent)]);
+        let defeat = after(vec![refused("b", STALE), silent()]).unwrap_err();
+        assert_eq!(defeat.to_string(), STALE);
+        let defeat = after(vec![refused("b", "ERR no space"), silent()]).unwrap_err();
+        assert!(matches!(defeat, Defeat::NoMajority(_)), "{defeat}");
+    }
+
+    #[test]
+    fn a_later_ballot_replaces_that_of_a_restarted_voter() {
+        let restarted = Event::Collected(vec![("b".to_owned(), 1)]);
+        let action = after(vec![granted("b"), restarted, granted("c")]);
+        assert_eq!(action.unwrap(), Action::Collect(vec!["c"]));
+    }
+
+    #[test]
+    #[should_panic(expected = "an event is the outcome of the last action")]
+    fn the_collection_cannot_be_skipped() {
+        drop(after(vec![granted("b"), granted("c")]));
     }
 }
