@@ -16,12 +16,17 @@
 //! leader ─ StepDown: close the clients, stop writing, wait for the commit, answer ─▶ Quorum::resign
 //! ```
 //!
+//! An instance has two kinds of state. Its *standing* is durable: the terms that it has promised and caught up with. Its
+//! *leadership* ends with the process: the term that it leads, the tally and the [`Lease`].
+//!
 //! All times are milliseconds of a monotonic clock that also runs while the machine is suspended.
 
 mod barrier;
 mod campaign;
 mod candidacy;
 mod leader;
+mod leadership;
+mod lease;
 mod standing;
 mod state;
 mod step_down;
@@ -29,6 +34,8 @@ mod tally;
 
 pub use barrier::{Barrier, Passage};
 pub use candidacy::{Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination};
+pub(crate) use leader::{Holding, VoterReport};
+pub use lease::Lease;
 pub use standing::StandingFile;
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
 pub use step_down::{Departure, STEP_DOWN_MS, StepDown};

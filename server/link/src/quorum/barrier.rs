@@ -27,14 +27,21 @@ pub enum Passage {
 impl Barrier {
     /// Sets a barrier after commands have run. `generation` is that of the quorum before the first of them began.
     pub fn new(store: &Store, generation: u64, now_ms: u64) -> Self {
-        // No client has seen a partition that is arriving, and the writes to one that has left are committed.
-        let seen = store.opened().filter(|it| it.place().is_written());
-        let all = seen.map(|it| (it, it.last_record()));
-        let uncommitted = all.filter(|(database, lsn)| database.committed() < *lsn);
+        let mut uncommitted = Vec::new();
+        for database in store.opened() {
+            // No client has seen a partition that is arriving, and the writes to one that has left are committed.
+            if !database.place().is_written() {
+                continue;
+            }
+            let lsn = database.last_record();
+            if database.committed() < lsn {
+                uncommitted.push((database.number, lsn));
+            }
+        }
         Self {
             generation,
             at_ms: now_ms,
-            uncommitted: uncommitted.map(|(it, lsn)| (it.number, lsn)).collect(),
+            uncommitted,
         }
     }
 
@@ -49,7 +56,7 @@ impl Barrier {
             store.get(*number).is_some_and(|it| it.committed() >= *lsn)
         };
         let is_open = (self.uncommitted.iter().all(is_committed) || quorum.omits(Rule::Commit))
-            && (self.at_ms < quorum.lease_until_ms() || quorum.omits(Rule::Lease));
+            && (quorum.lease().covers(self.at_ms) || quorum.omits(Rule::Lease));
         // Read last: the values above belong to the generation only if it has not changed since.
         if quorum.generation() != self.generation {
             Passage::Void

@@ -1,7 +1,9 @@
-//! The part of the [`Quorum`] that only a leader uses: its term, its voters and its lease.
+//! The handlers of the [`Quorum`] that only a leader runs: its term, its voters and the count of their votes.
 
+use super::lease::Lease;
+use super::standing::Standing;
 use super::state::{Quorum, QuorumError, stale, sync_logs};
-use super::tally::{Tally, Vote};
+use super::tally::{Tally, VOTERS_MIN, Vote};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use tandem_proto::status::quorum::{Term, VACANT, Voters};
@@ -10,95 +12,136 @@ use tandem_store::{Database, Store};
 /// Time after a beacon for which the leader relies on its votes. The rest of the lease allows for clock drift.
 const LEASE_USED_MS: u64 = 250;
 
+/// The duties that a leader assigns to a replica with each beacon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Duties {
+    /// Whether the replica answers beacons with votes.
+    pub(crate) is_voter: bool,
+    /// Whether its records count only once they are synced.
+    pub(crate) must_sync: bool,
+}
+
+/// The progress of a voter in one database, as positions in the leader's log.
+pub(crate) struct Holding {
+    pub(crate) database: Arc<Database>,
+    pub(crate) applied_lsn: u64,
+    pub(crate) durable_lsn: u64,
+}
+
+/// The news from one message of a voter.
+pub(crate) struct VoterReport<'a> {
+    /// Instance id of the voter.
+    pub(crate) id: &'a str,
+    /// Present if the message answers a beacon.
+    pub(crate) vote: Option<Vote>,
+    /// Whether the last beacon that the voter has answered asked it to sync.
+    pub(crate) is_durable: bool,
+    pub(crate) holdings: &'a [Holding],
+}
+
 impl Quorum {
     /// Becomes the leader, after a [candidacy](super::Candidacy) for `term`. The caller must not write before the leader
     /// [is established](Self::is_established).
-    pub fn lead(
+    pub(crate) fn lead(
         &self,
         store: &Store,
-        (term, voters): (Term, Voters),
+        term: Term,
+        voters: Voters,
         now_ms: u64,
     ) -> Result<(), QuorumError> {
         check_seats(&voters)?;
         let _fence = self.fence.write();
+        // A synced term vouches for the collected records, so they reach the disk before it does.
         sync_logs(store)?;
         let is_durable = self.is_durable.load(SeqCst);
         self.change(|standing| {
-            if (standing.promised, &standing.promised_to) != (term, &self.id)
-                || standing.synced == term
-            {
-                return Err(stale(standing, term));
+            self.check_lead(standing, term, &voters)?;
+            if !standing.is_member {
+                standing.is_founding = true;
             }
-            // A command that was delayed across a restart may name voters that were replaced since.
-            let stored = standing
-                .voters
-                .as_ref()
-                .filter(|_| standing.synced.epoch == term.epoch);
-            if stored.is_some_and(|it| it.version > voters.version) {
-                return Err(QuorumError::OldVoters(voters.version));
-            }
-            standing.is_founding |= !standing.is_member;
-            (standing.synced, standing.is_member, standing.is_doubtful) = (term, true, false);
+            standing.synced = term;
+            standing.is_member = true;
+            standing.is_doubtful = false;
             standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
             standing.voters = Some(voters.clone());
             Ok(())
         })?;
-        let mut next = Tally::new(term, self.id.clone(), is_durable);
-        next.set_voters(voters, store);
+        let mut tally = Tally::new(term, self.id.clone(), is_durable);
+        tally.set_voters(voters, store);
         self.set_member(store, true);
-        let mut tally = self.tally.lock();
-        self.lease_until_ms.store(0, SeqCst);
         self.heard_ms.store(now_ms, SeqCst);
-        self.begin_generation();
-        *tally = Some(next);
+        self.leadership.begin(tally);
         Ok(())
     }
 
-    /// Stops leading.
-    pub fn resign(&self) {
-        let mut tally = self.tally.lock();
-        if tally.take().is_some() {
-            self.begin_generation();
-            self.lease_until_ms.store(u64::MAX, SeqCst);
+    fn check_lead(
+        &self,
+        standing: &Standing,
+        term: Term,
+        voters: &Voters,
+    ) -> Result<(), QuorumError> {
+        // A later candidate may have sealed this instance during its own candidacy.
+        if standing.promised != term || standing.promised_to != self.id {
+            return Err(stale(standing, term));
         }
+        // A term is led only once, so that its voters all hold prefixes of one log.
+        if standing.synced == term {
+            return Err(stale(standing, term));
+        }
+        // A command that was delayed across a restart may name voters that were replaced since.
+        if standing.synced.epoch == term.epoch
+            && let Some(stored) = &standing.voters
+            && stored.version > voters.version
+        {
+            return Err(QuorumError::OldVoters(voters.version));
+        }
+        Ok(())
+    }
+
+    /// Stops leading. Has no effect on an instance that does not lead.
+    pub(crate) fn resign(&self) {
+        self.leadership.end();
     }
 
     /// Changes the voters of the leader of `epoch`. An earlier version is ignored.
+    ///
+    /// The voters are stored before they count, so that a leader that restarts seals every instance that may have
+    /// helped it to commit.
     pub fn set_voters(&self, store: &Store, epoch: u64, voters: Voters) -> Result<(), QuorumError> {
         check_seats(&voters)?;
         let _fence = self.fence.write();
-        match self
-            .tally
-            .lock()
-            .as_ref()
-            .filter(|it| it.term.epoch == epoch)
-        {
-            None => return Err(QuorumError::NotLeader(epoch)),
-            Some(tally) if tally.voters().version >= voters.version => return Ok(()),
-            Some(_) => {}
+        let Some(term) = self.leading().filter(|term| term.epoch == epoch) else {
+            return Err(QuorumError::NotLeader(epoch));
+        };
+        // The fence prevents a new term, but the leader can resign at any point.
+        let version = self.leadership.with_tally(|tally| tally.voters().version);
+        if version.ok_or(QuorumError::NotLeader(epoch))? >= voters.version {
+            return Ok(());
         }
         self.change(|standing| {
+            standing.assert_leads(term, &self.id);
             standing.voters = Some(voters.clone());
             Ok(())
         })?;
-        if let Some(tally) = self.tally.lock().as_mut() {
+        self.leadership.with_tally(|tally| {
+            assert_eq!(tally.term, term, "no term begins under the fence");
             tally.set_voters(voters, store);
-            // Votes of removed voters no longer count. A lease end of at least 1 keeps `is_established` true.
-            let is_established = self.is_established();
-            let until_ms = self.lease_end_ms(tally).max(u64::from(is_established));
-            self.lease_until_ms.store(until_ms, SeqCst);
-        }
+            // The votes of removed voters no longer count.
+            self.leadership.set_lease(self.earned_lease(tally));
+        });
         Ok(())
     }
 
     /// Removes `Voters::earlier` from `quorum.json` once the tally no longer needs it. To be called regularly.
     pub fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
-        let Some(current) = self.tally.lock().as_ref().map(|it| it.voters().clone()) else {
+        let Some(current) = self.leadership.with_tally(|tally| tally.voters().clone()) else {
             return Ok(());
         };
         self.change(|standing| {
-            let stored = standing.voters.as_mut();
-            if let Some(stored) = stored.filter(|it| it.version == current.version) {
+            // This runs without the fence, so the voters may have changed meanwhile.
+            if let Some(stored) = &mut standing.voters
+                && stored.version == current.version
+            {
                 *stored = current;
             }
             Ok(())
@@ -106,94 +149,110 @@ impl Quorum {
     }
 
     /// Applies a change of `appendfsync`. Must be called before writes are acknowledged without a sync.
+    ///
+    /// A leader stores the boot id of its machine before it counts unsynced records. After a power loss, it then knows
+    /// that it is doubtful.
     pub fn set_durable(&self, is_durable: bool) -> Result<(), QuorumError> {
-        if self.is_durable.swap(is_durable, SeqCst) == is_durable {
+        let was_durable = self.is_durable.swap(is_durable, SeqCst);
+        if was_durable == is_durable {
             return Ok(());
         }
         let _fence = self.fence.write();
-        if !is_durable && self.leading().is_some() {
-            self.note_unsynced()?;
+        if !is_durable && let Some(term) = self.leading() {
+            self.change(|standing| {
+                standing.assert_leads(term, &self.id);
+                standing.unsynced_boot = Some(self.boot_id.clone());
+                Ok(())
+            })?;
         }
-        if let Some(tally) = self.tally.lock().as_mut() {
-            tally.is_durable = is_durable;
-        }
+        self.leadership
+            .with_tally(|tally| tally.is_durable = is_durable);
         Ok(())
-    }
-
-    fn note_unsynced(&self) -> Result<(), QuorumError> {
-        self.change(|standing| {
-            standing.unsynced_boot = Some(self.boot_id.clone());
-            Ok(())
-        })
     }
 
     /// Recomputes the commit points after the leader has synced its own logs. Returns whether one has moved.
     pub fn count_synced(&self, store: &Store) -> bool {
-        let tally = self.tally.lock();
-        let tally = tally.as_ref().filter(|it| it.is_durable);
-        tally.is_some_and(|it| store.opened().filter(|one| it.commit(one)).count() > 0)
+        let mut has_moved = false;
+        self.leadership.with_tally(|tally| {
+            if tally.is_durable {
+                for database in store.opened() {
+                    has_moved |= tally.commit(database);
+                }
+            }
+        });
+        has_moved
     }
 
     /// Whether this instance leads, and forms a majority with the voters whose ids satisfy a condition.
     pub(crate) fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
-        self.tally
-            .lock()
-            .as_ref()
-            .is_some_and(|it| it.has_majority(agrees))
+        self.leadership
+            .with_tally(|tally| tally.has_majority(agrees))
+            .unwrap_or(false)
     }
 
     /// Whether this instance leads, and the ids of all other voters satisfy a condition.
     pub(crate) fn are_all_voters(&self, fits: impl Fn(&str) -> bool) -> bool {
         let is_fine = |id: &String| *id == self.id || id == VACANT || fits(id);
-        self.tally
-            .lock()
-            .as_ref()
-            .is_some_and(|it| it.voters().current.iter().all(is_fine))
+        self.leadership
+            .with_tally(|tally| tally.voters().current.iter().all(is_fine))
+            .unwrap_or(false)
     }
 
-    /// Returns whether a receiver is a voter and whether it has to sync its records, or `None` if the term is over.
-    pub(crate) fn terms_for(&self, term: Term, id: &str) -> Option<(bool, bool)> {
-        let tally = self.tally.lock();
-        let tally = tally.as_ref().filter(|it| it.term == term)?;
-        Some((tally.is_seated(id), tally.is_durable))
+    /// Returns the duties of the replica with this id, or `None` if the term is over.
+    pub(crate) fn duties_of(&self, term: Term, id: &str) -> Option<Duties> {
+        self.leadership.in_term(term, |tally| Duties {
+            is_voter: tally.is_seated(id),
+            must_sync: tally.is_durable,
+        })
     }
 
-    /// Counts a voter's vote, if it has sent one, and its applied and durable LSNs. `is_durable` says whether it was
-    /// asked to sync. Returns whether the lease or a commit point has moved.
-    pub(crate) fn count(
-        &self,
-        (term, id, is_durable): (Term, &str, bool),
-        vote: Option<Vote>,
-        held: &[(Arc<Database>, u64, u64)],
-    ) -> bool {
-        if let Some(vote) = vote.filter(|_| self.is_founding()) {
-            self.finish_founding(term, id, vote);
+    /// Counts the report of a voter, unless the term is over. Returns whether the lease or a commit point has moved.
+    pub(crate) fn count(&self, term: Term, report: &VoterReport<'_>) -> bool {
+        if let Some(vote) = report.vote
+            && self.is_founding()
+        {
+            self.finish_founding(term, report.id, vote);
         }
-        let mut tally = self.tally.lock();
-        let Some(tally) = tally.as_mut().filter(|it| it.term == term) else {
-            return false;
-        };
         let mut has_moved = false;
-        if let Some(vote) = vote {
-            tally.voted(id, vote);
-            self.heard_ms
-                .fetch_max(tally.majority_vote().heard_ms, SeqCst);
-            let until_ms = self.lease_end_ms(tally);
-            has_moved = self.lease_until_ms.fetch_max(until_ms, SeqCst) < until_ms;
-        }
-        let is_durable = is_durable || tally.is_durable;
-        for (database, applied, durable) in held {
-            let lsn = if is_durable { durable } else { applied };
-            has_moved |= tally.acknowledged(id, database, *lsn);
-        }
+        self.leadership.in_term(term, |tally| {
+            if let Some(vote) = report.vote {
+                has_moved |= self.count_vote(tally, report.id, vote);
+            }
+            // After a change of `appendfsync`, the stricter setting holds until the voter has answered a new beacon.
+            // Only then has it stored that a power loss makes it doubtful.
+            let needs_sync = report.is_durable || tally.is_durable;
+            for holding in report.holdings {
+                let lsn = if needs_sync {
+                    holding.durable_lsn
+                } else {
+                    holding.applied_lsn
+                };
+                has_moved |= tally.acknowledged(report.id, &holding.database, lsn);
+            }
+        });
         has_moved
     }
 
-    /// Notes that a voter is receiving a long record, which delays the beacons that it would answer.
-    pub(crate) fn count_receiving(&self, (term, id): (Term, &str), now_ms: u64) {
-        if let Some(tally) = self.tally.lock().as_mut().filter(|it| it.term == term) {
-            self.note_progress(tally.receiving(id, now_ms));
+    /// Returns whether the vote has extended the lease.
+    fn count_vote(&self, tally: &mut Tally, id: &str, vote: Vote) -> bool {
+        tally.voted(id, vote);
+        if let Some(majority) = tally.majority_vote() {
+            self.heard_ms.fetch_max(majority.heard_ms, SeqCst);
         }
+        let earned = self.earned_lease(tally);
+        let is_longer = earned > self.lease();
+        if is_longer {
+            self.leadership.set_lease(earned);
+        }
+        is_longer
+    }
+
+    /// Notes that a voter is receiving a long record, which delays the beacons that it would answer.
+    pub(crate) fn count_receiving(&self, term: Term, id: &str, now_ms: u64) {
+        self.leadership.in_term(term, |tally| {
+            let alive_ms = tally.receiving(id, now_ms);
+            self.note_progress(alive_ms);
+        });
     }
 
     /// Notes that a majority has made progress at this time.
@@ -201,19 +260,22 @@ impl Quorum {
         self.progress_ms.fetch_max(at_ms, SeqCst);
     }
 
-    /// Clears `is_founding` once a majority has the records from Async mode. Until then, the leader gets no lease.
+    /// Clears `is_founding` once a majority has the records from Async mode. After a failure, the next vote retries.
+    ///
+    /// The tally is not locked while the file is written, so the instance may be in another term by then. This
+    /// majority says nothing about that term.
     fn finish_founding(&self, term: Term, id: &str, vote: Vote) {
-        match self.tally.lock().as_mut().filter(|it| it.term == term) {
-            None => return,
-            Some(tally) => {
-                tally.voted(id, vote);
-                if tally.majority_vote().heard_ms == 0 {
-                    return;
-                }
-            }
+        let majority = self.leadership.in_term(term, |tally| {
+            tally.voted(id, vote);
+            tally.majority_vote()
+        });
+        if majority.flatten().is_none() {
+            return;
         }
         let stored = self.change(|standing| {
-            standing.is_founding &= standing.synced != term;
+            if standing.synced == term {
+                standing.is_founding = false;
+            }
             Ok(())
         });
         if let Err(error) = stored {
@@ -222,17 +284,26 @@ impl Quorum {
         }
     }
 
-    fn lease_end_ms(&self, tally: &Tally) -> u64 {
-        match tally.majority_vote() {
-            Vote { heard_ms: 0, .. } => 0,
-            _ if self.is_founding() => 0,
-            Vote { asked_ms, .. } => asked_ms.saturating_add(LEASE_USED_MS),
+    /// Returns the lease that the votes of the current voters justify.
+    ///
+    /// A voter counts the lease from its vote, and the leader from the beacon before it. A delay on the link therefore
+    /// shortens only the leader's view of the lease.
+    ///
+    /// A founding leader gets no lease, and so does not write. Its successor merges all of its records, which must not
+    /// include an uncommitted one.
+    fn earned_lease(&self, tally: &Tally) -> Lease {
+        let Some(majority) = tally.majority_vote() else {
+            return Lease::Awaited;
+        };
+        if self.is_founding() {
+            return Lease::Awaited;
         }
+        Lease::Until(majority.asked_ms.saturating_add(LEASE_USED_MS))
     }
 }
 
 fn check_seats(voters: &Voters) -> Result<(), QuorumError> {
-    if voters.current.len() < 2 {
+    if voters.current.len() < VOTERS_MIN {
         return Err(QuorumError::TooFewVoters);
     }
     Ok(())

@@ -10,6 +10,8 @@ use tandem_proto::status::quorum::{Term, Voters};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
+/// The promises of an instance, and the records that it can vouch for.
+///
 /// # Invariants
 ///
 /// `synced ≤ promised`, and neither decreases until the instance leaves quorum mode.
@@ -18,6 +20,7 @@ pub(super) struct Standing {
     pub(super) promised: Term,
     /// Instance id of the candidate or leader of `promised`.
     pub(super) promised_to: String,
+    /// Latest term that the instance has led, or in which it has caught up with the leader.
     pub(super) synced: Term,
     /// Whether the instance has led or followed a term. From then on, its uncommitted records may be discarded.
     pub(super) is_member: bool,
@@ -25,11 +28,42 @@ pub(super) struct Standing {
     /// are then from Async mode: a later leader may lack them, and has to merge them.
     #[serde(default)]
     pub(super) is_founding: bool,
+    /// Whether a restart of the machine may have lost records that the instance has acknowledged.
     pub(super) is_doubtful: bool,
     /// Boot id of the machine, while acknowledged records may be only in its page cache.
     pub(super) unsynced_boot: Option<String>,
     /// On the leader: its voters, with which it resumes after a restart.
     pub(super) voters: Option<Voters>,
+}
+
+impl Standing {
+    /// Asserts that this standing may replace `before`.
+    pub(super) fn assert_follows(&self, before: &Self) {
+        let has_left_quorum_mode = *self == Self::default();
+        if has_left_quorum_mode {
+            return;
+        }
+        assert!(self.synced <= self.promised, "a term is promised first");
+        assert!(
+            self.promised >= before.promised,
+            "a promise is never withdrawn"
+        );
+        assert!(self.synced >= before.synced, "the synced term only grows");
+        if before.is_member {
+            assert!(self.is_member, "a member leaves only with all its promises");
+        }
+    }
+
+    /// Asserts that this is the standing of the leader of `term`. That is certain only under the fence.
+    pub(super) fn assert_leads(&self, term: Term, own_id: &str) {
+        assert_eq!(
+            self.promised, term,
+            "a later promise ends the leader's term"
+        );
+        assert_eq!(self.promised_to, own_id, "a leader has its own promise");
+        assert_eq!(self.synced, term, "a leader is synced in its term");
+        assert!(self.is_member, "a leader is in quorum mode");
+    }
 }
 
 /// Location of the file.

@@ -1,7 +1,8 @@
 //! The quorum state of one instance, which its links, its workers and its commands share.
 
+use super::leadership::Leadership;
+use super::lease::Lease;
 use super::standing::{Standing, StandingFile};
-use super::tally::Tally;
 use crate::Rule;
 use crate::message::{Lead, Welcome};
 use std::io;
@@ -44,6 +45,13 @@ pub enum QuorumError {
     Persist(#[from] io::Error),
 }
 
+impl QuorumError {
+    /// Whether the request names a term or an epoch that is over.
+    pub fn is_stale(&self) -> bool {
+        matches!(self, Self::Stale { .. } | Self::NotLeader(_))
+    }
+}
+
 /// The decision of a primary about a new command that reads or writes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gate {
@@ -53,6 +61,14 @@ pub enum Gate {
     Waiting,
     /// It refuses the command.
     Shut,
+}
+
+/// The last lease that a voter has granted.
+#[derive(Debug, Clone, Default)]
+struct Grant {
+    /// Instance id of the leader; empty if it is unknown.
+    holder: String,
+    until_ms: u64,
 }
 
 /// The quorum state of one instance. The default is that of an instance that never enters quorum mode.
@@ -69,18 +85,14 @@ pub struct Quorum {
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
     /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
     pub(super) fence: RwLock<(), order::Fence>,
-    /// Instance id of the leader that has a lease from this instance, and the end of the lease.
-    granted: Mutex<(String, u64)>,
+    granted: Mutex<Grant>,
     /// Ids of the voters whose records this candidate fetches. Every change of `standing` clears it.
     sources: Mutex<Vec<String>>,
-    /// Present on the leader.
-    pub(super) tally: Mutex<Option<Tally>>,
+    pub(super) leadership: Leadership,
+    /// A copy of `standing.is_member`, which workers read without a lock.
     is_member: AtomicBool,
     /// Whether `appendfsync` is `always`.
     pub(super) is_durable: AtomicBool,
-    generation: AtomicU64,
-    /// End of the leader's lease; `u64::MAX` on other instances, whose reads may be stale.
-    pub(super) lease_until_ms: AtomicU64,
     /// When a majority was last heard, or when the instance began to wait for one.
     pub(super) heard_ms: AtomicU64,
     /// When a majority last made progress with the leader's records, even if it could not vote meanwhile.
@@ -93,27 +105,31 @@ impl Quorum {
     pub fn open(
         file: StandingFile,
         store: &Store,
-        (id, boot_id): (String, String),
+        id: String,
+        boot_id: String,
         now_ms: u64,
     ) -> io::Result<Self> {
         let mut standing = file.load()?;
-        let has_rebooted = |known: &String| *known != boot_id || boot_id.is_empty();
-        standing.is_doubtful |= standing.unsynced_boot.as_ref().is_some_and(has_rebooted);
+        // Unsynced records survive the end of the process, but not a restart of the machine. Without a boot id, the
+        // two cannot be told apart.
+        if let Some(unsynced_boot) = &standing.unsynced_boot
+            && (*unsynced_boot != boot_id || boot_id.is_empty())
+        {
+            standing.is_doubtful = true;
+        }
         store.track_commits(standing.is_member);
         // The previous process may have granted a lease just before it ended.
-        let granted_until_ms = if standing.is_member {
-            now_ms + LEASE_MS
-        } else {
-            0
-        };
+        let mut granted = Grant::default();
+        if standing.is_member {
+            granted.until_ms = now_ms + LEASE_MS;
+        }
         Ok(Self {
             id,
             boot_id,
             file: Some(file),
-            granted: Mutex::new((String::new(), granted_until_ms)),
+            granted: Mutex::new(granted),
             is_member: standing.is_member.into(),
             standing: Mutex::new(standing),
-            lease_until_ms: u64::MAX.into(),
             heard_ms: now_ms.into(),
             ..Self::default()
         })
@@ -147,13 +163,18 @@ impl Quorum {
         self.standing.lock().promised
     }
 
+    /// Whether the instance has promised a term, and has not left quorum mode since.
+    pub fn has_promised(&self) -> bool {
+        self.promised() > Term::default()
+    }
+
     pub(crate) fn synced(&self) -> Term {
         self.standing.lock().synced
     }
 
     /// Returns the term that this instance leads.
     pub fn leading(&self) -> Option<Term> {
-        self.tally.lock().as_ref().map(|tally| tally.term)
+        self.leadership.with_tally(|tally| tally.term)
     }
 
     /// Returns the voters with which this instance led before, unless it has promised to another one since.
@@ -163,41 +184,51 @@ impl Quorum {
 
     /// Returns what the instance says about itself in a welcome. `writer_epoch` is its epoch if it accepts writes.
     pub fn lead_of(&self, writer_epoch: Option<u64>) -> Lead {
-        match (self.leading(), writer_epoch) {
-            (Some(term), _) => Lead::Quorum(term),
-            _ if self.is_founding() => Lead::Unknown,
-            _ if self.is_member() => Lead::Member,
-            (None, Some(epoch)) => Lead::Async { epoch },
-            (None, None) => Lead::Unknown,
+        if let Some(term) = self.leading() {
+            Lead::Quorum(term)
+        } else if self.is_founding() {
+            // All its records are from Async mode. A leader has to merge them, and would refuse those of a member.
+            Lead::Unknown
+        } else if self.is_member() {
+            Lead::Member
+        } else {
+            writer_epoch.map_or(Lead::Unknown, |epoch| Lead::Async { epoch })
         }
     }
 
     /// Returns a number that changes whenever replies that were computed before must no longer be sent.
     #[inline]
     pub fn generation(&self) -> u64 {
-        self.generation.load(SeqCst)
+        self.leadership.generation()
     }
 
     pub(crate) fn begin_generation(&self) {
-        self.generation.fetch_add(1, SeqCst);
+        self.leadership.begin_generation();
     }
 
-    pub(super) fn lease_until_ms(&self) -> u64 {
-        self.lease_until_ms.load(SeqCst)
+    /// Returns the lease of this instance, without taking a lock.
+    #[inline]
+    pub fn lease(&self) -> Lease {
+        self.leadership.lease()
     }
 
     /// Whether a majority has voted for this leader, so that no later one can miss its records.
     pub fn is_established(&self) -> bool {
-        (1..u64::MAX).contains(&self.lease_until_ms())
+        matches!(self.lease(), Lease::Until(_))
     }
 
     /// Decides about new commands on a primary. `is_writable` says whether it has an origin to write under.
+    ///
+    /// An open gate does not make a reply safe; the [barrier](super::Barrier) does. The gate keeps a leader without a
+    /// majority from running commands whose outcome it could not report.
     pub fn gate(&self, is_writable: bool, now_ms: u64, timeout_ms: u64) -> Gate {
         let silent_ms = now_ms.saturating_sub(self.heard_ms.load(SeqCst));
         let is_ready = is_writable && self.is_established();
         if is_ready && (silent_ms <= LEASE_MS || self.omits(Rule::Lease)) {
-            Gate::Open
-        } else if silent_ms.min(now_ms.saturating_sub(self.progress_ms())) <= timeout_ms {
+            return Gate::Open;
+        }
+        let stalled_ms = now_ms.saturating_sub(self.progress_ms());
+        if silent_ms.min(stalled_ms) <= timeout_ms {
             Gate::Waiting
         } else {
             Gate::Shut
@@ -214,18 +245,19 @@ impl Quorum {
     pub fn mend(&self) -> io::Result<()> {
         let _storing = self.storing.lock();
         let standing = self.standing.lock().clone();
-        let file = self
-            .file
-            .as_ref()
-            .filter(|_| standing != Standing::default());
-        file.map_or(Ok(()), |file| file.mend(&standing))
+        match &self.file {
+            Some(file) if standing != Standing::default() => file.mend(&standing),
+            _ => Ok(()),
+        }
     }
 
     /// Describes the instance.
     pub fn status(&self, now_ms: u64, timeout_ms: u64) -> QuorumStatus {
         let is_shut = self.gate(true, now_ms, timeout_ms) == Gate::Shut;
-        let describe = |tally: &Tally| tally.status(now_ms.saturating_sub(IN_SYNC_MS), is_shut);
-        let leader = self.tally.lock().as_ref().map(describe);
+        let since_ms = now_ms.saturating_sub(IN_SYNC_MS);
+        let leader = self
+            .leadership
+            .with_tally(|tally| tally.status(since_ms, is_shut));
         let standing = self.standing.lock();
         QuorumStatus {
             promised: standing.promised,
@@ -245,40 +277,49 @@ impl Quorum {
         let mut next = before.clone();
         change(&mut next)?;
         if next != before {
-            assert!(next.synced <= next.promised, "a term is promised first");
-            self.file.iter().try_for_each(|file| file.store(&next))?;
+            next.assert_follows(&before);
+            if let Some(file) = &self.file {
+                file.store(&next)?;
+            }
             self.sources.lock().clear();
             *self.standing.lock() = next;
         }
         Ok(())
     }
 
+    /// Applies the stored mode to the databases and the workers. The caller holds the fence.
     pub(super) fn set_member(&self, store: &Store, is_member: bool) {
+        let stored = self.standing.lock().is_member;
+        assert_eq!(stored, is_member, "a change of mode is stored first");
         store.track_commits(is_member);
         self.is_member.store(is_member, SeqCst);
     }
 
     /// Returns the term in which this instance can become the leader of an epoch.
+    ///
+    /// A round is used up once the instance is synced in it. Until then, a failed candidacy retries the same round.
     pub fn next_term(&self, epoch: u64) -> Term {
         let standing = self.standing.lock();
         let round = match standing.promised {
             term if term.epoch != epoch => 0,
-            term => term.round + u64::from(standing.synced == term),
+            term if term == standing.synced => term.round + 1,
+            term => term.round,
         };
         Term { epoch, round }
     }
 
     /// Checks whether [`seal`](Self::seal) would succeed, before a primary gives up its role for it.
-    pub fn check_seal(&self, term: Term, candidate: &str) -> Result<(), QuorumError> {
+    pub(crate) fn check_seal(&self, term: Term, candidate: &str) -> Result<(), QuorumError> {
         check_candidate(&self.standing.lock(), term, candidate)
     }
 
     /// Refuses all earlier terms from now on, durably. The instance must not accept writes any more. `is_complete` says
     /// whether its data is undamaged.
-    pub fn seal(
+    pub(crate) fn seal(
         &self,
         store: &Store,
-        (term, candidate): (Term, &str),
+        term: Term,
+        candidate: &str,
         is_complete: bool,
         now_ms: u64,
     ) -> Result<Ballot, QuorumError> {
@@ -287,33 +328,39 @@ impl Quorum {
             check_candidate(standing, term, candidate)?;
             standing.promised = term;
             candidate.clone_into(&mut standing.promised_to);
-            standing.voters.take_if(|_| candidate != self.id);
+            // A former leader must not resume once it has promised a term to another instance.
+            if candidate != self.id {
+                standing.voters = None;
+            }
             Ok(())
         })?;
-        if self.leading().is_some_and(|led| led < term) {
-            self.resign();
-        }
         let standing = self.standing.lock().clone();
-        let (lease_holder, until_ms) = self.granted.lock().clone();
+        match self.leading() {
+            Some(led) if led < term => self.leadership.end(),
+            // The request repeats the one with which this leader began.
+            Some(led) => standing.assert_leads(led, &self.id),
+            None => {}
+        }
+        let granted = self.granted.lock().clone();
         Ok(Ballot {
             id: self.id.clone(),
             synced: standing.synced,
             is_doubtful: standing.is_doubtful,
             is_complete,
             has_records: store.opened().any(|it| it.last_record() > 0),
-            lease_holder,
+            lease_holder: granted.holder,
             run: 0,
-            lease_left_ms: until_ms.saturating_sub(now_ms).min(LEASE_MS),
+            lease_left_ms: granted.until_ms.saturating_sub(now_ms).min(LEASE_MS),
         })
     }
 
     /// Leaves quorum mode. The caller has stored an epoch above the promised one, or has joined another data set.
-    pub fn leave(&self, store: &Store) -> Result<(), QuorumError> {
-        if self.promised() == Term::default() {
+    pub(crate) fn leave(&self, store: &Store) -> Result<(), QuorumError> {
+        if !self.has_promised() {
             return Ok(());
         }
         let _fence = self.fence.write();
-        self.resign();
+        self.leadership.end();
         self.change(|standing| {
             *standing = Standing::default();
             Ok(())
@@ -345,9 +392,11 @@ impl Quorum {
             if term < standing.promised || self.leading().is_some() {
                 return Err(stale(standing, term));
             }
-            (standing.promised, standing.is_member, standing.voters) = (term, true, None);
-            standing.is_founding = false;
+            standing.promised = term;
             leader.clone_into(&mut standing.promised_to);
+            standing.is_member = true;
+            standing.is_founding = false;
+            standing.voters = None;
             Ok(())
         })?;
         self.set_member(store, true);
@@ -372,10 +421,14 @@ impl Quorum {
     /// Whether a handover may bring the records of an instance. Those of another member count only if a promotion
     /// collects them. Those of others were acknowledged in Async mode, and the leader merges them.
     pub(crate) fn accepts_records_of(&self, source: &Welcome) -> bool {
+        if !self.has_promised() {
+            return true;
+        }
+        if self.sources.lock().contains(&source.instance_id) {
+            return true;
+        }
         let is_member = matches!(source.lead, Lead::Member | Lead::Quorum(_));
-        self.promised() == Term::default()
-            || self.sources.lock().contains(&source.instance_id)
-            || (self.leading().is_some() && (!is_member || self.omits(Rule::Discard)))
+        self.leading().is_some() && (!is_member || self.omits(Rule::Discard))
     }
 
     /// Keeps the instance from making a promise while a link applies a message.
@@ -384,25 +437,35 @@ impl Quorum {
     }
 
     /// Records a vote for the leader of the promised term, under [`hold_promises`](Self::hold_promises). The instance
-    /// has everything that the leader had when they were linked, and nothing else.
+    /// has everything that the leader had when they were linked, and nothing else. `is_first` marks the first vote
+    /// on a link, and `is_durable` says whether the leader counts only synced records.
     pub(crate) fn vote(
         &self,
         store: &Store,
-        (is_first, is_durable): (bool, bool),
+        is_first: bool,
+        is_durable: bool,
         now_ms: u64,
     ) -> Result<(), QuorumError> {
+        assert_eq!(self.lease(), Lease::Unneeded, "a leader does not vote");
+        // The stored standing vouches for the records that the voter has caught up with, so they are synced first.
         if is_first && (is_durable || !self.is_in_step()) {
             sync_logs(store)?;
         }
         self.change(|standing| {
-            (standing.synced, standing.is_doubtful) = (standing.promised, false);
-            if is_first || !is_durable {
-                standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
+            standing.synced = standing.promised;
+            standing.is_doubtful = false;
+            // Only the sync above clears the boot id. If the leader turns to `always` later on this link, records that
+            // were acknowledged before may still be unsynced.
+            if !is_durable {
+                standing.unsynced_boot = Some(self.boot_id.clone());
+            } else if is_first {
+                standing.unsynced_boot = None;
             }
             Ok(())
         })?;
-        let leader = self.standing.lock().promised_to.clone();
-        *self.granted.lock() = (leader, now_ms + LEASE_MS);
+        let holder = self.standing.lock().promised_to.clone();
+        let until_ms = now_ms + LEASE_MS;
+        *self.granted.lock() = Grant { holder, until_ms };
         Ok(())
     }
 
@@ -414,9 +477,11 @@ impl Quorum {
 }
 
 pub(super) fn sync_logs(store: &Store) -> io::Result<()> {
-    let mut opened = store.opened();
-    let synced = opened.try_for_each(|it| it.flush_all().and_then(|()| it.sync().map(drop)));
-    synced.map_err(io::Error::other)
+    for database in store.opened() {
+        database.flush_all().map_err(io::Error::other)?;
+        database.sync().map_err(io::Error::other)?;
+    }
+    Ok(())
 }
 
 /// An epoch has one candidate, so that two administrators cannot promote two primaries with it.

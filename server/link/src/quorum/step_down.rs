@@ -56,37 +56,45 @@ impl StepDown {
         is_writable: bool,
         now_ms: u64,
     ) -> Departure {
-        let (next, action) = match self.0 {
+        match self.0 {
             Stage::Serving => {
                 let until_ms = now_ms + DRAIN_MS;
-                (Stage::Draining { until_ms }, Departure::CloseClients)
+                self.0 = Stage::Draining { until_ms };
+                Departure::CloseClients
             }
-            Stage::Draining { until_ms } | Stage::Committing { until_ms, .. }
-                if now_ms < until_ms && !self.is_decided(quorum, store) =>
-            {
-                return Departure::Wait(until_ms);
+            Stage::Draining { until_ms } if now_ms < until_ms => Departure::Wait(until_ms),
+            Stage::Draining { .. } if is_writable => {
+                self.0 = Stage::Stopped;
+                Departure::StopWriting
             }
-            Stage::Draining { .. } if is_writable => (Stage::Stopped, Departure::StopWriting),
-            Stage::Stopped if quorum.omits(Rule::StepDown) => return Departure::Resign,
+            Stage::Stopped if quorum.omits(Rule::StepDown) => Departure::Resign,
             Stage::Stopped => {
-                // A failed log never commits, and the wait ends by its timeout.
-                store.opened().for_each(|it| drop(it.flush_all()));
+                for database in store.opened() {
+                    // A failed log never commits, and the wait ends by its timeout.
+                    drop(database.flush_all());
+                }
                 let barrier = Barrier::new(store, quorum.generation(), now_ms);
                 let until_ms = now_ms + STEP_DOWN_MS;
-                (
-                    Stage::Committing { barrier, until_ms },
-                    Departure::Wait(until_ms),
-                )
+                self.0 = Stage::Committing { barrier, until_ms };
+                Departure::Wait(until_ms)
             }
-            Stage::Committing { .. } => (Stage::Answered, Departure::Answer),
-            Stage::Draining { .. } | Stage::Answered => return Departure::Resign,
-        };
-        self.0 = next;
-        action
+            Stage::Committing { until_ms, .. } => {
+                if now_ms < until_ms && !self.is_decided(quorum, store) {
+                    return Departure::Wait(until_ms);
+                }
+                // Resigning voids every barrier, so the replies that have passed theirs are sent first.
+                self.0 = Stage::Answered;
+                Departure::Answer
+            }
+            Stage::Draining { .. } | Stage::Answered => Departure::Resign,
+        }
     }
 
     /// Whether the last writes are committed, or never can be.
     pub fn is_decided(&self, quorum: &Quorum, store: &Store) -> bool {
-        matches!(&self.0, Stage::Committing { barrier, .. } if barrier.passage(quorum, store) != Passage::Pending)
+        match &self.0 {
+            Stage::Committing { barrier, .. } => barrier.passage(quorum, store) != Passage::Pending,
+            _ => false,
+        }
     }
 }

@@ -5,12 +5,15 @@ use std::sync::Arc;
 use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
 use tandem_store::{Database, Store};
 
+/// Smallest number of voters. With fewer, the leader would commit on its own.
+pub(super) const VOTERS_MIN: usize = 2;
+
 /// The latest vote of a voter.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct Vote {
     /// Time at which the leader sent the beacon that the vote answers.
     pub(crate) asked_ms: u64,
-    /// Time at which the vote arrived.
+    /// Time at which the vote arrived; at least 1.
     pub(crate) heard_ms: u64,
 }
 
@@ -61,6 +64,14 @@ impl Tally {
     }
 
     pub(super) fn set_voters(&mut self, voters: Voters, store: &Store) {
+        assert!(
+            voters.current.len() >= VOTERS_MIN,
+            "a leader is no majority on its own"
+        );
+        assert!(
+            voters.version >= self.voters.version,
+            "replaced voters do not return"
+        );
         self.seated = voters.current.iter().cloned().collect();
         self.voters = voters;
         let so_far = |database: &Arc<Database>| (Arc::clone(database), database.last_record());
@@ -72,6 +83,8 @@ impl Tally {
     }
 
     pub(super) fn voted(&mut self, id: &str, vote: Vote) {
+        assert!(vote.heard_ms > 0, "time 0 stands for no vote");
+        assert!(vote.asked_ms <= vote.heard_ms, "a vote follows its beacon");
         let known = &mut self.by_id.entry(id.to_owned()).or_default().vote;
         known.asked_ms = known.asked_ms.max(vote.asked_ms);
         known.heard_ms = known.heard_ms.max(vote.heard_ms);
@@ -79,6 +92,9 @@ impl Tally {
     }
 
     /// Notes the progress of an instance that has voted. Returns whether the commit point has moved.
+    ///
+    /// Acknowledgements before the first vote do not count. The instance is not synced in this term yet, so the next
+    /// candidate would not collect its records.
     pub(super) fn acknowledged(&mut self, id: &str, database: &Database, lsn: u64) -> bool {
         if let Some(voter) = self.by_id.get_mut(id) {
             let held = voter.held.entry(database.number).or_default();
@@ -100,12 +116,14 @@ impl Tally {
         database.commit_up_to(self.held_by_majority(database))
     }
 
-    /// Returns the latest `asked_ms` and `heard_ms` that a majority has reached; 0 until a majority has voted.
-    pub(super) fn majority_vote(&self) -> Vote {
-        Vote {
-            asked_ms: self.reached_by_majority(u64::MAX, |voter| voter.vote.asked_ms),
-            heard_ms: self.reached_by_majority(u64::MAX, |voter| voter.vote.heard_ms),
+    /// Returns the latest `asked_ms` and `heard_ms` that a majority has reached; `None` until a majority has voted.
+    pub(super) fn majority_vote(&self) -> Option<Vote> {
+        let heard_ms = self.reached_by_majority(u64::MAX, |voter| voter.vote.heard_ms);
+        if heard_ms == 0 {
+            return None;
         }
+        let asked_ms = self.reached_by_majority(u64::MAX, |voter| voter.vote.asked_ms);
+        Some(Vote { asked_ms, heard_ms })
     }
 
     /// Describes the leader. A voter is in sync if it was heard at `since_ms` or later.
@@ -129,10 +147,13 @@ impl Tally {
         agreeing.count() >= majority_of(self.voters.current.len())
     }
 
+    /// Forgets the earlier voters once a majority of the current ones has every record from before the change.
+    ///
+    /// Until then, a committed record may exist only on earlier voters, and a promotion has to seal those too.
     fn release_earlier_voters(&mut self) {
         let is_held =
             |(database, lsn): &(Arc<Database>, u64)| self.held_by_majority(database) >= *lsn;
-        if self.majority_vote().heard_ms > 0 && self.inherited.iter().all(is_held) {
+        if self.majority_vote().is_some() && self.inherited.iter().all(is_held) {
             self.voters.earlier.clear();
             self.inherited.clear();
         }

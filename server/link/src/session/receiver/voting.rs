@@ -10,11 +10,19 @@ use crate::session::handshake::Held;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tandem_merge::VersionVector;
+use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
 use tandem_store::{Database, Store};
 
 /// Largest number of batches that wait for the commit point. Beyond it, the two newest are merged.
 const BATCHES_MAX: usize = 4_096;
+
+/// The end of a batch of records in the leader's log and in the local one.
+#[derive(Debug)]
+struct BatchEnd {
+    source_lsn: u64,
+    local_lsn: u64,
+}
 
 /// The state of a link to a leader.
 #[derive(Debug, Default)]
@@ -24,8 +32,8 @@ pub(super) struct Voting {
     /// Whether the leader counts only synced records.
     pub(super) is_durable: bool,
     has_voted: bool,
-    /// For each database, the batches that are not committed: their ends in the leader's log and in the local one.
-    batches: BTreeMap<u32, VecDeque<(u64, u64)>>,
+    /// For each database, the batches that are not committed, oldest first.
+    batches: BTreeMap<u32, VecDeque<BatchEnd>>,
 }
 
 impl Voting {
@@ -48,7 +56,7 @@ impl Voting {
     ) -> Result<(), ReceiveError> {
         if let Some(asked_ms) = self.beacon_ms.take() {
             let is_durable = self.is_durable;
-            quorum.vote(store, (!self.has_voted, is_durable), now.uptime_ms)?;
+            quorum.vote(store, !self.has_voted, is_durable, now.uptime_ms)?;
             self.has_voted = true;
             Message::Vote {
                 asked_ms,
@@ -64,22 +72,32 @@ impl Voting {
     pub(super) fn received(&mut self, database: &Database, source_lsn: u64) {
         let batches = self.batches.entry(database.number).or_default();
         let local_lsn = database.last_record();
-        if batches.back().is_some_and(|(_, last)| *last == local_lsn) {
+        if batches
+            .back()
+            .is_some_and(|last| last.local_lsn == local_lsn)
+        {
             return;
         }
         if batches.len() >= BATCHES_MAX {
             batches.pop_back();
         }
-        batches.push_back((source_lsn, local_lsn));
+        batches.push_back(BatchEnd {
+            source_lsn,
+            local_lsn,
+        });
     }
 
     /// Translates the leader's commit point to the local log. Returns whether that has moved.
     pub(super) fn committed(&mut self, database: &Database, source_lsn: u64) -> bool {
         let batches = self.batches.entry(database.number).or_default();
-        let reached = std::iter::from_fn(|| batches.pop_front_if(|(end, _)| *end <= source_lsn));
-        reached
-            .last()
-            .is_some_and(|(_, lsn)| database.commit_up_to(lsn))
+        let mut reached = None;
+        while let Some(batch) = batches.pop_front_if(|batch| batch.source_lsn <= source_lsn) {
+            reached = Some(batch.local_lsn);
+        }
+        let Some(local_lsn) = reached else {
+            return false;
+        };
+        database.commit_up_to(local_lsn)
     }
 }
 
@@ -87,65 +105,103 @@ impl Voting {
 pub(super) fn join(
     store: &Store,
     endpoint: &Endpoint,
-    (hello, welcome): (&Hello, &Welcome),
+    hello: &Hello,
+    welcome: &Welcome,
 ) -> Result<Option<Voting>, ReceiveError> {
+    assert_eq!(hello.kind, LinkKind::Replica, "only a replica votes");
     let quorum = &endpoint.quorum;
-    let verdicts = || welcome.databases.iter().map(|answer| &answer.verdict);
-    let is_replaced = verdicts().any(|it| *it == Verdict::Full(FullMode::Overwrite));
+
+    // An administrator has moved the instance to another group, where its promises mean nothing.
     let is_same_group =
-        (&hello.cluster_id, hello.server_id) == (&welcome.cluster_id, welcome.server_id);
-    if is_replaced && hello.by_hand && !is_same_group {
+        hello.cluster_id == welcome.cluster_id && hello.server_id == welcome.server_id;
+    if replaces_data(welcome) && hello.by_hand && !is_same_group {
         quorum.leave(store)?;
     }
-    let foreign = verdicts().find_map(|verdict| match verdict {
-        Verdict::Refused(refusal) if refusal.code == RefuseCode::Foreign => Some(refusal),
-        _ => None,
-    });
+
     let promised = quorum.promised();
-    match (welcome.lead, foreign) {
-        (Lead::Unknown | Lead::Member | Lead::Async { .. }, _) if promised == Term::default() => {}
-        (_, Some(refusal)) => return Err(refusal.clone().into()),
-        (Lead::Quorum(term), None) => {
-            let may_discard =
-                quorum.is_member() && !quorum.is_founding() && !quorum.omits(Rule::Discard);
-            if !is_replaced && !may_discard && !ahead(store, welcome).is_empty() {
-                let text = "handover first: the primary has to merge writes that were acknowledged in Async mode";
-                return Err(Refusal::new(RefuseCode::HandoverFirst, text).into());
-            }
-            quorum.follow(store, term, &welcome.instance_id)?;
-            if !is_replaced {
-                let discard = || discard_tails(store, endpoint, welcome, term);
-                quorum
-                    .exclusively(term, discard)
-                    .ok_or(ReceiveError::Fenced)??;
-            }
-            return Ok(Some(Voting::default()));
-        }
-        (Lead::Async { epoch }, None) if epoch > promised.epoch => quorum.leave(store)?,
-        _ => return Err(ReceiveError::NotLeader(promised)),
+    if promised == Term::default() && !matches!(welcome.lead, Lead::Quorum(_)) {
+        return Ok(None);
     }
-    Ok(None)
+
+    // The terms and epochs of another data set must not change the promises of this instance.
+    for answer in &welcome.databases {
+        if let Verdict::Refused(refusal) = &answer.verdict
+            && refusal.code == RefuseCode::Foreign
+        {
+            return Err(refusal.clone().into());
+        }
+    }
+
+    match welcome.lead {
+        Lead::Quorum(term) => {
+            follow(store, endpoint, welcome, term)?;
+            Ok(Some(Voting::default()))
+        }
+        // The group has returned to Async mode. Only a later epoch releases a voter from its promise.
+        Lead::Async { epoch } if epoch > promised.epoch => {
+            quorum.leave(store)?;
+            Ok(None)
+        }
+        _ => Err(ReceiveError::NotLeader(promised)),
+    }
+}
+
+/// Whether the link begins with a full resync that overwrites the data of this instance.
+fn replaces_data(welcome: &Welcome) -> bool {
+    let overwrite = Verdict::Full(FullMode::Overwrite);
+    welcome.databases.iter().any(|it| it.verdict == overwrite)
+}
+
+/// Promises the term of a leader, and discards the records that it lacks.
+///
+/// Records from Async mode were acknowledged without a majority, and must not be discarded. An instance with such
+/// records hands them over before it promises, because the leader merges no records of a member.
+fn follow(
+    store: &Store,
+    endpoint: &Endpoint,
+    welcome: &Welcome,
+    term: Term,
+) -> Result<(), ReceiveError> {
+    let quorum = &endpoint.quorum;
+    let is_replaced = replaces_data(welcome);
+    let may_discard = quorum.is_member() && !quorum.is_founding() && !quorum.omits(Rule::Discard);
+    if !is_replaced && !may_discard && !ahead(store, welcome).is_empty() {
+        let text =
+            "handover first: the primary has to merge writes that were acknowledged in Async mode";
+        return Err(Refusal::new(RefuseCode::HandoverFirst, text).into());
+    }
+    quorum.follow(store, term, &welcome.instance_id)?;
+    if is_replaced {
+        return Ok(());
+    }
+    let discarded = quorum.exclusively(term, || discard_tails(store, endpoint, welcome, term));
+    discarded.ok_or(ReceiveError::Fenced)?
 }
 
 /// Returns the databases with records that the source lacks, each with the source's vector by local indexes.
 fn ahead<'s>(store: &'s Store, welcome: &Welcome) -> Vec<(&'s Arc<Database>, VersionVector)> {
-    let compare = |database: &'s Arc<Database>| {
-        let commit = database.commit();
+    let mut tails = Vec::new();
+    for database in store.opened() {
         let answer = welcome
             .databases
             .iter()
             .find(|it| it.number == database.number);
+        if let Some(answer) = answer
+            && let Verdict::Refused(refusal) = &answer.verdict
+            && refusal.code == RefuseCode::Database
+        {
+            continue;
+        }
+        let commit = database.commit();
         let kept = match answer {
+            Some(answer) => Held::new(&answer.origins, &answer.vv, &commit.history.origins).vv,
             None => VersionVector::new(),
-            Some(it) if matches!(&it.verdict, Verdict::Refused(why) if why.code == RefuseCode::Database) =>
-            {
-                return None;
-            }
-            Some(it) => Held::new(&it.origins, &it.vv, &commit.history.origins).vv,
         };
-        (!commit.history.vv.reached_by(&kept)).then_some((database, kept))
-    };
-    store.opened().filter_map(compare).collect()
+        if !commit.history.vv.reached_by(&kept) {
+            tails.push((database, kept));
+        }
+    }
+    tails
 }
 
 /// Discards the records that the leader lacks. They were never committed, or its promotion would have collected them.
@@ -156,10 +212,16 @@ fn discard_tails(
     welcome: &Welcome,
     term: Term,
 ) -> Result<(), ReceiveError> {
+    let promised = endpoint.quorum.promised();
+    assert_eq!(
+        promised, term,
+        "records are discarded only for the promised leader"
+    );
     let tails = ahead(store, welcome);
     if tails.is_empty() {
         return Ok(());
     }
+    // A voter that is synced in this term has only records that the leader had too. They may be committed.
     if endpoint.quorum.synced() == term {
         let text = "the primary has lost records of its own term, which this replica has; promote a replica";
         return Err(Refusal::new(RefuseCode::Hole, text).into());
@@ -168,12 +230,16 @@ fn discard_tails(
     for (database, kept) in tails {
         // A paused full resync would prevent the rewind.
         drop(endpoint.paused.take_if(database.number, |_| true));
-        needs_resync |= !database.rewind(&kept).unwrap_or_else(|error| {
-            let error = &error as &dyn std::error::Error;
-            tracing::warn!(error, database = database.number, "failed to rewind");
-            false
-        });
+        match database.rewind(&kept) {
+            Ok(is_rewound) => needs_resync |= !is_rewound,
+            Err(error) => {
+                let error = &error as &dyn std::error::Error;
+                tracing::warn!(error, database = database.number, "failed to rewind");
+                needs_resync = true;
+            }
+        }
     }
+    // Waiting replies may show the discarded records, and earlier ballots vouch for them. Both are void now.
     endpoint.quorum.begin_generation();
     endpoint.begin_run();
     Err(ReceiveError::Diverged { needs_resync })

@@ -4,7 +4,7 @@
 use crate::clock::Now;
 use crate::message::RECEIVING;
 use crate::message::{Ack, Hello, Message};
-use crate::quorum::Vote;
+use crate::quorum::{Holding, Vote, VoterReport};
 use crate::reservations::{Frontier, Owner};
 use crate::session::endpoint::Endpoint;
 use crate::session::state::state_weight;
@@ -355,7 +355,7 @@ impl Receiver {
                 if let Some((term, Some(_))) = voting {
                     endpoint
                         .quorum
-                        .count_receiving((term, &self.instance_id), now.uptime_ms);
+                        .count_receiving(term, &self.instance_id, now.uptime_ms);
                 }
             }
             Message::Ping { .. } | Message::Pong { .. } => {}
@@ -372,18 +372,24 @@ impl Receiver {
         let Some((term, Some(is_durable))) = *self.voting.lock() else {
             return false;
         };
-        let held =
-            |it: &DatabaseProgress| (Arc::clone(&it.database), it.applied_lsn, it.durable_lsn);
-        let held: Vec<_> = self
+        let holdings: Vec<_> = self
             .progress
             .lock()
             .range(numbers)
-            .filter(|(_, it)| !it.is_filling())
-            .map(|(_, it)| held(it))
+            .filter(|(_, progress)| !progress.is_filling())
+            .map(|(_, progress)| Holding {
+                database: Arc::clone(&progress.database),
+                applied_lsn: progress.applied_lsn,
+                durable_lsn: progress.durable_lsn,
+            })
             .collect();
-        endpoint
-            .quorum
-            .count((term, &self.instance_id, is_durable), vote, &held)
+        let report = VoterReport {
+            id: &self.instance_id,
+            vote,
+            is_durable,
+            holdings: &holdings,
+        };
+        endpoint.quorum.count(term, &report)
     }
 
     /// Whether a majority had the records of its last ack before it, so that no reply has waited for it. This is never
