@@ -176,12 +176,17 @@ impl Survey {
         // The port of a former holder answers with the status of the instance that it forwards to.
         answers.retain(|it| *it.address == own_address || wanted.contains(it.address));
         answers.retain(|answer| ids.insert(&answer.status.instance_id));
-        // A minority may have missed a failover, unless the operator reaches it, or there is none and all were asked.
+        // A minority may have missed a failover. Trust its view only while the operator probes this instance. Without
+        // an operator, wait until every query has ended.
         let is_minority = 2 * answers.len() <= 1 + meta.siblings.len() + meta.peers.len();
         let is_unsure = instance.tenure.has_lapsed(uptime_ms())
             || (is_pending && !instance.tenure.is_managed());
-        let master =
-            |side| view::master(&own, &answers, side).filter(|_| !(is_minority && is_unsure));
+        let master = |side| {
+            if is_minority && is_unsure {
+                return None;
+            }
+            view::master(&own, &answers, side)
+        };
         self.members.update(own.server_id, &answers, uptime_ms());
         for audience in &mut self.audiences {
             audience.publish(master(audience.side), &self.members, &own);
