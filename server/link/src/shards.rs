@@ -60,7 +60,9 @@ pub enum MoveError {
 
 /// Refuses a step unless a condition holds.
 pub fn require(holds: bool, reason: impl Into<String>) -> Result<(), MoveError> {
-    holds
-        .then_some(())
-        .ok_or_else(|| MoveError::Refused(reason.into()))
+    if holds {
+        Ok(())
+    } else {
+        Err(MoveError::Refused(reason.into()))
+    }
 }

@@ -10,6 +10,7 @@ mod closed;
 mod committed;
 mod compaction;
 mod due_on_disk;
+mod earlier;
 mod empty;
 mod evict_keys;
 mod forget;
@@ -34,7 +35,6 @@ mod survey;
 #[cfg(test)]
 mod tests;
 mod unknown;
-mod upgrade;
 mod upkeep;
 mod view;
 mod waiting;
@@ -58,11 +58,12 @@ use crate::cells::Cells;
 use crate::commit_point::CommitPoint;
 use crate::conflicts::Journal;
 use crate::disk::Disk;
+use crate::earlier::EarlierReceivers;
 use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
-use crate::module_types::{self, EarlierReceivers};
-use crate::numbering::{Numberings, is_entry};
+use crate::mark::{self, Mark};
+use crate::numbering::Numberings;
 use crate::place::Place;
 use crate::record_info::RecordInfo;
 use crate::remnant::Remnant;
@@ -151,7 +152,7 @@ impl Commit {
     /// Whether a new document or filter is the first of the database. Fails if a receiver could not decode it.
     #[cold]
     fn needs_mark(&self) -> Result<bool, StoreError> {
-        let is_first = !module_types::are_used(&self.history);
+        let is_first = !Mark::ModuleTypes.is_in(&self.history);
         if is_first && !self.earlier_receivers.is_empty() {
             return Err(StoreError::EarlierReceiver);
         }
@@ -469,6 +470,17 @@ impl Database {
         self.append_own(self.own(), &EffectWriter::default(), now, settled, closes)
     }
 
+    /// Appends a record without effects that carries a mark.
+    pub fn append_mark(&self, now: Stamp, mark: Mark) -> Result<Receipt, StoreError> {
+        self.append_marks(now, &[mark])
+    }
+
+    /// Appends one record for several marks, so that every copy has all of them or none.
+    pub(crate) fn append_marks(&self, now: Stamp, marks: &[Mark]) -> Result<Receipt, StoreError> {
+        let closes: Vec<_> = marks.iter().copied().map(Mark::encode).collect();
+        self.append_own(self.own(), &EffectWriter::default(), now, false, &closes)
+    }
+
     /// Fails unless a record of this size fits on the volume.
     #[cold]
     fn check_room(&self, bytes: usize) -> Result<(), LogError> {
@@ -488,7 +500,8 @@ impl Database {
         settled: bool,
         mut closes: &[Origin],
     ) -> Result<Receipt, StoreError> {
-        let (creates_module_type, effects) = (effects.creates_module_type(), effects.bytes());
+        let creates_module_type = effects.creates_module_type();
+        let effects = effects.bytes();
         self.log.check()?;
         if effects.len() > RECORD_BYTES_MAX {
             return Err(StoreError::TooLarge {
@@ -500,15 +513,15 @@ impl Database {
         }
         let mut guard = self.commit.lock();
         let commit = &mut *guard;
-        let own = commit
-            .own
-            .filter(|_| commit.own == drafted_by)
-            .ok_or(StoreError::NotWriter)?;
+        let own = commit.own.ok_or(StoreError::NotWriter)?;
+        if drafted_by != Some(own) {
+            return Err(StoreError::NotWriter);
+        }
         if !effects.is_empty() {
             self.check_open()?;
         }
         if creates_module_type && commit.needs_mark()? {
-            closes = &[module_types::MARK];
+            closes = const { &[Mark::ModuleTypes.encode()] };
             // The new manifest tells an earlier release why it cannot open the database.
             self.needs_checkpoint.store(true, Ordering::Release);
         }
@@ -527,8 +540,10 @@ impl Database {
             encode_plain(own, sequence, stamp, &mut commit.header);
         } else {
             let mut header = RecordHeader::plain(own, sequence, stamp);
-            (header.gains, header.whole) = (gains, whole);
-            (header.settled, header.closes) = (settled, closes.to_vec());
+            header.gains = gains;
+            header.whole = whole;
+            header.settled = settled;
+            header.closes = closes.to_vec();
             header.encode(&mut commit.header);
         }
         let history = &commit.history;
@@ -540,7 +555,7 @@ impl Database {
             .history
             .note_own(own, sequence, stamp, settled, closes);
         commit.own_sequence = sequence;
-        if closes.iter().any(is_entry) {
+        if mark::carries_swap(closes) {
             self.note_numbering(commit);
         }
         Ok(Receipt {

@@ -4,40 +4,21 @@
 //! newest numbering of any database is in effect. A local record carries that numbering unless its database has it, so
 //! every prefix of a log has the number under which its writes were made.
 //!
-//! A numbering is written as closed origins (merge-model.md, rule 10) that no writer can have, one for number 0 and one
-//! for each other number that has moved. Every release keeps those across flushes, checkpoints and full resyncs.
-//!
-//! ```text
-//! server id 2^32 - 1 | epoch: 1, generation (63 bits) | incarnation: writer (48 bits), number (8), stored number (8)
-//! ```
+//! A numbering is written as [marks](crate::mark): one for each number that has moved, and always one for number 0, so
+//! that a swap back to the identity has a mark too.
 
+use crate::mark::{self, Mark, SwapEntry, SwapId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{RwLock, order};
-use tandem_merge::{History, Origin, Stamp};
-
-/// The least origin that is an entry of a numbering.
-const FIRST_ENTRY: Origin = Origin {
-    server_id: u32::MAX,
-    epoch: 1 << 63,
-    incarnation: 0,
-};
-
-/// Whether a closed origin is an entry of a numbering.
-pub fn is_entry(origin: &Origin) -> bool {
-    *origin >= FIRST_ENTRY
-}
-
-/// Returns the epoch and the writer of an entry, which identify and order numberings.
-fn id_of(entry: &Origin) -> (u64, u64) {
-    (entry.epoch, entry.incarnation >> 16)
-}
+use tandem_merge::{Dot, History, Origin, Stamp};
 
 /// A permutation of the database numbers. The default is the identity, before any `SWAPDB`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Numbering {
-    id: (u64, u64),
+    /// The swap that produced it.
+    swap: Option<SwapId>,
     /// The stored number for each number that clients select. A missing number maps to itself.
     stored: BTreeMap<u32, u32>,
 }
@@ -63,44 +44,61 @@ impl Numbering {
 
     /// Whether databases were ever swapped, even if they were swapped back.
     pub fn has_swapped(&self) -> bool {
-        self.id != (0, 0)
+        self.swap.is_some()
     }
 
-    /// Returns the next numbering. Its generation follows the clock, so that the later of two concurrent swaps wins.
-    pub(crate) fn swapped(&self, (one, other): (u32, u32), now: Stamp, writer: Origin) -> Self {
+    /// Returns two numbers that identify its swap on every instance. Archives store them.
+    pub fn fingerprint(&self) -> Option<(u64, u64)> {
+        self.entries().next().map(SwapEntry::fingerprint)
+    }
+
+    /// Returns the record that brought this numbering into a history.
+    pub fn record_in(&self, history: &History) -> Option<Dot> {
+        self.marks().next()?.record_in(history)
+    }
+
+    /// Returns the numbering after a swap of two numbers.
+    pub(crate) fn swapped(&self, one: u32, other: u32, now: Stamp, writer: Origin) -> Self {
         let mut stored = self.stored.clone();
-        stored.extend([(one, self.stored(other)), (other, self.stored(one))]);
+        stored.insert(one, self.stored(other));
+        stored.insert(other, self.stored(one));
         stored.retain(|number, stored| number != stored);
         stored.entry(0).or_insert(0);
-        let epoch = (FIRST_ENTRY.epoch | now).max(self.id.0.saturating_add(1));
-        let id = (epoch, writer.incarnation >> 16);
-        Self { id, stored }
+        let swap = Some(SwapId::after(self.swap, now, writer));
+        Self { swap, stored }
     }
 
-    /// Iterates over the entries that a record carries.
-    pub fn entries(&self) -> impl Iterator<Item = Origin> {
-        self.stored.iter().map(|(number, stored)| Origin {
-            epoch: self.id.0,
-            incarnation: self.id.1 << 16 | u64::from(number << 8 | stored),
-            ..FIRST_ENTRY
+    /// Iterates over its marks. One record must carry them all.
+    pub(crate) fn marks(&self) -> impl Iterator<Item = Mark> {
+        self.entries().map(Mark::Swap)
+    }
+
+    /// The numbers fit, because there are at most 256 selectable databases.
+    fn entries(&self) -> impl Iterator<Item = SwapEntry> {
+        self.stored.iter().filter_map(|(number, stored)| {
+            Some(SwapEntry {
+                swap: self.swap?,
+                number: *number as u8,
+                stored: *stored as u8,
+            })
         })
     }
 
     /// Returns the newest numbering of a history, and removes the older ones from it.
     fn take_newest(history: &mut History) -> Option<Self> {
-        let id = id_of(history.ends.range(FIRST_ENTRY..).next_back()?.0);
-        let ends = &mut history.ends;
-        ends.retain(|origin, _| !is_entry(origin) || id_of(origin) == id);
-        let pair = |(entry, _): (&Origin, _)| {
-            let [.., number, stored] = entry.incarnation.to_be_bytes();
-            (number.into(), stored.into())
-        };
-        let stored: BTreeMap<u32, u32> = ends.range(FIRST_ENTRY..).map(pair).collect();
+        let newest = SwapEntry::all_in(history).next_back()?.swap;
+        mark::forget_other_swaps(history, newest);
+        let stored: BTreeMap<u32, u32> = SwapEntry::all_in(history)
+            .map(|entry| (u32::from(entry.number), u32::from(entry.stored)))
+            .collect();
         let mut targets: Vec<u32> = stored.values().copied().collect();
         targets.sort_unstable();
         // Anything but a permutation would hide a database.
         let is_permutation = stored.keys().eq(&targets);
-        is_permutation.then_some(Self { id, stored })
+        is_permutation.then_some(Self {
+            swap: Some(newest),
+            stored,
+        })
     }
 }
 
@@ -143,8 +141,8 @@ impl Numberings {
     /// Returns the current numbering, unless this database's history has it already.
     pub fn missing_in(&self, stored: u32) -> Option<Arc<Numbering>> {
         let state = self.state.read();
-        let held = state.held.get(&stored).map_or((0, 0), |held| held.id);
-        (held < state.current.id).then(|| Arc::clone(&state.current))
+        let held = state.held.get(&stored).and_then(|held| held.swap);
+        (held < state.current.swap).then(|| Arc::clone(&state.current))
     }
 
     /// Sets the function that is called after each change, by the thread that made it and without locks on data. Only
@@ -161,7 +159,7 @@ impl Numberings {
             Some(numbering) => state.held.insert(stored, Arc::new(numbering)),
             None => state.held.remove(&stored),
         };
-        let newest = state.held.values().max_by_key(|held| held.id);
+        let newest = state.held.values().max_by_key(|held| held.swap);
         let newest = newest.cloned().unwrap_or_default();
         let has_changed = newest != state.current;
         let completes = before.is_none() && newest.moved().any(|moved| moved == stored);

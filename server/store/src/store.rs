@@ -3,9 +3,10 @@
 use crate::conflicts::Journal;
 use crate::database::{Database, OpenReport, Options, Receipt};
 use crate::disk::{Disk, Space};
+use crate::earlier::{EarlierReceiver, EarlierReceivers};
 use crate::error::StoreError;
 use crate::listener::Listener;
-use crate::module_types::{self, EarlierReceiver, EarlierReceivers};
+use crate::mark::Mark;
 use crate::numbering::Numberings;
 use crate::observer::Observer;
 use crate::place::Place;
@@ -129,7 +130,7 @@ impl Store {
         // The token comes first, so that a concurrent write either sees it or is seen here.
         let token = self.earlier_receivers.add();
         let mut databases = self.opened();
-        (!databases.any(|it| module_types::are_used(&it.commit().history))).then_some(token)
+        (!databases.any(|it| Mark::ModuleTypes.is_in(&it.commit().history))).then_some(token)
     }
 
     /// Returns the numbers under which clients select the databases. All other methods take stored numbers, except
@@ -149,16 +150,18 @@ impl Store {
             SYSTEM => Err(StoreError::NoDatabase(number)),
             _ => self.open_stored(before.stored(number)),
         };
-        let (one, other) = (open(numbers.0)?, open(numbers.1)?);
+        let one = open(numbers.0)?;
+        let other = open(numbers.1)?;
         other.log.check()?;
-        let entries: Vec<Origin> = before.swapped(numbers, now, writer).entries().collect();
-        let write = |database: &Database, closes| -> Result<_, StoreError> {
-            let receipt = database.append_heartbeat(now, false, closes)?;
+        let after = before.swapped(numbers.0, numbers.1, now, writer);
+        let marks: Vec<Mark> = after.marks().collect();
+        let write = |database: &Database, marks: &[Mark]| -> Result<_, StoreError> {
+            let receipt = database.append_marks(now, marks)?;
             database.flush(receipt.lsn)?;
             Ok((database.number, receipt))
         };
         // The second record carries the numbering as any other would.
-        let written = write(one, &entries).and_then(|first| Ok([first, write(other, &[])?]));
+        let written = write(one, &marks).and_then(|first| Ok([first, write(other, &[])?]));
         self.numberings.announce();
         written
     }

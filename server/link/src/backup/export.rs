@@ -13,7 +13,7 @@ use tandem_merge::effect::has_copies;
 use tandem_store::Database;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader};
-use tandem_store::numbering::is_entry;
+use tandem_store::mark::forget_swaps;
 use tandem_store::resync::Source;
 
 /// A backup of one database in progress. The log is not purged while it exists.
@@ -32,8 +32,9 @@ impl Export {
     pub fn begin(database: &Arc<Database>, out: &mut Vec<u8>) -> Result<Self, BackupError> {
         let sending = Sending::begin(database);
         let source = Source::begin(database)?;
-        let (mut saved, mut history) = (source.history().clone(), Vec::new());
-        saved.ends.retain(|origin, _| !is_entry(origin));
+        let mut saved = source.history().clone();
+        forget_swaps(&mut saved);
+        let mut history = Vec::new();
         saved.encode(&mut history);
         Message::FullBegin {
             database: database.number,

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use tandem_merge::effect::is_flush;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Origin, RecordHeader, Stamp};
-use tandem_store::numbering::is_entry;
+use tandem_store::mark::strip_swap;
 
 /// Splits bytes into messages. It holds the bytes of an incomplete frame.
 #[derive(Debug, Clone, Default)]
@@ -53,16 +53,15 @@ impl Scanned {
     }
 }
 
-/// Returns a record without the `Numbering` entries that `SWAPDB` may have added to its header.
+/// Returns a record without the marks that `SWAPDB` may have added to its header.
 pub(super) fn without_numbering<'r>(
     mut header: RecordHeader,
     effects: &[u8],
     record: &'r [u8],
 ) -> Cow<'r, [u8]> {
-    if !header.closes.iter().any(is_entry) {
+    if !strip_swap(&mut header) {
         return record.into();
     }
-    header.closes.retain(|origin| !is_entry(origin));
     let mut record = Vec::new();
     header.encode(&mut record);
     record.extend_from_slice(effects);

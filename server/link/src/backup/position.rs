@@ -26,7 +26,7 @@ impl Position {
 
     /// Whether the position was taken while this numbering was in effect.
     pub fn has_numbering(&self, numbering: &Numbering) -> bool {
-        self.numbering == id_of(numbering)
+        self.numbering == numbering.fingerprint()
     }
 
     /// Whether this position includes all records of `other`.
@@ -49,11 +49,6 @@ impl Position {
             own.meet(other.frontier(*number));
         }
     }
-}
-
-fn id_of(numbering: &Numbering) -> Option<(u64, u64)> {
-    let entry = numbering.entries().next()?;
-    Some((entry.epoch, entry.incarnation))
 }
 
 /// The end of the logs of an instance.
@@ -84,7 +79,7 @@ impl Head {
             databases.insert(numbering.number_of(database.number), held);
             latest = latest.max(history.latest_stamp(|_| true));
         }
-        let numbering = id_of(&numbering);
+        let numbering = numbering.fingerprint();
         Self {
             position: Position {
                 numbering,

@@ -2,6 +2,7 @@
 
 use super::group::Member;
 use super::layout::Layout;
+use super::marks::Handoff;
 use crate::Rule;
 use std::collections::BTreeMap;
 use tandem_proto::shards::{Arrival, ArrivalPhase, Move};
@@ -28,43 +29,53 @@ pub fn obstacle(member: &dyn Member, database: &Database) -> Option<String> {
 
 /// Describes the moves to this shard, if this is a master. The caller knows why a copy waits.
 pub(super) fn report(member: &dyn Member, layout: &Layout) -> BTreeMap<u32, Arrival> {
-    let is_durable = |database: &Database| {
-        let marks = layout
-            .marks
-            .last_handoff(&database.commit().history)?
-            .records;
-        let own = member
-            .endpoint()
-            .reservations
-            .held_by_group(database, true, member.now());
-        let lacking = member
-            .group()
-            .find_lacking(|it| it.group_holds(database.number, &marks));
-        Some((own.lacks(&marks) == 0 && lacking.is_none()) || member.shards().omits(Rule::Complete))
+    let mut arrivals = BTreeMap::new();
+    for (number, entry) in layout.assignment.map.numbered() {
+        if entry.to == Some(layout.assignment.shard) && member.is_master() {
+            arrivals.insert(number, describe(member, layout, number));
+        }
+    }
+    arrivals
+}
+
+fn describe(member: &dyn Member, layout: &Layout, partition: u32) -> Arrival {
+    let arrival = |phase, reason: &str| Arrival {
+        phase,
+        reason: reason.to_owned(),
+        transfer: None,
     };
-    let describe = |number: u32| {
-        let is_durable = || member.store().get(number).and_then(|it| is_durable(it));
-        let (phase, reason) = match layout.places[number as usize] {
-            Place::Here { .. } if is_durable() == Some(true) => (ArrivalPhase::Complete, ""),
-            Place::Here { .. } => (
-                ArrivalPhase::Serving,
-                "waiting until all instances of the new shard have it on disk",
-            ),
-            Place::Due { .. } => (
-                ArrivalPhase::Switching,
-                "waiting for the instances of the old shard to stop writing",
-            ),
-            _ => (ArrivalPhase::Copying, ""),
-        };
-        let reason = reason.to_owned();
-        let arrival = Arrival {
-            phase,
-            reason,
-            transfer: None,
-        };
-        (number, arrival)
+    match layout.places[partition as usize] {
+        Place::Here { .. } if is_durable(member, layout, partition) => {
+            arrival(ArrivalPhase::Complete, "")
+        }
+        Place::Here { .. } => arrival(
+            ArrivalPhase::Serving,
+            "waiting until all instances of the new shard have it on disk",
+        ),
+        Place::Due { .. } => arrival(
+            ArrivalPhase::Switching,
+            "waiting for the instances of the old shard to stop writing",
+        ),
+        _ => arrival(ArrivalPhase::Copying, ""),
+    }
+}
+
+/// Whether all instances of this shard have the marks of the move on disk, and therefore every write before them.
+///
+/// The old shard discards its copy when the move is complete. An instance that is promoted later could no longer fetch
+/// what it lacks.
+fn is_durable(member: &dyn Member, layout: &Layout, partition: u32) -> bool {
+    let Some(database) = member.store().get(partition) else {
+        return false;
     };
-    let moves = layout.assignment.map.numbered();
-    let here = moves.filter(|(_, it)| it.to == Some(layout.assignment.shard) && member.is_master());
-    here.map(|(number, _)| describe(number)).collect()
+    let handoff = layout.marks.last_handoff(&database.commit().history);
+    let Some(Handoff { records, .. }) = handoff else {
+        return false;
+    };
+    let reservations = &member.endpoint().reservations;
+    let held = reservations.held_by_group(database, true, member.now());
+    let lacking = member
+        .group()
+        .find_lacking(|it| it.group_holds(partition, &records));
+    (held.lacks(&records) == 0 && lacking.is_none()) || member.shards().omits(Rule::Complete)
 }

@@ -10,7 +10,8 @@ use tandem_store::{Database, SYSTEM, StoreError};
 
 /// Returns the copies that may be removed now. Blocks.
 pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
-    let (store, group) = (member.store(), member.group());
+    let store = member.store();
+    let group = member.group();
     let is_due = |number| {
         !group
             .of_kind(LinkKind::Replica)
@@ -18,12 +19,17 @@ pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
     };
     let leftovers = store.leftovers().filter(|it| !it.is_resyncing());
     let due: Vec<_> = leftovers.filter(|it| is_due(it.number)).collect();
-    let Some(system) = store.get(SYSTEM).filter(|_| !due.is_empty()) else {
+    if due.is_empty() {
+        return Ok(due);
+    }
+    let Some(system) = store.get(SYSTEM) else {
         return Ok(Vec::new());
     };
+
     // The marks go with the data. From then on, only the map says that the partition has left, so it must last.
     let end = system.last_record();
-    if system.sync()? < end || system.committed() < end {
+    let durable = system.sync()?;
+    if durable < end || system.committed() < end {
         return Ok(Vec::new());
     }
     member.refresh()?;
@@ -33,10 +39,18 @@ pub fn due(member: &dyn Member) -> Result<Vec<&Arc<Database>>, StoreError> {
 /// Removes the copies that are [`due`], once no command uses them. Afterwards, even after an error, the links have to
 /// repeat their handshakes. Blocks.
 pub fn run(due: &[&Arc<Database>]) -> Result<(), StoreError> {
-    due.iter().filter(|it| it.is_leftover()).try_for_each(|it| {
-        tracing::info!(partition = it.number, "removing a partition that has left");
-        it.discard()
-    })
+    for database in due {
+        assert_ne!(database.number, SYSTEM, "the map is never discarded");
+        // The layout may have changed since the copy became due.
+        if database.is_leftover() {
+            tracing::info!(
+                partition = database.number,
+                "removing a partition that has left"
+            );
+            database.discard()?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the absent partitions of which this instance, a replica or another master has a copy. With `is_cautious`,

@@ -4,6 +4,7 @@ use super::state::Shards;
 use crate::source::Receiver;
 use crate::{Endpoint, Now, Rule};
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use tandem_merge::Stamp;
 use tandem_proto::status::LinkKind;
@@ -56,6 +57,15 @@ pub struct Group {
 }
 
 impl Group {
+    /// Returns the number of masters, each of which has to write `Closed`.
+    pub(super) fn master_count(&self) -> NonZeroU32 {
+        assert!(
+            self.masters.contains(&self.server_id),
+            "the new shard must wait for the local master too"
+        );
+        NonZeroU32::new(self.masters.len() as u32).expect("there is a local master")
+    }
+
     pub(super) fn of_kind(&self, kind: LinkKind) -> impl Iterator<Item = &Arc<Receiver>> {
         self.linked.iter().filter(move |it| it.kind == kind)
     }
@@ -94,19 +104,24 @@ impl Group {
 }
 
 /// Whether every instance that can become the primary will have exactly the local records of a database, even after a
-/// power failure. A majority is enough if all voters are known to have `Intent`. The local log must be synced.
+/// power failure. The local log must be synced.
+///
+/// A successor that lacks `Leave` would serve the partition again, and one with further records would have writes that
+/// the new shard never gets. So every replica has to agree.
+///
+/// In a quorum that has written `Intent`, a majority is enough. Its next leader has all committed records, and `Intent`
+/// stops any other instance that is promoted after a change to Async mode.
 pub(super) fn agrees_on(member: &dyn Member, database: &Database, has_intent: bool) -> bool {
-    let (group, end, quorum) = (
-        member.group(),
-        database.last_record(),
-        &member.endpoint().quorum,
-    );
+    if member.shards().omits(Rule::Agree) {
+        return true;
+    }
+    let group = member.group();
+    let end = database.last_record();
+    let quorum = &member.endpoint().quorum;
     let agrees = |one: &Receiver| {
         one.reaches(database) && one.is_within(database) && one.durable_lsn(database.number) >= end
     };
-    if member.shards().omits(Rule::Agree) {
-        true
-    } else if quorum.is_member() && has_intent {
+    if quorum.is_member() && has_intent {
         let agreeing: Vec<_> = group
             .of_kind(LinkKind::Replica)
             .filter(|it| agrees(it))

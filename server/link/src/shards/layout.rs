@@ -41,7 +41,7 @@ impl Layout {
     pub fn move_of(&self, partition: u32) -> Option<Move> {
         let map = &self.assignment.map;
         let entry = map.partitions.get(partition as usize)?;
-        entry.to.map(|_| Move {
+        entry.to.is_some().then(|| Move {
             cluster: map.id.clone(),
             partition,
             number: entry.moves + 1,
@@ -49,15 +49,30 @@ impl Layout {
         })
     }
 
+    /// Returns the new shard, if the map orders this very move away from here.
+    pub(super) fn destination(&self, id: &Move) -> Option<u32> {
+        if self.move_of(id.partition)? != *id {
+            return None;
+        }
+        let entry = self.assignment.map.partitions[id.partition as usize];
+        if entry.shard != self.assignment.shard {
+            return None;
+        }
+        entry.to
+    }
+
     /// Returns the relation of this shard to a partition.
     pub fn stay(&self, partition: u32) -> Option<Stay> {
-        let (moves, is_served) = match *self.places.get(partition as usize)? {
-            Place::Here { moves } => (moves, true),
-            _ => (
-                self.assignment.map.partitions[partition as usize].moves,
-                false,
-            ),
+        let stay = match *self.places.get(partition as usize)? {
+            Place::Here { moves } => Stay {
+                moves,
+                is_served: true,
+            },
+            _ => Stay {
+                moves: self.assignment.map.partitions[partition as usize].moves,
+                is_served: false,
+            },
         };
-        Some(Stay { moves, is_served })
+        Some(stay)
     }
 }

@@ -10,25 +10,21 @@ use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use tandem_merge::Origin;
 use tandem_proto::shards::{Assignment, Move};
+use tandem_store::mark::{Mark, MoveMark, MoveStep};
 use tandem_store::{Database, Place, SYSTEM, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
 pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), MoveError> {
     require(member.is_master(), "this instance is not a master")?;
-    let layout = member.shards().layout();
-    let layout = layout.filter(|it| it.move_of(id.partition).as_ref() == Some(id));
-    let found = layout.and_then(|layout| {
-        let entry = layout.assignment.map.partitions[id.partition as usize];
-        let to = entry
-            .to
-            .filter(|_| entry.shard == layout.assignment.shard)?;
-        Some((layout, to))
-    });
-    found.ok_or_else(|| {
-        MoveError::Refused("the map of this shard does not order the move yet".into())
-    })
+    if let Some(layout) = member.shards().layout()
+        && let Some(to) = layout.destination(id)
+    {
+        return Ok((layout, to));
+    }
+    Err(MoveError::Refused(
+        "the map of this shard does not order the move yet".into(),
+    ))
 }
 
 /// Answers the new shard's hello.
@@ -61,62 +57,62 @@ pub fn give(
         !database.is_resyncing(),
         "waiting for a copy from another cluster",
     )?;
-    if let Some(name) = member.group().straggler(database) {
-        return Err(MoveError::Refused(format!("waiting for {name}")));
-    }
+    refuse_for(member.group().straggler(database))?;
     confirm()?;
-    // A master cannot tell whether the replicas of another one have `Intent`.
+
+    // `Intent` lets a majority close the partition. A shard with several masters does without, because a master cannot
+    // tell whether the replicas of another one have it.
+    let marks = layout.marks;
     if member.endpoint().quorum.is_member() && member.group().masters.len() == 1 {
-        spread_intent(member, database, layout.marks, id, to, intent_lsn)?;
+        if !marks.has_intent(id.number, &database.commit().history) {
+            write_first_mark(member, database, marks.intent(id.number, to))?;
+        }
+        require_intent_everywhere(member, database, intent_lsn)?;
     }
-    // This leaves less to sync while clients wait.
+
+    // Clients wait from `Leave` until `Closed`, which needs a synced log. This leaves less to sync while they do.
     database.sync()?;
     confirm()?;
-    let leave = layout
-        .marks
-        .leave(id.number, to, member.group().masters.len());
-    if layout
-        .marks
-        .intents()
-        .handoff(id.number, &database.commit().history)
-        .is_some()
-    {
-        mark(member, database, leave)?;
+
+    // After an `Intent`, the map can no longer cancel the move.
+    let leave = marks.leave(id.number, to, member.group().master_count());
+    if marks.has_intent(id.number, &database.commit().history) {
+        write_mark(member, database, leave)?;
     } else {
-        first_mark(member, database, (id, to), leave)?;
+        write_first_mark(member, database, leave)?;
     }
     tracing::info!(partition = id.partition, to, "partition leaves");
     Ok(())
 }
 
-/// Writes `Intent`, and fails until every instance has it on disk.
-fn spread_intent(
+/// Refuses a step if it has to wait for the named instance.
+fn refuse_for(lacking: Option<String>) -> Result<(), MoveError> {
+    match lacking {
+        Some(name) => Err(MoveError::Refused(format!("waiting for {name}"))),
+        None => Ok(()),
+    }
+}
+
+/// Fails until every instance has `Intent` on disk.
+///
+/// Clients keep writing meanwhile, so the replicas might never have synced the current end of the log. The first call
+/// therefore notes an LSN that includes the mark, and later calls wait for the same one.
+fn require_intent_everywhere(
     member: &dyn Member,
     database: &Database,
-    marks: Marks,
-    id: &Move,
-    to: u32,
     intent_lsn: &mut Option<u64>,
 ) -> Result<(), MoveError> {
-    let (group, quorum) = (member.group(), &member.endpoint().quorum);
-    let intents = marks.intents();
-    if intents
-        .handoff(id.number, &database.commit().history)
-        .is_none()
-    {
-        first_mark(member, database, (id, to), intents.leave(id.number, to, 1))?;
-    }
+    let group = member.group();
     let lsn = *intent_lsn.get_or_insert_with(|| {
         let lsn = database.last_record();
         member.request_sync(database.number, lsn);
         lsn
     });
-    if let Some(name) = group.find_lacking(|it| it.durable_lsn(database.number) >= lsn) {
-        return Err(MoveError::Refused(format!("waiting for {name}")));
-    }
+    refuse_for(group.find_lacking(|it| it.durable_lsn(database.number) >= lsn))?;
+
     let is_linked = |id: &str| group.linked.iter().any(|it| it.instance_id == id);
     require(
-        quorum.are_all_voters(is_linked) && database.committed() >= lsn,
+        member.endpoint().quorum.are_all_voters(is_linked) && database.committed() >= lsn,
         "waiting for all voters",
     )
 }
@@ -127,101 +123,130 @@ pub fn close(member: &dyn Member) -> Result<(), StoreError> {
         return Ok(());
     };
     for database in member.store().selectable() {
-        // Unlike the layout, the database's own state shows that its writes have stopped.
-        let Place::Leaving { number, to } = database.place() else {
-            continue;
-        };
-        let has_only_intent = layout
-            .marks
-            .handoff(number, &database.commit().history)
-            .is_none();
-        if has_only_intent && member.is_master() {
-            mark(
-                member,
-                database,
-                layout.marks.leave(number, to, member.group().masters.len()),
-            )?;
-        }
-        let durable = database.log.durable();
-        if database.sync()? > durable {
-            member.announce();
-        }
-        let intent = layout
-            .marks
-            .intents()
-            .handoff(number, &database.commit().history);
-        if member.is_master() && agrees_on(member, database, intent.is_some()) {
-            mark(
-                member,
-                database,
-                layout.marks.closed(number, member.group().server_id),
-            )?;
-        }
+        close_if_leaving(member, database, layout.marks)?;
     }
     Ok(())
 }
 
-/// Returns the partitions whose move is cancelled and cannot begin any more, and those that have a mark although the map
-/// orders no move. The latter would take a master that is paused across a cancellation; the operator then repeats the
-/// order.
-pub(super) fn report(member: &dyn Member, layout: &Layout) -> (BTreeSet<u32>, BTreeMap<u32, u32>) {
-    let (store, own, mut kept, mut departures) = (
-        member.store(),
-        layout.assignment.shard,
-        BTreeSet::new(),
-        BTreeMap::new(),
+fn close_if_leaving(
+    member: &dyn Member,
+    database: &Database,
+    marks: Marks,
+) -> Result<(), StoreError> {
+    // A layout is published before the writes stop. Only the database's own state shows that they have.
+    let Place::Leaving { number, to } = database.place() else {
+        return Ok(());
+    };
+    assert!(
+        number > 0,
+        "a partition leaves by a move after its last one"
     );
-    for (number, entry) in layout
-        .assignment
-        .map
-        .numbered()
-        .filter(|(_, it)| it.shard == own && member.is_master())
-    {
-        let (database, system) = (store.get(number), store.get(SYSTEM));
-        let agrees = |one: &Receiver| {
-            system.is_some_and(|it| one.reaches(it)) && database.is_none_or(|it| one.is_within(it))
-        };
-        let is_final = entry.is_cancelled && member.group().find_lacking(agrees).is_none();
+
+    // In Async mode, `Intent` alone has stopped the writes. The new shard ignores that mark, so it still needs `Leave`.
+    let has_leave = marks.has_leave(number, &database.commit().history);
+    if !has_leave && member.is_master() {
+        let leave = marks.leave(number, to, member.group().master_count());
+        write_mark(member, database, leave)?;
+    }
+
+    // Replicas sync too, because their master waits for that.
+    let durable_before = database.log.durable();
+    let durable = database.sync()?;
+    if durable > durable_before {
+        member.announce();
+    }
+
+    let has_intent = marks.has_intent(number, &database.commit().history);
+    if member.is_master() && agrees_on(member, database, has_intent) {
+        let closed = marks.closed(number, member.group().server_id);
+        write_mark(member, database, closed)?;
+    }
+    Ok(())
+}
+
+/// What a master of the old shard tells the operator about cancelled moves.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    /// The partitions whose move is cancelled, and cannot begin any more.
+    pub(super) kept: BTreeSet<u32>,
+    /// The new shard of each partition that has a mark although the map orders no move. That would take a master that
+    /// is paused across a cancellation. The operator then repeats the order.
+    pub(super) departures: BTreeMap<u32, u32>,
+}
+
+/// Compares the marks of this shard's partitions with the map, if this is a master.
+pub(super) fn report(member: &dyn Member, layout: &Layout) -> Report {
+    let own = layout.assignment.shard;
+    let mut report = Report::default();
+    for (number, entry) in layout.assignment.map.numbered() {
+        if entry.shard != own || !member.is_master() {
+            continue;
+        }
+        // The order matters. Once no other instance can have a mark that is missing here, the local marks are final.
+        let database = member.store().get(number).map(Arc::as_ref);
+        let is_final = entry.is_cancelled && rules_out_unseen_marks(member, database);
         let last = database.and_then(|it| layout.marks.last_intended(&it.commit().history, own));
         match last.filter(|it| it.number > entry.moves) {
-            Some(handoff) if entry.to.is_none() => drop(departures.insert(number, handoff.to)),
-            None if is_final => drop(kept.insert(number)),
+            Some(handoff) if entry.to.is_none() => {
+                report.departures.insert(number, handoff.to);
+            }
+            None if is_final => {
+                report.kept.insert(number);
+            }
             _ => {}
         }
     }
-    (kept, departures)
+    report
+}
+
+/// Whether all other instances have the local map, and no record of the partition that is missing here.
+fn rules_out_unseen_marks(member: &dyn Member, database: Option<&Database>) -> bool {
+    let system = member.store().get(SYSTEM);
+    let agrees = |one: &Receiver| {
+        system.is_some_and(|it| one.reaches(it)) && database.is_none_or(|it| one.is_within(it))
+    };
+    member.group().find_lacking(agrees).is_none()
 }
 
 /// Writes the mark that begins a move, unless the stored map has cancelled that.
-fn first_mark(
-    member: &dyn Member,
-    database: &Database,
-    (id, to): (&Move, u32),
-    mark: Origin,
-) -> Result<(), MoveError> {
-    let locked = member
-        .store()
-        .open_stored(SYSTEM)?
-        .lock_one(Assignment::KEY, member.stamp())?;
+///
+/// The layout can be older than the stored map, so the map is read again, and stays locked until the mark is in the
+/// log. An instance that has stored a cancellation and has no mark will therefore never write one.
+fn write_first_mark(member: &dyn Member, database: &Database, mark: Mark) -> Result<(), MoveError> {
+    let Mark::Move(MoveMark {
+        number,
+        step: MoveStep::Intent { to } | MoveStep::Leave { to, .. },
+        ..
+    }) = mark
+    else {
+        unreachable!("a move begins with Intent or Leave, not with {mark:?}");
+    };
+    let system = member.store().open_stored(SYSTEM)?;
+    let locked = system.lock_one(Assignment::KEY, member.stamp())?;
     let stored: Option<Assignment> = member.shards().stored(&locked)?;
-    let entry = stored.and_then(|it| it.map.partitions.get(id.partition as usize).copied());
+    let entry = stored.and_then(|it| it.map.partitions.get(database.number as usize).copied());
     require(
-        entry.is_some_and(|it| {
-            (it.moves + 1, it.to, it.is_cancelled) == (id.number, Some(to), false)
-        }),
+        entry.is_some_and(|it| it.moves + 1 == number && it.to == Some(to) && !it.is_cancelled),
         "the move is being cancelled",
     )?;
-    let receipt = database.append_heartbeat(member.stamp(), false, &[mark])?;
+    let receipt = database.append_mark(member.stamp(), mark)?;
     drop(locked);
-    Ok(announce(member, database, receipt.lsn)?)
+    Ok(put_into_effect(member, database, receipt.lsn)?)
 }
 
-fn mark(member: &dyn Member, database: &Database, mark: Origin) -> Result<(), StoreError> {
-    let receipt = database.append_heartbeat(member.stamp(), false, &[mark])?;
-    announce(member, database, receipt.lsn)
+/// Writes a further mark of a move that has begun.
+fn write_mark(member: &dyn Member, database: &Database, mark: Mark) -> Result<(), StoreError> {
+    assert!(
+        matches!(mark, Mark::Move(it) if !matches!(it.step, MoveStep::Intent { .. })),
+        "a move continues with Leave or Closed, not with {mark:?}"
+    );
+    let receipt = database.append_mark(member.stamp(), mark)?;
+    put_into_effect(member, database, receipt.lsn)
 }
 
-fn announce(member: &dyn Member, database: &Database, lsn: u64) -> Result<(), StoreError> {
+/// Hands the mark at this LSN to the links, and updates the place of the partition.
+fn put_into_effect(member: &dyn Member, database: &Database, lsn: u64) -> Result<(), StoreError> {
+    assert_ne!(database.number, SYSTEM, "only partitions move");
     database.flush(lsn)?;
     member.announce();
     member.refresh()

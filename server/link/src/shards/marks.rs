@@ -1,23 +1,15 @@
-//! The marks with which the old shard gives a partition away.
-//!
-//! Like a [numbering](tandem_store::numbering), a mark is a closed origin that no writer can have, which survives
-//! flushes, checkpoints and full resyncs:
-//!
-//! ```text
-//! server id 2^32 - 2 | epoch: cluster (32 bits), move (32) | incarnation  Leave:  masters (32), new shard (32)
-//!                                                                         Closed: 0 (32), server id (32)
-//! ```
+//! The [marks](tandem_store::mark) with which the old shard gives a partition away, and the place that follows from them.
 //!
 //! Marks of other clusters, which a restored backup can contain, are ignored.
 
 use crate::reservations::Frontier;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
-use tandem_merge::{Dot, History, Origin};
+use std::num::NonZeroU32;
+use tandem_merge::{Dot, History};
 use tandem_proto::shards::Partition;
 use tandem_store::Place;
-
-const MARK_SERVER_ID: u32 = u32::MAX - 1;
+use tandem_store::mark::{Mark, MoveMark, MoveStep};
 
 /// The marks of one cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,6 +32,48 @@ pub struct Handoff {
     pub(super) records: Frontier,
 }
 
+impl Handoff {
+    /// Collects the marks of the latest move, which come first.
+    fn latest(marks: impl Iterator<Item = (MoveMark, Dot)>, history: &History) -> Option<Self> {
+        let mut marks = marks.peekable();
+        let number = marks.peek()?.0.number;
+        let mut handoff = Self {
+            number,
+            ..Self::default()
+        };
+        for (mark, record) in marks.take_while(|(mark, _)| mark.number == number) {
+            handoff.add(mark.step);
+            let writer = history.origins.origin(record.origin)?;
+            handoff
+                .records
+                .join(&Frontier::up_to(writer, record.sequence));
+        }
+        Some(handoff)
+    }
+
+    fn add(&mut self, step: MoveStep) {
+        match step {
+            // Only a shard with one master writes it.
+            MoveStep::Intent { to } => {
+                self.to = to;
+                self.masters = 1;
+            }
+            MoveStep::Leave { to, masters } => {
+                self.to = to;
+                self.masters = masters.get() as usize;
+            }
+            MoveStep::Closed { server_id } => {
+                self.closed.insert(server_id);
+            }
+        }
+    }
+
+    /// Whether every master of the old shard has written its last record.
+    fn is_complete(&self) -> bool {
+        self.closed.len() >= self.masters
+    }
+}
+
 impl Marks {
     /// Returns the marks of the cluster with this id.
     pub fn of(id: &str) -> Self {
@@ -48,80 +82,73 @@ impl Marks {
         Self { cluster }
     }
 
-    /// Returns the marks whose `Leave` is the `Intent` of this cluster. Earlier releases take them for another cluster's.
-    #[must_use]
-    pub fn intents(self) -> Self {
-        Self {
-            cluster: !self.cluster,
-        }
+    /// Returns the mark with which a quorum announces a move.
+    pub fn intent(self, number: u32, to: u32) -> Mark {
+        self.mark(number, MoveStep::Intent { to })
     }
 
-    fn mark(self, number: u32, high: u32, low: u32) -> Origin {
-        Origin {
-            server_id: MARK_SERVER_ID,
-            epoch: u64::from(self.cluster) << 32 | u64::from(number),
-            incarnation: u64::from(high) << 32 | u64::from(low),
-        }
-    }
-
-    /// Returns the mark that begins a move from a shard with this number of masters.
-    pub fn leave(self, number: u32, to: u32, masters: usize) -> Origin {
-        self.mark(number, masters.max(1) as u32, to)
+    /// Returns the mark that stops the writes of a shard with this number of masters.
+    pub fn leave(self, number: u32, to: u32, masters: NonZeroU32) -> Mark {
+        self.mark(number, MoveStep::Leave { to, masters })
     }
 
     /// Returns the mark with which a master ends its writes.
-    pub fn closed(self, number: u32, server_id: u32) -> Origin {
-        self.mark(number, 0, server_id)
+    pub fn closed(self, number: u32, server_id: u32) -> Mark {
+        self.mark(number, MoveStep::Closed { server_id })
     }
 
-    /// Iterates over the marks in a history, oldest first: the move, both halves of the incarnation, and the record.
-    fn all(self, history: &History) -> impl DoubleEndedIterator<Item = (u32, u32, u32, Dot)> {
-        let range = self.mark(0, 0, 0)..=self.mark(u32::MAX, u32::MAX, u32::MAX);
-        history.ends.range(range).map(|(mark, dot)| {
-            let (high, low) = ((mark.incarnation >> 32) as u32, mark.incarnation as u32);
-            (mark.epoch as u32, high, low, *dot)
+    fn mark(self, number: u32, step: MoveStep) -> Mark {
+        Mark::Move(MoveMark {
+            cluster: self.cluster,
+            number,
+            step,
         })
     }
 
-    /// Returns the last move in a history.
+    /// Returns the last move in a history that has got as far as `Leave`.
     pub(super) fn last_handoff(self, history: &History) -> Option<Handoff> {
-        let (number, ..) = self.all(history).next_back()?;
-        let mut handoff = Handoff {
-            number,
-            ..Handoff::default()
-        };
-        for (_, high, low, dot) in self.all(history).rev().take_while(|it| it.0 == number) {
-            match high {
-                0 => drop(handoff.closed.insert(low)),
-                masters => (handoff.masters, handoff.to) = (masters as usize, low),
-            }
-            let writer = history.origins.origin(dot.origin)?;
-            handoff.records.join(&Frontier::up_to(writer, dot.sequence));
-        }
-        Some(handoff)
+        Handoff::latest(MoveMark::switches_in(history, self.cluster), history)
     }
 
-    /// Returns the last move in a history, if it has this number.
-    pub(super) fn handoff(self, number: u32, history: &History) -> Option<Handoff> {
-        self.last_handoff(history).filter(|it| it.number == number)
+    fn last_intent(self, history: &History) -> Option<Handoff> {
+        Handoff::latest(MoveMark::intents_in(history, self.cluster), history)
+    }
+
+    /// Whether the last `Leave` in a history is that of this move.
+    pub(super) fn has_leave(self, number: u32, history: &History) -> bool {
+        self.last_handoff(history)
+            .is_some_and(|it| it.number == number)
+    }
+
+    /// Whether the last `Intent` in a history is that of this move.
+    pub(super) fn has_intent(self, number: u32, history: &History) -> bool {
+        self.last_intent(history)
+            .is_some_and(|it| it.number == number)
     }
 
     /// Returns the last move in a history of the shard `own`, taking an `Intent` for `Leave`.
+    ///
+    /// The new shard receives the `Intent` with the log, and ignores it, because the old shard may still be serving.
     pub(super) fn last_intended(self, history: &History, own: u32) -> Option<Handoff> {
-        let intent = self
-            .intents()
-            .last_handoff(history)
-            .filter(|it| it.to != own);
-        intent
-            .into_iter()
-            .chain(self.last_handoff(history))
-            .max_by_key(|it| it.number)
+        let intent = self.last_intent(history).filter(|it| it.to != own);
+        let Some(handoff) = self.last_handoff(history) else {
+            return intent;
+        };
+        match intent {
+            Some(intent) if intent.number > handoff.number => Some(intent),
+            _ => Some(handoff),
+        }
     }
 
     /// Returns the server ids of the masters that a partition has left. No record of their origins can follow.
     pub fn former_masters(self, history: &History) -> BTreeSet<u32> {
-        let closed = self.all(history).filter(|(_, high, ..)| *high == 0);
-        closed.map(|(_, _, server_id, _)| server_id).collect()
+        let mut former = BTreeSet::new();
+        for (mark, _) in MoveMark::switches_in(history, self.cluster) {
+            if let MoveStep::Closed { server_id } = mark.step {
+                former.insert(server_id);
+            }
+        }
+        former
     }
 }
 
@@ -133,9 +160,7 @@ pub fn place_of(entry: &Partition, handoff: Option<&Handoff>, own: u32, server_i
         None if from == own => Place::Here { moves: entry.moves },
         None if entry.to == Some(own) => Place::Arriving { from },
         None => Place::Absent { owner: from },
-        Some(it) if it.to == own && it.closed.len() >= it.masters => {
-            Place::Here { moves: it.number }
-        }
+        Some(it) if it.to == own && it.is_complete() => Place::Here { moves: it.number },
         Some(it) if it.to == own => Place::Due { from },
         Some(it) if it.closed.contains(&server_id) => Place::Left { to: it.to },
         Some(&Handoff { number, to, .. }) => Place::Leaving { number, to },
@@ -145,23 +170,68 @@ pub fn place_of(entry: &Partition, handoff: Option<&Handoff>, own: u32, server_i
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::sync::Arc;
+    use tandem_merge::Origin;
+    use tandem_store::disk::RealDisk;
+    use tandem_store::tree::Engine;
+    use tandem_store::{Options, Store};
 
-    fn history(marks: &[Origin]) -> History {
-        let mut history = History::new();
-        let origin = history.origins.intern(Origin {
+    const ONE: NonZeroU32 = NonZeroU32::MIN;
+    const TWO: NonZeroU32 = NonZeroU32::new(2).unwrap();
+
+    /// Returns the history of a database to which these marks were appended.
+    fn history(marks: &[Mark]) -> History {
+        let directory = tempfile::tempdir().unwrap();
+        let disk = Arc::new(RealDisk);
+        let engine = Engine::new(8 << 20, 64);
+        let options = Options::default();
+        let store = Store::open(directory.path(), 1, disk, engine, options, |_, _| {}).unwrap();
+        store.begin_origin(Origin {
             server_id: 1,
             epoch: 1,
             incarnation: 1,
         });
-        let dots = (1..).map(|sequence| Dot { origin, sequence });
-        history.ends.extend(marks.iter().copied().zip(dots));
-        history
+        let database = store.open_stored(0).unwrap();
+        for mark in marks {
+            database.append_mark(1, *mark).unwrap();
+        }
+        database.commit().history.clone()
+    }
+
+    #[test]
+    fn the_hash_of_a_cluster_id_never_changes() {
+        assert_eq!(Marks::of("cluster").cluster, 0x164c_f1ca);
+    }
+
+    #[test]
+    fn an_intent_stands_for_leave_only_in_the_old_shard_and_until_leave_follows() {
+        let marks = Marks::of("cluster");
+        let log = [
+            marks.intent(1, 7),
+            marks.leave(1, 7, ONE),
+            marks.closed(1, 1),
+        ];
+        let entry = Partition::new(3, 0, Some(7));
+        let place = |history: &History, shard: u32| {
+            let handoff = marks.last_intended(history, shard);
+            place_of(&entry, handoff.as_ref(), shard, 1)
+        };
+        let intended = history(&log[..1]);
+        assert!(marks.has_intent(1, &intended));
+        assert!(!marks.has_leave(1, &intended));
+        assert_eq!(place(&intended, 3), Place::Leaving { number: 1, to: 7 });
+        assert_eq!(place(&intended, 7), Place::Arriving { from: 3 });
+        assert_eq!(place(&history(&log), 3), Place::Left { to: 7 });
     }
 
     #[test]
     fn no_prefix_of_the_marks_lets_two_shards_serve_whatever_their_maps_say() {
         let marks = Marks::of("cluster");
-        let log = [marks.leave(1, 7, 2), marks.closed(1, 1), marks.closed(1, 2)];
+        let log = [
+            marks.leave(1, 7, TWO),
+            marks.closed(1, 1),
+            marks.closed(1, 2),
+        ];
         let entries = [None, Some(7)].map(|to| Partition::new(3, 0, to));
         for length in 0..=log.len() {
             let handoff = marks.last_handoff(&history(&log[..length]));
@@ -176,11 +246,12 @@ mod tests {
 
     #[test]
     fn marks_of_completed_moves_and_of_other_clusters_are_ignored() {
-        let (marks, others) = (Marks::of("cluster"), Marks::of("other"));
+        let marks = Marks::of("cluster");
+        let others = Marks::of("other");
         let log = [
-            marks.leave(1, 7, 1),
+            marks.leave(1, 7, ONE),
             marks.closed(1, 1),
-            others.leave(5, 7, 1),
+            others.leave(5, 7, ONE),
         ];
         let handoff = marks.last_handoff(&history(&log));
         let entry = Partition::new(3, 2, None);

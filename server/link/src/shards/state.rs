@@ -14,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::{Kind, Origin, Stamp, VersionVector};
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
-use tandem_store::{Locked, Place, SYSTEM, Store, StoreError};
+use tandem_store::{Database, Locked, Place, SYSTEM, Store, StoreError};
 
 /// A versioned value that the operator stores in every shard: the map or the directory.
 pub trait Stored: Serialize + DeserializeOwned {
@@ -63,6 +63,14 @@ impl std::fmt::Debug for OnChange {
     }
 }
 
+/// The stored map as it was last read.
+#[derive(Debug, Default)]
+struct LastRead {
+    /// The version vector of the system database just before.
+    vv: VersionVector,
+    assignment: Option<Arc<Assignment>>,
+}
+
 /// The part of an instance in a sharded cluster.
 #[derive(Debug, Default)]
 pub struct Shards {
@@ -70,8 +78,8 @@ pub struct Shards {
     is_served: Box<[AtomicBool]>,
     layout: RwLock<Option<Arc<Layout>>>,
     directory: RwLock<Option<Arc<Directory>>>,
-    /// The stored map, with the version vector of the system database when it was read. Held during a refresh.
-    read: Mutex<(VersionVector, Option<Arc<Assignment>>), order::ShardMap>,
+    /// Held during a refresh.
+    last_read: Mutex<LastRead, order::ShardMap>,
     /// End of the system database when a map arrived at an instance without data.
     first_map_lsn: AtomicU64,
     /// Whether the last promotion of this process was in Async mode. Such a primary writes before it leaves its quorum.
@@ -141,7 +149,10 @@ impl Shards {
     /// Returns the run of a partition that is served here by the writer `own`. Unlike the run of the endpoint, it lasts
     /// while other partitions are discarded.
     pub fn run_of(&self, store: &Store, partition: u32, own: Option<Origin>) -> Option<u64> {
-        let database = store.get(partition).filter(|_| self.serves(partition))?;
+        let database = store.get(partition)?;
+        if !self.serves(partition) {
+            return None;
+        }
         Some(database.origin_for(own?).incarnation)
     }
 
@@ -176,29 +187,17 @@ impl Shards {
         let Some(system) = store.get(SYSTEM) else {
             return Ok(());
         };
-        let mut read = self.read.lock();
-        if system.commit().history.vv != read.0 {
-            // Read first, so that a write in between causes another reading.
-            let vv = system.commit().history.vv.clone();
-            let assignment: Option<Assignment> =
-                self.stored(&system.lock_one(Assignment::KEY, now)?)?;
-            let mut directory: Option<Directory> =
-                self.stored(&system.lock_one(Directory::KEY, now)?)?;
-            if let Some(directory) = &mut directory
-                && assignment
-                    .as_ref()
-                    .is_none_or(|it| it.map.id != directory.cluster)
+        let mut last_read = self.last_read.lock();
+        if system.commit().history.vv != last_read.vv {
+            let read = self.read_stored(system, now)?;
+            if last_read.assignment.is_none() && store.selectable().all(|it| it.last_record() == 0)
             {
-                directory.forget_addresses();
-            }
-            *self.directory.write() = directory.map(Arc::new);
-            if read.1.is_none() && store.selectable().all(|it| it.last_record() == 0) {
                 self.first_map_lsn
                     .store(system.last_record(), Ordering::Release);
             }
-            *read = (vv, assignment.map(Arc::new));
+            *last_read = read;
         }
-        let Some(assignment) = read.1.clone() else {
+        let Some(assignment) = last_read.assignment.clone() else {
             self.publish(None);
             return Ok(());
         };
@@ -206,51 +205,113 @@ impl Shards {
         if count != self.is_served.len() {
             return Err(StoreError::Partitions(count));
         }
+
+        let new = self.derive_layout(store, quorum, server_id, assignment);
+        let is_same =
+            |old: Arc<Layout>| old.places == new.places && old.assignment == new.assignment;
+        if !self.layout().is_some_and(is_same) {
+            self.switch_to(store, &Arc::new(new));
+        }
+        Ok(())
+    }
+
+    /// Reads the map, and puts the stored directory into effect.
+    fn read_stored(&self, system: &Database, now: Stamp) -> Result<LastRead, StoreError> {
+        // Read first, so that a write in between causes another reading.
+        let vv = system.commit().history.vv.clone();
+        let assignment: Option<Assignment> =
+            self.stored(&system.lock_one(Assignment::KEY, now)?)?;
+        let mut directory: Option<Directory> =
+            self.stored(&system.lock_one(Directory::KEY, now)?)?;
+        if let Some(directory) = &mut directory
+            && assignment
+                .as_ref()
+                .is_none_or(|it| it.map.id != directory.cluster)
+        {
+            directory.forget_addresses();
+        }
+        *self.directory.write() = directory.map(Arc::new);
+        Ok(LastRead {
+            vv,
+            assignment: assignment.map(Arc::new),
+        })
+    }
+
+    /// Derives the place of each partition from the map and its marks.
+    fn derive_layout(
+        &self,
+        store: &Store,
+        quorum: &Quorum,
+        server_id: u32,
+        assignment: Arc<Assignment>,
+    ) -> Layout {
+        let own = assignment.shard;
         let marks = Marks::of(&assignment.map.id);
+
+        // A majority may have closed a partition without this instance. A promotion in quorum mode would bring it those
+        // marks, but one in Async mode does not, so `Intent` has to stop it.
         let is_async = !quorum.is_member() || self.is_async.load(Ordering::SeqCst);
-        let place = |(number, entry)| {
-            let database = store.get(number);
-            let handoff = database.and_then(|it| {
-                let history = &it.commit().history;
-                if is_async && !self.omits(Rule::Intent) {
-                    marks.last_intended(history, assignment.shard)
+        let heeds_intent = is_async && !self.omits(Rule::Intent);
+
+        let mut places = Vec::with_capacity(assignment.map.partitions.len());
+        for (number, entry) in assignment.map.numbered() {
+            let handoff = store.get(number).and_then(|database| {
+                let history = &database.commit().history;
+                if heeds_intent {
+                    marks.last_intended(history, own)
                 } else {
                     marks.last_handoff(history)
                 }
             });
-            match place_of(entry, handoff.as_ref(), assignment.shard, server_id) {
+            let place = match place_of(entry, handoff.as_ref(), own, server_id) {
                 Place::Due { .. } if self.omits(Rule::Closed) => Place::Here {
                     moves: entry.moves + 1,
                 },
                 Place::Left { .. } if self.omits(Rule::Leave) => Place::Here { moves: entry.moves },
                 place => place,
-            }
-        };
-        let places: Vec<Place> = assignment.map.numbered().map(place).collect();
-        let is_same = |old: Arc<Layout>| old.places == places && old.assignment == assignment;
-        if self.layout().is_some_and(is_same) {
-            return Ok(());
+            };
+            places.push(place);
         }
-        let layout = Arc::new(Layout {
+        Layout {
             assignment,
             marks,
             places,
-        });
-        // Clients are sent to a database only while it is open.
-        let apply = |is_served: bool| {
-            for (number, place) in layout.numbered().filter(|it| it.1.is_served() == is_served) {
+        }
+    }
+
+    /// Puts a layout into effect. The caller holds `last_read`.
+    ///
+    /// Clients may be sent to a database only while it is open. So the partitions that arrive open before the layout is
+    /// published, and those that leave close after it.
+    fn switch_to(&self, store: &Store, layout: &Arc<Layout>) {
+        assert_eq!(
+            layout.places.len(),
+            self.is_served.len(),
+            "each partition has a place"
+        );
+        assert!(
+            !layout.places.contains(&Place::Unsharded),
+            "a shard has no ordinary database"
+        );
+        let has_left = layout
+            .numbered()
+            .any(|(number, place)| self.serves(number) && !place.is_served());
+
+        for (number, place) in layout.numbered() {
+            if place.is_served() {
                 store.set_place(number, place);
             }
-        };
-        let has_left = |(number, place): (u32, Place)| self.serves(number) && !place.is_served();
-        let has_left = layout.numbered().any(has_left);
-        apply(true);
-        self.publish(Some(&layout));
-        apply(false);
+        }
+        self.publish(Some(layout));
+        for (number, place) in layout.numbered() {
+            if !place.is_served() {
+                store.set_place(number, place);
+            }
+        }
+
         if let Some(OnChange(call)) = self.on_change.get() {
             call(has_left);
         }
-        Ok(())
     }
 
     fn publish(&self, layout: Option<&Arc<Layout>>) {
@@ -271,10 +332,8 @@ impl Shards {
         let system = store.open_stored(SYSTEM)?;
         let mut locked = system.lock_one(T::KEY, now)?;
         locked.own().ok_or(StoreError::NotWriter)?;
-        if self
-            .stored::<T>(&locked)?
-            .is_none_or(|old| old.version() < new.version())
-        {
+        let old: Option<T> = self.stored(&locked)?;
+        if old.is_none_or(|old| old.version() < new.version()) {
             let value = serde_json::to_vec(&(&self.deployment, new)).unwrap_or_default();
             let ((), effects) = locked.draft(|draft| {
                 draft.delete(T::KEY);

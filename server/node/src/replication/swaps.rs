@@ -22,12 +22,13 @@ pub(super) fn check_peer<'a>(
     store: &Store,
     mut held: impl Iterator<Item = (u32, &'a Origins, &'a VersionVector)>,
 ) -> Result<(), Refusal> {
-    let Some(entry) = store.numberings().current().entries().next() else {
+    let numbering = store.numberings().current();
+    if !numbering.has_swapped() {
         return Ok(());
-    };
+    }
     let holds_swap = |(number, origins, vv): (u32, &Origins, &VersionVector)| {
         let commit = store.get(number)?.commit();
-        let dot = *commit.history.ends.get(&entry)?;
+        let dot = numbering.record_in(&commit.history)?;
         let origin = origins.get(&commit.history.origins.origin(dot.origin)?)?;
         Some(vv.covers(Dot { origin, ..dot }))
     };

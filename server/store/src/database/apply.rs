@@ -5,7 +5,7 @@ use super::survey::Survey;
 use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
-use crate::numbering::is_entry;
+use crate::mark;
 use crate::record_info::{ConflictSearch, RecordInfo};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -166,7 +166,7 @@ impl Database {
             Context::Of { vector, .. } => Some(vector.clone()),
         };
         commit.history.note(&header);
-        let has_numbering = header.closes.iter().any(is_entry);
+        let has_numbering = mark::carries_swap(&header.closes);
         if has_numbering {
             self.note_numbering(commit);
         }

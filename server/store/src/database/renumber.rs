@@ -1,6 +1,7 @@
 //! Keeps the [numbering](crate::numbering) of the store and the history of one database in step.
 
 use super::{Commit, Database};
+use crate::mark::Mark;
 use crate::numbering::Numberings;
 use std::sync::Arc;
 use tandem_merge::Origin;
@@ -37,6 +38,7 @@ impl Database {
             return None;
         }
         let missing = commit.numberings.missing_in(self.number)?;
-        Some(closes.iter().copied().chain(missing.entries()).collect())
+        let marks = missing.marks().map(Mark::encode);
+        Some(closes.iter().copied().chain(marks).collect())
     }
 }

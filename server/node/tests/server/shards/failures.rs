@@ -100,13 +100,11 @@ impl World {
                 // The primary syncs between `Intent`, which its replicas have to sync, and `Leave`.
                 old.hosts[0].gate.hold_syncs(FILES);
                 self.cluster.order(0, to);
-                let intent = Marks::of("test")
-                    .intents()
-                    .leave(self.entry().moves + 1, to, 1);
+                let intent = Marks::of("test").intent(self.entry().moves + 1, to);
                 for host in &old.hosts[1..] {
                     let database = host.site.database(0);
                     until("the replica has Intent", || {
-                        database.commit().history.ends.contains_key(&intent)
+                        intent.is_in(&database.commit().history)
                     });
                     database.sync().expect("a sync");
                     host.gate.hold_syncs(FILES);
@@ -214,7 +212,7 @@ fn assert_ends_with_marks(site: &Site, number: u32) {
     let (database, marks) = (site.database(0), Marks::of("test"));
     let history = database.commit().history.clone();
     for server_id in marks.former_masters(&history) {
-        if let Some(mark) = history.ends.get(&marks.closed(number, server_id)) {
+        if let Some(mark) = marks.closed(number, server_id).record_in(&history) {
             assert_eq!(history.vv.high(mark.origin), mark.sequence);
         }
     }
