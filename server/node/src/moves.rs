@@ -10,6 +10,7 @@
 
 mod arrive;
 mod definitions;
+mod earlier;
 pub(crate) mod leave;
 mod room;
 pub(crate) mod sharing;
@@ -24,8 +25,9 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::shards::{self, Group, Layout, Member, OnChange, Shards, discard};
 use tandem_link::{Endpoint, Now};
-use tandem_merge::Stamp;
-use tandem_proto::shards::{ArrivalPhase, ShardStatus};
+use tandem_merge::{Origin, Stamp};
+use tandem_proto::Address;
+use tandem_proto::shards::{ArrivalPhase, Move, ShardStatus};
 use tandem_proto::status::LinkKind;
 use tandem_store::{Place, Store, StoreError};
 use tokio::task::block_in_place;
@@ -115,8 +117,11 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
     }
 }
 
+/// Closes the partitions that leave, and keeps one task running for each that arrives.
 async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
-    let (instance, mut pulls) = (&shared.instance, Tasks::new());
+    let instance = &shared.instance;
+    assert!(instance.shards.is_enabled(), "only a shard has moves");
+    let mut pulls = Tasks::new();
     loop {
         let round = || {
             // A partition that arrives may be open or closed by a duplication, depending on its contents.
@@ -128,12 +133,7 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
             tracing::debug!(%error, "failed to update the partitions");
         }
         let layout = instance.shards.layout();
-        // A handshake is valid for one origin of this instance.
-        let origin = shared.own().filter(|_| instance.is_entrance());
-        let wanted = layout.iter().flat_map(|layout| {
-            let moves = shards::arrive::wanted(layout);
-            moves.filter_map(|(id, from)| Some((id, layout.shard(from)?.primary.clone(), origin?)))
-        });
+        let wanted = layout.iter().flat_map(|it| wanted_pulls(&shared, it));
         pulls.follow(wanted, |(id, source, _)| {
             arrive::run(Arc::clone(&server), Arc::clone(&shared), id, source)
         });
@@ -142,6 +142,26 @@ async fn supervise(server: Arc<Server>, shared: Arc<Shared>) {
     }
 }
 
+/// Returns the moves that this instance has to fetch, each with the address of the old shard and the local origin.
+///
+/// A change of any of the three restarts the task. The origin is among them because a handshake is valid for only one.
+fn wanted_pulls(shared: &Shared, layout: &Layout) -> Vec<(Move, Address, Origin)> {
+    let Some(origin) = shared.own() else {
+        return Vec::new();
+    };
+    if !shared.instance.is_entrance() {
+        return Vec::new();
+    }
+    let mut pulls = Vec::new();
+    for (id, from) in shards::arrive::wanted(layout) {
+        if let Some(source) = layout.shard(from) {
+            pulls.push((id, source.primary.clone(), origin));
+        }
+    }
+    pulls
+}
+
+/// Returns the time until the marks are read again.
 fn period(server: &Server, layout: &Layout) -> Duration {
     let of_partition = |(number, place): (u32, Place)| match place {
         Place::Leaving { .. } | Place::Due { .. } => SWITCH_PERIOD,
@@ -161,7 +181,7 @@ fn period(server: &Server, layout: &Layout) -> Duration {
 async fn remove_leftovers(server: Arc<Server>, shared: Arc<Shared>) {
     let round = || {
         let mut due = discard::due(&*shared)?;
-        // The new shard has the log only from its copy on.
+        // The new shard has the log only from its copy on, so an archiver has to get the earlier records here.
         due.retain(|it| !server.upkeep.archived.awaits(&server.instance, it));
         if due.is_empty() {
             return Ok(());

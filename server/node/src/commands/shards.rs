@@ -76,9 +76,7 @@ async fn answer(
             None => reply.null(),
         },
         ShardsCommand::Definitions(id) => {
-            block_in_place(|| {
-                sharing::list((server, shared), transfer.lock().tunnel(), &id, reply)
-            })?;
+            block_in_place(|| sharing::list(server, shared, transfer.lock().tunnel(), &id, reply))?;
         }
         ShardsCommand::Share(cluster, digest, theirs) => {
             ensure_primary_of(server, &cluster)?;
@@ -101,9 +99,7 @@ async fn answer(
             reply.ok();
         }
         ShardsCommand::Give(id, version) => {
-            block_in_place(|| {
-                leave::give((server, shared), transfer.lock().tunnel(), &id, version)
-            })?;
+            block_in_place(|| leave::give(server, shared, transfer.lock().tunnel(), &id, version))?;
             reply.ok();
         }
         ShardsCommand::Relay(cluster, shard) => bail!(

@@ -33,7 +33,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 /// Fetches a partition until the task is aborted.
 pub(super) async fn run(server: Arc<Server>, shared: Arc<Shared>, id: Move, source: Address) {
     let _fetching = server.arrivals.begin(id.partition);
-    let (name, mut requested, mut failure) = (source.to_string(), None, String::new());
+    let name = source.to_string();
+    let mut requested = None;
+    let mut failure = String::new();
     loop {
         let (pipe, far) = new_pipe(&shared);
         let upstream = OnceLock::new();
@@ -81,12 +83,14 @@ impl Carrier<'_> {
         self.check_room().await?;
         let mut is_given = false;
         loop {
+            // The old shard can send only in a reply. So take what the session has written, if anything, and call
+            // without waiting for more.
             let mut piece = Vec::with_capacity(PIECE_BYTES / 16);
-            let read = std::future::ready(());
+            let at_once = std::future::ready(());
             tokio::select! {
                 biased;
                 count = pipe.read_buf(&mut piece) => if count? == 0 { return Ok(()) },
-                () = read => {}
+                () = at_once => {}
             }
             let reply = self
                 .call(ShardsCommand::Pull(self.id.clone(), piece))
@@ -95,7 +99,9 @@ impl Carrier<'_> {
             if pipe.write_all(piece).await.is_err() {
                 return Ok(());
             }
-            is_given = is_given || self.ask().await?;
+            if !is_given {
+                is_given = self.ask().await?;
+            }
         }
     }
 
@@ -103,21 +109,18 @@ impl Carrier<'_> {
     async fn check_room(&mut self) -> Result<()> {
         let reply = self.call(ShardsCommand::Size(self.id.clone())).await?;
         // Without a size, the old shard has stopped serving it, and clients wait for the rest.
-        let Some(size) = reply
-            .as_integer()
-            .filter(|_| !arrive::has_stopped(self.shared, self.id.partition))
-        else {
+        let Some(size) = reply.as_integer() else {
             return Ok(());
         };
+        if arrive::has_stopped(self.shared, self.id.partition) {
+            return Ok(());
+        }
         let status = self.call(ShardsCommand::Status).await?;
         let status: ShardStatus = serde_json::from_slice(status.as_bytes().unwrap_or_default())?;
+        let reported = status.loads.get(&self.id.partition).copied();
         let load = Load {
             disk_bytes: size as u64,
-            ..status
-                .loads
-                .get(&self.id.partition)
-                .copied()
-                .unwrap_or_default()
+            ..reported.unwrap_or_default()
         };
         room::check(self.shared, self.id.partition, load).await
     }
@@ -145,13 +148,18 @@ impl Carrier<'_> {
 
     /// Asks for the partition if the whole shard is ready for it. Returns whether the old shard has agreed.
     async fn ask(&mut self) -> Result<bool> {
-        let (number, instance) = (self.id.partition, &self.shared.instance);
+        let number = self.id.partition;
+        let instance = &self.shared.instance;
         let arrivals = &self.server.arrivals;
-        let (Some(upstream), Some(database)) = (self.upstream.get(), instance.store.get(number))
-        else {
+        let Some(upstream) = self.upstream.get() else {
             return Ok(false);
         };
-        if !arrive::has_stopped(self.shared, self.id.partition)
+        let Some(database) = instance.store.get(number) else {
+            return Ok(false);
+        };
+
+        // Once the old shard has stopped serving, clients are waiting, and nothing is a reason to delay the switch.
+        if !arrive::has_stopped(self.shared, number)
             && let Some(reason) = self.obstacle(upstream, database).await?
         {
             arrivals.explain(number, &reason);
@@ -159,7 +167,9 @@ impl Carrier<'_> {
         }
         let catalog = block_in_place(|| instance.refresh_catalog())?;
         let version = catalog.promised_version(&instance.meta().groups());
-        // The old shard sends its clients here before its mark arrives.
+
+        // The old shard sends its clients here before its mark or its answer arrives, so they have to be expected
+        // before the question is sent.
         arrivals.set_asked(number, true);
         arrivals.changed.notify_one();
         let answer = self
@@ -176,6 +186,7 @@ impl Carrier<'_> {
         }
     }
 
+    /// Returns the reason why this shard is not ready for the partition.
     async fn obstacle(
         &mut self,
         upstream: &Upstream,

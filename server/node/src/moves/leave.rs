@@ -10,7 +10,7 @@ use anyhow::{Result, bail, ensure};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_link::Hello;
-use tandem_link::shards::{leave, require};
+use tandem_link::shards::{MoveError, leave, require};
 use tandem_link::source::Receiver;
 use tandem_proto::shards::Move;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
@@ -53,7 +53,8 @@ pub(crate) async fn pull(
     let mut piece = Vec::with_capacity(tunnel.sent.next_bytes_max(uptime_ms()));
     // A failure shows as the end of the pipe.
     drop(tunnel.pipe.write_all(received).await);
-    if let Ok(Ok(0) | Err(_)) = timeout(PIECE_WAIT, tunnel.pipe.read_buf(&mut piece)).await {
+    let read = timeout(PIECE_WAIT, tunnel.pipe.read_buf(&mut piece)).await;
+    if let Ok(Ok(0) | Err(_)) = read {
         tunnel.session.join_next().await.transpose()?.transpose()?;
         bail!("the session has ended");
     }
@@ -64,6 +65,7 @@ pub(crate) async fn pull(
     Ok((tunnel, piece))
 }
 
+/// Starts the session that sends a partition to the shard `to`.
 fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
     let (pipe, far) = new_pipe(&shared);
     let receiver = Arc::new(OnceLock::new());
@@ -79,7 +81,8 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
                 .add(receiver);
             drop(known.set(Arc::clone(receiver)));
         };
-        let (settings, name) = (single::settings(&shared), format!("shard {to}"));
+        let settings = single::settings(&shared);
+        let name = format!("shard {to}");
         single::send(&shared, &settings, (&name, far), answer, attached).await
     };
     Tunnel {
@@ -95,25 +98,39 @@ fn begin(shared: Arc<Shared>, database: u32, to: u32) -> Tunnel {
 
 /// Answers the request for a partition. `version` is that of the catalog of duplications in the new shard. Blocks.
 pub(crate) fn give(
-    (server, shared): (&Server, &Shared),
+    server: &Server,
+    shared: &Shared,
     mut tunnel: Option<&mut Tunnel>,
     id: &Move,
     version: u64,
 ) -> Result<()> {
     let receiver = tunnel.as_ref().and_then(|it| it.receiver.get().cloned());
     let mut intent_lsn = tunnel.as_ref().and_then(|it| it.intent_lsn);
-    let given = leave::give(shared, id, receiver.as_deref(), &mut intent_lsn, || {
-        require(
-            version >= shared.instance.refresh_catalog()?.version(),
-            "waiting until all instances of the new shard have the duplications of shard 0",
-        )?;
-        require(
-            server.sharing.is_stored() && !tunnel.as_deref_mut().is_some_and(Tunnel::take_change),
-            "users, functions, scripts or settings have just changed",
-        )
-    });
+    let confirm = || require_inherited(server, shared, tunnel.as_deref_mut(), version);
+    let given = leave::give(shared, id, receiver.as_deref(), &mut intent_lsn, confirm);
     if let Some(tunnel) = tunnel {
         tunnel.intent_lsn = intent_lsn;
     }
     Ok(given?)
+}
+
+/// Refuses the switch unless the new shard has the duplications and definitions under which the partition is served
+/// here. They are in the system database, so they do not travel with the partition's log.
+fn require_inherited(
+    server: &Server,
+    shared: &Shared,
+    tunnel: Option<&mut Tunnel>,
+    version: u64,
+) -> Result<(), MoveError> {
+    let catalog = shared.instance.refresh_catalog()?;
+    require(
+        version >= catalog.version(),
+        "waiting until all instances of the new shard have the duplications of shard 0",
+    )?;
+
+    // The tunnel notices an edit only once it is stored, so the edits are checked first.
+    let reason = "users, functions, scripts or settings have just changed";
+    require(server.sharing.is_stored(), reason)?;
+    let has_changed = tunnel.is_some_and(Tunnel::take_change);
+    require(!has_changed, reason)
 }

@@ -15,41 +15,51 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Fails if a partition would exceed `maxdata`, or fill the volume of this instance or of one that copies from it.
 pub(super) async fn check(shared: &Shared, partition: u32, load: Load) -> Result<()> {
-    let (instance, store) = (&shared.instance, &shared.instance.store);
+    check_maxdata(shared, load.data_bytes)?;
+    check_volumes(shared, partition, load.disk_bytes).await
+}
+
+fn check_maxdata(shared: &Shared, data_bytes: u64) -> Result<()> {
+    let instance = &shared.instance;
     let config = instance.config.read().clone();
     // Only a cache that may evict any key is sure to make room.
     let policy = config.get("maxmemory-policy").unwrap_or_default();
     if config.eviction.maxdata > 0 && !policy.starts_with("allkeys") {
-        let served = store
+        let served = instance
+            .store
             .selectable()
             .filter(|it| instance.shards.serves(it.number));
-        let needed = totals(served).bytes + load.data_bytes;
+        let needed = totals(served).bytes + data_bytes;
         ensure!(
             needed <= config.eviction.maxdata,
             "the new shard would have {needed} bytes of data with it; raise `maxdata` from {}",
             config.eviction.maxdata
         );
     }
-    let (copied, space) = block_in_place(|| {
-        (
-            store
-                .get(partition)
-                .map(|it| it.state_bytes().max(it.remnant_bytes())),
-            store.space(),
-        )
+    Ok(())
+}
+
+async fn check_volumes(shared: &Shared, partition: u32, disk_bytes: u64) -> Result<()> {
+    let instance = &shared.instance;
+    let store = &instance.store;
+    // What an interrupted copy has brought takes no further space.
+    let copied = block_in_place(|| {
+        let database = store.get(partition);
+        database.map_or(0, |it| it.state_bytes().max(it.remnant_bytes()))
     });
-    let missing = load.disk_bytes.saturating_sub(copied.unwrap_or(0));
+    let space = block_in_place(|| store.space())?;
+    let missing = disk_bytes.saturating_sub(copied);
     let needed = missing.saturating_add(spare_bytes(missing.saturating_add(store.table_bytes())));
-    let mut volumes = vec![("the new shard".to_owned(), space?.free_bytes)];
+    let mut volumes = vec![("the new shard".to_owned(), space.free_bytes)];
     for other in shared.group().linked {
         let address = Address {
             host: other.host.clone(),
             port: other.port,
         };
-        let volume = ask_status(instance, &address, STATUS_TIMEOUT)
-            .await
-            .and_then(|it| it.volume);
-        volumes.extend(volume.map(|it| (format!("{address} in the new shard"), it.free_bytes)));
+        let status = ask_status(instance, &address, STATUS_TIMEOUT).await;
+        if let Some(volume) = status.and_then(|it| it.volume) {
+            volumes.push((format!("{address} in the new shard"), volume.free_bytes));
+        }
     }
     for (name, free_bytes) in volumes {
         ensure!(

@@ -3,19 +3,20 @@
 //! Every shard compares its digest with that of the first shard, and they merge if those differ. A shard that receives
 //! a partition also merges with the old one, which refuses the switch if its definitions have changed since.
 
-use super::definitions::{Definitions, KEYS, SCRIPTS};
+use super::definitions::{Definitions, KEYS, Kind};
+use super::earlier;
 use crate::auth::hashes;
 use crate::instance::caller::Caller;
 use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
 use crate::state::server::Server;
-use crate::state::sharing::{Applied, SHARED_SETTINGS};
+use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
 use anyhow::{Context as _, Result, ensure};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::Effect;
-use tandem_link::shards::leave;
+use tandem_link::shards::{Layout, leave};
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::reply::{Protocol, Reply, encoded};
 use tandem_proto::shards::Move;
@@ -39,7 +40,8 @@ pub(super) async fn run(server: Arc<Server>) {
     let now = server.instance.clock.now();
     server.sharing.applied.lock().begun.get_or_insert(now);
     // The exchange has a loop of its own, so that a silent shard does not hold up the local changes.
-    let (stored, mut line) = (tokio::sync::Notify::new(), None);
+    let stored = tokio::sync::Notify::new();
+    let mut line = None;
     let storing = async {
         loop {
             drop(timeout(PERIOD, server.sharing.changed.notified()).await);
@@ -61,26 +63,31 @@ pub(super) async fn run(server: Arc<Server>) {
     tokio::join!(storing, exchanging);
 }
 
+/// Returns the address of the first shard, unless that is this one, or its address is unknown.
+fn first_shard(layout: &Layout) -> Option<&Address> {
+    let (number, shard) = layout.assignment.map.shards.first_key_value()?;
+    (*number != layout.assignment.shard && shard.is_known()).then_some(&shard.primary)
+}
+
 /// Merges with the first shard, if this instance takes the writes of another one.
 async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Result<()> {
     let instance = &server.instance;
-    let layout = instance
-        .shards
-        .layout()
-        .filter(|_| instance.is_writable() && instance.is_entrance());
-    let first = layout.as_ref().and_then(|layout| {
-        let (number, shard) = layout.assignment.map.shards.first_key_value()?;
-        (*number != layout.assignment.shard && shard.is_known())
-            .then_some((&layout.assignment.map.id, &shard.primary))
-    });
+    // The connection is put back only after a complete exchange.
     let previous = line.take();
-    let Some((cluster, address)) = first else {
+    let Some(layout) = instance.shards.layout() else {
         return Ok(());
     };
-    let connect = || Caller::new(address.clone(), None).with_reply_bytes_max(REPLY_BYTES_MAX);
-    let mut caller = previous
-        .filter(|it| it.0 == *address)
-        .map_or_else(connect, |it| it.1);
+    if !instance.is_writable() || !instance.is_entrance() {
+        return Ok(());
+    }
+    let Some(address) = first_shard(&layout) else {
+        return Ok(());
+    };
+    let cluster = &layout.assignment.map.id;
+    let mut caller = match previous.filter(|(called, _)| called == address) {
+        Some((_, caller)) => caller,
+        None => Caller::new(address.clone(), None).with_reply_bytes_max(REPLY_BYTES_MAX),
+    };
     let mut share = async |digest: String, own: Vec<u8>| {
         let args =
             AdminCommand::Shards(ShardsCommand::Share(cluster.clone(), digest, own)).to_args();
@@ -96,11 +103,8 @@ async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Resu
         let digest = own.digest();
         if digest != theirs.digest() {
             block_in_place(|| await_commit(server, generation))?;
-            share(
-                digest,
-                encoded(Protocol::Resp2, |reply| own.without(&theirs).encode(reply)),
-            )
-            .await?;
+            let newer = encoded(Protocol::Resp2, |reply| own.without(&theirs).encode(reply));
+            share(digest, newer).await?;
         }
     }
     *line = Some((address.clone(), caller));
@@ -115,10 +119,8 @@ pub(crate) fn answer(
     reply: &mut Reply<'_>,
 ) -> Result<()> {
     if let Some((theirs, _)) = decode(theirs)? {
-        merge(
-            server,
-            &Definitions::decode(&theirs).context("these are not definitions")?,
-        )?;
+        let theirs = Definitions::decode(&theirs).context("these are not definitions")?;
+        merge(server, &theirs)?;
     }
     refresh(server)?;
     if server.sharing.applied.lock().digest == digest {
@@ -131,7 +133,8 @@ pub(crate) fn answer(
 
 /// Writes the reply to `TANDEM SHARDS DEFINITIONS`. Blocks.
 pub(crate) fn list(
-    (server, shared): (&Server, &Shared),
+    server: &Server,
+    shared: &Shared,
     tunnel: Option<&mut Tunnel>,
     id: &Move,
     reply: &mut Reply<'_>,
@@ -139,7 +142,8 @@ pub(crate) fn list(
     leave::ordered(shared, id)?;
     let tunnel = tunnel.context("no session has begun on this connection")?;
     refresh(server)?;
-    if !tunnel.take_change() && !tunnel.watches.is_empty() {
+    let has_changed = tunnel.take_change();
+    if !has_changed && !tunnel.watches.is_empty() {
         reply.null();
         return Ok(());
     }
@@ -178,17 +182,18 @@ fn await_commit(server: &Server, generation: u64) -> Result<()> {
 
 /// Takes over the definitions in a reply of [`list`], durably. Blocks.
 pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
-    let (instance, theirs) = (&server.instance, Definitions::decode(reply));
-    let theirs = theirs.context("the reply is not a list of definitions")?;
+    let instance = &server.instance;
+    let theirs = Definitions::decode(reply).context("the reply is not a list of definitions")?;
     ensure!(instance.is_writable(), StoreError::NotWriter);
     if theirs.are_stamped() {
         merge(server, &theirs)?;
-    } else if server.parts_of(0).next().is_none() {
-        update(server, |own| own.mirror(&theirs))?;
+    } else if earlier::may_replace(server) {
+        update(server, |own| earlier::mirror(own, &theirs))?;
     }
     let system = instance.store.open_stored(SYSTEM)?;
-    let durable = system.log.durable();
-    if system.sync()? > durable {
+    let durable_before = system.log.durable();
+    let durable = system.sync()?;
+    if durable > durable_before {
         instance.logs.announce_durable();
     }
     Ok(())
@@ -196,8 +201,15 @@ pub(super) fn inherit(server: &Server, reply: &Value) -> Result<()> {
 
 fn merge(server: &Server, theirs: &Definitions) -> Result<Definitions, StoreError> {
     update(server, |own| {
-        for subject in own.merge(theirs) {
-            server.sharing.receive(subject);
+        assert!(
+            own.are_stamped(),
+            "a merge would overwrite local changes that have no stamp"
+        );
+        for (kind, name) in own.merge(theirs) {
+            // A client may send the same change to every shard, and `FUNCTION` and `ACL` must not refuse it here.
+            if matches!(kind, Kind::Library | Kind::User) {
+                server.sharing.receive((kind.key(), name));
+            }
         }
     })
 }
@@ -226,11 +238,10 @@ fn update(
     server: &Server,
     change: impl FnOnce(&mut Definitions),
 ) -> Result<Definitions, StoreError> {
-    let (instance, mut applied) = (&server.instance, server.sharing.applied.lock());
-    let (edits, now) = (
-        std::mem::take(&mut *server.sharing.edits.lock()),
-        instance.clock.now(),
-    );
+    let instance = &server.instance;
+    let mut applied = server.sharing.applied.lock();
+    let edits = std::mem::take(&mut *server.sharing.edits.lock());
+    let now = instance.clock.now();
     applied.begun.get_or_insert(now);
     let Some(system) = instance.store.get(SYSTEM) else {
         return Ok(Definitions::default());
@@ -238,18 +249,10 @@ fn update(
     let keys = KEYS.into_iter().chain([hashes::DELETED]);
     let mut locked = system.lock_keys(keys.clone(), now)?;
     let old = locked.read(|view| Definitions::read(&view.draft()))?;
-    let (mut new, is_stamping) = (old.clone(), is_stamping(server) && locked.own().is_some());
+    let mut new = old.clone();
+    let is_stamping = is_stamping(server) && locked.own().is_some();
     if is_stamping {
-        // A volume of an earlier release that is used again must not bring back a deleted user.
-        let layout = instance.shards.layout();
-        let is_unused = layout.is_some_and(|it| {
-            it.assignment
-                .map
-                .owned_by(it.assignment.shard)
-                .next()
-                .is_none()
-        });
-        if !new.are_stamped() && is_unused && server.parts_of(0).next().is_none() {
+        if earlier::are_left_over(server, &old) {
             new = Definitions::default();
         }
         new.stamp(edits, now);
@@ -279,11 +282,17 @@ fn update(
 
 /// Puts the stored scripts and settings into effect, unless a command has just changed them again.
 fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {
-    let (edits, mut effect) = (server.sharing.edits.lock(), Effect::default());
+    // The lock is held to the end, so that no command changes them meanwhile.
+    let edits = server.sharing.edits.lock();
     if !edits.is_empty() {
-        return effect;
+        return Effect::default();
     }
-    let scripts = &stored.0[SCRIPTS];
+    apply_scripts(server, &stored.scripts, applied);
+    apply_settings(server, stored, applied)
+}
+
+fn apply_scripts(server: &Server, scripts: &Fields, applied: &mut Applied) {
+    debug_assert!(applied.scripts.is_sorted(), "they are the keys of a map");
     for digest in applied
         .scripts
         .iter()
@@ -298,6 +307,10 @@ fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect
         server.scripts.add(script, true);
     }
     applied.scripts = scripts.keys().cloned().collect();
+}
+
+fn apply_settings(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect {
+    let mut effect = Effect::default();
     let mut config = server.instance.config.write();
     for key in SHARED_SETTINGS {
         let Some((value, time)) = stored.setting(key) else {
@@ -305,7 +318,8 @@ fn apply(server: &Server, stored: &Definitions, applied: &mut Applied) -> Effect
         };
         // The configuration takes precedence over changes from before the start.
         let is_overridden = config.named.contains(key) && Some(time) < applied.begun;
-        if applied.settings.insert(key, time) == Some(time) || is_overridden {
+        let previous = applied.settings.insert(key, time);
+        if previous == Some(time) || is_overridden {
             continue;
         }
         match config.set(&[(key, &value)]) {

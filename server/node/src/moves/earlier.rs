@@ -1,0 +1,29 @@
+//! The definitions of earlier releases, which have only libraries and users, and no stamps by which to merge them.
+
+use super::definitions::Definitions;
+use crate::state::server::Server;
+
+/// Replaces the libraries and users with those of an old shard that runs an earlier release.
+pub(super) fn mirror(own: &mut Definitions, theirs: &Definitions) {
+    own.libraries.clone_from(&theirs.libraries);
+    own.users.clone_from(&theirs.users);
+}
+
+/// Whether no client depends on the local definitions, because no partition is served here.
+pub(super) fn may_replace(server: &Server) -> bool {
+    server.parts_of(0).next().is_none()
+}
+
+/// Whether the stored definitions were left by an earlier release on a volume that is now used again.
+///
+/// Stamping them would make them the newest in the cluster, and could bring back a deleted user.
+pub(super) fn are_left_over(server: &Server, stored: &Definitions) -> bool {
+    if stored.are_stamped() {
+        return false;
+    }
+    let Some(layout) = server.instance.shards.layout() else {
+        return false;
+    };
+    let mut owned = layout.assignment.map.owned_by(layout.assignment.shard);
+    owned.next().is_none() && may_replace(server)
+}
