@@ -116,11 +116,7 @@ fn retire(node: &Node) {
     if node.instance.meta().role == StoredRole::Waiting {
         return;
     }
-    let stop = || {
-        node.instance
-            .stop_writing(|meta| meta.role = StoredRole::Waiting)
-    };
-    match block_in_place(stop) {
+    match block_in_place(|| node.instance.demote(None)) {
         Ok(()) => tracing::info!("this node was removed from the hub"),
         Err(error) => tracing::error!(%error, "failed to stop the server of a removed node"),
     }

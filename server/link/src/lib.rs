@@ -33,6 +33,7 @@
 //! Each folder uses only those below it:
 //!
 //! ```text
+//! role/           the state machine that makes an instance a primary or a replica
 //! backup/         the frames of a full resync, written to and read from storage
 //! duplication/    decisions about replication between clusters
 //! shards/         the map of a sharded cluster, and the moves of its partitions
@@ -49,6 +50,7 @@ pub mod message;
 pub mod proof;
 pub mod quorum;
 pub mod reservations;
+pub mod role;
 pub mod routing;
 pub mod shards;
 pub mod tenure;

@@ -26,5 +26,5 @@ pub(crate) mod succession;
 pub mod syncer;
 pub mod tenure;
 
-pub use role::RoleError;
 pub use state::Instance;
+pub use tandem_link::role::RoleError;

@@ -1,4 +1,5 @@
-//! Changes of role in quorum mode. [`tandem_link::quorum`] has the protocol, and `net::withheld` delays the replies.
+//! Changes of role in quorum mode. [`tandem_link::role`] and [`tandem_link::quorum`] decide, and this folder adds the
+//! sockets and timers. `net::withheld` delays the replies.
 //!
 //! ```text
 //! operator: TANDEM QUORUM LEAD ─┐

@@ -7,7 +7,7 @@ use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
 use crate::import::error::ImportError;
-use crate::instance::identity::{StoredRole, Target};
+use crate::instance::identity::Target;
 use crate::instance::import_state::{Source, Verification};
 use crate::quorum::step_down::step_down;
 use crate::replication::{Links, removal};
@@ -188,12 +188,7 @@ fn demote(server: &Arc<Server>, epoch: u64) -> Flow {
             Some(_) => Some(step_down(&server).await),
             None => None,
         };
-        let stored = block_in_place(|| {
-            server.instance.stop_writing(|meta| {
-                meta.epoch = meta.epoch.max(epoch);
-                meta.role = StoredRole::Waiting;
-            })
-        });
+        let stored = block_in_place(|| server.instance.demote(Some(epoch)));
         quorum::encode(
             stored
                 .map(|()| None)

@@ -6,11 +6,11 @@
 
 use super::caller::Caller;
 use super::identity::{Meta, StoredRole, Target};
-use super::role::RoleError;
 use super::state::Instance;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tandem_config::BootRole;
+use tandem_link::role::{RoleError, known_epoch};
 use tandem_proto::status::InstanceStatus;
 use tandem_store::log::is_out_of_space;
 
@@ -35,7 +35,7 @@ pub(crate) fn take_role(
         BootRole::Auto => false,
     };
     if must_wait {
-        return Ok(instance.stop_writing(|meta| meta.role = StoredRole::Waiting)?);
+        return Ok(instance.demote(None)?);
     }
     // The primary of a quorum needs its voters to resume; see `quorum::resume`.
     if instance.has_listed_voters() || instance.is_managed_voter() {
@@ -75,14 +75,15 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
             %by,
             "another instance was promoted meanwhile, giving up the role of primary"
         );
-        return Ok(instance.stop_writing(|meta| {
-            meta.epoch = meta.epoch.max(claimed);
-            meta.role = match primary {
+        instance.role.reassign(&**instance, |appointment, meta| {
+            appointment.see(claimed);
+            appointment.role = match primary {
                 Some(_) => StoredRole::Replica,
                 None => StoredRole::Waiting,
             };
             meta.follow = primary;
-        })?);
+        })?;
+        return Ok(());
     }
     match instance.resume_writer(meta.epoch.max(least)) {
         Ok(_) => Ok(()),
@@ -124,41 +125,40 @@ async fn resume_when_repaired(instance: Weak<Instance>) {
 }
 
 /// Stores the ids, the primary and the peer that the configuration names.
-fn take_configuration(instance: &Arc<Instance>) -> std::io::Result<()> {
-    let (server_id, follow, peer, cluster) = {
-        let config = instance.config.read();
-        (
-            config.server_id,
-            config.replicaof.clone(),
-            config.double_master(),
-            config.cluster_id.clone(),
-        )
-    };
-    if server_id != 0 {
-        instance.change_group(server_id, &[])?;
+fn take_configuration(instance: &Instance) -> std::io::Result<()> {
+    let config = instance.config.read().clone();
+    if config.server_id != 0 {
+        instance.change_group(config.server_id, &[])?;
     }
-    instance.update(|meta| {
-        if let Some(cluster) = cluster {
-            meta.cluster_id = cluster;
+    let configure = |meta: &mut Meta| {
+        if let Some(cluster_id) = &config.cluster_id {
+            meta.cluster_id.clone_from(cluster_id);
             meta.cluster_agreed = true;
         }
-        if let Some(peer) = peer {
+        if let Some(peer) = config.double_master() {
             meta.members = vec![meta.server_id, peer.server_id];
             meta.peers = vec![peer];
         }
-        match &follow {
-            Some(primary) if meta.yields_to(primary) => {
-                meta.follow = Some(primary.clone());
-                meta.role = StoredRole::Replica;
-            }
-            Some(primary) if meta.follow.as_ref() != Some(primary) => tracing::warn!(
-                %primary,
-                "`replicaof` is unchanged, so the stored role applies; to follow this primary again, use REPLICAOF"
-            ),
-            _ => {}
-        }
-        meta.configured_primaries = Some(follow.into_iter().collect());
-    })
+        meta.configured_primaries = Some(config.replicaof.iter().cloned().collect());
+    };
+    let Some(primary) = &config.replicaof else {
+        return instance.update(configure);
+    };
+    let stored = instance.meta();
+    if stored.yields_to(primary) {
+        return instance.role.reassign(instance, |appointment, meta| {
+            configure(meta);
+            meta.follow = Some(primary.clone());
+            appointment.role = StoredRole::Replica;
+        });
+    }
+    if stored.follow.as_ref() != Some(primary) {
+        tracing::warn!(
+            %primary,
+            "`replicaof` is unchanged, so the stored role applies; to follow this primary again, use REPLICAOF"
+        );
+    }
+    instance.update(configure)
 }
 
 /// Asks the reachable instances for a higher epoch of this group than the local one. Returns the highest, with the
@@ -209,16 +209,4 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
 fn is_linked(status: &InstanceStatus, server_id: u32) -> bool {
     let mut links = status.links.iter();
     links.any(|link| link.server_id == server_id && link.state.is_up())
-}
-
-/// Returns the highest epoch of a group that an instance knows, from its role or from records.
-pub(crate) fn known_epoch(status: &InstanceStatus, server_id: u32) -> u64 {
-    let own = if status.server_id == server_id {
-        status.epoch
-    } else {
-        0
-    };
-    let rows = status.databases.iter().flat_map(|one| &one.version_vector);
-    let held = rows.filter(|row| row.server_id == server_id);
-    held.map(|row| row.epoch).max().unwrap_or(0).max(own)
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_link::role::Appointment;
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
 use tandem_store::checked_json;
@@ -14,18 +15,7 @@ use tandem_store::disk::Disk;
 
 const FILE: &str = tandem_config::deployment::IDENTITY_FILE;
 
-/// Last assigned role.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum StoredRole {
-    /// Accepts writes.
-    Writer,
-    /// Follows the primary of its group.
-    Replica,
-    /// Waits until a role is assigned.
-    Waiting,
-}
-
+pub use tandem_link::role::StoredRole;
 pub use tandem_proto::Address as Target;
 pub use tandem_proto::admin::Peer;
 
@@ -67,8 +57,7 @@ impl From<PastOrigin> for Origin {
 
 /// The stored identity of an instance.
 ///
-/// The id of the instance never changes. While the instance stays in its group, its epoch never decreases: a lower one
-/// would let a replaced primary write again.
+/// The id of the instance never changes. The role and the epochs follow the rules of an [`Appointment`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -95,7 +84,7 @@ pub struct Meta {
     /// Previous origins of this instance that a settled record may not have closed yet.
     #[serde(default)]
     pub lives: Vec<PastOrigin>,
-    /// Last assigned role.
+    /// Last assigned role. While the instance runs, only its role machine changes it.
     pub role: StoredRole,
     /// Primary that a replica follows.
     pub follow: Option<Target>,
@@ -161,12 +150,26 @@ impl Meta {
             self.instance_id, before.instance_id,
             "the instance id is fixed"
         );
-        if self.server_id == before.server_id {
-            assert!(
-                self.epoch >= before.epoch,
-                "the epoch of a group never decreases"
-            );
+        self.appointment().assert_valid_after(&before.appointment());
+    }
+
+    /// Returns the fields on which the role machine works.
+    pub(super) fn appointment(&self) -> Appointment {
+        Appointment {
+            server_id: self.server_id,
+            epoch: self.epoch,
+            writer_epoch: self.writer_epoch,
+            incarnation: self.incarnation,
+            role: self.role,
         }
+    }
+
+    pub(super) fn appoint(&mut self, appointment: Appointment) {
+        self.server_id = appointment.server_id;
+        self.epoch = appointment.epoch;
+        self.writer_epoch = appointment.writer_epoch;
+        self.incarnation = appointment.incarnation;
+        self.role = appointment.role;
     }
 
     /// Returns the server ids of all groups of this cluster.

@@ -22,7 +22,7 @@ impl Instance {
 
     /// Whether an operator runs this instance in quorum mode.
     pub(crate) fn is_managed_voter(&self) -> bool {
-        self.is_managed() && self.quorum.promised() > Term::default() && !self.has_listed_voters()
+        self.is_managed() && self.quorum.has_promised() && !self.has_listed_voters()
     }
 
     /// Returns how long clients wait for a majority.
@@ -45,7 +45,7 @@ impl Instance {
 
     /// Returns the evidence that this primary was replaced.
     pub(crate) fn replacement(&self, now_ms: u64) -> Replacement {
-        if !self.is_primary.load(Ordering::SeqCst) {
+        if !self.role.is_primary() {
             Replacement::Unlikely
         } else if self.tenure.is_replaced() {
             Replacement::Known
@@ -81,9 +81,9 @@ impl Instance {
     /// Returns whether new commands on data run.
     #[inline]
     pub(crate) fn gate(&self) -> Gate {
-        if self.quorum.is_member() && self.is_primary.load(Ordering::SeqCst) {
-            self.quorum
-                .gate(self.is_writable(), uptime_ms(), self.patience().loss_ms())
+        // Async mode does not pay for reading the clock.
+        if self.role.is_gated() {
+            self.role.gate(uptime_ms(), self.patience().loss_ms())
         } else {
             Gate::Open
         }

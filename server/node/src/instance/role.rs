@@ -1,41 +1,17 @@
-//! Changes of role. Every change is stored before it takes effect.
+//! The instance as the host of its [role machine](tandem_link::role): whether its data is fit for a primary, and how
+//! a change of role reaches the identity file.
 
-use super::identity::{Meta, StoredRole, Target};
+use super::identity::{Meta, Target};
 use super::lost::describe_holes;
 use super::state::{Instance, known_epoch};
-use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
 use std::io;
-use std::sync::atomic::Ordering;
-use tandem_link::quorum::QuorumError;
+use tandem_link::role::{Appointment, RoleError, RoleHost};
+use tandem_link::shards::Shards;
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
-use tandem_proto::status::quorum::{Term, Voters};
 use tandem_store::log::LogError;
-
-/// Reason why a change of role was rejected.
-#[derive(Debug, thiserror::Error)]
-pub enum RoleError {
-    /// The epoch is too low.
-    #[error(
-        "STALE epoch {asked} is not above {seen}, the highest this group has seen; claim a higher one"
-    )]
-    Stale {
-        /// Requested epoch.
-        asked: u64,
-        /// Highest known epoch.
-        seen: u64,
-    },
-    /// The data is incomplete.
-    #[error("NOTELIGIBLE {0}")]
-    NotEligible(String),
-    /// The identity could not be stored.
-    #[error("ERR failed to persist the role")]
-    Persist(#[source] io::Error),
-    /// The state of quorum mode does not allow it.
-    #[error(transparent)]
-    Quorum(#[from] QuorumError),
-}
+use tandem_store::{Store, StoreError};
 
 impl Instance {
     /// Returns why this instance must not be promoted, or `None` if it may be.
@@ -87,121 +63,28 @@ impl Instance {
         self.store.opened().find_map(|database| database.damage())
     }
 
-    /// Checks that the data is complete, and that no later epoch is known.
-    pub(crate) fn check_promotion(&self, epoch: u64) -> Result<(), RoleError> {
-        if let Some(reason) = self.not_eligible() {
-            return Err(RoleError::NotEligible(reason));
-        }
-        self.refresh_catalog()
-            .map_err(|error| RoleError::NotEligible(error.to_string()))?;
-        check_epoch(&self.meta.read(), epoch)
-    }
-
     /// Becomes a writer in Async mode, with the given epoch and a new incarnation. Has no effect if the instance
     /// already writes with this epoch.
     pub fn become_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
-        let seen = self.quorum.promised().epoch;
-        if seen > 0 && epoch <= seen {
-            return Err(RoleError::Stale { asked: epoch, seen });
-        }
-        if self.has_listed_voters() {
-            let reason = "with sync-voters, only REPLICAOF NO ONE makes this instance a primary";
-            return Err(RoleError::NotEligible(reason.to_owned()));
-        }
-        self.shards.set_async(true);
-        match self.check_promotion(epoch) {
-            // Checked again below, unless this is a repetition.
-            Ok(()) | Err(RoleError::Stale { .. }) => {}
-            Err(error) => return Err(error),
-        }
-        let writing = self.writing.lock();
-        let mut meta = self.meta.write();
-        if self.is_writable() && meta.writer_epoch == epoch {
-            return Ok(origin_of(&meta));
-        }
-        let origin = self.store_promotion(&mut meta, epoch)?;
-        // The new origin waits for running scripts, which may read the identity.
-        drop(meta);
-        self.begin_origin(origin);
-        drop(writing);
-        // No replica would follow a primary that is still a voter. Without an origin, it gives up its role.
-        let left = self.quorum.leave(&self.store);
-        let left = left.inspect_err(|_| self.suspend());
-        self.bump();
-        left?;
-        Ok(origin)
-    }
-
-    /// Becomes the leader of a quorum. It accepts writes after [`begin_origin_as_leader`](Self::begin_origin_as_leader).
-    pub(crate) fn become_leader(&self, term: Term, voters: Voters) -> Result<(), RoleError> {
-        self.shards.set_async(false);
-        self.check_promotion(term.epoch)?;
-        self.quorum.lead(&self.store, (term, voters), uptime_ms())?;
-        let stored = self.store_promotion(&mut self.meta.write(), term.epoch);
-        stored.inspect_err(|_| self.quorum.resign())?;
-        self.bump();
-        Ok(())
-    }
-
-    /// Starts accepting writes, unless the instance no longer leads this term. Returns whether it did.
-    pub(crate) fn begin_origin_as_leader(&self, term: Term) -> bool {
-        let origin = origin_of(&self.meta.read());
-        let _writing = self.writing.lock();
-        let is_leader = self.quorum.leading() == Some(term);
-        if is_leader {
-            self.begin_origin(origin);
-        }
-        is_leader
+        self.role.become_writer(self, epoch, random_u64)
     }
 
     /// Returns the origin under which this instance writes.
     pub(crate) fn current_origin(&self) -> Option<Origin> {
         let meta = self.meta.read();
-        self.is_writable().then(|| origin_of(&meta))
-    }
-
-    fn begin_origin(&self, origin: Origin) {
-        self.store.begin_origin(origin);
-        self.tenure.with(Tenure::promoted);
-        self.writable.store(true, Ordering::Release);
-    }
-
-    /// Stores the role of a writer with a new origin.
-    fn store_promotion(&self, meta: &mut Meta, epoch: u64) -> Result<Origin, RoleError> {
-        check_epoch(meta, epoch)?;
-        let mut next = meta.clone();
-        next.end_origin();
-        next.lives
-            .retain(|origin| self.is_open(&Origin::from(*origin)));
-        next.epoch = epoch;
-        next.writer_epoch = epoch;
-        next.incarnation = random_u64();
-        next.role = StoredRole::Writer;
-        next.follow = None;
-        next.clock = Some(self.clock.stored());
-        next.assert_valid_after(meta);
-        let origin = origin_of(&next);
-        assert!(
-            origin != origin_of(meta),
-            "every promotion begins a new origin"
-        );
-        self.file.store(&next).map_err(RoleError::Persist)?;
-        *meta = next;
-        Ok(origin)
+        self.is_writable().then(|| meta.appointment().origin())
     }
 
     /// Continues to write after a restart, with the given epoch and a new incarnation.
     pub fn resume_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
-        {
-            let mut meta = self.meta.write();
-            if !self.is_writable() {
-                meta.end_origin();
-            }
-            if meta.epoch <= epoch {
-                meta.epoch = epoch;
-                meta.writer_epoch = epoch;
-            }
+        let mut meta = self.meta.write();
+        if !self.is_writable() {
+            meta.end_origin();
         }
+        let mut appointment = meta.appointment();
+        appointment.reclaim(epoch);
+        meta.appoint(appointment);
+        drop(meta);
         self.become_writer(epoch)
     }
 
@@ -216,42 +99,23 @@ impl Instance {
         })
     }
 
-    /// Stops accepting writes, then stores the change.
-    pub fn stop_writing(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
-        self.routing.set_primary(false);
-        self.suspend();
-        let stored = self.update(change);
-        self.mirror_meta();
-        stored
+    /// Gives up any role, and waits for the next. `epoch` is one that the group is known to have reached.
+    pub fn demote(&self, epoch: Option<u64>) -> io::Result<()> {
+        self.role.demote(self, epoch)
     }
 
     /// Follows a primary of the local group.
     pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
-        let seen = self.meta.read().epoch.max(self.quorum.promised().epoch);
-        if epoch < seen {
-            return Err(RoleError::Stale { asked: epoch, seen });
-        }
-        self.stop_writing(|meta| {
-            meta.epoch = meta.epoch.max(epoch);
-            meta.role = StoredRole::Replica;
+        self.role.follow(self, epoch, |meta| {
             meta.follow = Some(target);
             meta.peers.clear();
         })
-        .map_err(RoleError::Persist)
     }
 
     /// Stops accepting writes during a failover, without giving up the role.
     /// [`resume_writer`](Self::resume_writer) continues.
     pub fn suspend(&self) {
-        self.quorum.resign();
-        self.end_origin();
-    }
-
-    /// Stops accepting writes. A leader keeps counting acknowledgements.
-    pub(crate) fn end_origin(&self) {
-        let _writing = self.writing.lock();
-        self.writable.store(false, Ordering::Release);
-        self.store.end_origin();
+        self.role.suspend(self);
     }
 
     /// Joins another group, or changes the server id of the local group. A writer begins a new origin. `replicas` are
@@ -275,21 +139,15 @@ impl Instance {
         }
         let known = self.store.opened().map(|one| known_epoch(one, server_id));
         let mut epoch = known.max().unwrap_or(0);
-        self.stop_writing(|meta| {
+        self.role.reassign(self, |appointment, meta| {
             meta.end_origin();
             for member in &mut meta.members {
                 if *member == meta.server_id {
                     *member = server_id;
                 }
             }
-            // A link may have moved this replica into the group since the check above.
-            if meta.server_id == server_id {
-                epoch = epoch.max(meta.epoch);
-            }
-            meta.server_id = server_id;
-            meta.epoch = epoch;
-            meta.writer_epoch = 0;
-            meta.incarnation = 0;
+            appointment.join(server_id, epoch);
+            epoch = appointment.epoch;
             meta.siblings
                 .retain(|sibling| replicas.contains(&sibling.instance_id));
         })?;
@@ -297,18 +155,73 @@ impl Instance {
     }
 }
 
-fn check_epoch(meta: &Meta, epoch: u64) -> Result<(), RoleError> {
-    if epoch < meta.epoch || (epoch == meta.epoch && meta.writer_epoch != epoch) {
-        let (asked, seen) = (epoch, meta.epoch);
-        return Err(RoleError::Stale { asked, seen });
-    }
-    Ok(())
-}
+impl RoleHost for Instance {
+    type Identity = Meta;
 
-fn origin_of(meta: &Meta) -> Origin {
-    Origin {
-        server_id: meta.server_id,
-        epoch: meta.writer_epoch,
-        incarnation: meta.incarnation,
+    fn data(&self) -> &Store {
+        &self.store
+    }
+
+    fn shards(&self) -> &Shards {
+        &self.shards
+    }
+
+    fn lists_voters(&self) -> bool {
+        self.has_listed_voters()
+    }
+
+    fn missing_data(&self) -> Option<String> {
+        self.not_eligible()
+    }
+
+    fn close_foreign_databases(&self) -> Result<(), StoreError> {
+        self.refresh_catalog().map(drop)
+    }
+
+    fn appointment(&self) -> Appointment {
+        self.meta.read().appointment()
+    }
+
+    fn store_change(&self, change: impl FnOnce(&mut Appointment, &mut Meta)) -> io::Result<()> {
+        self.store_identity(|meta| {
+            let mut appointment = meta.appointment();
+            change(&mut appointment, meta);
+            meta.appoint(appointment);
+        })
+    }
+
+    fn store_promotion(
+        &self,
+        promote: impl FnOnce(Appointment) -> Result<Appointment, RoleError>,
+    ) -> Result<(), RoleError> {
+        let mut meta = self.meta.write();
+        let appointment = promote(meta.appointment())?;
+        let mut next = meta.clone();
+        next.end_origin();
+        next.lives
+            .retain(|origin| self.is_open(&Origin::from(*origin)));
+        next.appoint(appointment);
+        next.follow = None;
+        next.clock = Some(self.clock.stored());
+        next.assert_valid_after(&meta);
+        self.file.store(&next).map_err(RoleError::Persist)?;
+        *meta = next;
+        Ok(())
+    }
+
+    fn begin_origin(&self) {
+        // The identity is not locked meanwhile: the new origin waits for running scripts, which may read it.
+        let origin = self.appointment().origin();
+        self.store.begin_origin(origin);
+        self.tenure.with(Tenure::promoted);
+    }
+
+    fn announce_promotion(&self) {
+        self.reroute();
+        self.bump();
+    }
+
+    fn reroute(&self) {
+        self.routing.mirror_role(&self.role);
     }
 }

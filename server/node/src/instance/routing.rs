@@ -2,6 +2,7 @@
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_link::role::RoleMachine;
 use tandem_link::routing::{Phase, Routing};
 use tandem_lock::Mutex;
 use tandem_proto::Address;
@@ -24,7 +25,8 @@ pub(crate) enum Destination {
 #[derive(Debug)]
 struct RoutingState {
     routing: Routing,
-    is_primary: bool,
+    /// Whether the role allows serving the port.
+    may_serve: bool,
     /// Number of tasks that are ending the writes of this primary.
     leaving: usize,
     /// Uptime at which the destination last changed.
@@ -47,7 +49,7 @@ impl SharedRouting {
         Self {
             state: Mutex::new(RoutingState {
                 routing,
-                is_primary: false,
+                may_serve: false,
                 leaving: 0,
                 rerouted_ms: 0,
             }),
@@ -65,11 +67,10 @@ impl SharedRouting {
         result
     }
 
-    /// Records whether this instance is a primary. A non-primary serves no clients on the port, since they would only
-    /// get errors.
-    pub(crate) fn set_primary(&self, is_primary: bool) {
+    /// Applies a change of role. The role is read under the lock, so that a late call cannot restore an earlier one.
+    pub(super) fn mirror_role(&self, machine: &RoleMachine) {
         let mut state = self.state.lock();
-        state.is_primary = is_primary;
+        state.may_serve = machine.role().may_serve();
         self.publish(&mut state);
     }
 
@@ -84,7 +85,7 @@ impl SharedRouting {
 
     fn publish(&self, state: &mut RoutingState) {
         let phase = state.routing.phase();
-        let serves = state.is_primary && matches!(phase, Phase::Open | Phase::Draining);
+        let serves = state.may_serve && matches!(phase, Phase::Open | Phase::Draining);
         self.serves.store(serves, Ordering::Release);
         let destination = match state.routing.holder() {
             Some(holder) => Destination::Holder(holder.clone()),

@@ -23,12 +23,12 @@ use tandem_config::deployment::name as deployment_name;
 use tandem_config::{Config, Secret};
 use tandem_link::duplication::Catalog;
 use tandem_link::quorum::{Quorum, StandingFile};
+use tandem_link::role::RoleMachine;
 use tandem_link::routing::Routing;
 use tandem_link::shards::Shards;
 use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
 use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
-use tandem_proto::status::quorum::Term;
 use tandem_store::reserve::Reserve;
 use tandem_store::{Database, Store, StoreError};
 
@@ -69,17 +69,14 @@ pub struct Instance {
     pub(super) quorum_timeout_ms: AtomicU64,
     /// Uptime at which a replica began to apply its current records; 0 between them.
     pub(crate) applying_since_ms: AtomicU64,
-    /// Held while the origin begins or ends.
-    pub(super) writing: Mutex<(), order::Origin>,
-    /// Whether the stored role is that of a writer.
-    pub(super) is_primary: AtomicBool,
+    /// Whether this instance is the primary, and whether it writes or leads.
+    pub(crate) role: RoleMachine,
     /// Readable while a change is stored, so that a slow disk does not keep the instance from reporting its status.
     pub(super) meta: RwLock<Meta, order::Identity>,
     /// Space for a full volume.
     pub(crate) reserve: OnceLock<Arc<Reserve>>,
     /// Files for the identity and other small files.
     pub file: MetaFile,
-    pub(super) writable: AtomicBool,
     /// Whether the cluster has other groups.
     has_members: AtomicBool,
     /// Whether the group may have instances that the identity does not list: an operator runs it, or a replica has
@@ -112,37 +109,7 @@ impl Instance {
         let mut meta = if let Some(meta) = file.load()? {
             meta
         } else {
-            let own = config.server_id;
-            let meta = Meta {
-                format: 1,
-                instance_id: random_hex(16),
-                cluster_id: random_hex(40),
-                cluster_agreed: false,
-                server_id: 0,
-                // If the identity was lost, its epochs can be recovered from the data.
-                epoch: store
-                    .opened()
-                    .map(|one| known_epoch(one, own))
-                    .max()
-                    .unwrap_or(0),
-                writer_epoch: 0,
-                incarnation: 0,
-                lives: Vec::new(),
-                role: StoredRole::Waiting,
-                follow: None,
-                configured_primaries: None,
-                peers: Vec::new(),
-                members: Vec::new(),
-                siblings: Vec::new(),
-                clock: None,
-                databases: Vec::new(),
-                lost_databases: std::collections::BTreeSet::new(),
-                unfinished_resync: false,
-                may_evict: store.selectable().all(|one| one.cells.keys() == 0),
-                route: None,
-                has_promised: false,
-                deployment: None,
-            };
+            let meta = new_identity(&store, config.server_id);
             file.store(&meta)?;
             meta
         };
@@ -154,10 +121,12 @@ impl Instance {
             commit.history.latest_stamp(|group| group == meta.server_id)
         };
         let latest = store.opened().map(latest).max().unwrap_or(0);
-        let ids = (meta.instance_id.clone(), machine.clocks.boot_id());
-        let quorum = Quorum::open(standing, &store, ids, uptime_ms())?;
+        let id = meta.instance_id.clone();
+        let boot_id = machine.clocks.boot_id();
+        let quorum = Quorum::open(standing, &store, id.clone(), boot_id, uptime_ms())?;
         #[cfg(debug_assertions)]
         let quorum = quorum.without(omitted_rule());
+        let quorum = Arc::new(quorum);
         let clock = InstanceClock::begin(machine.clocks, meta.clock.as_ref(), ms_of(latest));
         let routing = Routing::resume(meta.instance_id.clone(), meta.route.clone());
         let instance = Arc::new(Self {
@@ -165,12 +134,11 @@ impl Instance {
             tenure: SharedTenure::new(config.rw_port.is_some()),
             expects_failover: AtomicBool::new(config.rw_port.is_some()),
             routing: SharedRouting::new(routing),
-            quorum: Arc::new(quorum),
+            role: RoleMachine::new(id, meta.role, Arc::clone(&quorum)),
+            quorum,
             promoting: tokio::sync::Mutex::default(),
             quorum_timeout_ms: AtomicU64::default(),
             applying_since_ms: AtomicU64::default(),
-            writing: Mutex::default(),
-            is_primary: AtomicBool::default(),
             store,
             shards: Shards::new(
                 config.databases * u32::from(config.cluster_enabled),
@@ -192,11 +160,11 @@ impl Instance {
             meta: RwLock::new(meta),
             reserve: OnceLock::new(),
             file,
-            writable: AtomicBool::new(false),
             generation: AtomicU64::new(0),
             changed: tokio::sync::Notify::new(),
         });
         instance.mirror_meta();
+        instance.routing.mirror_role(&instance.role);
         Ok(instance)
     }
 
@@ -236,7 +204,7 @@ impl Instance {
     /// Whether clients can write.
     #[inline]
     pub fn is_writable(&self) -> bool {
-        self.writable.load(Ordering::Acquire)
+        self.role.is_writable()
     }
 
     /// Wakes the tasks that send new log, and the thread that syncs it if there is much.
@@ -338,8 +306,16 @@ impl Instance {
         }
     }
 
-    /// Changes the identity. The change is stored before other threads see it.
+    /// Changes the identity, except for the role. The change is stored before other threads see it.
     pub fn update(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
+        self.store_identity(|meta| {
+            let role = meta.role;
+            change(meta);
+            assert_eq!(meta.role, role, "only the role machine changes the role");
+        })
+    }
+
+    pub(super) fn store_identity(&self, change: impl FnOnce(&mut Meta)) -> io::Result<()> {
         let meta = self.meta.upgradable_read();
         let mut next = meta.clone();
         change(&mut next);
@@ -366,7 +342,7 @@ impl Instance {
     }
 
     /// Updates the copies of the identity that are read without its lock.
-    pub(super) fn mirror_meta(&self) {
+    fn mirror_meta(&self) {
         let meta = self.meta.read();
         self.writer_tag
             .store(writer_tag_of(&meta), Ordering::Relaxed);
@@ -374,9 +350,6 @@ impl Instance {
             .store(meta.members.len() > 1, Ordering::Relaxed);
         let is_alone = meta.siblings.is_empty() && meta.peers.is_empty();
         self.tenure.set_replaceable(!is_alone);
-        let is_primary = meta.role == StoredRole::Writer;
-        self.is_primary.store(is_primary, Ordering::SeqCst);
-        self.routing.set_primary(is_primary);
     }
 
     pub(crate) fn bump(&self) {
@@ -445,7 +418,7 @@ impl Instance {
     pub fn persist_state(&self) -> io::Result<()> {
         let clock = self.clock.stored();
         let databases: Vec<u32> = self.store.opened().map(|one| one.number).collect();
-        let has_promised = self.quorum.promised() > Term::default();
+        let has_promised = self.quorum.has_promised();
         let meta = self.meta.upgradable_read();
         let is_near = meta.clock.as_ref().is_some_and(|kept| kept.is_near(&clock));
         if is_near && databases == meta.databases && has_promised == meta.has_promised {
@@ -453,10 +426,45 @@ impl Instance {
         }
         let mut next = meta.clone();
         next.clock = Some(clock);
-        (next.databases, next.has_promised) = (databases, has_promised);
+        next.databases = databases;
+        next.has_promised = has_promised;
         self.file.store(&next)?;
         *RwLockUpgradableReadGuard::upgrade(meta) = next;
         Ok(())
+    }
+}
+
+/// Returns the identity for a directory that has none. `server_id` is the configured one.
+fn new_identity(store: &Store, server_id: u32) -> Meta {
+    Meta {
+        format: 1,
+        instance_id: random_hex(16),
+        cluster_id: random_hex(40),
+        cluster_agreed: false,
+        server_id: 0,
+        // If the identity was lost, its epochs can be recovered from the data.
+        epoch: store
+            .opened()
+            .map(|one| known_epoch(one, server_id))
+            .max()
+            .unwrap_or(0),
+        writer_epoch: 0,
+        incarnation: 0,
+        lives: Vec::new(),
+        role: StoredRole::Waiting,
+        follow: None,
+        configured_primaries: None,
+        peers: Vec::new(),
+        members: Vec::new(),
+        siblings: Vec::new(),
+        clock: None,
+        databases: Vec::new(),
+        lost_databases: std::collections::BTreeSet::new(),
+        unfinished_resync: false,
+        may_evict: store.selectable().all(|one| one.cells.keys() == 0),
+        route: None,
+        has_promised: false,
+        deployment: None,
     }
 }
 

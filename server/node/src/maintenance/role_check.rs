@@ -2,11 +2,11 @@
 //! that may be stale waits for it (see `Tenure`), and periodically while the operator's probes are missing.
 
 use crate::base::machine::uptime_ms;
-use crate::instance::boot::known_epoch;
 use crate::instance::caller::ask_status;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_link::role::known_epoch;
 use tandem_link::tenure::Finding;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};

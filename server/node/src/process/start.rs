@@ -167,7 +167,7 @@ impl Running {
         self.server.instance.syncer.stop();
         drop(self.syncing.join());
         let instance = &self.server.instance;
-        instance.quorum.resign();
+        instance.role.shut_down();
         let mut is_synced = true;
         for database in instance.store.opened() {
             if let Err(error) = database.seal() {

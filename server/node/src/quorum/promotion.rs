@@ -2,43 +2,30 @@
 
 use super::step_down::{Leaving, step_down};
 use crate::base::machine::uptime_ms;
-use crate::instance::RoleError;
+use crate::base::random::random_u64;
 use crate::instance::caller::call;
-use crate::instance::identity::{StoredRole, Target};
+use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_link::quorum::{
-    Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination, QuorumError,
-};
+use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Event, Nomination};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::quorum::{Ballot, Term};
 use tokio::sync::{MutexGuard, mpsc};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
-/// Reason why a promotion failed or a ballot was refused. The text is the complete error reply.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PromotionError {
-    #[error(transparent)]
-    Role(#[from] RoleError),
-    #[error(transparent)]
-    Quorum(#[from] QuorumError),
-    #[error(transparent)]
-    Defeat(#[from] Defeat),
-    #[error("ERR the candidate has server id {theirs}, and this group {own}")]
-    OtherGroup { theirs: u32, own: u32 },
-}
+pub(crate) use tandem_link::role::PromotionError;
 
-/// Promises a term to another instance, and gives up the role of primary for it.
+/// Promises a term to another instance, and gives up the role of primary for it. `theirs` is its server id.
 pub(crate) async fn cast_ballot(
     server: &Arc<Server>,
     term: Term,
     candidate: &str,
-    server_id: u32,
+    theirs: u32,
 ) -> Result<Ballot, PromotionError> {
-    let (theirs, own) = (server_id, server.instance.meta().server_id);
+    let own = server.instance.meta().server_id;
     if theirs != own && theirs != 0 && own != 0 {
         return Err(PromotionError::OtherGroup { theirs, own });
     }
@@ -50,31 +37,17 @@ async fn seal(
     term: Term,
     candidate: &str,
 ) -> Result<(Ballot, Option<Leaving>), PromotionError> {
-    let instance = &server.instance;
-    let meta = instance.meta();
-    if term.epoch < meta.epoch {
-        let (asked, seen) = (term.epoch, meta.epoch);
-        return Err(RoleError::Stale { asked, seen }.into());
-    }
-    instance.quorum.check_seal(term, candidate)?;
+    let instance = &*server.instance;
+    let promise = instance.role.check_seal(instance, term, candidate)?;
     let mut leaving = None;
-    if meta.role == StoredRole::Writer {
+    if promise.needs_step_down() {
         leaving = Some(step_down(server).await);
     }
-    block_in_place(|| {
-        if meta.role == StoredRole::Writer && candidate != meta.instance_id {
-            let stored = instance.stop_writing(|meta| meta.role = StoredRole::Waiting);
-            stored.map_err(RoleError::Persist)?;
-        }
-        let (store, is_complete) = (&instance.store, instance.not_eligible().is_none());
-        let ballot = instance
-            .quorum
-            .seal(store, (term, candidate), is_complete, uptime_ms())?;
-        let run = server
-            .links()
-            .map_or(0, |links| links.shared.endpoint.run());
-        Ok((Ballot { run, ..ballot }, leaving))
-    })
+    let ballot = block_in_place(|| instance.role.seal(instance, promise, uptime_ms()))?;
+    let run = server
+        .links()
+        .map_or(0, |links| links.shared.endpoint.run());
+    Ok((Ballot { run, ..ballot }, leaving))
 }
 
 /// Asks another instance for its ballot.
@@ -92,14 +65,20 @@ async fn ask(server: &Server, target: &Target, term: Term) -> Answer {
         Duration::from_millis(BALLOT_TIMEOUT_MS),
     )
     .await;
-    let reply = reply.map_err(|error| {
-        tracing::info!(error = &error as &dyn std::error::Error, "no ballot");
-        error.refusal().map(str::to_owned)
-    })?;
+    let reply = match reply {
+        Ok(reply) => reply,
+        Err(error) => {
+            tracing::info!(error = &error as &dyn std::error::Error, "no ballot");
+            return error
+                .refusal()
+                .cloned()
+                .map_or(Answer::Silent, Answer::from);
+        }
+    };
     let ballot = reply
         .as_bytes()
         .and_then(|json| serde_json::from_slice(json).ok());
-    ballot.ok_or(None)
+    ballot.map_or(Answer::Silent, Answer::Granted)
 }
 
 /// Makes this instance the leader. It accepts commands once a majority follows it. Returns the number of records that
@@ -111,24 +90,24 @@ pub(crate) async fn promote(
     nomination: Nomination<Target>,
     timeout: Duration,
 ) -> Result<u64, PromotionError> {
-    let (instance, quorum) = (&server.instance, &server.instance.quorum);
-    if quorum
-        .leading()
-        .is_some_and(|term| term.epoch == nomination.epoch)
-    {
+    let instance = &*server.instance;
+    let role = &instance.role;
+    let Some((mut candidacy, mut action)) = role.stand(instance, nomination)? else {
         return Ok(0);
-    }
-    instance.check_promotion(nomination.epoch)?;
+    };
     let own_id = instance.meta().instance_id;
-    let (mut candidacy, mut action) = Candidacy::begin(quorum, &own_id, nomination)?;
-    let (term, mut records, mut _leaving) = (candidacy.term(), 0, None);
+    let term = candidacy.term();
+    let mut records = 0;
+    // The clients of a primary that stands again wait until the promotion has ended.
+    let mut _leaving = None;
     let (sender, mut arrived) = mpsc::unbounded_channel();
     let voters = loop {
         let mut answers = Vec::new();
         let event = match action {
             Action::Ask(targets) => {
                 for target in targets {
-                    let (server, sender) = (Arc::clone(server), sender.clone());
+                    let server = Arc::clone(server);
+                    let sender = sender.clone();
                     tokio::spawn(async move {
                         let answer = ask(&server, &target, term).await;
                         drop(sender.send((target, answer)));
@@ -163,9 +142,9 @@ pub(crate) async fn promote(
             answers.extend(std::iter::from_fn(|| arrived.try_recv().ok()));
             Event::Answers(answers)
         });
-        action = candidacy.step(quorum, event, uptime_ms())?;
+        action = candidacy.step(&instance.quorum, event, uptime_ms())?;
     };
-    block_in_place(|| instance.become_leader(term, voters))?;
+    block_in_place(|| role.become_leader(instance, term, voters, random_u64(), uptime_ms()))?;
     links.close_replicas("the primary has changed");
     tracing::info!(%term, records, "promoted, waiting for a majority");
     server.spawn(open_when_established(Arc::clone(server), term));
@@ -173,7 +152,8 @@ pub(crate) async fn promote(
 }
 
 async fn open_when_established(server: Arc<Server>, term: Term) {
-    let (instance, quorum) = (&server.instance, &server.instance.quorum);
+    let instance = &server.instance;
+    let quorum = &instance.quorum;
     let is_decided = || quorum.is_established() || quorum.leading() != Some(term);
     instance.logs.readable.until(is_decided).await;
     // The changes of users that waited in the previous term are committed now.
@@ -181,7 +161,7 @@ async fn open_when_established(server: Arc<Server>, term: Term) {
         let error = &error as &dyn std::error::Error;
         tracing::warn!(error, "failed to load users");
     }
-    if block_in_place(|| instance.begin_origin_as_leader(term)) {
+    if block_in_place(|| instance.role.open(&**instance, term)) {
         tracing::info!(%term, "a majority follows, accepting writes");
         server.wake_workers();
     }

@@ -24,8 +24,9 @@ impl Drop for Leaving {
 
 /// Stops writing and leading. The stored role does not change.
 pub(crate) async fn step_down(server: &Arc<Server>) -> Leaving {
-    let instance = &server.instance;
-    let (quorum, store) = (&instance.quorum, &instance.store);
+    let instance = &*server.instance;
+    let quorum = &instance.quorum;
+    let store = &instance.store;
     let mut progress = StepDown::begin(instance.routing.is_open() && instance.is_writable());
     instance.routing.set_leaving(true);
     let mut leaving = Leaving(Arc::clone(server), None);
@@ -41,7 +42,7 @@ pub(crate) async fn step_down(server: &Arc<Server>) -> Leaving {
             Departure::StopWriting => {
                 leaving.1 = Some(PauseGuard::new(Arc::clone(server), Paused::Data));
                 finish_turns(server);
-                block_in_place(|| instance.end_origin());
+                block_in_place(|| instance.role.stop_writing(instance));
             }
             Departure::Answer => finish_turns(server),
             Departure::Resign => {

@@ -100,7 +100,9 @@ impl Host for Applier {
     }
 
     fn stop_writing(&self) -> io::Result<()> {
-        self.shared.instance.stop_writing(|_| {})
+        let instance = &*self.shared.instance;
+        // The role stays, for `adopt_source` to resume.
+        instance.role.reassign(instance, |_, _| {})
     }
 
     fn adopt_source(&self) -> Result<(), String> {

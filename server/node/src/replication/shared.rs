@@ -247,10 +247,7 @@ impl Shared {
     }
 
     fn give_up_role(&self) {
-        if let Err(error) = self
-            .instance
-            .stop_writing(|meta| meta.role = crate::instance::identity::StoredRole::Waiting)
-        {
+        if let Err(error) = self.instance.demote(None) {
             tracing::error!(
                 error = &error as &dyn std::error::Error,
                 "role not persisted"

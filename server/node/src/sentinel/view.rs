@@ -3,7 +3,7 @@
 //! An instance names a master only if that master has just answered it, and no answer knows of a successor. What it has
 //! stored or was told may be older than a failover, so one that is cut off or has just started names none.
 
-use crate::instance::boot::known_epoch;
+use tandem_link::role::known_epoch;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Address, Side};
 
