@@ -2,7 +2,6 @@
 
 use crate::call::Command;
 use crate::dial::address;
-use crate::identity::Role;
 use crate::instance::{Held, Instance, Obstacle};
 use crate::world::World;
 use tandem_hub::Change;
@@ -75,7 +74,7 @@ impl World {
     /// Promotes an instance above all epochs of its group.
     fn promote_by_hand(&mut self, at: usize) -> bool {
         let mates = self.group(self.instances[at].group);
-        let epochs = mates.map(|mate| self.instances[mate].identity.epoch);
+        let epochs = mates.map(|mate| self.instances[mate].identity.epoch());
         self.become_writer(at, epochs.max().unwrap_or(0) + 1)
             .is_ok()
     }
@@ -93,7 +92,7 @@ impl World {
         let source = self.instances[at].dials.keys().next().copied();
         if source.is_some_and(|source| self.request_resync(at, source, FullMode::Overwrite).is_ok())
         {
-            self.ledger.excuse(self.instances[at].identity.server_id);
+            self.ledger.excuse(self.instances[at].identity.server_id());
             self.report.overwrites += 1;
             self.say(|| format!("{at} discards its data"));
         }
@@ -124,12 +123,12 @@ impl World {
         }
         if at == master {
             let mut mates = self.group(own.group).map(|mate| &self.instances[mate]);
-            let is_outdated = mates.any(|mate| mate.identity.epoch > own.identity.epoch);
+            let is_outdated = mates.any(|mate| mate.identity.epoch() > own.identity.epoch());
             if !own.identity.is_writer() || is_outdated {
                 self.promote_by_hand(at);
             }
-        } else if theirs.own().is_some() && own.identity.role != Role::Replica(master) {
-            let (epoch, primary) = (theirs.identity.epoch, master);
+        } else if theirs.own().is_some() && !own.identity.follows(master) {
+            let (epoch, primary) = (theirs.identity.epoch(), master);
             self.call((master, at), vec![Command::Follow { epoch, primary }], 0);
         }
     }
@@ -145,7 +144,7 @@ impl World {
         all[at].iter().any(|(key, row)| {
             let rows = || all.iter().filter_map(|held| held.get(key));
             let is_nowhere = |&(_, last): &(u64, u64)| !rows().any(|row| row.covers(last));
-            key.1.server_id == instance.identity.server_id && row.holes.iter().any(is_nowhere)
+            key.1.server_id == instance.identity.server_id() && row.holes.iter().any(is_nowhere)
         })
     }
 
@@ -164,7 +163,7 @@ impl World {
     /// Replaces the volume of an instance. The writes of its group may be lost.
     fn rebuild(&mut self, at: usize) {
         self.stop(at, Crash::Process);
-        self.ledger.excuse(self.instances[at].identity.server_id);
+        self.ledger.excuse(self.instances[at].identity.server_id());
         self.instances[at].replace_volume();
         self.report.rebuilds += 1;
         let name = self.name(at);

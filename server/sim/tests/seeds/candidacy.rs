@@ -2,6 +2,7 @@
 
 use crate::call::{CallId, Nomination};
 use tandem_link::quorum::{Action, Answer, Candidacy};
+use tandem_link::role::PromotionError;
 
 #[derive(Debug)]
 pub(crate) struct Promotion {
@@ -17,5 +18,5 @@ pub(crate) struct Promotion {
     /// The answers that the candidacy has not got yet.
     pub(crate) answers: Vec<(usize, Answer)>,
     /// The result, until the command takes it.
-    pub(crate) done: Option<Result<(), String>>,
+    pub(crate) done: Option<Result<(), PromotionError>>,
 }

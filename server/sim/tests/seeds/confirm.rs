@@ -3,8 +3,8 @@
 use crate::call::{Command, Reply};
 use crate::front::Check;
 use crate::world::World;
+use tandem_link::role::known_epoch;
 use tandem_link::tenure::Finding;
-use tandem_proto::status::InstanceStatus;
 
 impl World {
     /// Whether an operator probes an instance, and could replace it.
@@ -22,12 +22,12 @@ impl World {
         if let Some(check) = front.check.take() {
             return self.continue_check(at, check);
         }
-        let is_due = is_watched && front.tenure.is_check_due(uptime_ms);
+        let is_due = is_watched && front.tenure.get_mut().is_check_due(uptime_ms);
         let is_wanted = std::mem::take(&mut front.wants_check);
         let Some(life) = own.filter(|_| is_due || is_wanted) else {
             return;
         };
-        let timeout_ms = front.tenure.check_timeout_ms();
+        let timeout_ms = front.tenure.get_mut().check_timeout_ms();
         let known = self.known_to(at).into_iter();
         let calls = known.map(|to| self.call((at, to), vec![Command::Status], timeout_ms));
         let check = Check {
@@ -59,16 +59,22 @@ impl World {
             if known_epoch(&status, life.server_id) > life.epoch {
                 check.is_confirmed = false;
                 if is_same_life {
-                    front.tenure.checked(check.asked_ms, Finding::Replaced);
+                    front
+                        .tenure
+                        .get_mut()
+                        .checked(check.asked_ms, Finding::Replaced);
                 }
             } else if status.server_id != life.server_id {
-                front.tenure.contact(uptime_ms);
+                front.tenure.get_mut().contact(uptime_ms);
             }
         }
         if !check.calls.is_empty() {
             front.check = Some(check);
         } else if check.is_confirmed && is_same_life {
-            front.tenure.checked(check.asked_ms, Finding::Confirmed);
+            front
+                .tenure
+                .get_mut()
+                .checked(check.asked_ms, Finding::Confirmed);
         }
     }
 
@@ -80,12 +86,4 @@ impl World {
         let siblings = siblings.map(|(sibling, _)| sibling);
         siblings.chain(identity.peers.keys().copied()).collect()
     }
-}
-
-/// Returns the highest epoch of a group that a status shows.
-pub(crate) fn known_epoch(status: &InstanceStatus, server_id: u32) -> u64 {
-    let rows = status.databases.iter().flat_map(|one| &one.version_vector);
-    let epochs = rows.filter_map(|row| (row.server_id == server_id).then_some(row.epoch));
-    let own = (status.server_id == server_id).then_some(status.epoch);
-    epochs.chain(own).max().unwrap_or(0)
 }

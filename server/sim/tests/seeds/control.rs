@@ -2,7 +2,6 @@
 
 use crate::call::{Call, CallId, Command, Outcome, Reply, Stage};
 use crate::dial::Pull;
-use crate::identity::Role;
 use crate::instance::{Instance, holds_more};
 use crate::sabotage::Sabotage;
 use crate::world::World;
@@ -99,9 +98,9 @@ impl World {
             }
             Command::Lead(nomination) => done = ready!(self.lead(at, nomination, since_ms)),
             Command::Seal(term, candidate) => {
-                let ballot = ready!(self.seal(at, (*term, candidate.as_str()), since_ms));
+                let ballot = ready!(self.seal(at, *term, candidate, since_ms));
                 self.adjust_dials(at);
-                return Poll::Ready(ballot.map(Reply::Ballot));
+                return Poll::Ready(ballot.map(Reply::Ballot).map_err(|error| error.to_string()));
             }
             Command::Voters(epoch, voters) => {
                 let (quorum, store) = (instance.quorum(), instance.store());
@@ -112,7 +111,7 @@ impl World {
                 if instance.quorum().leading().is_some() {
                     ready!(self.step_down(at, since_ms));
                 }
-                self.instances[at].give_up_role(*epoch, Role::Waiting);
+                self.instances[at].demote(Some(*epoch));
             }
             Command::Follow { epoch, primary } => done = self.follow(at, *epoch, *primary),
             Command::Peers(peers) => {
@@ -135,7 +134,7 @@ impl World {
             }
             Command::Resync { source, mode } => done = self.request_resync(at, *source, *mode),
             Command::Probe(hang_ms) => {
-                instance.front.tenure.probed(*hang_ms, uptime_ms);
+                instance.front.tenure.get_mut().probed(*hang_ms, uptime_ms);
                 return self.execute(at, &Command::Status, since_ms);
             }
             Command::Mend => {
@@ -199,23 +198,17 @@ impl World {
 
     fn follow(&mut self, at: usize, epoch: u64, primary: usize) -> Result<(), String> {
         let instance = &mut self.instances[at];
-        if epoch
-            < instance
-                .identity
-                .epoch
-                .max(instance.quorum().promised().epoch)
-        {
-            return Err(format!("STALE epoch {epoch}"));
-        }
+        let followed = instance.role.follow(&*instance, epoch, |()| {});
+        followed.map_err(|error| error.to_string())?;
+        instance.identity.primary = primary;
+        instance.identity.peers.clear();
         // A former leader is about to discard records, and its process should sometimes die in the middle of that.
-        let has_led = instance.is_voter() && instance.identity.writer_epoch > 0;
+        let has_led = instance.is_voter() && instance.identity.writer_epoch() > 0;
         if has_led && !self.is_healing && self.random.in_thousand(self.settings.death * 50) {
             instance
                 .disk
                 .die_after(Some(1 + self.random.below(12) as u32));
         }
-        instance.give_up_role(epoch, Role::Replica(primary));
-        instance.identity.peers.clear();
         Ok(())
     }
 
@@ -254,28 +247,24 @@ impl World {
 
     /// Makes an instance a writer under an epoch that no other instance has used.
     pub(crate) fn become_writer(&mut self, at: usize, epoch: u64) -> Result<(), String> {
+        self.instances[at].reuses_origin = self.sabotage == Sabotage::SameOrigin;
         let instance = &self.instances[at];
-        if instance.is_voter() && epoch <= instance.quorum().promised().epoch {
-            return Err(format!("STALE epoch {epoch}"));
+        let before = instance.identity.appointment.get();
+        let incarnation = || {
+            if instance.keeps_origin() {
+                before.incarnation.wrapping_add(1)
+            } else {
+                self.random.bits()
+            }
+        };
+        let promoted = instance.role.become_writer(instance, epoch, incarnation);
+        if instance.identity.appointment.get() != before {
+            self.report.promotions += u64::from(epoch > 1 && before.writer_epoch != epoch);
+            if let Some(chronicle) = self.witness.groups.get_mut(&instance.group) {
+                chronicle.reigns.clear();
+            }
         }
-        let is_own = instance.identity.writer_epoch == epoch;
-        if is_own && instance.own().is_some() && instance.obstacle().is_none() {
-            return Ok(());
-        }
-        instance.shards.set_async(true);
-        instance.check_promotion(epoch)?;
-        self.report.promotions += u64::from(epoch > 1 && !is_own);
-        let same = self.sabotage == Sabotage::SameOrigin;
-        let instance = &mut self.instances[at];
-        let is_new = !same || instance.identity.lives.is_empty();
-        instance.store_promotion(epoch, is_new.then(|| self.random.bits()));
-        instance.begin_writing();
-        if let Some(chronicle) = self.witness.groups.get_mut(&instance.group) {
-            chronicle.reigns.clear();
-        }
-        let left = instance.quorum().leave(instance.store());
-        let left = left.inspect_err(|_| instance.stop_writing());
-        left.map_err(|error| error.to_string())
+        promoted.map(drop).map_err(|error| error.to_string())
     }
 
     /// Asks for a full resync over an existing link.
@@ -306,7 +295,7 @@ impl World {
                     return Poll::Ready(Err("TRYAGAIN its last writes are missing".to_owned()));
                 }
                 if self.instances[peer].own().is_some() {
-                    self.instances[peer].give_up_role(0, Role::Waiting);
+                    self.instances[peer].demote(None);
                 }
                 let (own, theirs) = (&self.instances[at], &self.instances[peer]);
                 if !own.refuses(theirs) && holds_more(&theirs.held(), &own.held()) {

@@ -3,11 +3,11 @@
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::handshake::{CLOSED, LinkEnd};
-use crate::identity::Role;
 use crate::link::Link;
 use crate::world::World;
 use std::collections::BTreeSet;
 use tandem_link::receiver::Switched;
+use tandem_link::role::StoredRole;
 use tandem_link::{FullMode, RefuseCode};
 use tandem_proto::status::{LinkKind, LinkState};
 
@@ -19,12 +19,12 @@ impl World {
     pub(crate) fn adjust_dials(&mut self, at: usize) {
         let instance = &mut self.instances[at];
         let identity = &instance.identity;
-        let incarnation = identity.lives.last().map_or(0, |life| life.incarnation);
+        let incarnation = identity.latest_life().map_or(0, |life| life.incarnation);
         let under = (incarnation, instance.endpoint.run());
-        let (kind, sources) = match identity.role {
-            Role::Writer => (LinkKind::Peer, identity.peers.keys().copied().collect()),
-            Role::Replica(primary) => (LinkKind::Replica, vec![primary]),
-            Role::Waiting => (LinkKind::Replica, Vec::new()),
+        let (kind, sources) = match identity.role() {
+            StoredRole::Writer => (LinkKind::Peer, identity.peers.keys().copied().collect()),
+            StoredRole::Replica => (LinkKind::Replica, vec![identity.primary]),
+            StoredRole::Waiting => (LinkKind::Replica, Vec::new()),
         };
         let mut ended = std::mem::take(&mut instance.dials);
         for source in sources {

@@ -1,6 +1,7 @@
 //! The state of a process that decides whether it runs a client's write. `Routing` and `Tenure` are the server's own.
 
 use crate::call::CallId;
+use std::cell::RefCell;
 use tandem_link::routing::Routing;
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
@@ -20,7 +21,7 @@ pub(crate) struct Check {
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) routing: Routing,
-    pub(crate) tenure: Tenure,
+    pub(crate) tenure: RefCell<Tenure>,
     pub(crate) check: Option<Check>,
     /// Whether a write waits for a check.
     pub(crate) wants_check: bool,
@@ -41,7 +42,7 @@ impl Front {
     pub(crate) fn new(instance_id: &str, stored: Option<Route>, now_ms: u64) -> Self {
         Self {
             routing: Routing::resume(instance_id.to_owned(), stored),
-            tenure: Tenure::default(),
+            tenure: RefCell::default(),
             check: None,
             wants_check: false,
             turn_ms: now_ms,

@@ -32,7 +32,8 @@ impl World {
             .or_default()
             .reigns;
         let former = reigns.values().next_back().map(|reign| reign.origin);
-        let is_other = former.is_some_and(|former| !instance.identity.lives.contains(&former));
+        let is_other =
+            former.is_some_and(|former| !instance.identity.lives.borrow().contains(&former));
         self.report.failovers += u64::from(is_other);
         self.report.resumptions += u64::from(term.round > 0);
         reigns.insert(term, Reign { origin, inherited });
@@ -69,7 +70,7 @@ impl World {
         let chronicle = self.witness.groups.get(&instance.group);
         let missed = chronicle.filter(|_| is_current);
         let is_logged = |origin: Origin| {
-            origin.server_id == instance.identity.server_id || !self.witness.merged.contains(&at)
+            origin.server_id == instance.identity.server_id() || !self.witness.merged.contains(&at)
         };
         let reply = Withheld {
             barrier: barrier.clone(),

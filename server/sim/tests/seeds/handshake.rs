@@ -92,10 +92,10 @@ pub(crate) fn answer(
     let store = running(source)?.store;
     let welcome = Welcome {
         cluster_id: hello.cluster_id.clone(),
-        server_id: source.identity.server_id,
+        server_id: source.identity.server_id(),
         instance_id: source.name.clone(),
         run: source.endpoint.run(),
-        epoch: source.identity.epoch,
+        epoch: source.identity.epoch(),
         port: 0,
         databases: Vec::new(),
         lead: source.quorum().lead_of(source.own().map(|own| own.epoch)),
@@ -117,9 +117,9 @@ pub(crate) fn answer(
     let local = Local {
         cluster_id: "world",
         cluster_agreed: true,
-        server_id: source.identity.server_id,
+        server_id: source.identity.server_id(),
         instance_id: &source.name,
-        epoch: source.identity.epoch,
+        epoch: source.identity.epoch(),
         peers: &peers,
         members: &source.identity.members,
     };

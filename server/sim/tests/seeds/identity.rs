@@ -1,28 +1,18 @@
 //! Durable state of an instance other than its databases, as in `instance.json`.
 
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_link::role::{Appointment, StoredRole};
 use tandem_merge::Origin;
 use tandem_proto::status::Route;
 
-/// The stored role.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) enum Role {
-    #[default]
-    Waiting,
-    Writer,
-    /// Follows the instance with this index.
-    Replica(usize),
-}
-
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
-    pub(crate) server_id: u32,
-    /// Highest epoch of the group that was seen.
-    pub(crate) epoch: u64,
-    pub(crate) writer_epoch: u64,
+    pub(crate) appointment: Cell<Appointment>,
     /// All origins of this instance, the latest one last.
-    pub(crate) lives: Vec<Origin>,
-    pub(crate) role: Role,
+    pub(crate) lives: RefCell<Vec<Origin>>,
+    /// Index of the instance that it follows as a replica.
+    pub(crate) primary: usize,
     /// Server ids of the peers, by instance.
     pub(crate) peers: BTreeMap<usize, u32>,
     pub(crate) members: Vec<u32>,
@@ -32,8 +22,38 @@ pub(crate) struct Identity {
 }
 
 impl Identity {
+    pub(crate) fn new(server_id: u32) -> Self {
+        let mut identity = Self::default();
+        identity.appointment.get_mut().server_id = server_id;
+        identity
+    }
+
+    pub(crate) fn server_id(&self) -> u32 {
+        self.appointment.get().server_id
+    }
+
+    pub(crate) fn epoch(&self) -> u64 {
+        self.appointment.get().epoch
+    }
+
+    pub(crate) fn writer_epoch(&self) -> u64 {
+        self.appointment.get().writer_epoch
+    }
+
+    pub(crate) fn role(&self) -> StoredRole {
+        self.appointment.get().role
+    }
+
     pub(crate) fn is_writer(&self) -> bool {
-        self.role == Role::Writer
+        self.role() == StoredRole::Writer
+    }
+
+    pub(crate) fn follows(&self, primary: usize) -> bool {
+        self.role() == StoredRole::Replica && self.primary == primary
+    }
+
+    pub(crate) fn latest_life(&self) -> Option<Origin> {
+        self.lives.borrow().last().copied()
     }
 
     pub(crate) fn is_replaceable(&self) -> bool {
@@ -47,7 +67,7 @@ impl Identity {
     /// Assumes that its peers are the members of the data set, unless the members were configured.
     pub(crate) fn assume_members(&mut self, other: u32) {
         if self.members.is_empty() {
-            let ids = self.peer_ids().into_iter().chain([self.server_id, other]);
+            let ids = self.peer_ids().into_iter().chain([self.server_id(), other]);
             self.members = ids.collect::<BTreeSet<_>>().into_iter().collect();
         }
     }

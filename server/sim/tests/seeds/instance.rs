@@ -4,19 +4,18 @@ use crate::candidacy::Promotion;
 use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::front::Front;
-use crate::identity::{Identity, Role, server_id};
-use std::cell::Cell;
+use crate::identity::{Identity, server_id};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, StandingFile, StepDown};
+use tandem_link::role::{RoleMachine, StoredRole};
 use tandem_link::shards::Shards;
 use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable, Rule};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
-use tandem_proto::status::quorum::{Term, Voters};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -88,7 +87,9 @@ pub(crate) struct Instance {
     pub(crate) endpoint: Arc<Endpoint>,
     pub(crate) shards: Shards,
     pub(crate) front: Front,
-    is_writing: Cell<bool>,
+    pub(crate) role: RoleMachine,
+    /// Injects the bug of `Sabotage::SameOrigin`.
+    pub(crate) reuses_origin: bool,
     /// The reservations on disk.
     pub(crate) saved_reservations: Vec<u8>,
     /// How far the wall clock is ahead of the true time.
@@ -107,8 +108,6 @@ pub(crate) struct Instance {
     pub(crate) candidacy: Option<Promotion>,
     /// Its step-downs, by the time at which they began.
     pub(crate) step_downs: BTreeMap<u64, StepDown>,
-    /// The term that it leads, until a majority follows it.
-    pub(crate) awaited_term: Option<Term>,
     /// Time of its next attempt to resume as a leader.
     pub(crate) resumes_ms: u64,
     /// Number of times that its machine has lost power.
@@ -136,8 +135,6 @@ pub(crate) struct Instance {
 const ROOT: &str = "data";
 /// Exists with a 1 in it while a full resync is unfinished.
 const UNFINISHED: &str = "data/unfinished";
-/// Written by a new leader, so that it can fail between `quorum.json` and its identity.
-const IDENTITY: &str = "data/identity";
 /// The default of `quorum-timeout`.
 pub(crate) const QUORUM_TIMEOUT_MS: u64 = 3_000;
 
@@ -145,18 +142,16 @@ impl Instance {
     pub(crate) fn new(name: String, group: usize, layout: Layout, skew_ms: i64) -> Self {
         Self {
             front: Front::new(&name, None, 0),
+            role: RoleMachine::new(name.clone(), StoredRole::Waiting, Arc::default()),
             name,
             group,
-            identity: Identity {
-                server_id: server_id(layout.shard, group),
-                ..Identity::default()
-            },
+            identity: Identity::new(server_id(layout.shard, group)),
             disk: SimDisk::default(),
             engine: Engine::memory(),
             layout,
             store: None,
             endpoint: Arc::new(Endpoint::new(0, ReservationTable::default(), 1)),
-            is_writing: Cell::new(false),
+            reuses_origin: false,
             saved_reservations: Vec::new(),
             skew_ms,
             clock: None,
@@ -167,7 +162,6 @@ impl Instance {
             shards: Shards::default(),
             step_downs: BTreeMap::new(),
             candidacy: None,
-            awaited_term: None,
             resumes_ms: 0,
             boots: 0,
             thawed_ms: 0,
@@ -253,13 +247,14 @@ impl Instance {
         };
         let store = opened.map_err(|error| failed("recovery", &error))?;
         let file = StandingFile::new(Arc::new(self.disk.clone()), Path::new(ROOT));
-        let ids = (self.name.clone(), self.boots.to_string());
-        let quorum = Quorum::open(file, &store, ids, self.clocks(now_ms).uptime_ms);
+        let boot_id = self.boots.to_string();
+        let uptime_ms = self.clocks(now_ms).uptime_ms;
+        let quorum = Quorum::open(file, &store, self.name.clone(), boot_id, uptime_ms);
         let quorum = quorum.map_err(|error| failed("recovery", &error))?;
         let quorum = quorum.without(self.layout.omitted);
         let applied = quorum.set_durable(self.layout.is_durable);
         applied.map_err(|error| failed("recovery", &error))?;
-        let own = self.identity.server_id;
+        let own = self.identity.server_id();
         let latest = |database: &Arc<Database>| {
             let commit = database.commit();
             commit.history.latest_stamp(|group| group == own)
@@ -280,6 +275,7 @@ impl Instance {
         self.endpoint =
             Arc::new(Endpoint::new(run, reservations, permits).with_quorum(quorum.into()));
         self.store = Some(Arc::new(store));
+        self.boot_as(self.identity.role());
         let partitions = self.layout.shard.map_or(0, |_| count);
         self.shards = Shards::new(partitions, None).without(self.layout.omitted);
         self.refresh()?;
@@ -290,16 +286,25 @@ impl Instance {
         Ok(reports)
     }
 
+    /// Forgets all of the role that is not stored, and begins with this one.
+    pub(crate) fn boot_as(&mut self, stored: StoredRole) {
+        self.identity.appointment.get_mut().role = stored;
+        let quorum = Arc::clone(&self.endpoint.quorum);
+        self.role = RoleMachine::new(self.name.clone(), stored, quorum);
+    }
+
     /// Ends the process, and the machine with it if power is lost.
     pub(crate) fn stop(&mut self, how: Crash, random: &mut Random) {
         self.endpoint.paused.close();
-        (self.store, self.pause) = (None, None);
+        self.store = None;
+        self.pause = None;
         self.dials.clear();
         self.pulls.clear();
         self.ahead.clear();
         self.step_downs.clear();
-        (self.candidacy, self.awaited_term) = (None, None);
-        self.stop_writing();
+        self.candidacy = None;
+        self.role.shut_down();
+        self.boot_as(self.identity.role());
         if how != Crash::Process {
             self.boots += 1;
             self.clock = None;
@@ -340,66 +345,11 @@ impl Instance {
         matches!(self.pause, Some((Pause::Process | Pause::Machine, _)))
     }
 
-    /// Checks that the data is complete, and that no other instance has used this epoch or a later one.
-    pub(crate) fn check_promotion(&self, epoch: u64) -> Result<(), String> {
-        let identity = &self.identity;
-        if let Some(obstacle) = self.obstacle() {
-            return Err(format!("NOTELIGIBLE {obstacle:?}"));
-        }
-        self.refresh().map_err(|error| error.to_string())?;
-        if epoch < identity.epoch || (epoch == identity.epoch && identity.writer_epoch != epoch) {
-            return Err(format!("STALE epoch {epoch}"));
-        }
-        Ok(())
-    }
-
-    /// Takes the role of a writer with a new origin. No `incarnation` injects the bug of reusing the old one.
-    pub(crate) fn store_promotion(&mut self, epoch: u64, incarnation: Option<u64>) {
-        let identity = &mut self.identity;
-        (identity.epoch, identity.writer_epoch) = (epoch, epoch);
-        identity.role = Role::Writer;
-        let server_id = identity.server_id;
-        identity.lives.extend(incarnation.map(|incarnation| Origin {
-            server_id,
-            epoch,
-            incarnation,
-        }));
-    }
-
-    /// Accepts writes under its latest origin.
-    pub(crate) fn begin_writing(&mut self) {
-        if let Some((store, life)) = self.store.as_ref().zip(self.identity.lives.last()) {
-            store.begin_origin(*life);
-            self.is_writing.set(true);
-            self.front.tenure.promoted();
-        }
-    }
-
-    /// Becomes the leader of a quorum. It writes once a majority follows it.
-    pub(crate) fn become_leader(
-        &mut self,
-        (term, voters): (Term, Voters),
-        incarnation: u64,
-        uptime_ms: u64,
-    ) -> Result<(), String> {
-        self.shards.set_async(false);
-        self.check_promotion(term.epoch)?;
-        let led = self.quorum().lead(self.store(), (term, voters), uptime_ms);
-        led.map_err(|error| error.to_string())?;
-        if let Err(error) = self.disk.replace(Path::new(IDENTITY), &[]) {
-            self.quorum().resign();
-            return Err(error.to_string());
-        }
-        self.store_promotion(term.epoch, Some(incarnation));
-        self.awaited_term = Some(term);
-        Ok(())
-    }
-
     /// Applies the stored map and marks of a shard.
     pub(crate) fn refresh(&self) -> Result<(), StoreError> {
         // The map does not expire, so the time does not matter.
         self.shards
-            .refresh(self.store(), self.quorum(), self.identity.server_id, 0)
+            .refresh(self.store(), self.quorum(), self.identity.server_id(), 0)
     }
 
     pub(crate) fn quorum(&self) -> &Quorum {
@@ -413,7 +363,7 @@ impl Instance {
 
     /// Whether it has promised a term.
     pub(crate) fn is_voter(&self) -> bool {
-        self.quorum().promised() > Term::default()
+        self.quorum().has_promised()
     }
 
     /// Whether it cannot vouch for the writes that it has acknowledged.
@@ -425,41 +375,21 @@ impl Instance {
 
     /// Returns whether new commands run.
     pub(crate) fn gate(&self, now_ms: u64) -> Gate {
-        if !self.quorum().is_member() || !self.identity.is_writer() {
-            return Gate::Open;
-        }
-        let (is_writable, uptime_ms) = (self.own().is_some(), self.clocks(now_ms).uptime_ms);
-        self.quorum()
-            .gate(is_writable, uptime_ms, QUORUM_TIMEOUT_MS)
+        self.role
+            .gate(self.clocks(now_ms).uptime_ms, QUORUM_TIMEOUT_MS)
     }
 
     pub(crate) fn passage(&self, barrier: &Barrier) -> Passage {
         barrier.passage(self.quorum(), self.store())
     }
 
-    /// Stops writing, and takes another role.
-    pub(crate) fn give_up_role(&mut self, epoch: u64, role: Role) {
-        self.identity.epoch = self.identity.epoch.max(epoch);
-        self.identity.role = role;
-        self.stop_writing();
-    }
-
-    pub(crate) fn stop_writing(&self) {
-        self.quorum().resign();
-        self.end_origin();
-    }
-
-    pub(crate) fn end_origin(&self) {
-        self.is_writing.set(false);
-        if let Some(store) = &self.store {
-            store.end_origin();
-        }
-    }
-
     /// Returns the origin under which the instance currently writes.
     pub(crate) fn own(&self) -> Option<Origin> {
-        let latest = self.identity.lives.last().copied();
-        latest.filter(|_| self.is_writing.get())
+        if self.role.is_writable() {
+            self.identity.latest_life()
+        } else {
+            None
+        }
     }
 
     /// Whether an instance id is that of its volume, or of one that this has replaced.
@@ -473,7 +403,7 @@ impl Instance {
             let history = database.commit().history.clone();
             let held = [(database.number, &history.origins, &history.vv)];
             let reservations = &self.endpoint.reservations;
-            let checked = reservations.check_removed(other.identity.server_id, held);
+            let checked = reservations.check_removed(other.identity.server_id(), held);
             checked.is_err()
         })
     }
@@ -537,8 +467,7 @@ impl Host for Running<'_> {
     }
 
     fn stop_writing(&self) -> io::Result<()> {
-        self.instance.stop_writing();
-        Ok(())
+        self.instance.role.reassign(self.instance, |_, ()| {})
     }
 
     /// `World::supervise` makes it a writer again.

@@ -4,7 +4,6 @@
 use crate::dial::address;
 use crate::failure::Failure;
 use crate::handshake::{LinkEnd, answer, running};
-use crate::identity::Role;
 use crate::instance::Instance;
 use crate::sabotage::Sabotage;
 use crate::settings::Settings;
@@ -152,11 +151,11 @@ impl Link {
             kind,
             cluster_id: "world".to_owned(),
             cluster_agreed: true,
-            server_id: instance.identity.server_id,
+            server_id: instance.identity.server_id(),
             instance_id: instance.name.clone(),
             run: instance.endpoint.run(),
             own: instance.own(),
-            epoch: instance.identity.epoch,
+            epoch: instance.identity.epoch(),
             by_hand: false,
             merges_lost_place: kind == LinkKind::Peer && merges,
             host: address(receiver).host,
@@ -285,7 +284,7 @@ impl Link {
         match answer(source, &hello, self.partition, context.sabotage)? {
             Err(refusal) => {
                 if refusal.code == RefuseCode::Superseded {
-                    source.identity.epoch = source.identity.epoch.max(hello.epoch);
+                    source.identity.appointment.get_mut().see(hello.epoch);
                 }
                 Message::Refuse(refusal).encode(&mut out);
             }
@@ -517,8 +516,8 @@ impl Link {
         let identity = &mut receiver.identity;
         if self.kind == LinkKind::Peer {
             identity.assume_members(welcome.server_id);
-        } else if identity.role == Role::Replica(self.source) {
-            identity.epoch = identity.epoch.max(welcome.epoch);
+        } else if identity.follows(self.source) {
+            identity.appointment.get_mut().see(welcome.epoch);
             identity.siblings.insert(welcome.instance_id.clone());
         }
         Ok(())

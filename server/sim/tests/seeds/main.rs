@@ -1,7 +1,7 @@
 //! The simulator: seeded worlds of instances over simulated clocks, network and disks. Everything runs step by step,
 //! so a seed always gives the same run.
 //!
-//! Store, links, quorums, moves, the planner, the hub's relay plan and the decisions about `-rw`, old requests and expiry are
+//! Store, links, roles, quorums, moves, the planner, the hub's relay plan and the decisions about `-rw`, old requests and expiry are
 //! the product's own code. The loops and sockets around them are simulated here.
 //!
 //! ```text
@@ -53,6 +53,7 @@ mod relay;
 mod removal;
 mod report;
 mod resource;
+mod role;
 mod run;
 mod sabotage;
 mod serving;

@@ -51,8 +51,8 @@ impl Member for ShardMember<'_> {
             .filter_map(Link::attached)
             .filter(|it| it.idle_ms(self.now()) <= PRESENCE_MS);
         Group {
-            server_id: identity.server_id,
-            masters: others.chain([identity.server_id]).collect(),
+            server_id: identity.server_id(),
+            masters: others.chain([identity.server_id()]).collect(),
             replicas: identity
                 .siblings
                 .iter()

@@ -1,11 +1,10 @@
 //! Starts and ends the process of an instance.
 
 use crate::checker::elements;
-use crate::confirm::known_epoch;
 use crate::failure::Failure;
-use crate::identity::Role;
 use crate::instance::Obstacle;
 use crate::world::World;
+use tandem_link::role::{Role, StoredRole, known_epoch};
 use tandem_sim::disk::Crash;
 
 impl World {
@@ -20,7 +19,7 @@ impl World {
         // The leader of a quorum needs its voters; see `tend_quorum`.
         let is_able =
             instance.obstacle().is_none() && instance.pause.is_none() && !instance.is_voter();
-        if is_able && instance.identity.is_writer() && instance.own().is_none() {
+        if is_able && instance.role.role() == Role::Suspended {
             self.resume(at);
         }
         Ok(())
@@ -29,14 +28,18 @@ impl World {
     /// Continues as a writer after a start or a repair, unless a reachable instance knows a higher epoch.
     fn resume(&mut self, at: usize) {
         let identity = &self.instances[at].identity;
-        let epoch = identity.epoch.max(1);
+        let epoch = identity.epoch().max(1);
         let asked = self.known_to(at).into_iter();
         let asked = asked.filter(|other| self.can_reach(at, *other));
-        let known = asked.map(|other| known_epoch(&self.status(other), identity.server_id));
+        let known = asked.map(|other| known_epoch(&self.status(other), identity.server_id()));
         if let Some(claimed) = known.max().filter(|claimed| *claimed > epoch) {
-            self.instances[at].give_up_role(claimed, Role::Waiting);
+            self.instances[at].demote(Some(claimed));
         } else {
-            self.instances[at].identity.writer_epoch = epoch;
+            self.instances[at]
+                .identity
+                .appointment
+                .get_mut()
+                .reclaim(epoch);
             let resumed = self.become_writer(at, epoch);
             let name = self.name(at);
             self.say(|| format!("{name} resumes epoch {epoch}: {resumed:?}"));
@@ -101,13 +104,16 @@ impl World {
         let master = self.master_of(self.instances[at].group);
         let resumes =
             self.settings.quorum.is_some_and(|it| it.resumes) && self.instances[at].is_voter();
-        let identity = &mut self.instances[at].identity;
+        let instance = &mut self.instances[at];
         match master {
             None if resumes => {}
-            None => identity.role = Role::Waiting,
-            Some(_) if identity.epoch > 0 => {}
-            Some(master) if master == at => identity.role = Role::Writer,
-            Some(master) => identity.role = Role::Replica(master),
+            None => instance.boot_as(StoredRole::Waiting),
+            Some(_) if instance.identity.epoch() > 0 => {}
+            Some(master) if master == at => instance.boot_as(StoredRole::Writer),
+            Some(master) => {
+                instance.identity.primary = master;
+                instance.boot_as(StoredRole::Replica);
+            }
         }
     }
 

@@ -1,15 +1,16 @@
-//! Carries out the actions of a [`Candidacy`] or a [`StepDown`]. Each takes at least one step of the world, so that faults fall between
+//! Carries out the actions of a `Candidacy` or a [`StepDown`]. Each takes at least one step of the world, so that faults fall between
 //! them.
 
 use crate::call::{Command, Nomination, Reply};
 use crate::candidacy::Promotion;
 use crate::control::COLLECT_MS;
 use crate::dial::Pull;
-use crate::identity::Role;
 use crate::world::World;
 use std::task::{Poll, ready};
-use tandem_link::quorum::{Action, BALLOT_TIMEOUT_MS, Candidacy, Departure, Event, StepDown};
+use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Departure, Event, StepDown};
+use tandem_link::role::{PromotionError, Resumption, Role};
 use tandem_link::routing::Phase;
+use tandem_proto::Refusal;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::{Ballot, Term};
 
@@ -24,13 +25,11 @@ impl World {
         nomination: &Nomination,
         since_ms: u64,
     ) -> Poll<Result<(), String>> {
-        let instance = &mut self.instances[at];
-        if instance.candidacy.is_none() {
-            let led = instance.quorum().leading();
-            if led.is_some_and(|term| term.epoch == nomination.epoch) {
+        if self.instances[at].candidacy.is_none() {
+            let stands = self.stand(at, nomination.clone(), Some(since_ms));
+            if !stands.map_err(|error| error.to_string())? {
                 return Poll::Ready(Ok(()));
             }
-            self.stand(at, nomination.clone(), Some(since_ms))?;
         }
         let is_finished = |it: &mut Promotion| {
             (&it.nomination, it.ordered_ms) == (nomination, Some(since_ms)) && it.done.is_some()
@@ -39,36 +38,25 @@ impl World {
         finished
             .and_then(|it| it.done)
             .map_or(Poll::Pending, Poll::Ready)
+            .map_err(|error| error.to_string())
     }
 
     /// `TANDEM QUORUM SEAL`: promises a term, and gives up the role of primary for it.
     pub(crate) fn seal(
         &mut self,
         at: usize,
-        (term, candidate): (Term, &str),
+        term: Term,
+        candidate: &str,
         since_ms: u64,
-    ) -> Poll<Result<Ballot, String>> {
-        let uptime_ms = self.uptime_ms(at);
+    ) -> Poll<Result<Ballot, PromotionError>> {
         let instance = &self.instances[at];
-        if term.epoch < instance.identity.epoch {
-            return Poll::Ready(Err(format!("STALE epoch {}", term.epoch)));
-        }
-        let checked = instance.quorum().check_seal(term, candidate);
-        checked.map_err(|error| error.to_string())?;
-        if instance.identity.is_writer() {
+        let promise = instance.role.check_seal(instance, term, candidate)?;
+        if promise.needs_step_down() {
             ready!(self.step_down(at, since_ms));
-            if candidate != self.instances[at].name {
-                self.instances[at].give_up_role(0, Role::Waiting);
-            }
         }
         let instance = &self.instances[at];
-        let (store, is_complete) = (instance.store(), instance.obstacle().is_none());
-        let quorum = instance.quorum();
-        let ballot = quorum.seal(store, (term, candidate), is_complete, uptime_ms);
-        let (ballot, run) = (
-            ballot.map_err(|error| error.to_string())?,
-            instance.endpoint.run(),
-        );
+        let ballot = instance.role.seal(instance, promise, self.uptime_ms(at))?;
+        let run = instance.endpoint.run();
         Poll::Ready(Ok(Ballot { run, ..ballot }))
     }
 
@@ -76,18 +64,17 @@ impl World {
     pub(crate) fn step_down(&mut self, at: usize, since_ms: u64) -> Poll<()> {
         let uptime_ms = self.uptime_ms(at);
         let instance = &mut self.instances[at];
-        let is_writable = instance.own().is_some();
+        let is_writable = instance.role.is_writable();
         let has_clients = is_writable && instance.front.routing.phase() == Phase::Open;
         let begun = instance.step_downs.remove(&since_ms);
         let mut progress = begun.unwrap_or_else(|| StepDown::begin(has_clients));
-        instance.awaited_term = None;
         match progress.step(instance.quorum(), instance.store(), is_writable, uptime_ms) {
             Departure::CloseClients => self.disconnect(at),
-            Departure::StopWriting => instance.end_origin(),
+            Departure::StopWriting => instance.role.stop_writing(&*instance),
             // Each step of the world sends the replies that are ready.
             Departure::Wait(_) | Departure::Answer => {}
             Departure::Resign => {
-                instance.stop_writing();
+                instance.role.suspend(&*instance);
                 return Poll::Ready(());
             }
         }
@@ -95,45 +82,42 @@ impl World {
         Poll::Pending
     }
 
-    /// Begins a promotion.
+    /// Begins a promotion, unless the instance leads that epoch already. Returns whether it did.
     fn stand(
         &mut self,
         at: usize,
         nomination: Nomination,
         ordered_ms: Option<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<bool, PromotionError> {
         let instance = &self.instances[at];
-        instance.check_promotion(nomination.epoch)?;
-        let begun = Candidacy::begin(instance.quorum(), &instance.name, nomination.clone());
-        let (candidacy, action) = begun.map_err(|error| error.to_string())?;
-        let (asked, answers, since_ms) = (Vec::new(), Vec::new(), self.now_ms);
+        let Some((candidacy, action)) = instance.role.stand(instance, nomination.clone())? else {
+            return Ok(false);
+        };
         let mut promotion = Promotion {
             nomination,
             ordered_ms,
             candidacy,
             action,
-            since_ms,
-            asked,
-            answers,
+            since_ms: self.now_ms,
+            asked: Vec::new(),
+            answers: Vec::new(),
             done: None,
         };
         self.begin_action(at, &mut promotion)?;
         self.instances[at].candidacy = Some(promotion);
-        Ok(())
+        Ok(true)
     }
 
     /// Runs the tasks of an instance in quorum mode for one step.
     pub(crate) fn tend_quorum(&mut self, at: usize) {
-        let instance = &mut self.instances[at];
+        let instance = &self.instances[at];
         if instance.store.is_none() || instance.pause.is_some() {
             return;
         }
         instance.quorum().count_synced(instance.store());
-        if instance.quorum().is_established()
-            && let Some(term) = instance.awaited_term.take()
-            && instance.quorum().leading() == Some(term)
+        if let Role::Elected(term) = instance.role.role()
+            && instance.role.open(instance, term)
         {
-            instance.begin_writing();
             self.note_leader(at, term);
         }
         if let Some(mut promotion) = self.instances[at].candidacy.take() {
@@ -144,30 +128,41 @@ impl World {
                 promotion.done = Some(Err(refusal));
             }
             match &promotion.done {
-                Some(done) if promotion.ordered_ms.is_none() => self.resumed(at, done),
+                Some(done) if promotion.ordered_ms.is_none() => {
+                    self.resumed(at, done.as_ref().err())
+                }
                 _ => self.instances[at].candidacy = Some(promotion),
             }
         } else if self.now_ms >= self.instances[at].resumes_ms {
-            self.resume_quorum(at);
+            self.carry_out_resumption(at);
         }
     }
 
     fn take_answers(&mut self, promotion: &mut Promotion) {
         for (voter, call) in std::mem::take(&mut promotion.asked) {
-            match self.calls.poll(call, self.now_ms) {
-                None => promotion.asked.push((voter, call)),
-                Some(Ok(Reply::Ballot(ballot))) => promotion.answers.push((voter, Ok(ballot))),
-                Some(other) => promotion.answers.push((voter, Err(other.err()))),
-            }
+            let answer = match self.calls.poll(call, self.now_ms) {
+                None => {
+                    promotion.asked.push((voter, call));
+                    continue;
+                }
+                Some(Ok(Reply::Ballot(ballot))) => Answer::Granted(ballot),
+                Some(Ok(_)) => Answer::Silent,
+                Some(Err(line)) => Answer::from(Refusal::parse(&line)),
+            };
+            promotion.answers.push((voter, answer));
         }
     }
 
     /// Begins the next action if the current one has ended.
-    fn advance_promotion(&mut self, at: usize, promotion: &mut Promotion) -> Result<(), String> {
+    fn advance_promotion(
+        &mut self,
+        at: usize,
+        promotion: &mut Promotion,
+    ) -> Result<(), PromotionError> {
         let event = match &promotion.action {
             Action::Seal => {
                 let term = promotion.candidacy.term();
-                let Poll::Ready(own) = self.seal(at, (term, &self.name(at)), promotion.since_ms)?
+                let Poll::Ready(own) = self.seal(at, term, &self.name(at), promotion.since_ms)?
                 else {
                     return Ok(());
                 };
@@ -184,16 +179,15 @@ impl World {
             }
             _ => Event::Answers(std::mem::take(&mut promotion.answers)),
         };
-        let action =
-            promotion
-                .candidacy
-                .step(self.instances[at].quorum(), event, self.uptime_ms(at));
-        (promotion.action, promotion.since_ms) =
-            (action.map_err(|defeat| defeat.to_string())?, self.now_ms);
+        let quorum = self.instances[at].quorum();
+        promotion.action = promotion
+            .candidacy
+            .step(quorum, event, self.uptime_ms(at))?;
+        promotion.since_ms = self.now_ms;
         self.begin_action(at, promotion)
     }
 
-    fn begin_action(&mut self, at: usize, promotion: &mut Promotion) -> Result<(), String> {
+    fn begin_action(&mut self, at: usize, promotion: &mut Promotion) -> Result<(), PromotionError> {
         let term = promotion.candidacy.term();
         match &promotion.action {
             Action::Ask(voters) => {
@@ -216,8 +210,11 @@ impl World {
                 }
             }
             Action::Lead(voters) => {
-                let (incarnation, uptime_ms) = (self.random.bits(), self.uptime_ms(at));
-                self.instances[at].become_leader((term, voters.clone()), incarnation, uptime_ms)?;
+                let incarnation = self.random.bits();
+                let uptime_ms = self.uptime_ms(at);
+                let instance = &self.instances[at];
+                let role = &instance.role;
+                role.become_leader(instance, term, voters.clone(), incarnation, uptime_ms)?;
                 self.adjust_dials(at);
                 promotion.done = Some(Ok(()));
             }
@@ -226,44 +223,47 @@ impl World {
         Ok(())
     }
 
-    /// Lets a primary that has restarted stand for the next round of its epoch.
-    fn resume_quorum(&mut self, at: usize) {
+    /// Does what the role machine asks of a primary in quorum mode.
+    fn carry_out_resumption(&mut self, at: usize) {
         let instance = &self.instances[at];
-        let (quorum, epoch) = (instance.quorum(), instance.identity.writer_epoch);
-        if !instance.is_voter() || !instance.identity.is_writer() {
+        if !instance.is_voter() || !instance.role.is_primary() {
             return;
         }
-        let is_same_epoch = quorum.promised().epoch == epoch;
-        let begun = if quorum.leading().is_some() || instance.own().is_some() {
+        let mut failure = None;
+        match instance.role.resumption(instance, false) {
             // The next round retries after a failure.
-            drop(quorum.forget_earlier_voters());
-            Ok(())
-        } else if let Some(voters) = quorum.former_voters().filter(|_| is_same_epoch) {
-            let mut from = self.known_to(at);
-            from.retain(|other| self.instances[*other].group == instance.group);
-            let nomination = Nomination {
-                epoch,
-                voters,
-                first: None,
-                from,
-            };
-            self.stand(at, nomination, None)
-        } else {
-            Err("STALE it has promised another term".to_owned())
-        };
-        self.resumed(at, &begun);
+            Resumption::Stay => drop(instance.quorum().forget_earlier_voters()),
+            Resumption::Stand { epoch, voters } => {
+                let mut from = self.known_to(at);
+                from.retain(|other| self.instances[*other].group == instance.group);
+                let nomination = Nomination {
+                    epoch,
+                    voters,
+                    first: None,
+                    from,
+                };
+                failure = self.stand(at, nomination, None).err();
+            }
+            Resumption::GiveUp => {
+                instance.give_up();
+                let name = self.name(at);
+                self.say(|| format!("{name} does not resume: it has promised another term"));
+            }
+            Resumption::Found => unreachable!("no simulated instance has `sync-voters`"),
+        }
+        self.resumed(at, failure.as_ref());
     }
 
     /// Gives up the role if another instance was promoted, and schedules the next attempt.
-    fn resumed(&mut self, at: usize, done: &Result<(), String>) {
+    fn resumed(&mut self, at: usize, failure: Option<&PromotionError>) {
         let instance = &mut self.instances[at];
         instance.resumes_ms = self.now_ms + RESUME_PAUSE_MS;
-        if let Err(refusal) = done {
-            if refusal.starts_with("STALE") && instance.identity.is_writer() {
-                instance.give_up_role(0, Role::Waiting);
+        if let Some(failure) = failure {
+            if failure.is_superseded() && instance.role.is_primary() {
+                instance.give_up();
             }
             let name = self.name(at);
-            self.say(|| format!("{name} does not resume: {refusal:.60}"));
+            self.say(|| format!("{name} does not resume: {failure}"));
         }
     }
 }

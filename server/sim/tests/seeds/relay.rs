@@ -122,7 +122,7 @@ impl World {
         let silence = Duration::from_millis(self.now_ms - relayed_ms);
         let is_relay = own.is_some_and(|own| should_relay(&own, &others, silence));
         let has_changed = is_relay != node.relays.is_some();
-        node.relays = is_relay.then_some(self.instances[at].identity.epoch);
+        node.relays = is_relay.then_some(self.instances[at].identity.epoch());
         if has_changed {
             (node.sent_peers, node.is_idle) = (None, false);
             let name = self.name(at);

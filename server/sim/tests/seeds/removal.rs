@@ -93,7 +93,7 @@ impl World {
     fn writer(&self, group: usize) -> Option<&Instance> {
         let instances = self.group(group).map(|at| &self.instances[at]);
         let writers = instances.filter(|one| one.own().is_some());
-        writers.max_by_key(|one| one.identity.epoch)
+        writers.max_by_key(|one| one.identity.epoch())
     }
 
     /// Whether a group can be taken off the list. The relay asks only its master for the last writes.

@@ -61,7 +61,7 @@ impl World {
         if front.is_blocked {
             return None;
         }
-        let timeout_ms = front.tenure.timeout_ms();
+        let timeout_ms = front.tenure.borrow().timeout_ms();
         if uptime_ms > front.turn_ms + timeout_ms && instance.identity.is_replaceable() {
             front.stalled_until_ms = uptime_ms + timeout_ms;
         }
@@ -74,7 +74,7 @@ impl World {
 
     pub(crate) fn has_lapsed(&self, at: usize) -> bool {
         let tenure = &self.instances[at].front.tenure;
-        self.is_managed(at) && !tenure.is_current(self.uptime_ms(at))
+        self.is_managed(at) && !tenure.borrow().is_current(self.uptime_ms(at))
     }
 
     /// Takes the packets that have arrived.
@@ -112,7 +112,7 @@ impl World {
         let (at, uptime_ms) = (connection.to, self.uptime_ms(connection.to));
         let instance = &self.instances[at];
         let routing = &instance.front.routing;
-        let is_open = instance.identity.is_writer() && routing.phase() == Phase::Open;
+        let is_open = instance.role.role().may_serve() && routing.phase() == Phase::Open;
         let holder = routing.holder().map(|holder| index(holder.port));
         if connection.input.is_none() && !connection.has_closed {
             return;
@@ -140,7 +140,8 @@ impl World {
             let holder = holder.map(|holder| index(holder.port));
             let is_holder = self.network.open.get(&onward).map(|one| one.to) == holder;
             let tenure = &self.instances[at].front.tenure;
-            let may_forward = !self.is_managed(at) || tenure.may_forward(self.uptime_ms(at));
+            let may_forward =
+                !self.is_managed(at) || tenure.borrow().may_forward(self.uptime_ms(at));
             let is_old = !may_forward && self.sabotage != Sabotage::NoDoubt;
             let mut is_over = !is_holder || self.uptime_ms(at) >= until_ms;
             if let Some((request, arrival)) = connection.input.take() {
@@ -199,12 +200,10 @@ impl World {
             connection.replies.send(reply, self.packet_due());
         }
         let instance = &self.instances[at];
-        let (phase, is_writer) = (
-            instance.front.routing.phase(),
-            instance.identity.is_writer(),
-        );
-        let is_open = !self.has_rw_port() || (is_writer && phase == Phase::Open);
-        let is_served = is_open || (is_writer && phase == Phase::Draining);
+        let phase = instance.front.routing.phase();
+        let may_serve = instance.role.role().may_serve();
+        let is_open = !self.has_rw_port() || (may_serve && phase == Phase::Open);
+        let is_served = is_open || (may_serve && phase == Phase::Draining);
         if is_served && (connection.input.is_some() || connection.has_closed) {
             self.review(connection, is_in_doubt);
         }
@@ -248,7 +247,9 @@ impl World {
         let doubt = |is_late| Doubt { since_ms, is_late };
         let front = &self.instances[at].front;
         let may_be_repeated = connection.has_closed && since_ms < front.repeats_until_ms;
-        if (is_in_doubt || may_be_repeated) && since_ms > seen_ms + front.tenure.timeout_ms() {
+        if (is_in_doubt || may_be_repeated)
+            && since_ms > seen_ms + front.tenure.borrow().timeout_ms()
+        {
             connection.doubt = Some(doubt(true));
         }
         let has_given_up = connection.has_closed && !connection.has_left;
@@ -266,7 +267,10 @@ impl World {
             return WriteVerdict::Run;
         };
         let front = &mut instance.front;
-        let verdict = front.tenure.judge(doubt, connection.has_left, uptime_ms);
+        let verdict = front
+            .tenure
+            .get_mut()
+            .judge(doubt, connection.has_left, uptime_ms);
         front.wants_check |= verdict == WriteVerdict::Wait;
         match verdict {
             WriteVerdict::Run if !is_open => WriteVerdict::Wait,

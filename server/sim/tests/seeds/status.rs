@@ -1,10 +1,10 @@
 //! `TANDEM STATUS` of a simulated instance: all that the planner and the relay know of it.
 
 use crate::dial::{Dial, address};
-use crate::identity::Role;
 use crate::instance::{Obstacle, QUORUM_TIMEOUT_MS};
 use crate::link::Link;
 use crate::world::World;
+use tandem_link::role::StoredRole;
 use tandem_link::routing::Phase;
 use tandem_merge::OriginIndex;
 use tandem_proto::status::{self, DatabaseStatus, InstanceStatus, LinkStatus, RwStatus, VvRow};
@@ -27,14 +27,14 @@ impl World {
             format: 1,
             instance_id: instance.name.clone(),
             cluster_id: "world".to_owned(),
-            server_id: identity.server_id,
-            epoch: identity.epoch,
+            server_id: identity.server_id(),
+            epoch: identity.epoch(),
             incarnation: instance.own().map(|own| hex(own.incarnation)),
-            role: match identity.role {
-                Role::Writer if identity.peers.is_empty() => status::Role::Primary,
-                Role::Writer => status::Role::DoubleMaster,
-                Role::Replica(_) => status::Role::Replica,
-                Role::Waiting => status::Role::Waiting,
+            role: match identity.role() {
+                StoredRole::Writer if identity.peers.is_empty() => status::Role::Primary,
+                StoredRole::Writer => status::Role::DoubleMaster,
+                StoredRole::Replica => status::Role::Replica,
+                StoredRole::Waiting => status::Role::Waiting,
             },
             writable: instance.own().is_some() && !is_full,
             not_writable_reason: None,
@@ -92,7 +92,7 @@ impl World {
             kind: dial.kind,
             host: address.host,
             port: address.port,
-            server_id: self.instances[source].identity.server_id,
+            server_id: self.instances[source].identity.server_id(),
             instance_id: dial.source_id.clone(),
             state: dial.state,
             reason: dial.reason.clone(),

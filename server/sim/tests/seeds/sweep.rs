@@ -35,8 +35,11 @@ impl World {
             return Ok(());
         }
         // A replaced primary's successor may have extended a key, or passed it on to a master that has.
-        let has_members = identity.members.iter().any(|it| *it != identity.server_id);
-        let is_replaced = has_members && instance.front.tenure.is_replaced();
+        let has_members = identity
+            .members
+            .iter()
+            .any(|it| *it != identity.server_id());
+        let is_replaced = has_members && instance.front.tenure.borrow().is_replaced();
         let is_held = self.is_hub(at) || self.has_lapsed(at) || is_replaced;
         let unconfirmed_ms = if has_members && !self.is_managed(at) {
             self.longest_silence_ms(at)
@@ -45,7 +48,7 @@ impl World {
         };
         let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
         {
-            let (commit, group) = (database.commit(), identity.server_id);
+            let (commit, group) = (database.commit(), identity.server_id());
             let is_alone = |life: Origin| life.server_id == group && identity.siblings.is_empty();
             let members = &identity.members;
             let sweep = Sweep::new(&commit.history, commit.own(), group, members, &is_alone);
@@ -80,8 +83,9 @@ impl World {
         if let Some(own) = commit.own().filter(|_| is_settled) {
             let history = &commit.history;
             let is_ended = |life: &Origin| {
-                let is_older = life.epoch < identity.writer_epoch;
-                (life.server_id == identity.server_id && is_older) || identity.lives.contains(life)
+                let is_older = life.epoch < identity.writer_epoch();
+                (life.server_id == identity.server_id() && is_older)
+                    || identity.lives.borrow().contains(life)
             };
             closes = history.closable(own, |_, life| is_ended(life));
             let holds_up_expiry = !history.is_settled(own) && has_expiries;

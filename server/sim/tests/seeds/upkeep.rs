@@ -1,7 +1,6 @@
 //! The background tasks of an instance: flushes, syncs, checkpoints, purges and reservations.
 
 use crate::failure::Failure;
-use crate::identity::Role;
 use crate::sabotage::Sabotage;
 use crate::world::World;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,6 +8,7 @@ use std::sync::Arc;
 use tandem_link::Owner;
 use tandem_link::quorum::Gate;
 use tandem_link::reservation_table::Membership;
+use tandem_link::role::StoredRole;
 use tandem_store::Database;
 use tandem_store::database::Retention;
 
@@ -56,7 +56,7 @@ impl World {
         };
         let is_open = self.gate(at) == Gate::Open;
         // The server puts off a checkpoint of records that it may have to discard.
-        let is_adrift = self.instances[at].identity.role == Role::Waiting
+        let is_adrift = self.instances[at].identity.role() == StoredRole::Waiting
             && database.committed() < database.last_record();
         let is_put_off =
             (!is_open || is_adrift) && self.settings.quorum.is_some_and(|it| it.spares_tails);

@@ -276,7 +276,7 @@ impl World {
         let mut text = format!("{:?}\n", self.leaver);
         for one in &self.instances {
             let (name, obstacle, identity) = (&one.name, one.obstacle(), &one.identity);
-            let (role, epoch, members) = (identity.role, identity.epoch, &identity.members);
+            let (role, epoch, members) = (identity.role(), identity.epoch(), &identity.members);
             let (dials, pulls, held) = (&one.dials, &one.pulls, one.held());
             let quorum = one.quorum().status(one.clocks(self.now_ms).uptime_ms, 0);
             let _written = writeln!(
