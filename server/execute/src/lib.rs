@@ -107,15 +107,7 @@ pub fn execute(
 
 /// Whether [`execute`] knows the command.
 pub fn is_data_command(id: CommandId) -> bool {
-    use CommandId::{ClusterScan, Keys, Memory, Migrate, RandomKey, Scan, Wait, WaitAof};
-    let group = id.spec().group;
-    group.is_typed()
-        || id == Memory
-        || group == Group::Generic
-            && !matches!(
-                id,
-                Scan | ClusterScan | Keys | Migrate | RandomKey | Wait | WaitAof
-            )
+    id.spec().mode == command::Mode::Data
 }
 
 #[cfg(test)]

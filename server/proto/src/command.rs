@@ -1,4 +1,4 @@
-//! The command table: the name, arity, flags and key positions of each command.
+//! The command table: the name, arity, flags, key positions and rules of admission of each command.
 //!
 //! Sessions, transactions, replicas and `COMMAND` all consult the same [`CommandSpec`], so they never disagree.
 
@@ -9,6 +9,7 @@ mod group;
 mod index;
 mod keys;
 mod named;
+mod rules;
 mod subcommand;
 mod syntax;
 mod table;
@@ -20,6 +21,7 @@ pub use group::{Group, MODULES};
 pub use index::lookup;
 pub use keys::{Access, KeyPosition, KeySpec};
 pub use named::Named;
+pub use rules::{Mode, Rules};
 pub use subcommand::{Chosen, Subcommand};
 pub use table::{CommandId, CommandSpec, all};
 

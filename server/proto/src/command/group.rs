@@ -62,24 +62,6 @@ impl Group {
             Self::Server => "server",
         }
     }
-
-    /// Whether its commands work on one type of data.
-    pub fn is_typed(self) -> bool {
-        matches!(
-            self,
-            Self::String
-                | Self::Bitmap
-                | Self::Hash
-                | Self::List
-                | Self::Set
-                | Self::Zset
-                | Self::Geo
-                | Self::HyperLogLog
-                | Self::Stream
-                | Self::Json
-                | Self::Bloom
-        )
-    }
 }
 
 /// The families that are modules in Redis, by the names under which client libraries look for them.

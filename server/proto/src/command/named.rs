@@ -2,8 +2,9 @@
 
 use super::flags::Flags;
 use super::index::lookup;
+use super::rules::Rules;
 use super::subcommand::{Chosen, Subcommand};
-use super::table::{CommandId, CommandSpec, all};
+use super::table::{CommandSpec, all};
 use std::borrow::Cow;
 
 /// A command, or one of its subcommands.
@@ -77,11 +78,15 @@ impl Named {
         self.spec.flags.contains(flag) && !self.is_one_of(&["help"])
     }
 
+    /// Whether the command or the subcommand has a rule.
+    #[inline]
+    pub fn has_rule(self, rule: Rules) -> bool {
+        self.spec.rules.contains(rule) || self.sub.is_some_and(|sub| sub.rules.contains(rule))
+    }
+
     /// Whether it changes keys or functions.
     pub fn is_write(self) -> bool {
-        self.has(Flags::WRITE)
-            || (self.spec.id == CommandId::Function
-                && self.is_one_of(&["delete", "flush", "load", "restore"]))
+        self.has(Flags::WRITE) || self.has_rule(Rules::CHANGES_FUNCTIONS)
     }
 
     /// Returns the name in lower case.

@@ -2,6 +2,7 @@
 //! are those of the command.
 
 use super::flags::Flags;
+use super::rules::Rules;
 use super::table::{CommandId, CommandSpec, arity_allows};
 
 /// One subcommand.
@@ -11,6 +12,8 @@ pub struct Subcommand {
     pub name: &'static str,
     /// Number of arguments including both names: exact if positive, the minimum if negative.
     pub arity: i32,
+    /// Its rules in addition to those of the command.
+    pub rules: Rules,
     /// The version of Redis that introduced it.
     pub since: &'static str,
     /// Its arguments; see `syntax.rs`.
@@ -79,20 +82,36 @@ impl CommandSpec {
     }
 }
 
-/// Generates a table from rows of the form `"name" arity "since" "syntax" "summary"`, and appends `HELP`.
+/// Generates a table from rows of the form `"name" arity [RULES] "since" "syntax" "summary"`, and appends `HELP`. The
+/// rules are optional.
 macro_rules! subcommands {
     ($table:ident:
-        $($name:literal $arity:literal $since:literal $syntax:literal $summary:literal),* $(,)?) => {
+        $($name:literal $arity:literal $([$($rule:ident)+])?
+        $since:literal $syntax:literal $summary:literal),* $(,)?) => {
         static $table: &[Subcommand] = &[
-            $(Subcommand { name: $name, arity: $arity, since: $since, syntax: $syntax, summary: $summary },)*
-            Subcommand { name: "help", arity: 2, since: "5.0.0", syntax: "", summary: "Prints this help." },
+            $(Subcommand {
+                name: $name,
+                arity: $arity,
+                rules: Rules::NONE$($(.union(Rules::$rule))+)?,
+                since: $since,
+                syntax: $syntax,
+                summary: $summary,
+            },)*
+            Subcommand {
+                name: "help",
+                arity: 2,
+                rules: Rules::NONE,
+                since: "5.0.0",
+                syntax: "",
+                summary: "Prints this help.",
+            },
         ];
     };
 }
 
 subcommands! { ACL:
     "cat" -2 "6.0.0" "[category]" "Returns the categories, or the commands in one of them.",
-    "deluser" -3 "6.0.0" "username..." "Removes users and closes their connections.",
+    "deluser" -3 [CHANGES_USERS] "6.0.0" "username..." "Removes users and closes their connections.",
     "dryrun" -4 "7.0.0" "username command [arg...]" "Checks whether a user may run a command.",
     "genpass" -2 "6.0.0" "[bits]" "Returns a random password.",
     "getuser" 3 "6.0.0" "username" "Describes a user.",
@@ -100,7 +119,7 @@ subcommands! { ACL:
     "load" 2 "6.0.0" "" "Reads the ACL file now.",
     "log" -2 "6.0.0" "[count | RESET]" "Returns or removes denied commands and failed logins.",
     "save" 2 "6.0.0" "" "Syncs the changes of users to disk.",
-    "setuser" -3 "6.0.0" "username [rule...]" "Creates or changes a user.",
+    "setuser" -3 [CHANGES_USERS] "6.0.0" "username [rule...]" "Creates or changes a user.",
     "users" 2 "6.0.0" "" "Returns the names of all users.",
     "whoami" 2 "6.0.0" "" "Returns the user of the connection.",
 }
@@ -154,13 +173,13 @@ subcommands! { CLUSTER:
     "addslotsrange" -4 "7.0.0" "(start-slot end-slot)..." "Returns an error: the operator manages the cluster.",
     "bumpepoch" 2 "3.0.0" "" "Returns an error: the operator manages the cluster.",
     "count-failure-reports" 3 "3.0.0" "node-id" "Returns 0: nodes do not report each other.",
-    "countkeysinslot" 3 "3.0.0" "slot" "Counts the keys of a slot, by reading its whole partition.",
+    "countkeysinslot" 3 [READS_SLOT] "3.0.0" "slot" "Counts the keys of a slot, by reading its whole partition.",
     "delslots" -3 "3.0.0" "slot..." "Returns an error: the operator manages the cluster.",
     "delslotsrange" -4 "7.0.0" "(start-slot end-slot)..." "Returns an error: the operator manages the cluster.",
     "failover" -2 "3.0.0" "[FORCE | TAKEOVER]" "Returns an error: the operator manages the cluster.",
     "flushslots" 2 "3.0.0" "" "Returns an error: the operator manages the cluster.",
     "forget" 3 "3.0.0" "node-id" "Returns an error: the operator manages the cluster.",
-    "getkeysinslot" 4 "3.0.0" "slot count" "Returns keys of a slot, by reading its partition.",
+    "getkeysinslot" 4 [READS_SLOT] "3.0.0" "slot count" "Returns keys of a slot, by reading its partition.",
     "info" 2 "3.0.0" "" "Returns the state of the cluster.",
     "keyslot" 3 "3.0.0" "key" "Returns the slot of a key.",
     "links" 2 "7.0.0" "" "Returns an empty list: there is no cluster bus.",
@@ -170,7 +189,7 @@ subcommands! { CLUSTER:
     "nodes" 2 "3.0.0" "" "Describes all nodes, one on a line.",
     "replicas" 3 "5.0.0" "node-id" "Describes the replica node of a master.",
     "replicate" 3 "3.0.0" "node-id" "Returns an error: the operator manages the cluster.",
-    "reset" -2 "3.0.0" "[HARD | SOFT]" "Returns an error: the operator manages the cluster.",
+    "reset" -2 [NOT_IN_SCRIPT] "3.0.0" "[HARD | SOFT]" "Returns an error: the operator manages the cluster.",
     "saveconfig" 2 "3.0.0" "" "Returns an error: the operator manages the cluster.",
     "set-config-epoch" 3 "3.0.0" "config-epoch" "Returns an error: the operator manages the cluster.",
     "setslot" -4 "3.0.0" "slot state [node-id]" "Returns an error: the operator manages the cluster.",
@@ -205,16 +224,16 @@ subcommands! { CONFIG:
 }
 
 subcommands! { FUNCTION:
-    "delete" 3 "7.0.0" "library-name" "Removes a library.",
+    "delete" 3 [CHANGES_FUNCTIONS] "7.0.0" "library-name" "Removes a library.",
     "dump" 2 "7.0.0" "" "Returns all libraries in the format of FUNCTION RESTORE.",
-    "flush" -2 "7.0.0" "[ASYNC | SYNC]" "Removes all libraries.",
-    "kill" 2 "7.0.0" "" "Ends a function that blocks other clients, and discards its writes.",
+    "flush" -2 [CHANGES_FUNCTIONS] "7.0.0" "[ASYNC | SYNC]" "Removes all libraries.",
+    "kill" 2 [WHILE_BUSY] "7.0.0" "" "Ends a function that blocks other clients, and discards its writes.",
     "list" -2 "7.0.0" "[LIBRARYNAME library-name-pattern] [WITHCODE]"
         "Returns the libraries with their functions.",
-    "load" -3 "7.0.0" "[REPLACE] function-code" "Adds a library.",
-    "restore" -3 "7.0.0" "serialized-value [FLUSH | APPEND | REPLACE]"
+    "load" -3 [CHANGES_FUNCTIONS] "7.0.0" "[REPLACE] function-code" "Adds a library.",
+    "restore" -3 [CHANGES_FUNCTIONS] "7.0.0" "serialized-value [FLUSH | APPEND | REPLACE]"
         "Adds the libraries that FUNCTION DUMP returned.",
-    "stats" 2 "7.0.0" "" "Returns the running function and the number of functions.",
+    "stats" 2 [WHILE_BUSY] "7.0.0" "" "Returns the running function and the number of functions.",
 }
 
 subcommands! { HOTKEYS:
@@ -271,7 +290,7 @@ subcommands! { SCRIPT:
     "debug" 3 "3.2.0" "(YES | SYNC | NO)" "Accepts only NO: there is no debugger.",
     "exists" -3 "2.6.0" "sha1..." "Returns for each digest whether that script is known.",
     "flush" -2 "2.6.0" "[ASYNC | SYNC]" "Removes all scripts from the cache.",
-    "kill" 2 "2.6.0" "" "Ends a script that blocks other clients, and discards its writes.",
+    "kill" 2 [WHILE_BUSY] "2.6.0" "" "Ends a script that blocks other clients, and discards its writes.",
     "load" 3 "2.6.0" "script" "Adds a script without running it.",
     "show" 3 "8.0.0" "sha1" "Returns the source of a script.",
 }

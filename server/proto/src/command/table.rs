@@ -31,6 +31,7 @@ use super::keys::{
     Access, KeySpec, OPEN, after_keyword, at, counted, counted_pairs, first_half, from,
     has_movable, indirect, key_or_list, only_key, pairs, triples, until,
 };
+use super::rules::{Exposure, Mode, Rules};
 use bitmap::bitmap_commands;
 use bloom::bloom_commands;
 use connection::connection_commands;
@@ -64,6 +65,12 @@ pub struct CommandSpec {
     pub keys: &'static [KeySpec],
     /// Precomputed input of [`CommandSpec::only_key`].
     only_key: u8,
+    /// How it runs inside a transaction or script.
+    pub mode: Mode,
+    /// Input of [`CommandSpec::shows_data`].
+    exposure: Exposure,
+    /// Its exceptions from the usual admission. A subcommand can add others.
+    pub rules: Rules,
     /// Its family.
     pub group: Group,
     /// The version of Redis or Valkey that introduced it, or of Tandem for Tandem's own commands.
@@ -97,6 +104,18 @@ impl CommandSpec {
     #[inline]
     pub fn is_write(&self) -> bool {
         self.flags.contains(Flags::WRITE)
+    }
+
+    /// Whether it runs a script or function.
+    #[inline]
+    pub fn runs_script(&self) -> bool {
+        self.rules.contains(Rules::RUNS_SCRIPT)
+    }
+
+    /// Whether its reply to `args`, which begin with its name, can depend on the data.
+    #[inline]
+    pub fn shows_data(&self, args: &[&[u8]]) -> bool {
+        self.exposure.shows_data(args)
     }
 
     /// Returns the index of the key if any request with `argc` arguments has exactly one.
@@ -158,9 +177,10 @@ pub fn all() -> &'static [CommandSpec] {
 }
 
 /// Generates [`CommandId`] and the table, in the same order, from families of rows of the form `Id "name" arity [FLAGS]
-/// [keys] "since" "complexity" "syntax" "summary"`.
+/// [keys] Mode Exposure [RULES] "since" "complexity" "syntax" "summary"`.
 macro_rules! commands {
     ($($group:ident { $($id:ident $name:literal $arity:literal [$($flag:ident)*] [$($keys:expr),*]
+        $mode:ident $exposure:ident $(($($subcommand:literal),+))? [$($rule:ident)*]
         $since:literal $complexity:literal $syntax:literal $summary:literal),* $(,)? })*) => {
         /// Identifies a command of the table.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -180,6 +200,9 @@ macro_rules! commands {
                     flags: Flags::NONE$(.union(Flags::$flag))*.with(Flags::MOVABLE_KEYS, has_movable(KEYS)),
                     keys: KEYS,
                     only_key: only_key(KEYS),
+                    mode: Mode::$mode,
+                    exposure: Exposure::$exposure$((&[$($subcommand),+]))?,
+                    rules: Rules::NONE$(.union(Rules::$rule))*,
                     group: Group::$group,
                     since: $since,
                     complexity: $complexity,

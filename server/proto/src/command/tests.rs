@@ -453,3 +453,45 @@ fn errors_have_the_texts_of_redis() {
     let refused = written(&|reply| refuse_unknown([&long[..], &long, &long], reply));
     assert!(refused.len() < 400, "{} bytes", refused.len());
 }
+
+#[test]
+fn unsupported_commands_are_rejected_before_exec() {
+    for spec in all() {
+        let is_rejected = spec.flags.contains(Flags::NO_MULTI);
+        assert_eq!(spec.mode == Mode::Alone, is_rejected, "{}", spec.name);
+    }
+}
+
+#[test]
+fn every_read_write_and_script_shows_data() {
+    for spec in all() {
+        if spec.is_write() || spec.flags.contains(Flags::READONLY) || spec.runs_script() {
+            assert!(spec.shows_data(&[]), "{}", spec.name);
+        }
+    }
+}
+
+#[test]
+fn a_subcommand_can_decide_whether_data_is_shown() {
+    for (line, shows_data) in [
+        ("ping", false),
+        ("exec", true),
+        ("acl GetUser a", true),
+        ("acl whoami", false),
+        ("dup LIST", false),
+        ("dup add", true),
+    ] {
+        let args: Vec<&[u8]> = line.split(' ').map(str::as_bytes).collect();
+        let spec = lookup(args[0]).unwrap();
+        assert_eq!(spec.shows_data(&args), shows_data, "{line}");
+    }
+}
+
+#[test]
+fn a_subcommand_adds_its_rules_to_those_of_its_command() {
+    let has = |name: &str, rule| Named::find(name.as_bytes()).unwrap().has_rule(rule);
+    assert!(has("script|kill", Rules::WHILE_BUSY));
+    assert!(!has("script|load", Rules::WHILE_BUSY));
+    assert!(!has("script", Rules::WHILE_BUSY));
+    assert!(has("client|list", Rules::WHILE_PAUSED));
+}
