@@ -1,32 +1,29 @@
 //! Statistics of commands: count, duration, logs, hot keys.
 
+use super::context::Context;
+use super::step::Request;
 use crate::notify::monitor;
-use crate::state::server::Server;
-use crate::state::session::Session;
-use crate::state::turn::Turn;
 use crate::stats::command_log::request_bytes;
 use crate::stats::latency::LatencyEvent;
 use std::time::Duration;
-use tandem_proto::command::{CommandId, Flags, Named};
+use tandem_proto::command::{CommandId, Flags};
 
 /// Lowest slow log threshold at which quick commands are still timed in batches.
 const QUICK_MAX: Duration = Duration::from_millis(1);
 
 /// Counts a command, and records it for `COMMANDLOG`, `HOTKEYS` and `LATENCY`.
 #[inline]
-pub(super) fn ran(
-    server: &Server,
-    session: &Session,
-    named: Named,
-    args: &[&[u8]],
-    reply_bytes: usize,
-    turn: &mut Turn,
-) {
+pub(super) fn ran(context: &mut Context<'_>, request: Request<'_>, reply_bytes: usize) {
+    let server = context.server;
+    let session = &*context.session;
+    let turn = &mut *context.turn;
+    let Request { named, args } = request;
     if server.monitors.is_active() && monitor::is_shown(named.spec) {
         let monitors = &server.monitors;
         monitors.show(session.selected(), session.peer, args);
     }
-    let (logs, sender) = (&server.command_logs, (session.peer, &session.name[..]));
+    let logs = &server.command_logs;
+    let sender = (session.peer, &session.name[..]);
     // The commands of a transaction are logged, not `EXEC`.
     let is_logged = named.spec.id != CommandId::Exec;
     if is_logged {

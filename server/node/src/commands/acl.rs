@@ -1,14 +1,14 @@
 //! `ACL` and its subcommands.
 
-use super::data::{commit, database};
+use super::context::Context;
+use super::data::commit;
+use super::resolve::database;
+use super::step::Step;
 use crate::auth::account::{Account, UserSource};
 use crate::auth::hashes;
-use crate::auth::login::awaits_change;
 use crate::auth::users::Users;
 use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
-use crate::state::session::Session;
-use crate::state::turn::Turn;
 use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
 use tandem_merge::Draft;
 use tandem_proto::command::{
@@ -18,23 +18,18 @@ use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_store::{SYSTEM, StoreError};
 
-/// Whether a command writes to the stored users.
-pub(super) fn changes_users(named: Named) -> bool {
-    named.spec.id == CommandId::Acl && named.is_one_of(&["setuser", "deluser"])
-}
-
 pub(super) fn run(
-    server: &Server,
-    session: &mut Session,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let args = step.args;
     let users = &server.frontend.users;
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"setuser", [name, rules @ ..]) => {
             let channels = server.instance.config.read().acl_pubsub_default;
-            change(server, session, reply, turn, |draft, reply| {
+            change(context, reply, |draft, reply| {
                 let mut result = set_user(users, name, rules, channels, draft);
                 // The same command may have removed a password by way of another shard.
                 if result.is_err() && server.sharing.is_repeated(hashes::USERS, name) {
@@ -49,7 +44,7 @@ pub(super) fn run(
                 result.map(|()| reply.ok())
             })?;
         }
-        (b"deluser", names) => change(server, session, reply, turn, |draft, reply| {
+        (b"deluser", names) => change(context, reply, |draft, reply| {
             delete_users(users, names, draft).map(|count| reply.integer(count as i64))
         })?,
         (b"getuser", [name]) => match users.find_latest(name) {
@@ -58,7 +53,7 @@ pub(super) fn run(
         },
         (b"list", _) => write_all(users.all().iter().map(|one| line(one)), reply),
         (b"users", _) => write_all(users.all().iter().map(|one| &one.name), reply),
-        (b"whoami", _) => reply.bulk(session.user.account.name.as_bytes()),
+        (b"whoami", _) => reply.bulk(context.session.user.account.name.as_bytes()),
         (b"cat", []) => write_all(Category::ALL.map(|one| one.name), reply),
         (b"cat", [name]) => list_category(name, reply),
         (b"dryrun", [name, command @ ..]) => dry_run(users, name, command, reply),
@@ -89,20 +84,21 @@ pub(super) fn run(
         )),
     }
     // The next command of a pipeline already runs with the new permissions.
-    session.review(server);
+    context.session.review(server);
     Ok(())
 }
 
 /// Changes the stored users with one record, unless `edit` returns the text of an error.
 fn change(
-    server: &Server,
-    session: &mut Session,
+    context: &mut Context<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
     edit: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>) -> Result<(), String>,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
     if let Err(refusal) = server.accepts_user_changes() {
-        reply.error(&refusal);
+        reply.refusal(&refusal);
         return Ok(());
     }
     session.mark_writer(server);
@@ -120,21 +116,6 @@ fn change(
     users.load_locked(&server.instance, &mut locked)?;
     session.awaited.user_change = users.last_change();
     Ok(())
-}
-
-/// Whether a command has to wait until a majority has a change of users: a login that depends on it, or any command of
-/// the client that has made it.
-#[cold]
-pub(super) fn awaits_users(server: &Server, session: &mut Session, args: &[&[u8]]) -> bool {
-    let users = &server.frontend.users;
-    if let Some(lsn) = session.awaited.user_change {
-        if users.has_change_up_to(lsn) {
-            return true;
-        }
-        session.awaited.user_change = None;
-        session.review(server);
-    }
-    session.transaction.is_none() && awaits_change(users, &server.instance, args)
 }
 
 /// Returns the rule that adds the password which this one removes.

@@ -1,54 +1,39 @@
 //! Administrative commands.
 
-use super::data;
+use super::context::Context;
 use super::flow::Flow;
 use super::long_read::{Attempt, LongRead};
+use super::resolve::database;
+use super::step::Step;
 use crate::report::info;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
-use crate::state::session::{Login, Session};
 use crate::state::sharing::{Edit, SHARED_SETTINGS};
 use crate::state::turn::Turn;
 use std::sync::Arc;
 use tandem_config::Effect;
-use tandem_proto::command::{CommandId, CommandSpec, Flags, answer_command, write_help};
+use tandem_proto::command::{CommandId, answer_command, write_help};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
 use tandem_store::StoreError;
 
-/// Whether a command may run in a reserved place: administrative commands, and those that client libraries
-/// send on connecting.
-pub(super) fn serves_administrator(server: &Server, session: &Session, spec: &CommandSpec) -> bool {
-    use CommandId as Id;
-    let looks_after =
-        spec.flags.contains(Flags::ADMIN) || matches!(spec.id, Id::Tandem | Id::Info | Id::Role);
-    if looks_after && session.user.login == Login::Unrestricted {
-        server.clients.administers(session.id);
-    }
-    let is_preliminary = matches!(
-        spec.id,
-        Id::Auth | Id::Hello | Id::Client | Id::Select | Id::Command | Id::Quit | Id::Reset
-    );
-    looks_after || is_preliminary
-}
-
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    id: CommandId,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
+    let server = context.server;
+    let args = step.args;
+    let id = step.spec.id;
     match id {
         CommandId::Command => answer_command(args, reply),
-        CommandId::Acl => super::acl::run(server, session, args, reply, turn)?,
+        CommandId::Acl => super::acl::run(context, step, reply)?,
         CommandId::Cluster | CommandId::Module if args[1].eq_ignore_ascii_case(b"help") => {
             write_help(id.spec(), reply);
         }
         CommandId::Module => super::connection::list_modules(reply),
         CommandId::Cluster | CommandId::Asking | CommandId::ReadOnly | CommandId::ReadWrite => {
-            super::cluster::run(server, session, id, args, reply, turn.now)?;
+            super::cluster::run(context, step, reply)?;
         }
         CommandId::Info => {
             let sections: Vec<String> = args[1..]
@@ -58,7 +43,7 @@ pub(super) fn run(
             let text = info::render(server, &sections);
             reply.verbatim(*b"txt", text.as_bytes());
         }
-        CommandId::Config => config(server, args, reply, turn),
+        CommandId::Config => config(server, args, reply, context.turn),
         CommandId::Time => {
             let micros = std::time::SystemTime::now()
                 .duration_since(std::time::UNIX_EPOCH)
@@ -73,11 +58,13 @@ pub(super) fn run(
         CommandId::Compact => return Ok(super::compact::run(server, args, reply)),
         CommandId::Hotkeys => super::hotkeys::run(server, args, reply),
         CommandId::Monitor => {
-            server.monitors.add(&session.inbox, session.ticket());
+            server
+                .monitors
+                .add(&context.session.inbox, context.session.ticket());
             reply.ok();
         }
         CommandId::Latency => super::latency::run(server, args, reply),
-        CommandId::Debug => return debug(server, session, args, reply, turn),
+        CommandId::Debug => return debug(context, step, reply),
         CommandId::Shutdown => return Ok(shut_down(server, &args[1..], reply)),
         CommandId::Lolwut => lolwut(args, reply),
         _ => reply.error("ERR command is not available here"),
@@ -214,19 +201,19 @@ fn digest(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError>
 
 /// `DEBUG` subcommands that tools and tests of Redis use.
 fn debug(
-    server: &Arc<Server>,
-    session: &Session,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
+    let server = context.server;
+    let args = step.args;
     match (args[1].to_ascii_lowercase().as_slice(), &args[2..]) {
         (b"digest", []) => {
             let read = LongRead {
                 extent: Extent::Whole,
                 answer: digest,
             };
-            return read.run(server, session, args, reply, turn);
+            return read.run(context, step, reply);
         }
         (b"checkpoint", []) => {
             for database in server.instance.store.opened() {
@@ -236,12 +223,12 @@ fn debug(
         }
         (b"object", [key]) => {
             let shards = &server.instance.shards;
-            let number = shards.database_of(key, session.database);
+            let number = shards.database_of(key, step.database);
             if !shards.shows(number) {
                 reply.error("ERR no such key");
                 return Ok(Flow::Next);
             }
-            let locked = data::database(server, number)?.lock_one(key, turn.now)?;
+            let locked = database(server, number)?.lock_one(key, context.turn.now)?;
             locked.read(|view| {
                 let held = tandem_merge::Objects::object(view, key);
                 match held.filter(|object| !object.is_void()) {

@@ -8,35 +8,35 @@
 
 mod by_database;
 mod locks;
-mod mode;
 mod outbox;
 mod overlay;
 mod step;
 
 pub(super) use locks::Needs;
-pub(super) use mode::{Mode, changes_role, mode_of, runs_script};
 
-use super::data::{database, note};
+use super::context::Context;
+use super::data::note;
 use super::flow::Flow;
-use super::step::Step;
+use super::resolve::{Transfer, database, flushed_by};
+use super::step::{Request, Step};
 use super::{caching, keyspace, memory, uses};
 use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::{Session, Watches};
 use crate::state::turn::Turn;
 use by_database::ByDatabase;
-use mode::has_dynamic_keys;
+use locks::has_dynamic_keys;
 use outbox::Outgoing;
 use overlay::Overlay;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use step::{copies_across, copy_step, events_of};
+use step::{copy_step, events_of};
 use tandem_execute::{Env, execute};
 use tandem_merge::record::TooLarge;
 use tandem_merge::{Draft, EffectWriter};
-use tandem_proto::command::{CommandId, Named};
+use tandem_proto::command::{CommandId, Mode, Rules};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::{Locked, LockedView, StoreError};
 
@@ -87,13 +87,12 @@ type Answers = BTreeMap<usize, Vec<u8>>;
 
 /// Runs commands atomically and writes a reply for each.
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     bundle: AtomicBatch<'_>,
     run_script: RunScript,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Outcome, StoreError> {
+    let server = context.server;
     let AtomicBatch {
         steps,
         watched,
@@ -101,18 +100,18 @@ pub(super) fn run(
         is_transaction,
     } = bundle;
     for step in steps {
-        needs.add(*step, server, session);
+        needs.add(*step, server, context.session);
     }
     for (database, key) in watched.keys() {
         needs.add_key(*database, key);
     }
     needs.sort();
-    let answers = answer_server_queries(server, session, steps, reply.protocol(), turn)?;
+    let answers = answer_server_queries(context, steps, reply.protocol())?;
     let start = reply.written().len();
     // A script without keys selects its slot again in each run.
-    let slot = session.route.hash_slot;
+    let slot = context.session.route.hash_slot;
     let (mut locks, written, outbox) = loop {
-        let locks = lock(server, &needs, turn)?;
+        let locks = lock(server, &needs, context.turn)?;
         let ran = Locked::read_all(locks.iter().map(|(_, locked)| locked), |views| {
             if is_changed(server, watched, views) {
                 return Ok(None);
@@ -126,8 +125,8 @@ pub(super) fn run(
             }
             let mut running = AtomicRun {
                 server,
-                session,
-                turn,
+                session: context.session,
+                turn: context.turn,
                 needs: &needs,
                 drafts,
                 views,
@@ -145,13 +144,13 @@ pub(super) fn run(
             Ok(None) => return Ok(Outcome::Changed),
             Err(Stop::Failed(error)) => return Err(error),
             Err(Stop::Slow) => {
-                session.route.hash_slot = slot;
+                context.session.route.hash_slot = slot;
                 return Ok(Outcome::Slow);
             }
             Err(Stop::Reach(more)) => {
                 reply.rewind(start);
                 needs.extend(&more);
-                session.route.hash_slot = slot;
+                context.session.route.hash_slot = slot;
                 continue;
             }
         };
@@ -167,16 +166,16 @@ pub(super) fn run(
         if let Some(locked) = locks.get_mut(number)
             && let Some(receipt) = locked.commit(&effects)?
         {
-            note(number, &receipt, session, turn);
+            note(number, &receipt, context.session, context.turn);
         }
-        turn.effects = effects;
+        context.turn.effects = effects;
     }
     for outgoing in &outbox {
         outgoing.send(server);
     }
     // Descending order: serving blocked clients may relock a database, which is safe only for the highest one held.
     while let Some((number, locked)) = locks.pop() {
-        super::waiters::serve_waiting(server, database(server, number)?, locked, turn);
+        super::waiters::serve_waiting(server, database(server, number)?, locked, context.turn);
     }
     Ok(Outcome::Done)
 }
@@ -247,18 +246,16 @@ fn finish(
 
 /// Answers the commands that query the server, before any lock is taken.
 fn answer_server_queries(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     steps: &[Step<'_>],
     protocol: Protocol,
-    turn: &mut Turn,
 ) -> Result<Answers, StoreError> {
     let mut answers = Answers::new();
     for (at, step) in steps.iter().enumerate() {
-        if mode_of(step.spec.id) == Some(Mode::ServerQuery) {
+        if step.spec.mode == Mode::ServerQuery {
             let mut bytes = Vec::new();
             let mut reply = Reply::new(&mut bytes, protocol);
-            query_server(server, session, *step, &mut reply, turn)?;
+            query_server(context, *step, &mut reply)?;
             answers.insert(at, bytes);
         }
     }
@@ -266,15 +263,15 @@ fn answer_server_queries(
 }
 
 fn query_server(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
-    let (id, args) = (step.spec.id, step.args);
+    let server = context.server;
+    let id = step.spec.id;
+    let args = step.args;
     match id {
-        _ if id == CommandId::Role || changes_role(id) => {
+        _ if id == CommandId::Role || step.spec.rules.contains(Rules::CHANGES_ROLE) => {
             // The job has not begun.
             if let Flow::Spawn(_) = super::replication::run(server, id, args, reply) {
                 reply.error("ERR this change of the role has to ask other servers; send it outside of a transaction");
@@ -285,10 +282,10 @@ fn query_server(
         }
         CommandId::Compact => super::compact::run_in_transaction(server, args, reply),
         CommandId::Wait | CommandId::WaitAof => {
-            super::wait::count_now(server, session, id, args, reply);
+            super::wait::count_now(server, context.session, id, args, reply);
         }
         _ => {
-            super::admin::run(server, session, id, args, reply, turn)?;
+            super::admin::run(context, step, reply)?;
         }
     }
     Ok(())
@@ -307,6 +304,15 @@ pub(super) struct AtomicRun<'r, 'q, 'l, 'd> {
 }
 
 impl AtomicRun<'_, '_, '_, '_> {
+    /// Lends the state on which the commands run.
+    pub(super) fn context(&mut self) -> Context<'_> {
+        Context {
+            server: self.server,
+            session: self.session,
+            turn: self.turn,
+        }
+    }
+
     /// Whether any key or database is locked.
     pub(super) fn has_locks(&self) -> bool {
         self.needs.used().next().is_some()
@@ -323,7 +329,7 @@ impl AtomicRun<'_, '_, '_, '_> {
             let start = reply.written().len();
             match answers.get(&at) {
                 Some(answer) => reply.raw(answer),
-                None if mode_of(step.spec.id) == Some(Mode::Script) => {
+                None if step.spec.mode == Mode::Script => {
                     run_script(self, *step, reply)?;
                 }
                 None => self.run_step(*step, reply)?,
@@ -336,11 +342,10 @@ impl AtomicRun<'_, '_, '_, '_> {
     }
 
     fn account(&mut self, step: Step<'_>, answer: &[u8]) {
-        let named = Named::of(step.spec, step.args);
-        let (server, sent) = (self.server, answer.len());
-        super::accounting::ran(server, self.session, named, step.args, sent, self.turn);
+        let request = Request::new(step.spec, step.args);
+        super::accounting::ran(&mut self.context(), request, answer.len());
         if answer.first() == Some(&b'-') {
-            self.turn.timing.counts.failed(named.number());
+            self.turn.timing.counts.failed(request.named.number());
             self.server.stats.commands.answered_error(answer);
         }
     }
@@ -355,7 +360,7 @@ impl AtomicRun<'_, '_, '_, '_> {
 
     /// Runs a command for a script, provided that its keys are locked.
     pub(super) fn call(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
-        let is_plain = mode_of(step.spec.id) == Some(Mode::Data)
+        let is_plain = step.spec.mode == Mode::Data
             && !matches!(step.spec.id, CommandId::Copy | CommandId::Move)
             && !has_dynamic_keys(step.spec.id, step.args);
         if !is_plain || !self.needs.cover_keys(step) {
@@ -365,14 +370,8 @@ impl AtomicRun<'_, '_, '_, '_> {
                 return Err(Stop::Reach(Box::new(wanted.widened())));
             }
         }
-        if mode_of(step.spec.id) == Some(Mode::ServerQuery) {
-            return Ok(query_server(
-                self.server,
-                self.session,
-                step,
-                reply,
-                self.turn,
-            )?);
+        if step.spec.mode == Mode::ServerQuery {
+            return Ok(query_server(&mut self.context(), step, reply)?);
         }
         self.turn.style.is_script = true;
         let ran = self.run_step(step, reply);
@@ -393,35 +392,36 @@ impl AtomicRun<'_, '_, '_, '_> {
             Some((shown, draft.changes()))
         });
         uses::count(self.server, self.session, step, self.turn);
-        self.dispatch(step, reply)?;
+        let across = Transfer::of(self.server, self.session, step);
+        match &across {
+            Some(across) => copy_step(&mut self.drafts, step.database, across, reply),
+            None => self.dispatch(step, reply)?,
+        }
         if let Some(restored) = uses::complete(self.server, step, self.turn.now, reply, start) {
             self.outbox.push(Outgoing::Restored(restored));
         }
         if let Some(((before, changes), draft)) = before.zip(self.drafts.get(step.database)) {
             let answer = &reply.written()[start..];
-            let events = events_of(step, self.session, &before, changes, draft, answer);
+            let events = events_of(step, across.as_ref(), &before, changes, draft, answer);
             self.outbox.extend(events.into_iter().map(Outgoing::event));
         }
         Ok(())
     }
 
     fn dispatch(&mut self, step: Step<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
-        let (id, server) = (step.spec.id, self.server);
-        if copies_across(step, self.session) {
-            copy_step(&mut self.drafts, step, self.session, reply);
-            return Ok(());
-        }
-        match mode_of(id) {
-            Some(Mode::Flush) => return self.flush(step, reply),
-            Some(Mode::AllKeys) => return self.read_all_keys(step, reply),
-            Some(Mode::PubSub) => match super::pubsub::published_by(id) {
+        let id = step.spec.id;
+        let server = self.server;
+        match step.spec.mode {
+            Mode::Flush => return self.flush(step, reply),
+            Mode::AllKeys => return self.read_all_keys(step, reply),
+            Mode::PubSub => match super::pubsub::published_by(id) {
                 Some(topic) => self.publish(topic, step, reply),
-                None => super::pubsub::run(server, self.session, id, step.args, reply),
+                None => super::pubsub::run(&mut self.context(), step, reply),
             },
             // EXEC has already cleared the watched keys.
-            Some(Mode::Connection) if id == CommandId::Unwatch => reply.ok(),
-            Some(Mode::Connection) => {
-                let flow = super::connection::run(server, self.session, id, step.args, reply);
+            Mode::Connection if id == CommandId::Unwatch => reply.ok(),
+            Mode::Connection => {
+                let flow = super::connection::run(&mut self.context(), step, reply);
                 // The reply to a wrong password cannot be delayed here.
                 if matches!(flow, Flow::Spawn(_)) {
                     reply.error(crate::auth::login::WRONG_PASSWORD);
@@ -457,7 +457,7 @@ impl AtomicRun<'_, '_, '_, '_> {
         if keyspace::refuse_flush(self.server, step.args, reply) {
             return Ok(());
         }
-        let numbers = keyspace::flushed_by(self.server, step.spec.id, step.database);
+        let numbers = flushed_by(self.server, step.spec.id, step.database);
         if self.server.instance.shards.is_enabled() {
             self.check_whole(&numbers)?;
         }

@@ -1,32 +1,33 @@
 //! `BLPOP`, `BZPOPMIN` and similar commands: run at once if a key has content, and block otherwise.
 
-use super::data::{database, note, run_on};
+use super::context::Context;
+use super::data::{note, run_on};
 use super::flow::{Flow, Wait};
+use super::resolve::database;
+use super::step::Step;
 use super::waiters::serve_waiting;
 use crate::base::machine::uptime_ms;
 use crate::notify::blocked::BlockedRequest;
 use crate::notify::keyspace_events::Ran;
 use crate::notify::unblock::{fails_on_removal, is_nothing};
-use crate::state::server::Server;
-use crate::state::session::Session;
-use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Instant;
 use tandem_execute::{may_wait, time_limit, time_to_retry, waiting_args};
-use tandem_proto::command::{Access, CommandId, CommandSpec, Named};
+use tandem_proto::command::{Access, CommandId, Named};
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
 /// Runs a command that may block.
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    let database = database(server, session.database)?;
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let Step { spec, args, .. } = step;
+    let database = database(server, step.database)?;
     let mut locked = database.lock_keys(spec.keys_in(args), turn.now)?;
     let notifier = &server.frontend.notifier;
     let start = reply.written().len();
@@ -86,7 +87,7 @@ pub(super) fn run(
     serve_waiting(server, database, locked, turn);
     Ok(Flow::Blocked(Wait {
         command: Named::of(spec, args).number(),
-        database: session.database,
+        database: step.database,
         position,
         keys,
         deadline: time_limit(spec, args).map(|limit| Instant::now() + limit),

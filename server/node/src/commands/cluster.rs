@@ -1,14 +1,13 @@
 //! `CLUSTER`, `ASKING`, `READONLY` and `READWRITE`.
 
+use super::context::Context;
 use super::keyspace::FoundKeys;
 use super::long_read::{Attempt, LongRead};
-use super::slots::NO_MAP;
+use super::resolve::NO_MAP;
+use super::step::Step;
 use crate::report::topology::Topology;
 use crate::state::read_slots::Extent;
-use crate::state::server::Server;
-use crate::state::session::Session;
-use tandem_merge::Stamp;
-use tandem_proto::command::CommandId;
+use tandem_proto::command::{CommandId, Named, Rules};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{NOT_INTEGER, Reply};
 use tandem_proto::shards::{SLOTS, slot_of};
@@ -21,23 +20,24 @@ pub(super) const KEYS_IN_SLOT: LongRead = LongRead {
 };
 
 pub(super) fn run(
-    server: &Server,
-    session: &mut Session,
-    id: CommandId,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    now: Stamp,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let args = step.args;
+    let id = step.spec.id;
     match id {
         _ if !server.speaks_cluster() => {
             reply.error("ERR This instance has cluster support disabled");
         }
-        CommandId::Cluster if reads_keys(args) => {
+        CommandId::Cluster if reads_keys(step) => {
             let attempt = Attempt {
                 server,
                 session,
                 args,
-                now,
+                now: context.turn.now,
                 goes_on: &|| true,
             };
             return keys_in_slot(attempt, reply);
@@ -56,9 +56,8 @@ pub(super) fn run(
 }
 
 /// Whether a subcommand of `CLUSTER` reads the keys of a partition.
-pub(super) fn reads_keys(args: &[&[u8]]) -> bool {
-    let names = [&b"countkeysinslot"[..], b"getkeysinslot"];
-    names.iter().any(|name| args[1].eq_ignore_ascii_case(name))
+pub(super) fn reads_keys(step: Step<'_>) -> bool {
+    Named::of(step.spec, step.args).has_rule(Rules::READS_SLOT)
 }
 
 fn describe(topology: &Topology, args: &[&[u8]], reply: &mut Reply<'_>) {
@@ -72,7 +71,7 @@ fn describe(topology: &Topology, args: &[&[u8]], reply: &mut Reply<'_>) {
         b"myid" | b"myshardid" => match topology.myself() {
             Some((_, node)) if name == b"myid" => reply.bulk(&node.id),
             Some((shard, _)) => reply.bulk(&shard.id),
-            None => reply.error(NO_MAP),
+            None => reply.refusal(&NO_MAP),
         },
         b"replicas" | b"slaves" | b"count-failure-reports" => match topology.shard_of(args[2]) {
             None => {

@@ -1,32 +1,23 @@
 //! Commands that concern the connection.
 
+use super::context::Context;
 use super::flow::Flow;
-use super::{client, pubsub};
+use super::step::Step;
+use super::{client, pubsub, resolve};
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate};
 use crate::base::version::{MODULE_VERSION, REDIS_VERSION};
 use crate::state::server::Server;
 use crate::state::session::{Login, Session};
-use std::sync::Arc;
 use tandem_acl::DEFAULT_USER;
 use tandem_proto::command::MODULES;
 use tandem_proto::command::{CommandId, refuse_arity};
-use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, SYNTAX};
+use tandem_proto::reply::{Protocol, Reply, SYNTAX};
 
-/// Parses a database number and checks that the database exists.
-pub(super) fn database_number(word: &[u8], count: u32) -> Option<u32> {
-    parse_i64(word)
-        .and_then(|n| u32::try_from(n).ok())
-        .filter(|n| *n < count)
-}
-
-pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    id: CommandId,
-    args: &[&[u8]],
-    reply: &mut Reply<'_>,
-) -> Flow {
+pub(super) fn run(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) -> Flow {
+    let server = context.server;
+    let session = &mut *context.session;
+    let args = step.args;
+    let id = step.spec.id;
     match id {
         CommandId::Ping if args.len() <= 2 && pubsub::is_listening_in_resp2(session) => {
             pubsub::ping(args, reply);
@@ -37,12 +28,12 @@ pub(super) fn run(
             _ => refuse_arity(id.spec(), reply),
         },
         CommandId::Echo => reply.bulk(args[1]),
-        CommandId::Select => match chosen_database(args[1], server.instance.store.count()) {
-            Ok(number) => {
-                session.database = session.stored(number);
+        CommandId::Select => match resolve::select(server, session, args[1]) {
+            Ok(stored) => {
+                session.database = stored;
                 reply.ok();
             }
-            Err(refusal) => reply.error(&refusal),
+            Err(refusal) => reply.refusal(&refusal),
         },
         CommandId::Auth => return auth(server, session, &args[1..], reply),
         CommandId::Hello => return hello(server, session, args, reply),
@@ -57,20 +48,6 @@ pub(super) fn run(
         }
     }
     Flow::Next
-}
-
-/// Parses the argument of `SELECT`.
-pub(super) fn chosen_database(word: &[u8], count: u32) -> Result<u32, String> {
-    let (least, most) = (i32::MIN, i32::MAX);
-    match parse_i64(word).map(i32::try_from) {
-        None => Err(NOT_INTEGER.to_owned()),
-        Some(Err(_)) => Err(format!(
-            "ERR value is out of range, value must between {least} and {most}"
-        )),
-        Some(Ok(_)) => {
-            database_number(word, count).ok_or_else(|| "ERR DB index is out of range".to_owned())
-        }
-    }
 }
 
 /// Rejects a password, with a delay that grows with the number of failures from the address.

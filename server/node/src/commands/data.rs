@@ -1,6 +1,9 @@
 //! Commands on keys: lock, execute, commit.
 
+use super::context::Context;
 use super::memory;
+use super::resolve::{OUT_OF_RANGE, Transfer, database};
+use super::step::Step;
 use super::waiters::serve_waiting;
 use crate::notify::keyspace_events::{Ran, transfer};
 use crate::state::server::Server;
@@ -12,18 +15,13 @@ use tandem_execute::{CopyRequest, Env, LargeGroup, copy_across, execute, fast, k
 use tandem_merge::{EffectWriter, Stamp};
 use tandem_proto::command::{CommandId, CommandSpec};
 use tandem_proto::reply::Reply;
-use tandem_store::hash::{KEY_BYTES_MAX, hash_key};
+use tandem_store::hash::hash_key;
 use tandem_store::{Access, Database, Locked, LockedView, Receipt, StoreError};
 
 /// Number of bytes read or written above which a command does not count as quick.
 const QUICK_BYTES_MAX: usize = 64 << 10;
 /// Number of arguments above which a command does not count as quick.
 const QUICK_ARGS_MAX: usize = 64;
-
-/// Returns the session's database, which is opened on first use.
-pub(super) fn database(server: &Server, number: u32) -> Result<&Arc<Database>, StoreError> {
-    server.instance.store.open_stored(number)
-}
 
 /// Returns what a command with `count` words probably does with its key. Keyspace events depend on the old value.
 /// The fast path declines forms such as `SET k v NX GET`, whose key is then locked again and read.
@@ -41,25 +39,24 @@ pub(crate) fn access(server: &Server, spec: &CommandSpec, count: usize) -> Acces
 /// Runs a command on its keys.
 #[inline]
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
-    let database = match server.instance.store.get(session.database) {
-        Some(database) => database,
-        None => self::database(server, session.database)?,
-    };
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let Step { spec, args, .. } = step;
+    let database = database(server, step.database)?;
     let Some(key) = spec.only_key(args.len()).map(|at| args[at]) else {
-        return several(server, session, database, spec, args, reply, turn);
+        return several(context, database, step, reply);
     };
     let hash = turn.lookup.hash.unwrap_or_else(|| hash_key(key));
     let mut locked = database.lock_key(hash, key, access(server, spec, args.len()), turn.now)?;
     turn.effects.clear();
     let notifier = &server.frontend.notifier;
-    let (mut before, start) = (None, reply.written().len());
+    let mut before = None;
+    let start = reply.written().len();
     let mut has_only_repeats = false;
     let has_run = locked.read(|view| {
         before = notifier.snapshot(spec, args, view);
@@ -82,7 +79,9 @@ pub(super) fn run(
             style: turn.style,
             random: &mut draw,
         };
-        let (own, origins, effects) = (view.own(), view.origins(), &mut turn.effects);
+        let own = view.own();
+        let origins = view.origins();
+        let effects = &mut turn.effects;
         if fast(spec, args, object, own, origins, &mut env, effects, reply) {
             let bytes = reply.written().len() - start + effects.bytes().len();
             let is_small = bytes < QUICK_BYTES_MAX && args.len() <= QUICK_ARGS_MAX;
@@ -100,14 +99,14 @@ pub(super) fn run(
     })?;
     if !has_run {
         drop(locked);
-        return several(server, session, database, spec, args, reply, turn);
+        return several(context, database, step, reply);
     }
     let receipt = match locked.commit(&turn.effects) {
         // The removal does not fit in one record.
         Err(StoreError::TooLarge { .. }) if is_removal(spec.id) => {
             drop(locked);
             reply.rewind(start);
-            return several(server, session, database, spec, args, reply, turn);
+            return several(context, database, step, reply);
         }
         receipt => receipt?,
     };
@@ -151,15 +150,6 @@ pub(super) fn commit(
         note(locked.number(), &receipt, session, turn);
     }
     Ok(())
-}
-
-/// Rejects a key that is too long for the tree.
-#[cold]
-pub(super) fn refuse_long(key: &[u8], reply: &mut Reply<'_>) {
-    reply.error_display(format_args!(
-        "ERR key is {} bytes long, at most {KEY_BYTES_MAX} are possible; shorten it or hash it",
-        key.len()
-    ));
 }
 
 /// Also locks keys that depend on the contents of other keys: `SORT BY weight_*`.
@@ -221,23 +211,25 @@ pub(super) fn run_on(
 }
 
 fn several(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     database: &Arc<Database>,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let Step { spec, args, .. } = step;
     if memory::is_about_server(spec.id, args) {
         memory::run(server, args, reply);
         return Ok(());
     }
-    if let Some(request) = CopyRequest::parse(spec.id, args)
-        && let Some(target) = request.database
-        && i64::from(target) != i64::from(session.selected())
-    {
-        return copy_between(server, session, &request, target, reply, turn);
+    if let Some(Transfer { request, target }) = Transfer::of(server, session, step) {
+        let Some(target) = target else {
+            reply.refusal(&OUT_OF_RANGE);
+            return Ok(());
+        };
+        return copy_between(context, &request, target, reply);
     }
     let keys = || spec.keys_in(args);
     let locked = database.lock_keys(keys(), turn.now)?;
@@ -325,25 +317,16 @@ fn remove_in_parts<'k>(
 /// Runs `COPY` or `MOVE` into another database. This writes a record to the target, and for `MOVE`
 /// one to the source. After a crash between the two, both databases have the key.
 fn copy_between(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     request: &CopyRequest<'_>,
-    target: i32,
+    target: u32,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
-    let target = u32::try_from(target)
-        .ok()
-        .filter(|n| *n < server.instance.store.count())
-        .map(|number| session.numbering.stored(number));
-    let Some(target) = target else {
-        reply.error("ERR DB index is out of range");
-        return Ok(());
-    };
-    let (from, to) = (
-        database(server, session.database)?,
-        database(server, target)?,
-    );
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let from = database(server, session.database)?;
+    let to = database(server, target)?;
     // Databases are locked in the order of their numbers to prevent deadlocks.
     let (mut source, mut into) = if session.database < target {
         let source = from.lock_one(request.source, turn.now)?;
@@ -355,7 +338,8 @@ fn copy_between(
     turn.effects.clear();
     let mut removal = EffectWriter::default();
     Locked::read_all([&source, &into].into_iter(), |views| {
-        let (mut read, mut write) = (views[0].draft(), views[1].draft());
+        let mut read = views[0].draft();
+        let mut write = views[1].draft();
         copy_across(request, &mut read, &mut write, reply);
         write.finish(&mut turn.effects);
         read.finish(&mut removal);

@@ -6,31 +6,26 @@ mod host;
 mod invocation;
 mod run;
 
-pub(super) use run::{declares_writes, run_script, set_limit, whole_database_locks};
+pub(super) use run::{run_script, whole_database_locks};
 
 use super::atomic::Outcome;
+use super::context::Context;
 use super::flow::Flow;
-use crate::state::server::Server;
-use crate::state::session::Session;
-use crate::state::turn::Turn;
+use super::script_body::set_limit;
+use super::step::Step;
 use run::run_alone;
-use std::sync::Arc;
-use tandem_proto::command::CommandSpec;
 use tandem_proto::reply::Reply;
 use tandem_store::StoreError;
 
 /// Runs a script outside of a transaction.
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    set_limit(server, turn);
-    match run_alone(server, session, spec, args, reply, turn)? {
-        Outcome::Slow => Ok(background::begin(server, session, spec, args, reply)),
+    set_limit(context.server, context.turn);
+    match run_alone(context, step, reply)? {
+        Outcome::Slow => Ok(background::begin(context, step, reply)),
         Outcome::Done | Outcome::Changed => Ok(Flow::Next),
     }
 }

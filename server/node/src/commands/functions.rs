@@ -1,18 +1,20 @@
 //! `FUNCTION` and its subcommands.
 
 use super::compile::interpreter;
-use super::data::{commit, database};
+use super::context::Context;
+use super::data::commit;
+use super::resolve::database;
 use super::scripting::{busy_reason, kill};
+use super::step::Step;
 use crate::state::functions::{KEY, Libraries};
 use crate::state::interpreter::Limit;
 use crate::state::server::Server;
-use crate::state::session::Session;
 use crate::state::sharing::Edit;
 use crate::state::turn::Turn;
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_execute::{dump_libraries, read_libraries};
 use tandem_merge::{Draft, Kind};
+use tandem_proto::Refusal;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::glob;
 use tandem_proto::reply::Reply;
@@ -24,12 +26,14 @@ const LOAD_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Runs a subcommand of `FUNCTION`.
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let args = step.args;
     let name = args[1].to_ascii_lowercase();
     let change = match (name.as_slice(), &args[2..]) {
         (b"kill", _) => {
@@ -66,13 +70,14 @@ pub(super) fn run(
             return Ok(());
         }
     };
+    let change = change.map_err(|line| Refusal::parse(&line));
     match change.and_then(|change| server.accepts_writes().map(|()| change)) {
         Ok(change) => {
             session.mark_writer(server);
-            apply(server, session, &change, reply, turn)
+            apply(context, &change, reply)
         }
         Err(refusal) => {
-            reply.error(&refusal);
+            reply.refusal(&refusal);
             Ok(())
         }
     }
@@ -159,12 +164,13 @@ fn parse_restore(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, St
 }
 
 fn apply(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     change: &Change<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
     let mut locked = database(server, SYSTEM)?.lock_one(KEY, turn.now)?;
     let present = match interpreter(turn) {
         Ok(interpreter) => {
@@ -333,7 +339,7 @@ fn list(libraries: &Libraries, mut words: &[&[u8]], reply: &mut Reply<'_>) {
 fn stats(server: &Server, libraries: &Libraries, reply: &mut Reply<'_>) {
     let busy = server.scripts.busy();
     if busy.as_ref().is_some_and(|busy| !busy.is_function) {
-        return reply.error(busy_reason(false));
+        return reply.refusal(&busy_reason(false));
     }
     reply.map(2);
     reply.bulk(b"running_script");

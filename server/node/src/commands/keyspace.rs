@@ -7,31 +7,30 @@ mod swap;
 
 pub(super) use scanning::{FoundKeys, scan};
 
-use super::data::database;
+use super::context::Context;
 use super::flow::Flow;
 use super::long_read::{Attempt, LongRead};
-use super::slots::check_flush;
+use super::resolve::{check_flush, flushed_by, open_parts};
+use super::step::Step;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
-use crate::state::session::Session;
-use crate::state::turn::Turn;
 use scanning::{extent_of, scan_step};
-use std::sync::Arc;
 use tandem_merge::Kind;
+use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
 use tandem_proto::reply::{Reply, SYNTAX};
 use tandem_store::{Database, StoreError};
 
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    id: CommandId,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    let parts = open_parts(server, session)?;
+    let server = context.server;
+    let args = step.args;
+    let id = step.spec.id;
+    let parts = open_parts(server, context.session)?;
     let read = match id {
         CommandId::Scan => LongRead {
             extent: extent_of(args),
@@ -53,22 +52,14 @@ pub(super) fn run(
             reply.integer(parts.iter().map(|it| it.cells.keys()).sum());
             return Ok(Flow::Next);
         }
-        CommandId::SwapDb => return Ok(swap::run(server, session, args, reply)),
+        CommandId::SwapDb => return Ok(swap::run(server, context.session, args, reply)),
         _ if refuse_flush(server, args, reply) => return Ok(Flow::Next),
         _ => {
-            let numbers = flushed_by(server, id, session.database);
-            return flush::run(server, session, &numbers, reply, turn);
+            let numbers = flushed_by(server, id, step.database);
+            return flush::run(context, &numbers, reply);
         }
     };
-    read.run(server, session, args, reply, turn)
-}
-
-/// Opens the stored databases that the client sees as one.
-fn open_parts<'s>(server: &'s Server, session: &Session) -> Result<Vec<&'s Database>, StoreError> {
-    let numbers = server.parts_of(session.database);
-    numbers
-        .map(|number| database(server, number).map(|it| &**it))
-        .collect()
+    read.run(context, step, reply)
 }
 
 fn answer_scan(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), StoreError> {
@@ -107,15 +98,6 @@ fn answer_random_key(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), 
     random_key(&parts, first, pick, reply)
 }
 
-/// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.
-pub(super) fn flushed_by(server: &Server, id: CommandId, selected: u32) -> Vec<u32> {
-    if id == CommandId::FlushDb || server.instance.shards.is_enabled() {
-        return server.parts_of(selected).collect();
-    }
-    let open = server.instance.store.selectable();
-    open.map(|one| one.number).collect()
-}
-
 /// Rejects a `FLUSHDB` or `FLUSHALL` that is invalid or cannot run now. Returns whether it did.
 pub(super) fn refuse_flush(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>) -> bool {
     let is_known = match args {
@@ -126,9 +108,11 @@ pub(super) fn refuse_flush(server: &Server, args: &[&[u8]], reply: &mut Reply<'_
     let checked = if is_known {
         check_flush(server)
     } else {
-        Err(SYNTAX)
+        Err(Refusal::parse(SYNTAX))
     };
-    checked.inspect_err(|refusal| reply.error(refusal)).is_err()
+    checked
+        .inspect_err(|refusal| reply.refusal(refusal))
+        .is_err()
 }
 
 /// Answers `RANDOMKEY` from the first part that has a key, beginning with a random one.

@@ -1,13 +1,14 @@
 //! Runs a command that may read much of a database. It begins on the I/O thread, where most of them end. If it takes
 //! too long there, it starts again on another thread, and only its own client waits.
 
+use super::context::Context;
 use super::flow::Flow;
-use super::slots::refuse_or_redirect;
+use super::resolve::refuse_or_redirect;
+use super::step::Step;
 use crate::base::inbox::Message;
 use crate::state::read_slots::Extent;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use crate::state::turn::Turn;
 use std::cell::Cell;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -41,12 +42,14 @@ pub(super) struct LongRead {
 impl LongRead {
     pub(super) fn run(
         self,
-        server: &Arc<Server>,
-        session: &Session,
-        args: &[&[u8]],
+        context: &mut Context<'_>,
+        step: Step<'_>,
         reply: &mut Reply<'_>,
-        turn: &mut Turn,
     ) -> Result<Flow, StoreError> {
+        let server = context.server;
+        let session = &*context.session;
+        let turn = &mut *context.turn;
+        let args = step.args;
         let start = reply.written().len();
         let begun = Instant::now();
         let time_left = INLINE_TIME_MAX.saturating_sub(turn.timing.long_reads);

@@ -10,12 +10,12 @@
 mod target;
 
 use super::atomic::{self, AtomicBatch, Needs, Outcome};
-use super::data::{database, run_on};
+use super::context::Context;
+use super::data::run_on;
 use super::eval::run_script;
 use super::flow::Flow;
-use super::slots::refuse_or_redirect;
+use super::resolve::{database, refuse_or_redirect};
 use super::step::Step;
-use crate::state::server::Server;
 use crate::state::session::{Delivery, Migration, Session, Watched, Watches};
 use crate::state::turn::Turn;
 use std::sync::{Arc, OnceLock};
@@ -27,22 +27,21 @@ use tandem_store::{LockedView, StoreError};
 use target::{Dumped, Request};
 
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
-    args: &[&[u8]],
+    context: &mut Context<'_>,
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    if let Some(migration) = session.migration.take() {
-        let (start, delivery) = (reply.written().len(), Arc::clone(&migration.delivery));
-        if let Err(error) = finish(server, session, *migration, reply, turn) {
-            refuse_or_redirect(server, Some(session), &error, reply);
+    if let Some(migration) = context.session.migration.take() {
+        let start = reply.written().len();
+        let delivery = Arc::clone(&migration.delivery);
+        if let Err(error) = finish(context, *migration, reply) {
+            refuse_or_redirect(context.server, Some(context.session), &error, reply);
             name_copies(delivery.get(), reply, start);
         }
         return Ok(Flow::Next);
     }
-    match Request::parse(args) {
-        Ok(request) => begin(server, session, request, args, reply, turn),
+    match Request::parse(step.args) {
+        Ok(request) => begin(context, request, step, reply),
         Err(refusal) => {
             reply.error(refusal);
             Ok(Flow::Next)
@@ -82,16 +81,19 @@ fn name_copies(delivery: Option<&Delivery>, reply: &mut Reply<'_>, start: usize)
 
 /// Dumps and watches the keys under one lock, and returns the job that sends them.
 fn begin(
-    server: &Server,
-    session: &mut Session,
+    context: &mut Context<'_>,
     request: Request,
-    args: &[&[u8]],
+    step: Step<'_>,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
-    let keys = || CommandId::Migrate.spec().keys_in(args);
+    let server = context.server;
+    let session = &mut *context.session;
+    let turn = &mut *context.turn;
+    let keys = || step.spec.keys_in(step.args);
     let mut locked = database(server, session.database)?.lock_keys(keys(), turn.now)?;
-    let (mut watched, mut dumps, mut bytes) = (Watches::new(), Vec::new(), 0);
+    let mut watched = Watches::new();
+    let mut dumps = Vec::new();
+    let mut bytes = 0;
     for key in keys() {
         let name = (session.database, key.to_vec());
         if watched.contains_key(&name) {
@@ -158,11 +160,9 @@ fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option
 
 /// Removes the keys that the target has acknowledged, except those that have changed since their dump.
 fn finish(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     migration: Migration,
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<(), StoreError> {
     let Migration {
         mut watched,
@@ -178,14 +178,14 @@ fn finish(
     };
     let mut changed = Vec::new();
     for key in acknowledged {
-        let Some(watch) = watched.remove_entry(&(session.database, key.clone())) else {
+        let Some(watch) = watched.remove_entry(&(context.session.database, key.clone())) else {
             continue;
         };
         let removal = AtomicBatch {
             steps: &[Step {
                 spec: CommandId::Del.spec(),
                 args: &[b"del", key],
-                database: session.database,
+                database: context.session.database,
             }],
             watched: &Watches::from([watch]),
             needs: Needs::default(),
@@ -193,7 +193,7 @@ fn finish(
         };
         let mut discarded = Vec::new();
         let mut count = Reply::new(&mut discarded, Protocol::Resp2);
-        if atomic::run(server, session, removal, run_script, &mut count, turn)? != Outcome::Done {
+        if atomic::run(context, removal, run_script, &mut count)? != Outcome::Done {
             changed.push(key);
         }
     }

@@ -1,43 +1,24 @@
 //! `SUBSCRIBE`, `PUBLISH` and related commands.
 
+use super::context::Context;
+use super::step::Step;
 use crate::base::publication::Topic;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use tandem_proto::command::{CommandId, write_help};
+use tandem_proto::command::{CommandId, CommandSpec, Mode, Rules, write_help};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_store::SYSTEM;
 
-/// Whether a RESP2 client with subscriptions may run a command. RESP2 cannot distinguish replies
-/// from messages.
-pub(super) fn is_allowed_while_listening(id: CommandId) -> bool {
-    use CommandId as Id;
-    matches!(
-        id,
-        Id::Subscribe
-            | Id::PSubscribe
-            | Id::SSubscribe
-            | Id::Unsubscribe
-            | Id::PUnsubscribe
-            | Id::SUnsubscribe
-            | Id::Ping
-            | Id::Quit
-            | Id::Reset
-    )
-}
-
 /// Whether a command is answered with messages, which `CLIENT REPLY OFF` does not suppress.
-pub(super) fn answers_with_messages(id: CommandId) -> bool {
-    is_allowed_while_listening(id)
-        && !matches!(id, CommandId::Ping | CommandId::Quit | CommandId::Reset)
+pub(super) fn answers_with_messages(spec: &CommandSpec) -> bool {
+    spec.mode == Mode::PubSub && spec.rules.contains(Rules::WHILE_SUBSCRIBED)
 }
 
-pub(super) fn run(
-    server: &Server,
-    session: &mut Session,
-    id: CommandId,
-    args: &[&[u8]],
-    reply: &mut Reply<'_>,
-) {
+pub(super) fn run(context: &mut Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) {
+    let server = context.server;
+    let session = &mut *context.session;
+    let args = step.args;
+    let id = step.spec.id;
     match id {
         CommandId::Subscribe => subscribe(server, session, Topic::Channel, args, reply),
         CommandId::PSubscribe => subscribe(server, session, Topic::Pattern, args, reply),

@@ -1,8 +1,6 @@
-//! `TANDEM QUORUM`, the other commands that change the role of a quorum's instance, and the admission of commands
-//! while there is no majority.
+//! `TANDEM QUORUM`, and the other commands that change the role of a quorum's instance.
 
 use super::flow::Flow;
-use crate::instance::identity::StoredRole;
 use crate::quorum::listed::Roll;
 use crate::quorum::promotion::{PromotionError, cast_ballot, promote};
 use crate::replication::Links;
@@ -13,76 +11,11 @@ use std::time::Instant;
 use tandem_link::quorum::Gate;
 use tandem_link::quorum::Nomination;
 use tandem_proto::admin::QuorumCommand;
-use tandem_proto::command::{CommandId, CommandSpec, Flags};
 use tokio::task::block_in_place;
 
 /// Reply to a command that would promote an instance behind the back of its operator.
 pub(super) const MANAGED: &str = "ERR the operator chooses the primary of a quorum; use `kubectl tandem switchover` or \
                                   `failover`";
-
-/// Whether the reply to a command can depend on the data.
-#[inline]
-pub(super) fn shows_data(spec: &CommandSpec, args: &[&[u8]]) -> bool {
-    use CommandId as Id;
-    let is_one_of = |words: &[&str]| {
-        let is_it = |word: &&str| {
-            args.get(1)
-                .is_some_and(|it| it.eq_ignore_ascii_case(word.as_bytes()))
-        };
-        words.iter().any(is_it)
-    };
-    match spec.id {
-        Id::Ping => false,
-        Id::Acl => is_one_of(&["setuser", "deluser", "getuser", "dryrun", "list", "users"]),
-        Id::Cluster => is_one_of(&["countkeysinslot", "getkeysinslot"]),
-        Id::Dup => !is_one_of(&["list", "detail"]),
-        Id::Exec
-        | Id::Eval
-        | Id::EvalRo
-        | Id::EvalSha
-        | Id::EvalShaRo
-        | Id::FCall
-        | Id::FCallRo => true,
-        _ => !spec.flags.contains(Flags::STALE),
-    }
-}
-
-/// Whether a command on data waits at a gate that is not open. The operator sends `DUP`, and must not be held up by a
-/// primary that it may have to replace.
-#[cold]
-pub(super) fn waits_for_majority(server: &Server, spec: &CommandSpec, gate: Gate) -> bool {
-    let is_urgent = spec.id == CommandId::Dup && server.instance.gate() == Gate::Shut;
-    gate == Gate::Waiting && !is_urgent
-}
-
-/// Returns the error for a command on data while there is no majority; `None` for a write on a replica, which has its
-/// own error.
-#[cold]
-pub(super) fn refusal(server: &Server, spec: &CommandSpec) -> Option<&'static str> {
-    if server.instance.meta().role != StoredRole::Writer {
-        return (!spec.is_write()).then_some(
-            "MASTERDOWN this instance has writes that no primary has confirmed; try again, or read from the primary",
-        );
-    }
-    Some(if spec.flags.contains(Flags::READONLY) {
-        "MASTERDOWN no majority of the group answers, so this primary may have been replaced; try again"
-    } else {
-        "NOREPLICAS no majority of the group answers, so the command was not run; try again"
-    })
-}
-
-/// Rejects a write that a failover could tear. The databases have separate logs, so `MOVE` could lose its key, and
-/// `MIGRATE` would send values that no majority has.
-#[inline]
-pub(super) fn check_write(server: &Server, spec: &CommandSpec) -> Result<(), String> {
-    if spec.id == CommandId::Move && server.instance.quorum.is_member() {
-        return Err("ERR MOVE is not atomic in a failover, so quorum mode refuses it; use COPY with DB, then DEL".into());
-    }
-    if spec.id == CommandId::Migrate && server.instance.quorum.is_member() {
-        return Err("ERR MIGRATE could send unconfirmed writes, so quorum mode refuses it; use DUMP, RESTORE and DEL".into());
-    }
-    server.accepts_writes()
-}
 
 /// Encodes the outcome of a job: `OK`, a bulk string, or an error.
 pub(super) fn encode(outcome: Result<Option<String>, impl Display>) -> Vec<u8> {

@@ -1,4 +1,4 @@
-//! `SCRIPT` and its subcommands, and the rules that apply while a script is busy.
+//! `SCRIPT` and its subcommands.
 
 use super::compile::{add, interpreter};
 use crate::state::server::Server;
@@ -7,38 +7,20 @@ use crate::state::turn::Turn;
 use std::sync::atomic::Ordering;
 use tandem_proto::command::{CommandId, write_help};
 use tandem_proto::reply::Reply;
+use tandem_proto::{Code, Refusal};
 
 /// Returns the error for other clients while a script runs.
-pub(super) fn busy_reason(is_function: bool) -> &'static str {
+pub(super) fn busy_reason(is_function: bool) -> Refusal {
     if is_function {
-        "BUSY Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE."
+        Refusal::fixed(
+            Code::Busy,
+            "Redis is busy running a script. You can only call FUNCTION KILL or SHUTDOWN NOSAVE.",
+        )
     } else {
-        "BUSY Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE."
-    }
-}
-
-/// Whether a command is allowed while a script is busy: commands that stop the script, and those that need no data.
-pub(super) fn runs_while_busy(id: CommandId, args: &[&[u8]]) -> bool {
-    use CommandId as Id;
-    let asks_for = |words: &[&str]| {
-        let word = args.get(1).copied().unwrap_or_default();
-        words
-            .iter()
-            .any(|one| word.eq_ignore_ascii_case(one.as_bytes()))
-    };
-    match id {
-        Id::Script => asks_for(&["kill"]),
-        Id::Function => asks_for(&["kill", "stats"]),
-        Id::Tandem
-        | Id::Auth
-        | Id::Hello
-        | Id::Multi
-        | Id::Discard
-        | Id::Unwatch
-        | Id::Quit
-        | Id::Reset
-        | Id::Shutdown => true,
-        _ => false,
+        Refusal::fixed(
+            Code::Busy,
+            "Redis is busy running a script. You can only call SCRIPT KILL or SHUTDOWN NOSAVE.",
+        )
     }
 }
 
@@ -46,7 +28,9 @@ pub(super) fn runs_while_busy(id: CommandId, args: &[&[u8]]) -> bool {
 pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
     match server.scripts.busy() {
         None => reply.error("NOTBUSY No scripts in execution right now."),
-        Some(busy) if busy.is_function != is_function => reply.error(busy_reason(busy.is_function)),
+        Some(busy) if busy.is_function != is_function => {
+            reply.refusal(&busy_reason(busy.is_function))
+        }
         Some(busy) => {
             busy.is_killed.store(true, Ordering::Relaxed);
             reply.ok();

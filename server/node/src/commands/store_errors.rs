@@ -1,6 +1,7 @@
 //! Error replies for failures of the store.
 
 use tandem_proto::reply::Reply;
+use tandem_proto::{Code, Refusal};
 use tandem_store::StoreError;
 use tandem_store::log::LogError;
 
@@ -8,34 +9,43 @@ use crate::state::eviction::OUT_OF_SPACE;
 
 /// Writes the error reply for a failure of the store.
 pub(super) fn refuse(error: &StoreError, reply: &mut Reply<'_>) {
+    reply.refusal(&refusal_for(error));
+}
+
+/// Returns the error for a failure of the store, and logs one that is unexpected.
+pub(super) fn refusal_for(error: &StoreError) -> Refusal {
     match error {
-        StoreError::Log(LogError::Full) => reply.error(OUT_OF_SPACE),
-StoreError::Log(LogError::NoDescriptor) => reply.error(
-            "MISCONF no file descriptor is free for the log: writes are refused until one is; raise \
+        StoreError::Log(LogError::Full) => OUT_OF_SPACE.clone(),
+        StoreError::Log(LogError::NoDescriptor) => Refusal::fixed(
+            Code::Misconf,
+            "no file descriptor is free for the log: writes are refused until one is; raise \
              the limit of open files, or lower maxclients",
         ),
-        StoreError::Log(LogError::Poisoned) => reply.error(
-            "MISCONF the log failed to persist: writes are refused until this server is restarted",
+        StoreError::Log(LogError::Poisoned) => Refusal::fixed(
+            Code::Misconf,
+            "the log failed to persist: writes are refused until this server is restarted",
         ),
-        StoreError::Log(LogError::Starved) => reply.error(
-            "MISCONF the log failed to persist for want of space: free space on its device, then \
+        StoreError::Log(LogError::Starved) => Refusal::fixed(
+            Code::Misconf,
+            "the log failed to persist for want of space: free space on its device, then \
              restart this server; until then writes are refused",
         ),
-        StoreError::NotWriter => {
-            reply.error("READONLY You can't write against a read only replica.");
-        }
-        StoreError::Closed(_) => reply.error_display(format_args!("READONLY {error}")),
-        StoreError::Moved(_) => reply.error_display(format_args!("TRYAGAIN {error}")),
-        StoreError::TooLarge { .. } | StoreError::EarlierReceiver => reply.error_display(format_args!("ERR {error}")),
+        StoreError::NotWriter => Refusal::fixed(
+            Code::ReadOnly,
+            "You can't write against a read only replica.",
+        ),
+        StoreError::Closed(_) => Refusal::new(Code::ReadOnly, error),
+        StoreError::Moved(_) => Refusal::new(Code::TryAgain, error),
+        StoreError::TooLarge { .. } | StoreError::EarlierReceiver => Refusal::err(error),
         error => {
             tracing::error!(error = error as &dyn std::error::Error, "command failed");
-            let mut text = format!("ERR {error}");
+            let mut text = error.to_string();
             let mut cause = std::error::Error::source(error);
             while let Some(inner) = cause {
                 text = format!("{text}: {inner}");
                 cause = inner.source();
             }
-            reply.error(&text);
+            Refusal::err(text)
         }
     }
 }

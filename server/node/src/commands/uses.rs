@@ -7,7 +7,7 @@ use crate::state::turn::Turn;
 use std::sync::atomic::Ordering;
 use tandem_config::EvictionOrder;
 use tandem_merge::Stamp;
-use tandem_proto::command::{CommandId, CommandSpec, Flags};
+use tandem_proto::command::{CommandId, CommandSpec, Mode, Rules};
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::Reply;
 use tandem_store::hash::hash_key;
@@ -32,23 +32,8 @@ pub(super) fn count(server: &Server, session: &Session, step: Step<'_>, turn: &m
 
 /// Whether a command uses its keys, and does not merely inspect them. The commands of a script count one by one.
 fn is_use(session: &Session, spec: &CommandSpec) -> bool {
-    use CommandId as Id;
-    match spec.id {
-        Id::Touch => true,
-        Id::Type
-        | Id::Exists
-        | Id::Object
-        | Id::Memory
-        | Id::Ttl
-        | Id::PTtl
-        | Id::ExpireTime
-        | Id::PExpireTime => false,
-        id => {
-            let is_on_data =
-                tandem_execute::is_data_command(id) || spec.flags.contains(Flags::BLOCKING);
-            is_on_data && !session.is_no_touch
-        }
-    }
+    let is_ignored = session.is_no_touch && spec.id != CommandId::Touch;
+    spec.mode == Mode::Data && !spec.rules.contains(Rules::INSPECTS) && !is_ignored
 }
 
 /// Completes a command whose reply begins at `start`. Returns the use that has to be set after its commit.

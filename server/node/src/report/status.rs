@@ -68,7 +68,13 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         writable: is_writer && obstacle.is_none(),
         not_writable_reason: (instance.gate() == Gate::Shut)
             .then(|| "NOREPLICAS no majority of the group answers".to_owned())
-            .or_else(|| server.accepts_writes().err())
+            .or_else(|| {
+                server
+                    .accepts_writes()
+                    .err()
+                    .as_ref()
+                    .map(ToString::to_string)
+            })
             .filter(|_| !(is_hub && is_writer))
             .or_else(|| obstacle.as_ref().map(ToString::to_string)),
         eligible: reason.is_none(),

@@ -3,13 +3,17 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use tandem_proto::{Code, Refusal};
 use tandem_store::Database;
 use tandem_store::usage::Totals;
 
 use crate::instance::Instance;
 
 /// Error of a command that would add data to a full cache. Clients match its wording.
-const OUT_OF_MEMORY: &str = "OOM command not allowed when used memory > 'maxmemory'.";
+static OUT_OF_MEMORY: Refusal = Refusal::fixed(
+    Code::Oom,
+    "command not allowed when used memory > 'maxmemory'.",
+);
 
 /// The state of a cache.
 #[derive(Debug, Default)]
@@ -26,18 +30,20 @@ pub(crate) struct EvictionState {
 }
 
 /// Error of a command that would add data to a full volume.
-pub(crate) const OUT_OF_SPACE: &str =
-    "MISCONF no space left on the log's device: writes are refused until there is space again";
+pub(crate) static OUT_OF_SPACE: Refusal = Refusal::fixed(
+    Code::Misconf,
+    "no space left on the log's device: writes are refused until there is space again",
+);
 
 impl EvictionState {
     /// Returns the error for commands that add data, while the cache or the volume is full.
     #[inline]
-    pub(crate) fn refusal(&self, instance: &Instance) -> Option<&'static str> {
+    pub(crate) fn refusal(&self, instance: &Instance) -> Option<&'static Refusal> {
         if instance.is_short_of_space() {
-            return Some(OUT_OF_SPACE);
+            return Some(&OUT_OF_SPACE);
         }
         (self.is_full.load(Ordering::Relaxed) && self.is_still_full(instance))
-            .then_some(OUT_OF_MEMORY)
+            .then_some(&OUT_OF_MEMORY)
     }
 
     /// Measures the data again, because a client that has just deleted keys expects room.

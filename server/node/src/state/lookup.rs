@@ -29,7 +29,10 @@ impl Lookup {
             spec.only_key(args.len()).or_else(of_script)
         });
         let hash = only.map(|at| hash_key(args.get(at)));
-        let slot = only.filter(|_| is_sharded).map(|at| slot_of(args.get(at)));
+        let slot = match only {
+            Some(at) if is_sharded => Some(slot_of(args.get(at))),
+            _ => None,
+        };
         Self { spec, hash, slot }
     }
 

@@ -39,6 +39,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_config::CommandNames;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+use tandem_proto::{Code, Refusal};
 use tandem_store::disk::{Disk, RealDisk};
 
 /// Size of messages that wait for a worker above which publishing clients are throttled.
@@ -241,9 +242,9 @@ impl Server {
         Duration::from_secs(self.tuning.idle_timeout_s.load(Ordering::Relaxed))
     }
 
-    /// Checks whether clients' writes are accepted. The error is the text of the reply.
+    /// Checks whether clients' writes are accepted.
     #[inline]
-    pub fn accepts_writes(&self) -> Result<(), String> {
+    pub fn accepts_writes(&self) -> Result<(), Refusal> {
         let tuning = &self.tuning;
         if self.instance.is_writable()
             && tuning.replicas_needed.load(Ordering::Relaxed) == 0
@@ -256,40 +257,43 @@ impl Server {
     }
 
     /// Checks whether changes of users are accepted. Unlike writes, they are allowed during an import.
-    pub fn accepts_user_changes(&self) -> Result<(), String> {
+    pub fn accepts_user_changes(&self) -> Result<(), Refusal> {
         self.check_writes(false)
     }
 
     #[cold]
-    fn check_writes(&self, is_imported: bool) -> Result<(), String> {
+    fn check_writes(&self, is_imported: bool) -> Result<(), Refusal> {
         if self.instance.is_writable() {
             if self.tuning.is_hub.load(Ordering::Relaxed) {
-                let refusal =
-                    "READONLY This is a hub, which only forwards writes; write to a member";
-                return Err(refusal.to_owned());
+                let text = "This is a hub, which only forwards writes; write to a member";
+                return Err(Refusal::fixed(Code::ReadOnly, text));
             }
             if is_imported {
-                let refusal = "READONLY You can't write during an import from Redis; end it with TANDEM IMPORT STOP";
-                return Err(refusal.to_owned());
+                let text =
+                    "You can't write during an import from Redis; end it with TANDEM IMPORT STOP";
+                return Err(Refusal::fixed(Code::ReadOnly, text));
             }
             let needed = self.tuning.replicas_needed.load(Ordering::Relaxed);
             if self.tuning.replicas_good.load(Ordering::Relaxed) >= needed {
                 return Ok(());
             }
-            return Err("NOREPLICAS Not enough good replicas to write.".to_owned());
+            return Err(Refusal::fixed(
+                Code::NoReplicas,
+                "Not enough good replicas to write.",
+            ));
         }
-        Err(match self.instance.meta().role {
-            StoredRole::Replica => "READONLY You can't write against a read only replica.",
+        let text = match self.instance.meta().role {
+            StoredRole::Replica => "You can't write against a read only replica.",
             _ if !self.instance.config.read().sync_voters.is_empty() => {
-                "READONLY this instance waits for the others in sync-voters; start them, or write to the primary"
+                "this instance waits for the others in sync-voters; start them, or write to the primary"
             }
-            _ if self.instance.is_managed() => "READONLY this instance waits for its role",
+            _ if self.instance.is_managed() => "this instance waits for its role",
             _ => {
-                "READONLY this instance waits for its role; write to the primary, or promote it \
+                "this instance waits for its role; write to the primary, or promote it \
                  with SLAVEOF NO ONE"
             }
-        }
-        .to_owned())
+        };
+        Err(Refusal::fixed(Code::ReadOnly, text))
     }
 
     /// Whether reads are rejected because the primary is unreachable or data is missing.
@@ -300,11 +304,17 @@ impl Server {
 
     /// Returns the error for commands that [`is_stale`](Self::is_stale) rejects.
     #[cold]
-    pub fn stale_reason(&self) -> &'static str {
+    pub fn stale_reason(&self) -> Refusal {
         if self.lacks_most_data() {
-            "LOADING files of this instance were damaged; it takes its data from another one"
+            Refusal::fixed(
+                Code::Loading,
+                "files of this instance were damaged; it takes its data from another one",
+            )
         } else {
-            "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'."
+            Refusal::fixed(
+                Code::MasterDown,
+                "Link with MASTER is down and replica-serve-stale-data is set to 'no'.",
+            )
         }
     }
 

@@ -22,6 +22,7 @@ use std::time::{Duration, Instant};
 use tandem_lock::{Mutex, order};
 use tandem_proto::command::{Flags, Named};
 use tandem_proto::reply::Protocol;
+use tandem_proto::{Code, Refusal};
 use tandem_store::Numbering;
 
 #[derive(Debug)]
@@ -233,8 +234,7 @@ impl Session {
         })
     }
 
-    /// Checks whether the client may run a command. A denial is logged with `context`, and the error is
-    /// the text of the reply.
+    /// Checks whether the client may run a command. A denial is logged with `context`.
     #[inline]
     pub fn authorize(
         &self,
@@ -242,16 +242,18 @@ impl Session {
         named: Named,
         args: &[&[u8]],
         context: &'static str,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         match self.user.login {
             Login::Unrestricted => Ok(()),
             Login::Restricted => {
                 let denials = &server.frontend.users.denials;
                 let client = || self.describe(server);
-                denials.check(&self.user.account, named, args, context, client)
+                denials
+                    .check(&self.user.account, named, args, context, client)
+                    .map_err(|line| Refusal::parse(&line))
             }
             _ if named.spec.flags.contains(Flags::NO_AUTH) => Ok(()),
-            _ => Err("NOAUTH Authentication required.".to_owned()),
+            _ => Err(Refusal::fixed(Code::NoAuth, "Authentication required.")),
         }
     }
 
@@ -433,7 +435,7 @@ pub fn refuse_denied(mut socket: std::net::TcpStream) {
 }
 
 /// Redis's error for too many clients.
-pub const FULL: &str = "ERR max number of clients reached";
+pub const FULL: Refusal = Refusal::fixed(Code::Err, "max number of clients reached");
 
 /// Rejects a client because there are too many.
 pub fn refuse_full(mut socket: std::net::TcpStream) {

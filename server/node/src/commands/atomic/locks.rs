@@ -1,14 +1,13 @@
 //! The locks for commands that run atomically.
 
 use super::by_database::ByDatabase;
-use super::mode::{Mode, has_dynamic_keys, mode_of};
-use crate::commands::keyspace::flushed_by;
+use crate::commands::resolve::{Transfer, flushed_by};
 use crate::commands::step::Step;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use smallvec::SmallVec;
-use tandem_execute::{CopyRequest, is_data_command};
-use tandem_proto::command::CommandId;
+use tandem_execute::CopyRequest;
+use tandem_proto::command::{CommandId, Mode};
 
 /// The locks needed in one database.
 #[derive(Debug, Default)]
@@ -39,36 +38,39 @@ impl<'k> Needs<'k> {
     /// Adds the locks that a command needs.
     pub(super) fn add(&mut self, step: Step<'k>, server: &Server, session: &Session) {
         let number = step.database;
-        match step.spec.id {
-            id @ (CommandId::FlushAll | CommandId::FlushDb) => {
+        let id = step.spec.id;
+        match step.spec.mode {
+            Mode::Flush => {
                 for number in flushed_by(server, id, number) {
                     let need = self.0.entry(number);
-                    (need.whole, need.flushed) = (true, true);
+                    need.whole = true;
+                    need.flushed = true;
                 }
             }
-            id if mode_of(id) == Some(Mode::AllKeys) => {
+            Mode::AllKeys => {
                 server
                     .parts_of(number)
                     .for_each(|part| self.add_database(part));
             }
-            CommandId::Copy | CommandId::Move => {
+            Mode::Data if matches!(id, CommandId::Copy | CommandId::Move) => {
                 let Some(request) = CopyRequest::parse(step.spec.id, step.args) else {
                     self.0.entry(number);
                     return;
                 };
-                let other = request.database.and_then(|n| u32::try_from(n).ok());
-                if let Some(other) = other.filter(|n| *n < server.instance.store.count()) {
-                    self.add_key(session.stored(other), request.target);
+                if let Some(transfer) = Transfer::of(server, session, step)
+                    && let Some(target) = transfer.target
+                {
+                    self.add_key(target, request.target);
                 }
                 self.add_key(number, request.source);
                 self.add_key(number, request.target);
             }
-            id if is_data_command(id) => {
+            Mode::Data => {
                 let need = self.0.entry(number);
                 need.keys.extend(step.spec.keys_in(step.args));
                 need.whole |= has_dynamic_keys(id, step.args);
             }
-            id if mode_of(id) == Some(Mode::Script) => {
+            Mode::Script => {
                 if !server.instance.shards.is_enabled() {
                     self.0.entry(number);
                 }
@@ -143,4 +145,10 @@ impl<'k> Needs<'k> {
             held.flushed |= need.flushed;
         }
     }
+}
+
+/// Whether the keys that a command reads depend on stored data, as for `SORT` with a pattern.
+pub(super) fn has_dynamic_keys(id: CommandId, args: &[&[u8]]) -> bool {
+    let has_star = |arg: &&[u8]| arg.contains(&b'*');
+    matches!(id, CommandId::Sort | CommandId::SortRo) && args[2..].iter().any(has_star)
 }

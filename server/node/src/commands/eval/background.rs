@@ -5,9 +5,11 @@ use crate::base::inbox::Message;
 use crate::commands::atomic::Outcome;
 use crate::commands::caching;
 use crate::commands::compile::interpreter;
+use crate::commands::context::Context;
 use crate::commands::data::flush_stats;
 use crate::commands::flow::Flow;
-use crate::commands::slots::refuse_or_redirect;
+use crate::commands::resolve::refuse_or_redirect;
+use crate::commands::step::Step;
 use crate::state::interpreter::Limit;
 use crate::state::scripts::BusyScript;
 use crate::state::server::Server;
@@ -22,14 +24,10 @@ use tandem_proto::reply::Reply;
 use tandem_script::digest;
 
 /// Restarts a script on the script thread. The reply arrives through the inbox of the client's worker.
-pub(super) fn begin(
-    server: &Arc<Server>,
-    session: &Session,
-    spec: &'static CommandSpec,
-    args: &[&[u8]],
-    reply: &mut Reply<'_>,
-) -> Flow {
-    let mut session = session.clone_for_background();
+pub(super) fn begin(context: &Context<'_>, step: Step<'_>, reply: &mut Reply<'_>) -> Flow {
+    let server = context.server;
+    let Step { spec, args, .. } = step;
+    let mut session = context.session.clone_for_background();
     let words: Vec<Vec<u8>> = args.iter().map(|word| word.to_vec()).collect();
     let shared = Arc::clone(server);
     let job = move |turn: &mut Turn| run(&shared, &mut session, spec, words, turn);
@@ -74,7 +72,17 @@ fn run(
         interpreter.set_limit(Limit::Asked(is_killed).on(&server.instance));
     }
     caching::begin(server, session, spec, &args);
-    match run_alone(server, session, spec, &args, &mut reply, turn) {
+    let step = Step {
+        spec,
+        args: &args,
+        database: session.database,
+    };
+    let mut context = Context {
+        server,
+        session,
+        turn,
+    };
+    match run_alone(&mut context, step, &mut reply) {
         Ok(Outcome::Slow) if !busy.is_killed.load(Ordering::Relaxed) => {
             reply.rewind(0);
             reply.error("ERR the script was stopped, because it held up the replication of this replica; make it shorter");
@@ -98,7 +106,8 @@ fn run(
         }
     }
     caching::end(session, Some(spec));
-    let (logs, sender) = (&server.command_logs, (session.peer, &session.name[..]));
+    let logs = &server.command_logs;
+    let sender = (session.peer, &session.name[..]);
     logs.large_reply.note(bytes.len() as u64, &args, sender);
     write_logs(server, turn);
     flush_stats(server, turn);

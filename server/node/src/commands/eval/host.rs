@@ -1,127 +1,58 @@
 //! Runs the commands of a script.
 
 use super::growth::Growth;
-use super::invocation::Invocation;
-use crate::commands::atomic::{AtomicRun, Mode, Stop, mode_of};
-use crate::commands::step::Step;
-use crate::commands::{caching, cluster, connection, data, pubsub, slots};
+use crate::commands::admission::{Script, ScriptDenial, UNKNOWN_IN_SCRIPT, admit};
+use crate::commands::atomic::{AtomicRun, Stop};
+use crate::commands::step::Request;
+use crate::commands::{caching, resolve};
 use std::time::Instant;
-use tandem_execute::may_wait;
-use tandem_proto::command::{Chosen, CommandId, Flags, Group, Named};
+use tandem_proto::command::{CommandId, Mode, Named};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_script::{Host, LogLevel};
 use tandem_store::StoreError;
-use tandem_store::hash::KEY_BYTES_MAX;
 
 /// The server's side of `redis.call` and the other callbacks of a script.
 pub(super) struct ScriptHost<'h, 'r, 'q, 'l, 'd> {
     running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
-    /// The database that the script has selected.
-    database: u32,
-    is_read_only: bool,
+    script: Script,
     /// Declared keys, which are tracked from the first read on, because clients cache results under them.
     untracked: &'h [&'h [u8]],
     growth: Growth,
     /// Why the script was stopped.
     pub(super) stop: Option<Stop>,
-    /// The error for commands that add data. It ends with the first write, so that a script is not torn.
-    refusal: Option<&'static str>,
 }
 
 impl<'h, 'r, 'q, 'l, 'd> ScriptHost<'h, 'r, 'q, 'l, 'd> {
     pub(super) fn new(
         running: &'h mut AtomicRun<'r, 'q, 'l, 'd>,
-        database: u32,
-        invocation: &Invocation<'h>,
+        script: Script,
+        keys: &'h [&'h [u8]],
     ) -> Self {
-        let refusal = running.server.eviction.refusal(&running.server.instance);
         Self {
-            refusal: refusal.filter(|_| !invocation.has_flags),
             running,
-            database,
-            is_read_only: invocation.is_read_only,
-            untracked: invocation.keys,
+            script,
+            untracked: keys,
             growth: Growth::default(),
             stop: None,
         }
     }
 
-    /// Returns the error that rejects a command, with the order of checks and the wording of Redis's `scriptCall`.
-    fn refusal(&mut self, named: Named, args: &[&[u8]]) -> Option<String> {
-        let (server, spec) = (self.running.server, named.spec);
-        let is_sharded = server.instance.shards.is_enabled();
-        // Reading the keys of a slot would wait for the script's own locks.
-        let may_deadlock = || is_sharded || (self.running.has_locks() && server.speaks_cluster());
-        let is_barred = spec.id == CommandId::Cluster
-            && (args[1].eq_ignore_ascii_case(b"reset")
-                || (cluster::reads_keys(args) && may_deadlock()));
-        if spec.flags.contains(Flags::NOSCRIPT) || is_barred || mode_of(spec.id).is_none() {
-            return Some("ERR This Redis command is not allowed from script".to_owned());
-        }
-        if let Err(refusal) = self.running.session.authorize(server, named, args, "lua") {
-            let (_code, reason) = refusal.split_once(' ').unwrap_or_default();
-            return Some(format!("ERR ACL failure in script: {reason}"));
-        }
-        if spec.group == Group::Stream
-            && spec.flags.contains(Flags::BLOCKING)
-            && may_wait(spec, args)
-        {
-            let name = spec.name;
-            return Some(format!(
-                "ERR {name} command is not allowed with BLOCK option from scripts"
-            ));
-        }
-        if server.is_stale() && !spec.flags.contains(Flags::STALE) {
-            return Some("ERR Can not execute the command on a stale replica".to_owned());
-        }
-        if is_sharded {
-            let session = &mut *self.running.session;
-            if let Err(refusal) = slots::route_in_script(server, session, spec, args) {
-                return Some(refusal.to_owned());
-            }
-            self.database = session.database;
-        }
-        let writes = spec.is_write();
-        if self.is_read_only && (writes || pubsub::published_by(spec.id).is_some()) {
-            let refusal = "ERR Write commands are not allowed from read-only scripts.";
-            return Some(refusal.to_owned());
-        }
-        if writes {
-            if let Err(refusal) = crate::commands::quorum::check_write(server, spec) {
-                return Some(refusal);
-            }
-            if let Some(refusal) = self.refusal
-                && spec.flags.contains(Flags::DENYOOM)
-            {
-                return Some(refusal.to_owned());
-            }
-            self.refusal = None;
-            self.running.session.mark_writer(server);
-        }
-        None
-    }
-
-    fn run(&mut self, named: Named, args: &[&[u8]], reply: &mut Reply<'_>) -> Result<(), Stop> {
-        if named.spec.id == CommandId::Select {
-            let count = self.running.server.instance.store.count();
-            match connection::chosen_database(args[1], count) {
-                Ok(number) => {
-                    self.database = self.running.session.stored(number);
+    fn run(&mut self, request: Request<'_>, reply: &mut Reply<'_>) -> Result<(), Stop> {
+        if request.spec().id == CommandId::Select {
+            match resolve::select(self.running.server, self.running.session, request.args[1]) {
+                Ok(stored) => {
+                    self.script.database = stored;
                     reply.ok();
                 }
-                Err(refusal) => reply.error(&refusal),
+                Err(refusal) => reply.refusal(&refusal),
             }
             return Ok(());
         }
-        if self.running.session.caching.tracking.is_some() && caching::reads(named.spec) {
+        if self.running.session.caching.tracking.is_some() && caching::reads(request.spec()) {
             let keys = std::mem::take(&mut self.untracked).iter().copied();
             caching::remember(self.running.server, self.running.session, keys);
         }
-        let step = Step {
-            spec: named.spec,
-            args,
-            database: self.database,
-        };
+        let step = request.in_database(self.script.database);
         self.running.call(step, reply)
     }
 }
@@ -130,28 +61,27 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
     fn call(&mut self, args: &[&[u8]], protocol: Protocol, encoded: &mut Vec<u8>) -> bool {
         let bytes_max = self.running.turn.limits.output.hard_bytes;
         let mut reply = Reply::new(encoded, protocol).bounded(bytes_max);
-        let spec = self.running.server.names.lookup(args[0]);
-        let Some(spec) = spec.filter(|spec| spec.choose(args) != Chosen::Unknown) else {
-            reply.error("ERR Unknown Redis command called from script");
+        let server = self.running.server;
+        let Some(spec) = server.names.lookup(args[0]) else {
+            reply.refusal(&UNKNOWN_IN_SCRIPT);
             return true;
         };
-        if !spec.accepts(args.len()) || matches!(spec.choose(args), Chosen::WrongArity(_)) {
-            reply.error("ERR Wrong number of args calling Redis command from script");
-            return true;
+        let request = Request::new(spec, args);
+        let named = request.named;
+        match admit(&mut self.running.context(), &mut self.script, request) {
+            Ok(()) => {}
+            Err(ScriptDenial::Invalid(refusal)) => {
+                reply.refusal(&refusal);
+                return true;
+            }
+            Err(ScriptDenial::Rejected(refusal)) => {
+                reply.refusal(&refusal);
+                self.running.turn.timing.counts.rejected(named.number());
+                return true;
+            }
         }
-        let named = Named::of(spec, args);
-        if let Some(refusal) = self.refusal(named, args) {
-            reply.error(&refusal);
-            self.running.turn.timing.counts.rejected(named.number());
-            return true;
-        }
-        if let Some(long) = spec.keys_in(args).find(|key| key.len() > KEY_BYTES_MAX) {
-            data::refuse_long(long, &mut reply);
-            return true;
-        }
-        let server = self.running.server;
-        if server.monitors.is_active() && mode_of(spec.id) != Some(Mode::ServerQuery) {
-            let number = self.running.session.number_of(self.database);
+        if server.monitors.is_active() && spec.mode != Mode::ServerQuery {
+            let number = self.running.session.number_of(self.script.database);
             server.monitors.show(number, "lua", args);
         }
         let begun = Instant::now();
@@ -160,7 +90,7 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             self.stop = Some(StoreError::TooLarge { bytes }.into());
             return false;
         }
-        if let Err(stop) = self.run(named, args, &mut reply) {
+        if let Err(stop) = self.run(request, &mut reply) {
             self.stop = Some(stop);
             return false;
         }
@@ -174,7 +104,8 @@ impl Host for ScriptHost<'_, '_, '_, '_, '_> {
             .counts
             .called(named.number(), took.as_nanos() as u64);
         let session = &self.running.session;
-        let (logs, sender) = (&server.command_logs, (session.peer, &session.name[..]));
+        let logs = &server.command_logs;
+        let sender = (session.peer, &session.name[..]);
         logs.note_result(took, encoded.len(), args, sender);
         if encoded.first() == Some(&b'-') {
             turn.timing.counts.failed(named.number());

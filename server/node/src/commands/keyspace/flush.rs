@@ -3,14 +3,14 @@
 
 use crate::base::inbox::Message;
 use crate::base::writes::Write;
-use crate::commands::data::{database, note};
+use crate::commands::context::Context;
+use crate::commands::data::note;
 use crate::commands::flow::Flow;
-use crate::commands::slots::refuse_or_redirect;
+use crate::commands::resolve::{database, refuse_or_redirect};
 use crate::commands::waiters::serve_waiting;
 use crate::notify::unblock::serve_received;
 use crate::state::server::Server;
 use crate::state::session::Session;
-use crate::state::turn::Turn;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::reply::{Protocol, Reply, encoded};
@@ -25,26 +25,29 @@ const MEMORY_PER_LOG_BYTE: u64 = 4;
 
 /// Empties these databases.
 pub(super) fn run(
-    server: &Arc<Server>,
-    session: &mut Session,
+    context: &mut Context<'_>,
     numbers: &[u32],
     reply: &mut Reply<'_>,
-    turn: &mut Turn,
 ) -> Result<Flow, StoreError> {
+    let server = context.server;
     let databases = numbers.iter().map(|number| database(server, *number));
     let databases: Vec<&Arc<Database>> = databases.collect::<Result<_, _>>()?;
     databases.iter().try_for_each(|one| one.check_open())?;
     if databases.iter().any(|one| one.is_slow_to_flush()) {
-        run_in_background(server, session, databases.into_iter().cloned().collect());
+        run_in_background(
+            server,
+            context.session,
+            databases.into_iter().cloned().collect(),
+        );
         return Ok(Flow::AwaitReply);
     }
     for database in databases {
-        let mut locked = database.lock_all(turn.now);
+        let mut locked = database.lock_all(context.turn.now);
         locked.load_contributors()?;
         if let Some(receipt) = locked.flush()? {
-            note(database.number, &receipt, session, turn);
+            note(database.number, &receipt, context.session, context.turn);
         }
-        serve_waiting(server, database, locked, turn);
+        serve_waiting(server, database, locked, context.turn);
     }
     reply.ok();
     Ok(Flow::Next)

@@ -2,6 +2,7 @@
 
 use crate::base::inbox::Message;
 use crate::commands::flow::Flow;
+use crate::commands::resolve::{OUT_OF_RANGE, existing};
 use crate::commands::store_errors::refuse;
 use crate::state::server::Server;
 use crate::state::session::Session;
@@ -9,6 +10,7 @@ use crate::state::swap::SwapError;
 use std::sync::Arc;
 use tandem_proto::number::parse_i64;
 use tandem_proto::reply::{Protocol, Reply, encoded};
+use tandem_proto::{Code, Refusal};
 use tokio::task::block_in_place;
 
 /// Starts the swap. The reply arrives through the inbox of the client's worker.
@@ -18,10 +20,10 @@ pub(super) fn run(
     args: &[&[u8]],
     reply: &mut Reply<'_>,
 ) -> Flow {
-    let numbers = match parse(args, server.instance.store.count()) {
+    let numbers = match parse(server, args) {
         Ok(numbers) => numbers,
         Err(refusal) => {
-            reply.error(refusal);
+            reply.refusal(&refusal);
             return Flow::Next;
         }
     };
@@ -39,11 +41,10 @@ pub(super) fn run(
     Flow::AwaitReply
 }
 
-fn parse(args: &[&[u8]], count: u32) -> Result<(u32, u32), &'static str> {
+fn parse(server: &Server, args: &[&[u8]]) -> Result<(u32, u32), Refusal> {
     let index = |word| i32::try_from(parse_i64(word)?).ok();
-    let one = index(args[1]).ok_or("ERR invalid first DB index")?;
-    let other = index(args[2]).ok_or("ERR invalid second DB index")?;
-    let existing = |index| u32::try_from(index).ok().filter(|number| *number < count);
-    let numbers = existing(one).zip(existing(other));
-    numbers.ok_or("ERR DB index is out of range")
+    let one = index(args[1]).ok_or(Refusal::fixed(Code::Err, "invalid first DB index"))?;
+    let other = index(args[2]).ok_or(Refusal::fixed(Code::Err, "invalid second DB index"))?;
+    let numbers = existing(server, one).zip(existing(server, other));
+    numbers.ok_or(OUT_OF_RANGE)
 }

@@ -1,20 +1,20 @@
 //! Finds the partition of a command in a sharded cluster, or sends the client to another node.
 
-mod limits;
-
-pub(super) use limits::{check_flush, restriction};
-
-use super::store_errors::refuse;
+use super::limits::{NO_MAP, check_command};
 use crate::base::machine::uptime_ms;
+use crate::commands::context::Context;
+use crate::commands::script_body::declares_writes;
+use crate::commands::step::Request;
+use crate::commands::store_errors::refuse;
 use crate::instance::identity::StoredRole;
 use crate::state::server::Server;
 use crate::state::session::Session;
+use crate::state::turn::Turn;
 use std::time::Duration;
-use tandem_execute::is_data_command;
-use tandem_proto::command::{CommandId, CommandSpec, Group};
+use tandem_proto::command::{CommandId, Group, Mode, Rules};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Shard, slot_of};
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, Code, Refusal, Side};
 use tandem_store::Place;
 use tandem_store::StoreError;
 
@@ -23,58 +23,76 @@ const RETRY_PERIOD: Duration = Duration::from_millis(1);
 /// Time after which it is refused. A switch takes that long only if an instance fails during it.
 const WAIT_MS_MAX: u64 = 5_000;
 
-const CROSS_SLOT: &str = "CROSSSLOT Keys in request don't hash to the same slot";
-pub(super) const NO_MAP: &str =
-    "CLUSTERDOWN this shard has no map yet; only the operator of a ShardedCluster sets one";
-const STUCK: &str =
-    "CLUSTERDOWN the slot is moving, and its previous shard has not let it go yet; try again";
-const UNEXPOSED: &str =
-    "CLUSTERDOWN the master of this slot has no external address yet; try again";
-const INTERRUPTED: &str = "TRYAGAIN a partition has moved while the command ran; send it again";
+const CROSS_SLOT: Refusal = Refusal::fixed(
+    Code::CrossSlot,
+    "Keys in request don't hash to the same slot",
+);
+const CROSS_SLOT_IN_SCRIPT: Refusal = Refusal::fixed(
+    Code::Err,
+    "Script attempted to access keys that do not hash to the same slot",
+);
+const FOREIGN_KEY_IN_SCRIPT: Refusal = Refusal::fixed(
+    Code::Err,
+    "Script attempted to access a non local key in a cluster node",
+);
+const STUCK: Refusal = Refusal::fixed(
+    Code::ClusterDown,
+    "the slot is moving, and its previous shard has not let it go yet; try again",
+);
+const UNEXPOSED: Refusal = Refusal::fixed(
+    Code::ClusterDown,
+    "the master of this slot has no external address yet; try again",
+);
+const INTERRUPTED: Refusal = Refusal::fixed(
+    Code::TryAgain,
+    "a partition has moved while the command ran; send it again",
+);
 
 /// Reason why a command does not run now.
 #[derive(Debug)]
-pub(super) enum Detour {
+pub(crate) enum Detour {
     /// The partition is about to arrive.
     Wait(Duration),
     /// The error to reply with.
-    Refuse(String),
+    Refuse(Refusal),
 }
 
-impl From<&str> for Detour {
-    fn from(refusal: &str) -> Self {
-        Self::Refuse(refusal.to_owned())
+impl From<Refusal> for Detour {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refuse(refusal)
     }
 }
 
-/// Returns the slot of a command's keys or shard channels, which has to equal `known` if that is given.
-fn only_slot(
-    spec: &CommandSpec,
-    args: &[&[u8]],
-    known: Option<u16>,
-) -> Result<Option<u16>, &'static str> {
-    let positions = spec.routed().iter().flat_map(|keys| keys.indexes(args));
-    let mut slots = positions.map(|at| slot_of(args[at]));
-    let first = slots.next();
-    let is_common = first.is_none() || slots.chain(known).all(|other| Some(other) == first);
-    is_common.then_some(first).ok_or(CROSS_SLOT)
+/// Iterates over the slots of a command's keys or shard channels.
+pub(super) fn slots_in(request: Request<'_>) -> impl Iterator<Item = u16> {
+    let args = request.args;
+    let routed = request.spec().routed().iter();
+    let positions = routed.flat_map(move |keys| keys.indexes(args));
+    positions.map(move |at| slot_of(args[at]))
 }
 
-/// Selects the slot and the partition of a command. `looked_up` is the slot of its first key, if that is known.
-/// `is_writing_script` is asked only on a replica.
+/// Returns the one slot of a command, which has to equal `known` if that is given.
+fn only_slot(request: Request<'_>, known: Option<u16>) -> Result<Option<u16>, Refusal> {
+    let mut slots = slots_in(request);
+    let Some(first) = slots.next() else {
+        return Ok(None);
+    };
+    if slots.chain(known).any(|other| other != first) {
+        return Err(CROSS_SLOT);
+    }
+    Ok(Some(first))
+}
+
+/// Selects the slot and the partition of a command.
 #[inline]
-pub(super) fn route(
-    server: &Server,
-    session: &mut Session,
-    spec: &CommandSpec,
-    args: &[&[u8]],
-    looked_up: Option<u16>,
-    is_writing_script: impl FnOnce() -> bool,
-) -> Result<(), Detour> {
+pub(super) fn route(context: &mut Context<'_>, request: Request<'_>) -> Result<(), Detour> {
+    let server = context.server;
+    let session = &mut *context.session;
+    let spec = request.spec();
+    let args = request.args;
     let waiting_since_ms = session.route.waiting_since_ms.take();
-    if let Some(refusal) = restriction(spec, args) {
-        return Err(refusal.into());
-    }
+    check_command(request)?;
+    let looked_up = context.turn.lookup.slot;
     let queued = session.transaction.as_ref().and_then(|it| it.slot);
     let slot = match spec.id {
         _ if spec.only_key(args.len()).and(looked_up).is_some() && queued.is_none() => looked_up,
@@ -82,13 +100,12 @@ pub(super) fn route(
         // A client can always unsubscribe.
         CommandId::SUnsubscribe => None,
         CommandId::ClusterScan if args[1] == b"0" => None,
-        _ => only_slot(spec, args, queued)?,
+        _ => only_slot(request, queued)?,
     };
     session.route.hash_slot = slot;
     let shards = &server.instance.shards;
     let Some(slot) = slot else {
-        let runs_script = spec.group == Group::Scripting && !spec.keys.is_empty();
-        let opens_database = runs_script || is_data_command(spec.id);
+        let opens_database = spec.runs_script() || spec.mode == Mode::Data;
         if (opens_database || spec.id == CommandId::Exec) && !shards.serves(session.database) {
             if opens_database && shards.layout().is_none() {
                 return Err(NO_MAP.into());
@@ -110,7 +127,7 @@ pub(super) fn route(
     if server.instance.is_writable() && !session.route.is_stray {
         session.route.expects_primary = true;
     } else {
-        check_on_replica(server, session, spec, slot, is_writing_script)?;
+        check_on_replica(server, session, request, slot, context.turn)?;
     }
     if let Some(transaction) = &mut session.transaction {
         transaction.slot = Some(slot);
@@ -133,8 +150,11 @@ fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
         Place::Arriving { .. } => is_asked,
         place => matches!(place, Place::Due { .. }),
     };
+    if is_due {
+        return Ok(false);
+    }
     let owner = layout.owner(partition);
-    let Some(shard) = layout.shard(owner).filter(|_| !is_due) else {
+    let Some(shard) = layout.shard(owner) else {
         return Ok(false);
     };
     let master = server.instance.master_of(&layout, owner, side);
@@ -144,7 +164,7 @@ fn has_arrived(server: &Server, slot: u16, side: Side) -> Result<bool, Detour> {
 /// Redirects to the master of a shard, or to its address in the map, which only internal clients reach.
 fn moved(slot: u16, master: Option<&Address>, shard: &Shard, side: Side) -> Detour {
     match master.or((side == Side::Internal).then_some(&shard.primary)) {
-        Some(to) => Detour::Refuse(format!("MOVED {slot} {to}")),
+        Some(to) => Refusal::new(Code::Moved, format_args!("{slot} {to}")).into(),
         None => UNEXPOSED.into(),
     }
 }
@@ -153,14 +173,19 @@ fn moved(slot: u16, master: Option<&Address>, shard: &Shard, side: Side) -> Deto
 fn check_on_replica(
     server: &Server,
     session: &mut Session,
-    spec: &CommandSpec,
+    request: Request<'_>,
     slot: u16,
-    is_writing_script: impl FnOnce() -> bool,
+    turn: &mut Turn,
 ) -> Result<(), Detour> {
+    let spec = request.spec();
     let may_run = match spec.group {
         // Messages flow from the primary to its replicas only.
-        Group::PubSub => spec.id != CommandId::SPublish,
-        _ => session.route.reads_replicas && !spec.is_write() && !is_writing_script(),
+        Group::PubSub => !spec.rules.contains(Rules::PUBLISHES),
+        _ => {
+            session.route.reads_replicas
+                && !spec.is_write()
+                && declares_writes(server, request, turn) != Some(true)
+        }
     };
     // A client of the `rw-port` is at the primary's address already, and is about to be disconnected.
     let is_writer = || !session.route.is_stray && server.instance.meta().role == StoredRole::Writer;
@@ -189,31 +214,30 @@ fn check_on_replica(
 pub(super) fn route_in_script(
     server: &Server,
     session: &mut Session,
-    spec: &CommandSpec,
-    args: &[&[u8]],
-) -> Result<(), &'static str> {
-    if let Some(refusal) = restriction(spec, args) {
-        return Err(refusal);
-    }
-    let slot = only_slot(spec, args, session.route.hash_slot)
-        .map_err(|_| "ERR Script attempted to access keys that do not hash to the same slot")?;
-    if let Some(slot) = slot.filter(|_| session.route.hash_slot.is_none()) {
-        let shards = &server.instance.shards;
-        let partition = shards.partition_of(slot);
-        let is_replica = || server.instance.meta().role != StoredRole::Writer;
-        let may_read =
-            server.instance.is_writable() || session.route.reads_replicas || !is_replica();
-        if !shards.serves(partition) || !may_read {
-            return Err("ERR Script attempted to access a non local key in a cluster node");
+    request: Request<'_>,
+) -> Result<(), Refusal> {
+    check_command(request)?;
+    let slot = only_slot(request, session.route.hash_slot).map_err(|_| CROSS_SLOT_IN_SCRIPT)?;
+    if session.route.hash_slot.is_none()
+        && let Some(slot) = slot
+    {
+        let instance = &server.instance;
+        let partition = instance.shards.partition_of(slot);
+        let may_read = instance.is_writable()
+            || session.route.reads_replicas
+            || instance.meta().role == StoredRole::Writer;
+        if !instance.shards.serves(partition) || !may_read {
+            return Err(FOREIGN_KEY_IN_SCRIPT);
         }
-        (session.route.hash_slot, session.database) = (Some(slot), partition);
+        session.route.hash_slot = Some(slot);
+        session.database = partition;
     }
     Ok(())
 }
 
 /// Writes the reply to a command that the store has failed. That is a redirection if its partition has left.
 #[cold]
-pub(super) fn refuse_or_redirect(
+pub(crate) fn refuse_or_redirect(
     server: &Server,
     session: Option<&Session>,
     error: &StoreError,
@@ -225,8 +249,8 @@ pub(super) fn refuse_or_redirect(
         return refuse(error, reply);
     }
     match session.and_then(|it| Some(has_arrived(server, it.route.hash_slot?, it.route.side))) {
-        Some(Err(Detour::Refuse(redirection))) => reply.error(&redirection),
-        _ if has_moved || server.instance.is_writable() => reply.error(INTERRUPTED),
+        Some(Err(Detour::Refuse(redirection))) => reply.refusal(&redirection),
+        _ if has_moved || server.instance.is_writable() => reply.refusal(&INTERRUPTED),
         _ => refuse(error, reply),
     }
 }

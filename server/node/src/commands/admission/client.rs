@@ -1,0 +1,189 @@
+//! Admission of the commands that a client sends.
+
+use super::caller::Caller;
+use super::checks::{check_key_sizes, check_write, is_too_stale, is_well_formed};
+use super::denial::Denial;
+use super::{majority, pause, stale_writes, throttling};
+use crate::commands::context::Context;
+use crate::commands::pubsub::is_listening_in_resp2;
+use crate::commands::scripting::busy_reason;
+use crate::commands::step::Request;
+use crate::commands::{resolve, store_errors};
+use crate::instance::patience::Stake;
+use crate::state::clients::Access;
+use crate::state::server::Server;
+use crate::state::session::{FULL, Login, Session};
+use std::sync::atomic::Ordering;
+use tandem_link::quorum::Gate;
+use tandem_proto::Refusal;
+use tandem_proto::command::{CommandSpec, Flags, Rules};
+use tandem_store::StoreError;
+
+/// A client, inside or outside of `MULTI`.
+pub(crate) struct Client;
+
+impl Caller for Client {
+    type Denial = Denial;
+
+    #[inline]
+    fn check_request(&self, context: &mut Context<'_>, request: Request<'_>) -> Result<(), Denial> {
+        let server = context.server;
+        let session = &*context.session;
+        let spec = request.spec();
+        if session.access == Access::Administrator {
+            check_reserved_place(server, session, spec)?;
+        }
+        if !is_well_formed(request) {
+            return Err(Denial::Malformed);
+        }
+        if session.awaited.user_change.is_some() || spec.flags.contains(Flags::NO_AUTH) {
+            majority::check_users(context, request.args)?;
+        }
+        throttling::check(context, request)?;
+        if server.scripts.is_busy() && !request.named.has_rule(Rules::WHILE_BUSY) {
+            let is_function = server.scripts.busy().is_some_and(|busy| busy.is_function);
+            return Err(Denial::aborting(spec, busy_reason(is_function)));
+        }
+        check_key_sizes(request).map_err(Denial::Refused)
+    }
+
+    fn name_in_acl_log(session: &Session) -> &'static str {
+        if session.transaction.is_some() {
+            "multi"
+        } else {
+            "toplevel"
+        }
+    }
+
+    fn unauthorized(spec: &CommandSpec, refusal: Refusal) -> Denial {
+        Denial::aborting(spec, refusal)
+    }
+
+    #[inline]
+    fn check_situation(
+        &mut self,
+        context: &mut Context<'_>,
+        request: Request<'_>,
+    ) -> Result<(), Denial> {
+        let spec = request.spec();
+        if is_listening_in_resp2(context.session) && !spec.rules.contains(Rules::WHILE_SUBSCRIBED) {
+            return Err(not_while_subscribed(spec).into());
+        }
+        resolve::route(context, request)?;
+        if waits_for_subscribers(context, spec) {
+            return Err(Denial::Postponed);
+        }
+        if let Some(paused) = context.server.paused()
+            && pause::has_to_wait(context, paused, request)
+        {
+            return Err(Denial::Postponed);
+        }
+        if context.turn.quorum.gate != Gate::Open && spec.shows_data(request.args) {
+            majority::check_gate(context, spec)?;
+        }
+        if context.session.writer.doubt.is_some() || stale_writes::has_stalled(context.turn) {
+            stale_writes::check(context, request)?;
+        }
+        Ok(())
+    }
+
+    #[inline]
+    fn check_role(&self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
+        check_write(context.server, spec).map_err(|refusal| deny_write(context, refusal))
+    }
+
+    #[inline]
+    fn lack_of_room(&self, server: &Server) -> Option<&'static Refusal> {
+        server.eviction.refusal(&server.instance)
+    }
+
+    #[inline]
+    fn begin_write(&mut self, context: &Context<'_>, spec: &CommandSpec) -> Result<(), Denial> {
+        if context.server.instance.catalog.is_in_use() {
+            check_duplication(context, spec)?;
+        }
+        Ok(())
+    }
+
+    /// Also records what the reply has to wait for in quorum mode.
+    #[inline]
+    fn conclude(&self, context: &mut Context<'_>, request: Request<'_>) -> Result<(), Denial> {
+        let spec = request.spec();
+        if is_too_stale(context.server, spec) {
+            return Err(context.server.stale_reason().into());
+        }
+        let awaited = &mut context.session.awaited;
+        if spec.shows_data(request.args) {
+            awaited.shown.get_or_insert(context.turn.quorum.generation);
+        }
+        if !spec.is_write() && !spec.flags.contains(Flags::READONLY) {
+            awaited.stake = Stake::SideEffect;
+        }
+        Ok(())
+    }
+}
+
+/// Disconnects a client beyond `maxclients` as soon as it turns out not to be an administrator.
+#[cold]
+fn check_reserved_place(
+    server: &Server,
+    session: &Session,
+    spec: &CommandSpec,
+) -> Result<(), Denial> {
+    let administers = spec.flags.contains(Flags::ADMIN) || spec.rules.contains(Rules::PROBE);
+    if administers && session.user.login == Login::Unrestricted {
+        server.clients.administers(session.id);
+    }
+    if administers || spec.rules.contains(Rules::HANDSHAKE) {
+        return Ok(());
+    }
+    server.stats.rejected.fetch_add(1, Ordering::Relaxed);
+    Err(Denial::Disconnected(FULL))
+}
+
+#[cold]
+fn not_while_subscribed(spec: &CommandSpec) -> Refusal {
+    Refusal::err(format_args!(
+        "Can't execute '{}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed \
+         in this context",
+        spec.name
+    ))
+}
+
+/// Whether a command could add messages or keyspace events while too many are undelivered.
+#[inline]
+fn waits_for_subscribers(context: &Context<'_>, spec: &CommandSpec) -> bool {
+    let server = context.server;
+    let causes_events = spec.is_write() && server.frontend.notifier.is_on();
+    (causes_events || spec.flags.contains(Flags::PUBSUB))
+        && context.session.transaction.is_none()
+        && server.has_publication_backlog()
+}
+
+/// Decides how a client learns that its write is refused.
+///
+/// If a client of the `rw-port` finds that the port is no longer served, the role was lost during this turn. The next
+/// turn would have closed the connection without a reply, so this one does the same.
+#[cold]
+fn deny_write(context: &Context<'_>, refusal: Refusal) -> Denial {
+    let instance = &context.server.instance;
+    if context.session.route.is_rw && !instance.routing.serves() && instance.closes_silently() {
+        Denial::Dismissed
+    } else {
+        Denial::Refused(refusal)
+    }
+}
+
+/// Refuses a write in a database that another cluster writes, even if it would change nothing. Commands that may write
+/// to another database are left to the store, which checks again.
+#[cold]
+fn check_duplication(context: &Context<'_>, spec: &CommandSpec) -> Result<(), Refusal> {
+    if context.session.transaction.is_some() || spec.rules.contains(Rules::WRITES_ELSEWHERE) {
+        return Ok(());
+    }
+    let database = context.server.instance.store.get(context.session.database);
+    match database.map(|database| database.check_open()) {
+        Some(Err(error @ StoreError::Closed(_))) => Err(store_errors::refusal_for(&error)),
+        _ => Ok(()),
+    }
+}

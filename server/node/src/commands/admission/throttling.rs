@@ -1,0 +1,78 @@
+//! Applies the rate limits to a command. A delayed command is checked a second time when it is retried.
+
+use super::denial::Denial;
+use super::pause::{is_writing_script, runs_any};
+use crate::base::machine::uptime_ms;
+use crate::commands::context::Context;
+use crate::commands::step::Request;
+use crate::state::server::Server;
+use crate::state::turn::Turn;
+use tandem_proto::command::Flags;
+use tandem_proto::{Code, Refusal};
+
+const REJECTED: Refusal = Refusal::fixed(
+    Code::TryAgain,
+    "the limit of write-throttling or read-throttling is reached; send fewer commands",
+);
+
+/// Applies the write rate that the store can sustain, and then the configured limits.
+#[inline]
+pub(super) fn check(context: &mut Context<'_>, request: Request<'_>) -> Result<(), Denial> {
+    let server = context.server;
+    // The second run of `MIGRATE` was counted with the first.
+    if !context.session.user.login.is_valid() || context.session.migration.is_some() {
+        return Ok(());
+    }
+    if !context.turn.allowance.admits(&server.instance.pressure)
+        && needs_allowance(context, request)
+    {
+        return Err(Denial::Throttled);
+    }
+    if server.rate_limits.is_active() || context.session.activity.penalty.is_some() {
+        check_limits(context, request)?;
+    }
+    Ok(())
+}
+
+#[cold]
+fn check_limits(context: &mut Context<'_>, request: Request<'_>) -> Result<(), Denial> {
+    let penalty = &mut context.session.activity.penalty;
+    if let Some(served) = penalty.take() {
+        return if served.is_rejected {
+            Err(REJECTED.into())
+        } else {
+            Ok(())
+        };
+    }
+    let spec = request.spec();
+    let limits = &context.server.rate_limits;
+    let second = uptime_ms() / 1000;
+    if may_write(context.server, request, context.turn) {
+        let bytes = request.args.iter().map(|word| word.len() as u64).sum();
+        *penalty = limits.count_write(bytes, second);
+    } else if spec.runs_script() || spec.flags.contains(Flags::READONLY) {
+        *penalty = limits.count_read(second);
+    }
+    match penalty {
+        Some(penalty) => Err(Denial::Delayed(penalty.wait)),
+        None => Ok(()),
+    }
+}
+
+/// Whether a command waits while writers are throttled. A write that will be refused gets its error at once.
+#[cold]
+fn needs_allowance(context: &mut Context<'_>, request: Request<'_>) -> bool {
+    let server = context.server;
+    let instance = &server.instance;
+    let lacks_space = instance.is_short_of_space() && request.spec().flags.contains(Flags::DENYOOM);
+    if lacks_space || !instance.is_writable() || server.scripts.is_busy() {
+        return false;
+    }
+    runs_any(context.session, request, |one| {
+        may_write(server, one, context.turn)
+    })
+}
+
+fn may_write(server: &Server, request: Request<'_>, turn: &mut Turn) -> bool {
+    request.spec().is_write() || is_writing_script(server, request, turn)
+}

@@ -1,0 +1,85 @@
+//! Converts the database numbers of clients to stored databases.
+
+use crate::commands::step::Step;
+use crate::state::server::Server;
+use crate::state::session::Session;
+use std::sync::Arc;
+use tandem_execute::CopyRequest;
+use tandem_proto::command::CommandId;
+use tandem_proto::number::parse_i64;
+use tandem_proto::reply::NOT_INTEGER;
+use tandem_proto::{Code, Refusal};
+use tandem_store::{Database, StoreError};
+
+pub(crate) const OUT_OF_RANGE: Refusal = Refusal::fixed(Code::Err, "DB index is out of range");
+
+/// Returns a stored database, which is opened on first use.
+#[inline]
+pub(crate) fn database(server: &Server, stored: u32) -> Result<&Arc<Database>, StoreError> {
+    let store = &server.instance.store;
+    match store.get(stored) {
+        Some(database) => Ok(database),
+        None => store.open_stored(stored),
+    }
+}
+
+/// Returns a number that a client has sent, if there is such a database.
+pub(crate) fn existing(server: &Server, index: i32) -> Option<u32> {
+    let number = u32::try_from(index).ok()?;
+    (number < server.instance.store.count()).then_some(number)
+}
+
+/// Returns the stored database that the argument of `SELECT` names.
+pub(crate) fn select(server: &Server, session: &Session, word: &[u8]) -> Result<u32, Refusal> {
+    let index = parse_i64(word).ok_or_else(|| Refusal::parse(NOT_INTEGER))?;
+    let Ok(index) = i32::try_from(index) else {
+        return Err(Refusal::err(format_args!(
+            "value is out of range, value must between {} and {}",
+            i32::MIN,
+            i32::MAX
+        )));
+    };
+    let number = existing(server, index).ok_or(OUT_OF_RANGE)?;
+    Ok(session.stored(number))
+}
+
+/// A `COPY` or `MOVE` into another database.
+pub(crate) struct Transfer<'q> {
+    pub(crate) request: CopyRequest<'q>,
+    /// Stored number of that database; `None` if it does not exist.
+    pub(crate) target: Option<u32>,
+}
+
+impl<'q> Transfer<'q> {
+    /// Returns `None` for a step that stays in its database.
+    #[inline]
+    pub(crate) fn of(server: &Server, session: &Session, step: Step<'q>) -> Option<Self> {
+        let request = CopyRequest::parse(step.spec.id, step.args)?;
+        let number = existing(server, request.database?);
+        if number == Some(session.number_of(step.database)) {
+            return None;
+        }
+        let target = number.map(|number| session.stored(number));
+        Some(Self { request, target })
+    }
+}
+
+/// Opens the stored databases that the client sees as one.
+pub(crate) fn open_parts<'s>(
+    server: &'s Server,
+    session: &Session,
+) -> Result<Vec<&'s Database>, StoreError> {
+    let numbers = server.parts_of(session.database);
+    numbers
+        .map(|number| database(server, number).map(|it| &**it))
+        .collect()
+}
+
+/// Returns the stored databases that `FLUSHDB` or `FLUSHALL` empties.
+pub(crate) fn flushed_by(server: &Server, id: CommandId, selected: u32) -> Vec<u32> {
+    if id == CommandId::FlushDb || server.instance.shards.is_enabled() {
+        return server.parts_of(selected).collect();
+    }
+    let open = server.instance.store.selectable();
+    open.map(|one| one.number).collect()
+}
