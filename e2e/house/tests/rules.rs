@@ -78,7 +78,8 @@ const MAY_USE: &[(&str, &[&str])] = &[
         ],
     ),
     ("tandem-node-tests", &[]),
-    ("tandem-sim", &["tandem-store"]),
+    ("tandem-model", &["tandem-merge"]),
+    ("tandem-sim", &["tandem-store", "tandem-link"]),
     ("tandem-api", &[]),
     ("tandem-plan", &["tandem-api", "tandem-proto"]),
     (

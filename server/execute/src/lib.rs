@@ -37,8 +37,6 @@ mod single_key;
 mod sortable;
 mod stream;
 mod string;
-#[doc(hidden)]
-pub mod testing;
 mod time_limit;
 mod types;
 mod zset;
@@ -109,6 +107,3 @@ pub fn execute(
 pub fn is_data_command(id: CommandId) -> bool {
     id.spec().mode == command::Mode::Data
 }
-
-#[cfg(test)]
-mod tests;

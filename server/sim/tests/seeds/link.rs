@@ -15,12 +15,13 @@ use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_fram
 use tandem_link::receiver::{
     ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
 };
-use tandem_link::source::{Receiver, SourceSettings, check_not_cloned, scan_inline};
+use tandem_link::source::{Receiver, SourceSettings, check_not_cloned};
 use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
 };
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_sim::random::Random;
+use tandem_sim::scan::scan_inline;
 use tandem_store::SYSTEM;
 
 /// Delay before a link reconnects after some of its databases were refused.

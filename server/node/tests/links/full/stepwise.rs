@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, HelloDatabase, Lead, frame_length};
 use tandem_link::receiver::{has_objects_to_compare, held_databases};
-use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases, scan_inline};
+use tandem_link::source::{BatchSizes, Receiver, SourceSettings, answer_databases};
 use tandem_link::{
     Endpoint, FullMode, Hello, Host, Message, Now, ReceiverSession, ReservationTable,
     SourceSession, Version, Welcome,
 };
 use tandem_proto::status::LinkKind;
+use tandem_sim::scan::scan_inline;
 use tandem_store::Store;
 use tandem_store::database::Retention;
 use tempfile::TempDir;
