@@ -525,7 +525,8 @@ fn replay_log(
         disk,
         &directory.join("log"),
         known,
-        (&first, &synced),
+        &first,
+        &synced,
         |entry, origins| {
             replay.entry(entry, origins).map_err(|error| {
                 let text = io::Error::other(error.to_string());

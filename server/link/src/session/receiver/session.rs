@@ -86,7 +86,7 @@ impl ReceiverSession {
         let mut tenure = quorum.tenure();
         let mut voting = None;
         if hello.kind == LinkKind::Replica {
-            voting = voting::join(host.store(), endpoint, (hello, welcome))?;
+            voting = voting::join(host.store(), endpoint, hello, welcome)?;
             tenure = match welcome.lead {
                 Lead::Quorum(term) => (term, None),
                 _ => Default::default(),

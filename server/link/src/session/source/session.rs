@@ -283,8 +283,8 @@ impl SourceSession {
                 Ok(None)
             };
         };
-        let terms = quorum.terms_for(pulse.term, &self.receiver.instance_id);
-        let (is_voter, is_durable) = terms.ok_or(FeedError::TermOver)?;
+        let duties = quorum.duties_of(pulse.term, &self.receiver.instance_id);
+        let duties = duties.ok_or(FeedError::TermOver)?;
         let is_due = pulse.take_beacon(now);
         for (number, feed) in &mut self.feeds {
             if is_due {
@@ -296,8 +296,8 @@ impl SourceSession {
         if is_due {
             Message::Beacon {
                 sent_ms: now.uptime_ms,
-                is_voter,
-                is_durable,
+                is_voter: duties.is_voter,
+                is_durable: duties.must_sync,
             }
             .encode(out);
         }
