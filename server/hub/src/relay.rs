@@ -162,7 +162,7 @@ impl Relay {
             if let Err(reason) = node.change(&change).await {
                 tracing::warn!(
                     ?change,
-                    reason,
+                    reason = reason.to_string(),
                     "failed to record a complete change, retrying"
                 );
             }

@@ -11,6 +11,7 @@ use crate::base::random::{random_hex, random_u64};
 use crate::state::server::Server;
 use tandem_acl::{DEFAULT_USER, DefaultChannels, Selector, User, is_user_name};
 use tandem_merge::Draft;
+use tandem_proto::Refusal;
 use tandem_proto::command::{
     Category, CommandId, Named, lookup, refuse_arity, refuse_subcommand, write_help,
 };
@@ -88,11 +89,11 @@ pub(super) fn run(
     Ok(())
 }
 
-/// Changes the stored users with one record, unless `edit` returns the text of an error.
+/// Changes the stored users with one record, unless `edit` refuses.
 fn change(
     context: &mut Context<'_>,
     reply: &mut Reply<'_>,
-    edit: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>) -> Result<(), String>,
+    edit: impl FnOnce(&mut Draft<'_>, &mut Reply<'_>) -> Result<(), Refusal>,
 ) -> Result<(), StoreError> {
     let server = context.server;
     let session = &mut *context.session;
@@ -107,7 +108,7 @@ fn change(
     users.load_locked(&server.instance, &mut locked)?;
     let (edited, effects) = locked.draft(|draft| edit(draft, reply))?;
     if let Err(refusal) = edited {
-        reply.error(&refusal);
+        reply.refusal(&refusal);
         return Ok(());
     }
     turn.effects = effects;
@@ -133,11 +134,14 @@ fn set_user(
     rules: &[&[u8]],
     channels: DefaultChannels,
     draft: &mut Draft<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let text = str::from_utf8(name).ok().filter(|name| is_user_name(name));
-    users.check_changeable(text.ok_or(
-        "ERR Usernames can't contain spaces or null characters, and must be non-empty UTF-8",
-    )?)?;
+    let Some(text) = text else {
+        return Err(Refusal::err(
+            "Usernames can't contain spaces or null characters, and must be non-empty UTF-8",
+        ));
+    };
+    users.check_changeable(text)?;
     let before = users.find_latest(name);
     let id = match before.as_ref().map(|account| account.source) {
         Some(UserSource::Stored(id)) => id,
@@ -146,17 +150,17 @@ fn set_user(
     let user = before
         .map_or_else(|| User::new(channels), |account| account.user.clone())
         .with_rules(rules.iter().copied(), channels)
-        .map_err(|error| format!("ERR {error}"))?;
+        .map_err(Refusal::err)?;
     hashes::write(draft, name, id, user, rules, channels);
     Ok(())
 }
 
 /// Returns the number of users that existed.
-fn delete_users(users: &Users, names: &[&[u8]], draft: &mut Draft<'_>) -> Result<usize, String> {
+fn delete_users(users: &Users, names: &[&[u8]], draft: &mut Draft<'_>) -> Result<usize, Refusal> {
     let mut count = 0;
     for name in names {
         if *name == DEFAULT_USER.as_bytes() {
-            return Err("ERR The 'default' user cannot be removed".to_owned());
+            return Err(Refusal::err("The 'default' user cannot be removed"));
         }
         users.check_changeable(&String::from_utf8_lossy(name))?;
         count += usize::from(hashes::delete(draft, name));

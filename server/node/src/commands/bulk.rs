@@ -17,6 +17,7 @@ use tandem_lock::{Mutex, order};
 use tandem_proto::admin::{ArchiveCommand, BulkCommand};
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::status::{DIGEST_SLICES, SYSTEM_DATABASE};
+use tandem_proto::{Code, Refusal};
 use tandem_store::Database;
 use tandem_store::hash::{SLICES, STRIPES};
 
@@ -92,8 +93,12 @@ fn spawn(work: impl FnOnce(&mut Reply<'_>) -> Result<()> + Send + 'static) -> Fl
                     error.downcast_ref(),
                     Some(BackupError::Log(_) | BackupError::Disturbed(_))
                 );
-            let code = if is_transient { "TRYAGAIN" } else { "ERR" };
-            reply.error_display(format_args!("{code} {error}"));
+            let code = if is_transient {
+                Code::TryAgain
+            } else {
+                Code::Err
+            };
+            reply.refusal(&Refusal::new(code, error));
         }
         bytes
     }))

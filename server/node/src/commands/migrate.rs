@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use tandem_proto::command::CommandId;
 use tandem_proto::reply::{Protocol, Reply};
 use tandem_proto::value::{Value, decode};
+use tandem_proto::{Code, Refusal};
 use tandem_store::{LockedView, StoreError};
 use target::{Dumped, Request};
 
@@ -43,7 +44,7 @@ pub(super) fn run(
     match Request::parse(step.args) {
         Ok(request) => begin(context, request, step, reply),
         Err(refusal) => {
-            reply.error(refusal);
+            reply.refusal(&refusal);
             Ok(Flow::Next)
         }
     }
@@ -60,20 +61,19 @@ pub(super) fn abandon(session: &mut Session, reply: &mut Reply<'_>, start: usize
 /// `MOVED`, which cannot have more text.
 fn name_copies(delivery: Option<&Delivery>, reply: &mut Reply<'_>, start: usize) {
     let keys = delivery.map_or(&[][..], |delivery| &delivery.acknowledged);
-    let (Some(first), Some([b'-', refusal @ ..])) = (keys.first(), reply.written().get(start..))
+    let (Some(first), Some([b'-', line @ ..])) = (keys.first(), reply.written().get(start..))
     else {
         return;
     };
-    let refusal = if refusal.starts_with(b"MOVED ") {
-        "ERR the slot has moved to another node".to_owned()
-    } else {
-        String::from_utf8_lossy(refusal).into_owned()
-    };
+    let mut refusal = Refusal::parse(String::from_utf8_lossy(line).trim_end());
+    if refusal.code == Code::Moved {
+        refusal = Refusal::err("the slot has moved to another node");
+    }
     reply.rewind(start);
     reply.error_display(format_args!(
         "{}. The target already has {} of the keys, first '{}', and they may still be here; repeat with REPLACE \
          where writes are accepted",
-        refusal.trim_end().trim_end_matches('.'),
+        refusal.to_string().trim_end_matches('.'),
         keys.len(),
         first.escape_ascii()
     ));
@@ -103,7 +103,7 @@ fn begin(
             Ok(Some(dumped)) => dumped,
             Ok(None) => continue,
             Err(refusal) => {
-                reply.error(&refusal);
+                reply.refusal(&refusal);
                 return Ok(Flow::Next);
             }
         };
@@ -138,7 +138,7 @@ fn begin(
 }
 
 /// Serializes a key. Returns `None` if it does not exist, and the error of `DUMP` if that fails.
-fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option<Dumped>, String> {
+fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option<Dumped>, Refusal> {
     let mut ask = |id: CommandId| {
         let (spec, mut encoded) = (id.spec(), Vec::new());
         let mut reply = Reply::new(&mut encoded, Protocol::Resp2);
@@ -153,8 +153,10 @@ fn dump(view: &LockedView<'_, '_>, key: &[u8], turn: &mut Turn) -> Result<Option
             ttl: u64::try_from(ttl_ms).ok().map(Duration::from_millis),
             at: Instant::now(),
         })),
-        (Some(Value::Error(refusal)), _) => Err(refusal),
-        _ => Err("ERR the value is too large for MIGRATE; copy it in parts".to_owned()),
+        (Some(Value::Error(line)), _) => Err(Refusal::parse(&line)),
+        _ => Err(Refusal::err(
+            "the value is too large for MIGRATE; copy it in parts",
+        )),
     }
 }
 
@@ -198,7 +200,7 @@ fn finish(
         }
     }
     match (failure, changed.first()) {
-        (Some(failure), _) => reply.error(failure),
+        (Some(failure), _) => reply.refusal(failure),
         (None, Some(first)) => reply.error_display(format_args!(
             "TRYAGAIN {} of the keys changed or expired during MIGRATE, first '{}', and the target has their old values; \
              repeat with REPLACE, unless the target shares its data with this server",

@@ -6,6 +6,7 @@ use crate::state::server::Server;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::routing::{DRAIN_MS, Routing};
+use tandem_proto::Refusal;
 use tandem_proto::admin::{ParseError, RwCommand};
 use tandem_proto::reply::Reply;
 
@@ -21,18 +22,20 @@ pub(super) fn run(
     match change(server, command) {
         Ok(true) => return release(server),
         Ok(false) => reply.ok(),
-        Err(refusal) => reply.error(&refusal),
+        Err(refusal) => reply.refusal(&refusal),
     }
     Flow::Next
 }
 
 /// Changes the routing. Returns whether the reply waits for the last commands of the clients.
-fn change(server: &Server, command: Result<RwCommand, ParseError>) -> Result<bool, String> {
+fn change(server: &Server, command: Result<RwCommand, ParseError>) -> Result<bool, Refusal> {
     let routing = &server.instance.routing;
     if routing.status().is_none() {
-        return Err("ERR this instance has no rw-port; set it and restart".into());
+        return Err(Refusal::err(
+            "this instance has no rw-port; set it and restart",
+        ));
     }
-    let command = command.map_err(|error| error.to_string())?;
+    let command = command?;
     let is_release = matches!(command, RwCommand::Release(_));
     let changed = routing.with(|it| match command {
         RwCommand::Open { revision } => it.open(revision),
@@ -40,7 +43,7 @@ fn change(server: &Server, command: Result<RwCommand, ParseError>) -> Result<boo
             it.adopt(route, is_release, uptime_ms())
         }
     });
-    changed.map_err(|stale| stale.to_string())?;
+    changed.map_err(|stale| Refusal::parse(&stale.to_string()))?;
     server.rerouted();
     Ok(is_release)
 }

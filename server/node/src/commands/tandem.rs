@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_client::url::Url;
 use tandem_link::backup::Request;
+use tandem_proto::Refusal;
 use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
@@ -65,7 +66,7 @@ fn administer(
         (Err(error @ (BulkUsage | NoSuchSlice | NoSuchDatabase(_))), _) | (Err(error), Some(_)) => {
             reply.error_display(error);
         }
-        (_, None) => reply.error(LINKS_NOT_UP),
+        (_, None) => reply.refusal(&LINKS_NOT_UP),
         (Ok(Command::Status), Some(links)) => json(&status(server, links), reply),
         (Ok(Command::FullStatus), Some(links)) => json(&full_status(server, links), reply),
         (Ok(Command::Probe { hang_timeout_ms }), Some(links)) => {
@@ -128,7 +129,7 @@ fn administer(
             reply.ok();
         }
         (Ok(Command::Import(command)), _) => {
-            reply.ok_or_error(import(server, command).map_err(ImportError::into_reply));
+            reply.ok_or_error(import(server, command).map_err(Refusal::from));
         }
     }
     Flow::Next
@@ -140,7 +141,7 @@ fn json(status: &InstanceStatus, reply: &mut Reply<'_>) {
 
 /// Replies to a command that has written the identity file.
 fn stored(result: io::Result<()>, reply: &mut Reply<'_>) {
-    reply.ok_or_error(result.map_err(|error| format!("ERR {error}")));
+    reply.ok_or_error(result.map_err(Refusal::err));
 }
 
 fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportError> {
@@ -189,11 +190,7 @@ fn demote(server: &Arc<Server>, epoch: u64) -> Flow {
             None => None,
         };
         let stored = block_in_place(|| server.instance.demote(Some(epoch)));
-        quorum::encode(
-            stored
-                .map(|()| None)
-                .map_err(|error| format!("ERR {error}")),
-        )
+        quorum::encode(stored.map(|()| None).map_err(Refusal::err))
     }))
 }
 
