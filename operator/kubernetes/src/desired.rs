@@ -13,6 +13,7 @@ use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::{Kind, Request, RequestKind};
 
 use crate::cache::store::Key;
+use crate::earlier;
 use crate::error::{Error, as_sentence};
 
 /// Desired state of one resource of any kind.
@@ -40,7 +41,7 @@ impl Desired {
     pub fn read<K: Kind>(object: &K, image: &str) -> Result<Self, Error> {
         let mut usable = object.clone();
         let config = usable.config_mut();
-        config.retain(|key, value| !had_no_effect(key, value));
+        config.retain(|key, value| !earlier::had_no_effect(key, value));
         let (taken, refused) = server_config::separate(config);
         let refused = refused.iter().map(|error| as_sentence(chain(error)));
         let mut refused: Vec<String> = refused.collect();
@@ -89,13 +90,6 @@ impl Desired {
         let found = found.or(groups.first());
         found.map_or_else(Arc::default, |group| Arc::clone(&group.template))
     }
-}
-
-/// Whether earlier releases accepted and ignored this setting. The server now rejects it, but resources that have it
-/// must keep working.
-fn had_no_effect(key: &str, value: &str) -> bool {
-    let is_read_only = ["replica-read-only", "slave-read-only"].contains(&key);
-    key == "protected-mode" || (is_read_only && value == "no")
 }
 
 /// Reads the user requests from the annotations.

@@ -5,6 +5,7 @@
 //! | Module | Contents |
 //! | --- | --- |
 //! | `error`, `names`, `decode` | Errors; names, labels and ports; conversion from JSON |
+//! | `earlier` | Support for earlier releases |
 //! | `cache` | Watched objects, reduced to the fields that the operator reads |
 //! | `desired`, `patch`, `ownership` | The validated resource; merge patches; owner references |
 //! | `objects` | Builders of the desired objects |
@@ -30,6 +31,7 @@ pub mod cache;
 pub mod controller;
 pub mod decode;
 pub mod desired;
+mod earlier;
 pub mod error;
 pub mod names;
 pub mod objects;

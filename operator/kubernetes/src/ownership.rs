@@ -7,6 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference}
 use tandem_api::labels;
 
 use crate::desired::Desired;
+use crate::earlier;
 use crate::error::Error;
 
 /// Checks that the resource owns an object.
@@ -66,10 +67,10 @@ fn is_marked(kind: &str, meta: &ObjectMeta, own: &OwnerReference) -> bool {
     let has_labels = label(labels::MANAGED_BY) == Some(labels::MANAGER)
         && label(labels::RESOURCE) == Some(own.name.as_str());
     let is_volume = annotation(labels::SERVER_ID).is_some();
-    // Users put the labels on their own objects too, but not the annotations. Secrets of former releases have none.
-    let is_made = annotation(labels::OWNER).is_some() || is_volume || kind == "Secret";
-    // Volumes of earlier releases have no kind, because `DoubleMaster` was the only one.
-    let made_for = annotation(labels::KIND).or(is_volume.then_some("DoubleMaster"));
+    // Users put the labels on their own objects too, but not the annotations.
+    let is_made =
+        annotation(labels::OWNER).is_some() || is_volume || earlier::had_no_annotations(kind);
+    let made_for = annotation(labels::KIND).or(is_volume.then_some(earlier::ONLY_KIND));
     annotation(labels::OWNER) == Some(own.uid.as_str())
         || (has_labels && is_made && made_for.is_none_or(|kind| kind == own.kind))
 }

@@ -195,22 +195,6 @@ impl Registry {
         self.members.get(&id).or(leaving.map(|one| &one.member))
     }
 
-    /// Restores the removals that a node of an earlier release has dropped or has not recorded, from an earlier
-    /// version of the registry.
-    pub(crate) fn restore_removals(&mut self, earlier: &Self) {
-        if std::mem::replace(&mut self.has_removals, true) {
-            return;
-        }
-        let is_gone = |id: &u32| !self.members.contains_key(id);
-        for (id, member) in earlier.with_leaving().filter(|(id, _)| is_gone(id)) {
-            let is_forced = earlier.leaving.get(&id).is_some_and(|one| one.is_forced);
-            let member = member.clone();
-            self.leaving.insert(id, Leaving { member, is_forced });
-        }
-        self.removed
-            .extend(earlier.removed.iter().copied().filter(is_gone));
-    }
-
     /// Checks a change without making it.
     pub(crate) fn check(&self, change: &Change) -> Outcome {
         let is_member = |id: &u32| self.members.contains_key(id);

@@ -2,11 +2,10 @@
 //! instances, and records the change. No instance is changed before that; the relay carries the change out, and the
 //! command waits for it.
 
+use crate::earlier;
 use crate::node::{Node, REQUEST_TIMEOUT};
-use crate::registry::{Change, HubNode, Member, Outcome, Registry, not_found};
-use crate::relay::plan::{Round, is_writer, promote};
-use crate::relay::send;
-use std::collections::BTreeMap;
+use crate::registry::{Change, HubNode, Member, Outcome, not_found};
+use crate::relay::plan::is_writer;
 use std::time::{Duration, Instant};
 use tandem_node::instance::caller::Caller;
 use tandem_proto::status::{InstanceStatus, Role};
@@ -201,14 +200,13 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
             ))
         })?;
         if let Ok(found) = status_within(node, member, REQUEST_TIMEOUT).await {
-            // A relay of an earlier release expects the command to promote the replica, and records nothing.
-            let is_mixed = node.others().iter().any(|one| one.accepted.is_none());
+            let is_mixed = earlier::is_mixed(node);
             if found.server_id == id && is_writer(&found) {
                 if member.promotes.is_none() || is_mixed || is_late {
                     return Ok(());
                 }
             } else if is_mixed {
-                promote_without_relay(node, registry.clone(), id, found).await;
+                earlier::promote_without_relay(node, registry.clone(), id, found).await;
             }
         }
         if is_late {
@@ -219,22 +217,6 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
         }
         sleep(POLL_PERIOD).await;
     }
-}
-
-async fn promote_without_relay(
-    node: &Node,
-    mut registry: Registry,
-    id: u32,
-    found: InstanceStatus,
-) {
-    let Some(member) = registry.members.get_mut(&id) else {
-        return;
-    };
-    // A node of an earlier release drops this field.
-    member.promotes.get_or_insert(found.server_id);
-    let answers = BTreeMap::from([(member.target.clone(), found)]);
-    let round = Round::new(node.own().server(), &registry, answers);
-    send(node, promote(&round, id)).await;
 }
 
 /// Runs `REMOVE` for a member. If the member does not answer, its removal stays pending, and `INFO` shows it.

@@ -55,6 +55,7 @@ pub mod routing;
 pub mod shards;
 pub mod tenure;
 
+mod earlier;
 mod rules;
 mod session;
 
@@ -64,6 +65,7 @@ pub use session::{
 };
 
 pub use clock::Now;
+pub use earlier::Version;
 pub use message::{Ack, FullMode, Hello, HelloDatabase, Message, Refusal, RefuseCode, Welcome};
 pub use reservations::{DurableFrontier, Frontier, Owner, Reservation, Reservations};
 pub use rules::Rule;

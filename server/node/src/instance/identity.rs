@@ -2,7 +2,8 @@
 //! directory that is replaced atomically.
 
 use super::clock::StoredClock;
-use serde::{Deserialize, Deserializer, Serialize};
+use crate::earlier::files::one_or_several;
+use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -125,22 +126,6 @@ pub struct Meta {
     /// Latest known holder of the `rw-port`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,
-}
-
-/// Accepts files of earlier versions, which contain one peer or `null`.
-fn one_or_several<'de, D: Deserializer<'de>>(file: D) -> Result<Vec<Peer>, D::Error> {
-    #[derive(Deserialize)]
-    #[serde(untagged)]
-    enum Stored {
-        Several(Vec<Peer>),
-        One(Peer),
-        None,
-    }
-    Ok(match Stored::deserialize(file)? {
-        Stored::Several(peers) => peers,
-        Stored::One(peer) => vec![peer],
-        Stored::None => Vec::new(),
-    })
 }
 
 impl Meta {

@@ -1,20 +1,10 @@
 //! Refuses the links that would show data under the wrong number after `SWAPDB`.
 
 use super::shared::Shared;
+use crate::earlier::links::check_swaps;
 use tandem_link::{Refusal, RefuseCode};
 use tandem_merge::{Dot, Origins, VersionVector};
 use tandem_store::Store;
-
-const EARLIER_RELEASE: &str = "databases were swapped with SWAPDB, and the release of the receiver would show them \
-                               under the wrong numbers; upgrade it";
-
-/// Refuses a receiver whose release does not know `SWAPDB`, if any database is currently swapped.
-pub(super) fn check_release(store: &Store, knows_swaps: bool) -> Result<(), Refusal> {
-    if knows_swaps || store.numberings().current().moved().next().is_none() {
-        return Ok(());
-    }
-    Err(Refusal::new(RefuseCode::Format, EARLIER_RELEASE))
-}
 
 /// Refuses another master that lacks the last `SWAPDB`, which would renumber the databases of its accepted writes.
 /// `held` is the number, the origins and the vector of each of its databases.
@@ -40,46 +30,11 @@ pub(super) fn check_peer<'a>(
     Err(Refusal::new(RefuseCode::Database, text))
 }
 
-/// Ends the links that [`check_release`] refuses now.
+/// Ends the links that [`check_swaps`] refuses now.
 pub(super) fn close_refused(shared: &Shared) {
     for downstream in shared.receivers.lock().iter() {
-        if let Err(refusal) = check_release(&shared.instance.store, downstream.knows_swaps) {
+        if let Err(refusal) = check_swaps(&shared.instance.store, downstream.version) {
             downstream.close(&refusal.reason);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use std::sync::Arc;
-    use tandem_merge::Origin;
-    use tandem_store::Options;
-    use tandem_store::disk::RealDisk;
-    use tandem_store::tree::Engine;
-
-    #[test]
-    fn an_earlier_release_is_refused_while_databases_are_swapped() {
-        let directory = tempfile::tempdir().unwrap();
-        let (disk, engine) = (Arc::new(RealDisk), Engine::new(8 << 20, 64));
-        let store = Store::open(
-            directory.path(),
-            2,
-            disk,
-            engine,
-            Options::default(),
-            |_, _| {},
-        )
-        .unwrap();
-        store.begin_origin(Origin {
-            server_id: 1,
-            epoch: 1,
-            incarnation: 1,
-        });
-        for is_served in [false, true] {
-            store.swap((0, 1), 1).unwrap();
-            assert_eq!(check_release(&store, false).is_ok(), is_served);
-            assert_eq!(check_release(&store, true), Ok(()));
         }
     }
 }

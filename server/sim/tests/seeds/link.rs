@@ -11,13 +11,14 @@ use crate::tampering;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tandem_link::handshake::{Held, check_welcome};
-use tandem_link::message::{FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
+use tandem_link::message::{FRAME_BYTES_MAX, FRAME_HEAD, Lane, check_frame, frame_length};
 use tandem_link::receiver::{
     ReceiveError, Switched, control, has_objects_to_compare, held_databases, reason_to_redial,
 };
 use tandem_link::source::{Receiver, SourceSettings, check_not_cloned};
 use tandem_link::{
-    FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Welcome,
+    FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Version,
+    Welcome,
 };
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_sim::random::Random;
@@ -147,8 +148,14 @@ impl Link {
         // The relay runs with `binlog-offset-absolute-consistency no`, which makes the hub merge by itself.
         let settings = context.settings;
         let merges = settings.merges_lost_place || (settings.has_relay && instance.group == 0);
+        // Worlds with a sabotage stand for the releases that neither resume nor compare.
+        let version = if context.sabotage == Sabotage::None {
+            Version::CURRENT
+        } else {
+            Version::MODULE_TYPES
+        };
         let mut hello = Hello {
-            format: FORMAT,
+            version,
             kind,
             cluster_id: "world".to_owned(),
             cluster_agreed: true,
@@ -163,14 +170,7 @@ impl Link {
             port: address(receiver).port,
             password: Vec::new(),
             databases: held_databases(running.store, kind, requested),
-            can_vote: true,
-            knows_swaps: true,
-            answers_audits: false,
-            knows_module_types: true,
-            // Worlds with a sabotage stand for the releases that neither resume nor compare.
-            resumes: matches!(context.sabotage, Sabotage::None),
-            compares: matches!(context.sabotage, Sabotage::None)
-                && has_objects_to_compare(running.store, None),
+            compares: version == Version::CURRENT && has_objects_to_compare(running.store, None),
         };
         if let Some(number) = partition {
             hello.merges_lost_place = true;

@@ -2,6 +2,7 @@
 //! such as `WAIT` and `INFO` share it.
 
 use crate::clock::Now;
+use crate::earlier::Version;
 use crate::message::RECEIVING;
 use crate::message::{Ack, Hello, Message};
 use crate::quorum::{Holding, Vote, VoterReport};
@@ -170,7 +171,7 @@ pub struct Receiver {
     pub owner: Option<Owner>,
     /// See [`Hello::compares`].
     pub(super) compares: bool,
-    /// See [`Hello::resumes`].
+    /// See [`Version::RESUMPTION`].
     pub(super) resumes: bool,
     /// Number of records that were sent back to the origin that wrote them.
     echoes: AtomicU64,
@@ -232,7 +233,7 @@ impl Receiver {
             own: hello.own,
             owner,
             compares: hello.compares,
-            resumes: hello.resumes,
+            resumes: hello.version >= Version::RESUMPTION,
             echoes: AtomicU64::new(0),
             progress: Mutex::default(),
             leftovers: Mutex::default(),

@@ -1,5 +1,6 @@
 //! Metrics whose values are read when Prometheus requests them.
 
+use crate::earlier::metrics::deprecated_name;
 use crate::stats::Latencies;
 use prometheus_client::encoding::{
     DescriptorEncoder, EncodeCounterValue, EncodeGaugeValue, EncodeLabelSet, MetricEncoder,
@@ -9,24 +10,12 @@ use prometheus_client::metrics::MetricType;
 use std::fmt::Result;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Metrics that were renamed, and their deprecated names. Both names are served.
-const RENAMED: [(&str, &str); 5] = [
-    ("tandem_duplicate_records", "tandem_records_received_twice"),
-    (
-        "tandem_link_last_message_age_seconds",
-        "tandem_link_silence_seconds",
-    ),
-    ("tandem_partial_resyncs_refused", "tandem_lost_places"),
-    ("tandem_replicas_in_sync", "tandem_replicas_in_time"),
-    ("tandem_writes_throttled", "tandem_memory_stalled"),
-];
-
 /// Writer for the response to one request.
 #[derive(Debug)]
 pub(super) struct Page<'e>(pub(super) DescriptorEncoder<'e>);
 
 impl Page<'_> {
-    /// Writes the samples of a metric under its name, and again under its deprecated names.
+    /// Writes the samples of a metric under its name, and again under its deprecated name.
     fn write(
         &mut self,
         name: &str,
@@ -35,7 +24,7 @@ impl Page<'_> {
         samples: &dyn Fn(&mut MetricEncoder<'_>) -> Result,
     ) -> Result {
         samples(&mut self.0.encode_descriptor(name, help, None, kind)?)?;
-        for (_, deprecated) in RENAMED.iter().filter(|(current, _)| *current == name) {
+        if let Some(deprecated) = deprecated_name(name) {
             let help = format!("Deprecated name of {name}.");
             samples(&mut self.0.encode_descriptor(deprecated, &help, None, kind)?)?;
         }
