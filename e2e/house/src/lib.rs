@@ -1,4 +1,4 @@
-//! House rules that neither rustc nor clippy checks. `tests/rules.rs` applies them to this workspace and lists the
+//! House rules that neither rustc nor clippy checks. The suite `house` applies them to this workspace and lists the
 //! exceptions.
 //!
 //! ```text

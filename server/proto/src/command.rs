@@ -26,4 +26,6 @@ pub use subcommand::{Chosen, Subcommand};
 pub use table::{CommandId, CommandSpec, all};
 
 #[cfg(test)]
+mod reference_page;
+#[cfg(test)]
 mod tests;

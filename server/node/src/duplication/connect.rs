@@ -6,7 +6,7 @@ use super::tunnel::{Line, OPEN_TIMEOUT};
 use super::{control, data, tls, tunnel};
 use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
 use crate::base::random::random_u64;
-use crate::base::tasks::Tasks;
+use crate::base::tasks::{Tasks, boxed};
 use crate::replication::accept::UNAUTHENTICATED_LIMITS;
 use anyhow::{Context as _, Result, anyhow, bail};
 use rustls::server::Acceptor;
@@ -215,7 +215,7 @@ async fn accept_all(gateway: &Arc<Gateway>) -> Result<()> {
         match crate::base::listener::bind_among((bind.ip, port).into(), all)
             .and_then(TcpListener::from_std)
         {
-            Ok(listener) => drop(listeners.spawn(accept(Arc::clone(gateway), listener))),
+            Ok(listener) => drop(listeners.spawn(boxed(accept(Arc::clone(gateway), listener)))),
             Err(_) if bind.is_optional => {}
             Err(error) => bail!("failed to listen on port {port}: {error}; set `duplication-port`"),
         }
@@ -239,13 +239,13 @@ async fn accept(gateway: Arc<Gateway>, listener: TcpListener) {
             continue;
         };
         let gateway = Arc::clone(&gateway);
-        connections.spawn(async move {
+        connections.spawn(boxed(async move {
             if let Err(error) = serve(&gateway, socket, permit).await
                 && let Some(omitted) = gateway.shared.refusals.admit()
             {
                 tracing::info!(%address, %error, omitted, "remote cluster refused");
             }
-        });
+        }));
     }
 }
 

@@ -7,6 +7,7 @@ use super::gateway::{Gateway, ShardReport};
 use super::relay::{self, Errand};
 use super::tunnel::{Line, OPEN_TIMEOUT};
 use super::{data, tunnel};
+use crate::base::tasks::boxed;
 use crate::instance::socket::Socket;
 use anyhow::{Context as _, Result, ensure};
 use serde::de::DeserializeOwned;
@@ -105,11 +106,11 @@ async fn brief(gateway: &Gateway, shard: u32) -> Result<Infallible> {
 
 /// Serves a connection that the gateway has opened to this shard.
 pub(crate) fn serve_gateway(gateway: Arc<Gateway>, socket: Socket) {
-    tokio::spawn(async move {
+    tokio::spawn(boxed(async move {
         if let Err(error) = Box::pin(serve(&gateway, Box::new(socket))).await {
             tracing::debug!(%error, "connection of the gateway ended");
         }
-    });
+    }));
 }
 
 async fn serve(gateway: &Gateway, mut line: Line) -> Result<()> {

@@ -3,7 +3,7 @@
 use super::gateway::{Gateway, Plan};
 use super::{connect, group, shards};
 use crate::base::machine::uptime_ms;
-use crate::base::tasks::Tasks;
+use crate::base::tasks::{Tasks, boxed};
 use crate::replication::Links;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,7 +22,10 @@ const CONFIRM_PERIOD: Duration = Duration::from_secs(1);
 /// Starts the gateway of these links. It runs until their runtime stops.
 pub(crate) fn start(links: &Links) -> Arc<Gateway> {
     let gateway = Gateway::new(&links.shared);
-    links.shared.runtime.spawn(supervise(Arc::clone(&gateway)));
+    links
+        .shared
+        .runtime
+        .spawn(boxed(supervise(Arc::clone(&gateway))));
     gateway
 }
 

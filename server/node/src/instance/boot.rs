@@ -7,6 +7,7 @@
 use super::caller::Caller;
 use super::identity::{Meta, StoredRole, Target};
 use super::state::Instance;
+use crate::base::tasks::boxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tandem_config::BootRole;
@@ -52,7 +53,7 @@ pub(crate) fn take_role(
     runtime.block_on(resume(instance, is_new))?;
     if instance.meta().role == StoredRole::Writer && !instance.is_writable() {
         tracing::error!("not writable until the data is complete and the disk has free space");
-        runtime.spawn(resume_when_repaired(Arc::downgrade(instance)));
+        runtime.spawn(boxed(resume_when_repaired(Arc::downgrade(instance))));
     }
     Ok(())
 }

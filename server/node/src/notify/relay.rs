@@ -8,6 +8,7 @@
 
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
+use crate::base::tasks::boxed;
 use crate::instance::Instance;
 use crate::instance::caller::Caller;
 use std::collections::BTreeMap;
@@ -90,7 +91,12 @@ impl Relay {
                 .or_insert_with_key(|to| {
                     let (sender, receiver) = unbounded_channel();
                     let (cluster, address) = (map.id.clone(), to.clone());
-                    runtime.spawn(deliver(Arc::clone(instance), cluster, address, receiver));
+                    runtime.spawn(boxed(deliver(
+                        Arc::clone(instance),
+                        cluster,
+                        address,
+                        receiver,
+                    )));
                     let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
                     Queue { sender, room }
                 });

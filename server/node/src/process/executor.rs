@@ -3,6 +3,7 @@
 //! Tokio stops its timers when the last worker ends. A task in `block_in_place` is not on a worker, and would
 //! panic at its next timer. One worker therefore stays until all other threads have ended.
 
+use crate::base::tasks::boxed;
 use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
@@ -43,12 +44,12 @@ impl Executor {
     /// Cancels all tasks, and waits for blocking ones until the timeout.
     pub(crate) fn stop(self, timeout: Duration) {
         let (Self { runtime, threads }, (begun, has_begun)) = (self, mpsc::channel::<()>());
-        runtime.spawn(async move {
+        runtime.spawn(boxed(async move {
             drop(begun);
             while threads.load(Ordering::SeqCst) > 1 {
                 std::thread::sleep(POLL_PERIOD);
             }
-        });
+        }));
         _ = has_begun.recv_timeout(timeout);
         runtime.shutdown_timeout(timeout);
     }

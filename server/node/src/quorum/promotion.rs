@@ -3,6 +3,7 @@
 use super::step_down::{Leaving, step_down};
 use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
+use crate::base::tasks::boxed;
 use crate::instance::caller::call;
 use crate::instance::identity::Target;
 use crate::replication::Links;
@@ -108,10 +109,10 @@ pub(crate) async fn promote(
                 for target in targets {
                     let server = Arc::clone(server);
                     let sender = sender.clone();
-                    tokio::spawn(async move {
+                    tokio::spawn(boxed(async move {
                         let answer = ask(&server, &target, term).await;
                         drop(sender.send((target, answer)));
-                    });
+                    }));
                 }
                 None
             }

@@ -9,6 +9,7 @@ use super::wire::{WireError, read_frame, write_message};
 use super::{audit, conflicts, handover, overruled, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
+use crate::base::tasks::boxed;
 use crate::earlier;
 use crate::instance::identity::Target;
 use crate::instance::socket;
@@ -50,11 +51,11 @@ pub(crate) async fn listen(shared: Arc<Shared>, listener: TcpListener) {
                     continue;
                 };
                 let shared = Arc::clone(&shared);
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     if let Err(error) = serve(&shared, socket, address, permit).await {
                         tracing::debug!(%address, error = &error as &dyn std::error::Error, "receiver left");
                     }
-                });
+                }));
             }
             Err(error) => {
                 if let Some(omitted) = shared.refusals.admit() {

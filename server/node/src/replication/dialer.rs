@@ -6,6 +6,7 @@ use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
 use crate::base::machine::now;
 use crate::base::random::random_u64;
+use crate::base::tasks::boxed;
 use crate::instance::identity::{Peer, StoredRole};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
@@ -104,7 +105,7 @@ pub(super) fn begin(upstream: &Arc<Upstream>, shared: &Arc<Shared>) {
     upstream.stop();
     let turn = upstream.next_turn();
     let task = keep_dialling(Arc::clone(shared), Arc::downgrade(upstream), turn);
-    upstream.run_by(shared.runtime.spawn(task).abort_handle());
+    upstream.run_by(shared.runtime.spawn(boxed(task)).abort_handle());
 }
 
 async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64) {

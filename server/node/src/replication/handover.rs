@@ -4,6 +4,7 @@ use super::receive;
 use super::shared::Shared;
 use super::upstream::{LinkSpec, Upstream};
 use crate::base::random::random_u64;
+use crate::base::tasks::boxed;
 use crate::instance::identity::Target;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -132,7 +133,7 @@ pub(super) fn in_background(shared: &Arc<Shared>, target: Target) {
         pulling.push((target.clone(), false));
     }
     let task = Arc::clone(shared);
-    shared.runtime.spawn(async move {
+    shared.runtime.spawn(boxed(async move {
         let deadline = Instant::now() + BACKGROUND_TIMEOUT;
         let (mut records, mut outcome) = pull(&task, target.clone(), deadline, u32::MAX).await;
         // The replica's own link does not trigger another attempt while it remains connected.
@@ -153,5 +154,5 @@ pub(super) fn in_background(shared: &Arc<Shared>, target: Target) {
         if ended.is_some_and(|(_, is_wanted)| is_wanted) && task.instance.is_writable() {
             in_background(&task, target);
         }
-    });
+    }));
 }

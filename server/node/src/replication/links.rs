@@ -8,6 +8,7 @@ use super::{accept, dialer, publish, repair, wire};
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::publication::Topic;
+use crate::base::tasks::boxed;
 use crate::base::writes::Write;
 use crate::instance::Instance;
 use crate::instance::identity::{StoredRole, Target};
@@ -61,7 +62,7 @@ impl Links {
             match crate::base::listener::bind_among(*address, all).and_then(TcpListener::from_std) {
                 Ok(listener) => {
                     let task = accept::listen(Arc::clone(&shared), listener);
-                    tasks.push(shared.runtime.spawn(task).abort_handle());
+                    tasks.push(shared.runtime.spawn(boxed(task)).abort_handle());
                 }
                 Err(_) if *is_optional => {}
                 Err(error) => {
@@ -71,11 +72,11 @@ impl Links {
             }
         }
         let repair = repair::supervise(Arc::clone(&shared));
-        tasks.push(shared.runtime.spawn(repair).abort_handle());
+        tasks.push(shared.runtime.spawn(boxed(repair)).abort_handle());
         let supervise = dialer::supervise(Arc::clone(&shared));
-        tasks.push(shared.runtime.spawn(supervise).abort_handle());
+        tasks.push(shared.runtime.spawn(boxed(supervise)).abort_handle());
         let review = dialer::review_paused(Arc::clone(&shared));
-        tasks.push(shared.runtime.spawn(review).abort_handle());
+        tasks.push(shared.runtime.spawn(boxed(review)).abort_handle());
         Ok(Arc::new(Self { shared, tasks }))
     }
 

@@ -7,6 +7,7 @@ use crate::auth::unauthenticated::ConnectionLimiter;
 use crate::base::listener::keep_alive;
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
+use crate::base::tasks::boxed;
 use crate::state::server::Server;
 use crate::state::session::refuse_denied;
 use std::io;
@@ -62,12 +63,12 @@ pub(super) async fn listen(
                     continue;
                 };
                 let serving = serve(Arc::clone(&server), socket, side, views.clone());
-                tokio::spawn(async move {
+                tokio::spawn(boxed(async move {
                     if let Some(Err(error)) = permit.hold(serving).await {
                         let error = &error as &dyn std::error::Error;
                         tracing::debug!(%peer, error, "Sentinel client left");
                     }
-                });
+                }));
             }
             Err(error) => {
                 if let Some(omitted) = FAILURES.admit() {

@@ -7,6 +7,7 @@ use super::members::Members;
 use super::view::{self, Answer, Member, View};
 use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
+use crate::base::tasks::boxed;
 use crate::instance::Instance;
 use crate::instance::caller::Caller;
 use crate::instance::identity::Meta;
@@ -208,7 +209,7 @@ impl Survey {
                     self.outcomes.clone(),
                 );
                 Target {
-                    task: tokio::spawn(asking).abort_handle(),
+                    task: tokio::spawn(boxed(asking)).abort_handle(),
                     latest: None,
                 }
             });

@@ -16,6 +16,7 @@ use super::upkeep::Upkeep;
 use crate::base::inbox::{Inbox, Message, Ticket};
 use crate::base::machine::wall_ms;
 use crate::base::memory;
+use crate::base::tasks::boxed;
 use crate::base::writes::Durability;
 use crate::duplication::{self, Gateway};
 use crate::feed::source::Feed;
@@ -360,7 +361,7 @@ impl Server {
 
     /// Runs a background task.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.runtime.spawn(task);
+        self.runtime.spawn(boxed(task));
     }
 
     /// Applies changed settings.

@@ -4,6 +4,7 @@
 use super::responses::{HttpReply, answer};
 use super::subject::Subject;
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
+use crate::base::tasks::boxed;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
@@ -41,7 +42,11 @@ pub(super) async fn serve(subject: &Arc<Subject>, listeners: Vec<TcpListener>) {
     for listener in listeners {
         match tokio::net::TcpListener::from_std(listener) {
             Ok(listener) => {
-                tokio::spawn(accept(Arc::clone(subject), listener, Arc::clone(&limiter)));
+                tokio::spawn(boxed(accept(
+                    Arc::clone(subject),
+                    listener,
+                    Arc::clone(&limiter),
+                )));
             }
             Err(error) => tracing::error!(%error, "failed to serve metrics on an address"),
         }
@@ -60,7 +65,11 @@ async fn accept(
                 let Some(permit) = limiter.admit(address.ip()) else {
                     continue;
                 };
-                tokio::spawn(serve_connection(Arc::clone(&subject), socket, permit));
+                tokio::spawn(boxed(serve_connection(
+                    Arc::clone(&subject),
+                    socket,
+                    permit,
+                )));
             }
             Err(_) => tokio::time::sleep(ACCEPT_WAIT).await,
         }

@@ -1,6 +1,6 @@
 //! Bit flips on disk. Damage in durable data is reported with its position, and later damage is truncated.
 
-use crate::journal::{Appended, Journal, read_back, read_through, segment};
+use super::journal::{Appended, Journal, read_back, read_through, segment};
 use std::io;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;

@@ -1,8 +1,8 @@
 //! Removal of many counters. Counters to which only the local origin can add need no watermarks and leave no
 //! tombstones.
 
-use crate::hole::ship;
-use crate::site::Site;
+use super::hole::ship;
+use super::site::Site;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, Number};
 use tandem_sim::disk::Crash;
@@ -82,7 +82,7 @@ fn counters_of_an_earlier_origin_are_remembered_until_it_is_complete() {
     assert_eq!(remembered, COUNTERS, "that origin may have added more");
     // A settled record closes the earlier origin, and there is no other member to wait for.
     let wall = stamp_of_ms(site.now_ms());
-    let earlier = [crate::site::life(1)];
+    let earlier = [super::site::life(1)];
     site.database
         .append_heartbeat(wall, true, &earlier)
         .unwrap();

@@ -1,6 +1,6 @@
 //! A log that is truncated anywhere keeps its complete records, drops the rest, and accepts appends.
 
-use crate::journal::{Journal, read_back, segment};
+use super::journal::{Journal, read_back, segment};
 use tandem_sim::disk::{Crash, SimDisk};
 
 /// Truncates the newest segment at every byte, and checks the recovered records.

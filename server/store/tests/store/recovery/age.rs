@@ -1,6 +1,6 @@
 //! Purging segments by age, on real files with set modification times.
 
-use crate::site::{life, write_at};
+use super::site::{life, write_at};
 use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! A database never gets more origins than its files can hold.
 
-use crate::site::{Site, life};
+use super::site::{Site, life};
 use tandem_merge::ORIGINS_MAX;
 use tandem_sim::disk::Crash;
 

@@ -1,7 +1,7 @@
 //! Missing, empty and truncated files. Recovery refuses and names the file, rebuilds from the log, or reports a hole.
 //! It never starts silently with less data.
 
-use crate::site::write_at;
+use super::site::write_at;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -1,6 +1,6 @@
 //! Damage in the durable log becomes a hole, which is reported, and filled by a full resync from a member.
 
-use crate::site::{DIRECTORY, Site, segment};
+use super::site::{DIRECTORY, Site, segment};
 use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::OriginIndex;

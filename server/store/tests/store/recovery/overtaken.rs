@@ -1,7 +1,7 @@
 //! A flush during a checkpoint replaces the tree that the checkpoint writes to. Writes after the flush must not count
 //! as checkpointed.
 
-use crate::site::Site;
+use super::site::Site;
 use std::time::Duration;
 use tandem_sim::disk::Crash;
 

@@ -1,6 +1,6 @@
 //! Recovery that is interrupted by a power loss after any of its steps.
 
-use crate::journal::{Journal, read_back, read_through};
+use super::journal::{Journal, read_back, read_through};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

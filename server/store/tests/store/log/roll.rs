@@ -1,6 +1,6 @@
 //! Segment boundaries do not affect the records that are read.
 
-use crate::journal::{Journal, read_back, segment};
+use super::journal::{Journal, read_back, segment};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};

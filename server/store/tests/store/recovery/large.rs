@@ -1,6 +1,6 @@
 //! The size limit of records: a larger write changes nothing.
 
-use crate::site::Site;
+use super::site::Site;
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, Effect, EffectWriter, Kind, NEVER, Number, Objects, Stamp, Watermarks};

@@ -1,6 +1,6 @@
 //! A reader that follows a growing log, and one whose segment is purged.
 
-use crate::journal::Journal;
+use super::journal::Journal;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
 use tandem_store::log::{Class, LogReader, ReadError};
@@ -136,7 +136,7 @@ fn a_reader_reports_the_position_of_damage_and_stays_there() {
         journal.append(0, length);
     }
     journal.sync();
-    let path = crate::journal::segment(1);
+    let path = super::journal::segment(1);
     journal.disk.flip(&path, 40_000, 1);
     let mut reader = open(&journal, 0);
     let limit = journal.log.written();

@@ -1,6 +1,6 @@
 //! Crashes, truncated logs, and full or failing disks. Recovery finds every acknowledged write, and invents none.
 
-use crate::site::{Site, life, segment};
+use super::site::{Site, life, segment};
 use tandem_sim::disk::Crash;
 
 #[test]

@@ -1,8 +1,8 @@
 //! Generates `docs/reference/commands.md` from the command table. `UPDATE_EXPECT=1` writes the page.
 
+use super::{CommandSpec, all, lookup};
 use expect_test::expect_file;
 use std::fmt::Write as _;
-use tandem_proto::command::{CommandSpec, all, lookup};
 
 /// The commands of Redis and Valkey that clients may send, by family.
 const REDIS: &[(&str, &str)] = &[
@@ -103,7 +103,7 @@ elements take four levels. See [limits](limits.md) for deleting and renaming lar
 
 /// Whether the compatibility page has a row for the command, or for one of its subcommands.
 fn differs(name: &str) -> bool {
-    let page = include_str!("../../../docs/develop/compatibility.md");
+    let page = include_str!("../../../../docs/develop/compatibility.md");
     let rows = page.lines().filter(|line| line.starts_with('|'));
     let mut first_cells = rows.filter_map(|row| row.split('|').nth(1));
     first_cells.any(|cell| {
@@ -151,5 +151,5 @@ fn the_page_lists_every_command() {
     }
     page += "\n## Tandem\n\nSee [admin commands](admin-commands.md).\n";
     page += &table(&own);
-    expect_file!["../../../docs/reference/commands.md"].assert_eq(&page);
+    expect_file!["../../../../docs/reference/commands.md"].assert_eq(&page);
 }

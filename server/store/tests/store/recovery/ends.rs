@@ -1,6 +1,6 @@
 //! Expired keys are found once when they are due, in memory and on disk, and are no longer counted.
 
-use crate::site::Site;
+use super::site::Site;
 use tandem_merge::Kind;
 use tandem_merge::draft::{DueField, Removal};
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};

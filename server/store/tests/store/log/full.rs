@@ -1,6 +1,6 @@
 //! A disk that is full, and a disk that fails.
 
-use crate::journal::{Journal, read_back};
+use super::journal::{Journal, read_back};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::log::LogError;
 

@@ -1,0 +1,4 @@
+//! Applies the house rules to the code and the manual.
+
+mod manual;
+mod rules;
