@@ -1,0 +1,128 @@
+//! The types that identify groups, their primaries and their instances.
+//!
+//! Each has the text and the JSON of the plain value that it wraps.
+
+use serde::{Deserialize, Serialize};
+use std::borrow::Borrow;
+use std::fmt;
+use std::num::ParseIntError;
+use std::ops::Deref;
+use std::str::FromStr;
+
+/// Orders the primaries of one group. Each promotion takes a higher epoch than all before it.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct Epoch(pub u64);
+
+impl Epoch {
+    /// The epoch of a group that has had no primary.
+    pub const NONE: Self = Self(0);
+    /// The epoch of the first primary.
+    pub const FIRST: Self = Self(1);
+
+    /// Returns the epoch of the next primary. The highest epoch has no successor, and stays.
+    #[must_use]
+    pub const fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+}
+
+impl FromStr for Epoch {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
+/// Identifies a group: a primary and its replicas.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct ServerId(pub u32);
+
+impl ServerId {
+    /// Stands for an id that is unknown or not assigned. No group has it.
+    pub const NONE: Self = Self(0);
+}
+
+impl FromStr for ServerId {
+    type Err = ParseIntError;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        text.parse().map(Self)
+    }
+}
+
+/// Identifies the data directory of an instance. Unlike the instance's name, it changes if the volume is replaced.
+/// It is empty while unknown.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct InstanceId(String);
+
+impl InstanceId {
+    /// Returns the id as text.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl From<String> for InstanceId {
+    fn from(text: String) -> Self {
+        Self(text)
+    }
+}
+
+impl From<&str> for InstanceId {
+    fn from(text: &str) -> Self {
+        Self(text.to_owned())
+    }
+}
+
+impl Deref for InstanceId {
+    type Target = str;
+
+    fn deref(&self) -> &str {
+        &self.0
+    }
+}
+
+impl Borrow<str> for InstanceId {
+    fn borrow(&self) -> &str {
+        &self.0
+    }
+}
+
+macro_rules! format_as_inner {
+    ($($name:ty),*) => {$(
+        impl fmt::Display for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Display::fmt(&self.0, f)
+            }
+        }
+
+        impl fmt::Debug for $name {
+            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+                fmt::Debug::fmt(&self.0, f)
+            }
+        }
+    )*};
+}
+
+format_as_inner!(Epoch, ServerId, InstanceId);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeMap;
+
+    #[test]
+    fn ids_have_the_json_and_the_text_of_their_values() {
+        let json = r#"{"7":{"a1":3}}"#;
+        let read: BTreeMap<ServerId, BTreeMap<InstanceId, Epoch>> =
+            serde_json::from_str(json).unwrap();
+        assert_eq!(read[&ServerId(7)]["a1"], Epoch(3));
+        assert_eq!(serde_json::to_string(&read).unwrap(), json);
+        assert_eq!(format!("{read:?}"), r#"{7: {"a1": 3}}"#);
+        assert_eq!(format!("{:>3}", Epoch(3).next()), "  4");
+    }
+}
