@@ -93,6 +93,7 @@ mod tests {
     use super::*;
     use std::sync::Arc;
     use tandem_merge::Origin;
+    use tandem_proto::{Epoch, ServerId};
     use tandem_store::Options;
     use tandem_store::disk::RealDisk;
     use tandem_store::tree::Engine;
@@ -112,8 +113,8 @@ mod tests {
         )
         .unwrap();
         store.begin_origin(Origin {
-            server_id: 1,
-            epoch: 1,
+            server_id: ServerId(1),
+            epoch: Epoch::FIRST,
             incarnation: 1,
         });
         for is_served in [false, true] {

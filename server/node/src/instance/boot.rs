@@ -13,6 +13,7 @@ use std::time::Duration;
 use tandem_config::BootRole;
 use tandem_link::role::{RoleError, known_epoch};
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{Epoch, ServerId};
 use tandem_store::log::is_out_of_space;
 
 /// Timeout for status requests to other instances.
@@ -29,7 +30,7 @@ pub(crate) fn take_role(
     let boot_role = instance.config.read().boot_role;
     take_configuration(instance)?;
     let meta = instance.meta();
-    let is_new = meta.epoch == 0 && meta.writer_epoch == 0;
+    let is_new = meta.epoch == Epoch::NONE && meta.writer_epoch == Epoch::NONE;
     let must_wait = match boot_role {
         BootRole::Waiting => true,
         BootRole::Resume => is_new,
@@ -64,15 +65,15 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
     let meta = instance.meta();
     let higher = higher_claim(instance, &meta).await;
     let least = match &higher {
-        Some((claimed, _)) if is_new => claimed + 1,
+        Some((claimed, _)) if is_new => claimed.next(),
         // A primary that leaves quorum mode needs a new epoch.
-        _ => instance.quorum.promised().epoch + 1,
+        _ => instance.quorum.promised().epoch.next(),
     };
     if !is_new && let Some((claimed, by)) = higher {
         let primary = instance.config.read().replicaof.clone();
         tracing::warn!(
-            claimed,
-            epoch = meta.epoch,
+            claimed = claimed.0,
+            epoch = meta.epoch.0,
             %by,
             "another instance was promoted meanwhile, giving up the role of primary"
         );
@@ -128,7 +129,7 @@ async fn resume_when_repaired(instance: Weak<Instance>) {
 /// Stores the ids, the primary and the peer that the configuration names.
 fn take_configuration(instance: &Instance) -> std::io::Result<()> {
     let config = instance.config.read().clone();
-    if config.server_id != 0 {
+    if config.server_id != ServerId::NONE {
         instance.change_group(config.server_id, &[])?;
     }
     let configure = |meta: &mut Meta| {
@@ -164,7 +165,7 @@ fn take_configuration(instance: &Instance) -> std::io::Result<()> {
 
 /// Asks the reachable instances for a higher epoch of this group than the local one. Returns the highest, with the
 /// instance that knows it.
-async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Target)> {
+async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(Epoch, Target)> {
     let questions: Vec<_> = meta
         .other_addresses()
         .map(|target| {
@@ -194,7 +195,7 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
         };
         // A linked master with the same server id is not a lost instance to be replaced but a
         // configuration error.
-        let is_new = meta.epoch == 0;
+        let is_new = meta.epoch == Epoch::NONE;
         let status = status.filter(|status| !is_new || !is_linked(status, meta.server_id));
         let Some(epoch) = status.map(|status| known_epoch(&status, meta.server_id)) else {
             continue;
@@ -207,7 +208,7 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(u64, Tar
 }
 
 /// Whether an instance currently pulls from a master with this server id.
-fn is_linked(status: &InstanceStatus, server_id: u32) -> bool {
+fn is_linked(status: &InstanceStatus, server_id: ServerId) -> bool {
     let mut links = status.links.iter();
     links.any(|link| link.server_id == server_id && link.state.is_up())
 }

@@ -99,7 +99,7 @@ pub(crate) fn inspect(
 /// Returns the identity for a voter that has forgotten its promises. It must not vote in its old seat. Nor must its
 /// records count, because they may never have been committed. They stay until a primary replaces them.
 fn as_newcomer(mut meta: Meta, repair: Repair) -> Meta {
-    meta.instance_id = random_hex(16);
+    meta.instance_id = random_hex(16).into();
     meta.unfinished_resync |= repair != Repair::GiveUp;
     if meta.role == StoredRole::Writer {
         meta.role = StoredRole::Waiting;

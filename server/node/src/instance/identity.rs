@@ -11,6 +11,7 @@ use std::sync::Arc;
 use tandem_link::role::Appointment;
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
@@ -24,7 +25,7 @@ pub use tandem_proto::admin::Peer;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Sibling {
     /// Id of its data directory.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Last known address; `None` if only the id is known.
     pub target: Option<Target>,
 }
@@ -33,7 +34,7 @@ impl Sibling {
     /// Returns the address for messages, or the id if the address is unknown.
     pub(crate) fn name(&self) -> String {
         let address = self.target.as_ref().map(ToString::to_string);
-        address.unwrap_or_else(|| self.instance_id.clone())
+        address.unwrap_or_else(|| self.instance_id.to_string())
     }
 }
 
@@ -41,8 +42,8 @@ impl Sibling {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PastOrigin {
     /// Server id of the group at that time.
-    pub server_id: u32,
-    pub epoch: u64,
+    pub server_id: ServerId,
+    pub epoch: Epoch,
     pub incarnation: u64,
 }
 
@@ -68,18 +69,18 @@ pub struct Meta {
     /// Version of the file format, currently 1.
     pub format: u32,
     /// Random id of the data directory, 16 hex digits.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Random id of the data set, 40 hex digits.
     pub cluster_id: String,
     /// Whether the id of the data set was confirmed by another instance or the configuration.
     /// Instances with other ids are refused then.
     pub cluster_agreed: bool,
     /// Server id of the group; 0 if it has none.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Highest epoch seen or claimed in the group.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Epoch of the last origin that this instance wrote under; 0 for none.
-    pub writer_epoch: u64,
+    pub writer_epoch: Epoch,
     /// Incarnation of that origin; 0 if this instance has not written in this group.
     pub incarnation: u64,
     /// Previous origins of this instance that a settled record may not have closed yet.
@@ -97,7 +98,7 @@ pub struct Meta {
     #[serde(default, alias = "peer", deserialize_with = "one_or_several")]
     pub peers: Vec<Peer>,
     /// Server ids of all groups that write to the data set.
-    pub members: Vec<u32>,
+    pub members: Vec<ServerId>,
     /// Other instances of the local group.
     #[serde(default)]
     pub siblings: Vec<Sibling>,
@@ -158,7 +159,7 @@ impl Meta {
     }
 
     /// Returns the server ids of all groups of this cluster.
-    pub fn groups(&self) -> std::collections::BTreeSet<u32> {
+    pub fn groups(&self) -> BTreeSet<ServerId> {
         let others = self.members.iter().copied().chain(self.peer_ids());
         others.chain([self.server_id]).collect()
     }
@@ -186,9 +187,9 @@ impl Meta {
     }
 
     /// Returns the known server ids of the peers.
-    pub fn peer_ids(&self) -> Vec<u32> {
+    pub fn peer_ids(&self) -> Vec<ServerId> {
         let ids = self.peers.iter().map(|peer| peer.server_id);
-        ids.filter(|id| *id != 0).collect()
+        ids.filter(|id| *id != ServerId::NONE).collect()
     }
 
     /// Returns the known addresses of the siblings and the peers.
@@ -198,9 +199,9 @@ impl Meta {
     }
 
     /// Derives the members from the peers, unless they were set explicitly.
-    pub(crate) fn assume_members(&mut self, other: u32) {
+    pub(crate) fn assume_members(&mut self, other: ServerId) {
         if self.members.is_empty() {
-            let others: BTreeSet<u32> = self.peer_ids().into_iter().chain([other]).collect();
+            let others: BTreeSet<ServerId> = self.peer_ids().into_iter().chain([other]).collect();
             self.members = [self.server_id].into_iter().chain(others).collect();
         }
     }
@@ -289,7 +290,7 @@ mod tests {
         let peer = r#"{"target": {"host": "b", "port": 7002}, "server_id": 2}"#;
         let ids = |text: &str| -> Vec<u32> {
             let read: Peers = serde_json::from_str(text).unwrap();
-            read.peers.iter().map(|peer| peer.server_id).collect()
+            read.peers.iter().map(|peer| peer.server_id.0).collect()
         };
         assert_eq!(ids(&format!(r#"{{"peer": {peer}}}"#)), [2]);
         assert_eq!(ids(&format!(r#"{{"peers": [{peer}, {peer}]}}"#)), [2, 2]);

@@ -10,6 +10,7 @@ use tandem_client::url::Url;
 use tandem_config::Secret;
 use tandem_link::Frontier;
 use tandem_lock::{Mutex, order};
+use tandem_proto::{InstanceId, ServerId};
 use tandem_store::{SYSTEM, Store, StoreError};
 use tokio_util::sync::CancellationToken;
 
@@ -65,8 +66,8 @@ impl Source {
 pub(crate) struct Marker {
     pub(crate) source: Target,
     /// The importing instance and its group.
-    pub(crate) instance_id: String,
-    pub(crate) server_id: u32,
+    pub(crate) instance_id: InstanceId,
+    pub(crate) server_id: ServerId,
     /// Whether a snapshot is only partly loaded, or a write of the source has failed.
     pub(crate) is_incomplete: bool,
     /// Whether the first snapshot has yet to be loaded. Until it begins, the data is that from before the import.

@@ -10,6 +10,7 @@ use tandem_link::role::{Appointment, RoleError, RoleHost};
 use tandem_link::shards::Shards;
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 use tandem_store::log::LogError;
 use tandem_store::{Store, StoreError};
 
@@ -65,7 +66,7 @@ impl Instance {
 
     /// Becomes a writer in Async mode, with the given epoch and a new incarnation. Has no effect if the instance
     /// already writes with this epoch.
-    pub fn become_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+    pub fn become_writer(&self, epoch: Epoch) -> Result<Origin, RoleError> {
         self.role.become_writer(self, epoch, random_u64)
     }
 
@@ -76,7 +77,7 @@ impl Instance {
     }
 
     /// Continues to write after a restart, with the given epoch and a new incarnation.
-    pub fn resume_writer(&self, epoch: u64) -> Result<Origin, RoleError> {
+    pub fn resume_writer(&self, epoch: Epoch) -> Result<Origin, RoleError> {
         let mut meta = self.meta.write();
         if !self.is_writable() {
             meta.end_origin();
@@ -100,12 +101,12 @@ impl Instance {
     }
 
     /// Gives up any role, and waits for the next. `epoch` is one that the group is known to have reached.
-    pub fn demote(&self, epoch: Option<u64>) -> io::Result<()> {
+    pub fn demote(&self, epoch: Option<Epoch>) -> io::Result<()> {
         self.role.demote(self, epoch)
     }
 
     /// Follows a primary of the local group.
-    pub fn follow(&self, epoch: u64, target: Target) -> Result<(), RoleError> {
+    pub fn follow(&self, epoch: Epoch, target: Target) -> Result<(), RoleError> {
         self.role.follow(self, epoch, |meta| {
             meta.follow = Some(target);
             meta.peers.clear();
@@ -120,25 +121,33 @@ impl Instance {
 
     /// Joins another group, or changes the server id of the local group. A writer begins a new origin. `replicas` are
     /// the instances of the old group that join the new one, too.
-    pub fn join_group(&self, server_id: u32, replicas: &[String]) -> Result<(), RoleError> {
+    pub fn join_group(
+        &self,
+        server_id: ServerId,
+        replicas: &[InstanceId],
+    ) -> Result<(), RoleError> {
         let was_writer = self.is_writable();
         let epoch = self
             .change_group(server_id, replicas)
             .map_err(RoleError::Persist)?;
         match epoch {
-            Some(epoch) if was_writer => self.become_writer(epoch + 1).map(drop),
+            Some(epoch) if was_writer => self.become_writer(epoch.next()).map(drop),
             _ => Ok(()),
         }
     }
 
     /// Changes the server id and stops accepting writes. Returns the highest known epoch of the new
     /// group, or `None` if the instance already belongs to it.
-    pub fn change_group(&self, server_id: u32, replicas: &[String]) -> io::Result<Option<u64>> {
+    pub fn change_group(
+        &self,
+        server_id: ServerId,
+        replicas: &[InstanceId],
+    ) -> io::Result<Option<Epoch>> {
         if self.meta.read().server_id == server_id {
             return Ok(None);
         }
         let known = self.store.opened().map(|one| known_epoch(one, server_id));
-        let mut epoch = known.max().unwrap_or(0);
+        let mut epoch = known.max().unwrap_or(Epoch::NONE);
         self.role.reassign(self, |appointment, meta| {
             meta.end_origin();
             for member in &mut meta.members {

@@ -29,6 +29,7 @@ use tandem_link::shards::Shards;
 use tandem_lock::{Mutex, RwLock, RwLockUpgradableReadGuard, order};
 use tandem_merge::Concurrency;
 use tandem_merge::stamp::ms_of;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 use tandem_store::reserve::Reserve;
 use tandem_store::{Database, Store, StoreError};
 
@@ -247,7 +248,7 @@ impl Instance {
     }
 
     /// Returns the server ids of all groups whose writes arrive in a database, in any cluster.
-    pub(crate) fn members_of(&self, database: u32) -> Vec<u32> {
+    pub(crate) fn members_of(&self, database: u32) -> Vec<ServerId> {
         let remote = self.catalog.known().remote_members(database);
         let meta = self.meta.read();
         let own = (meta.members.is_empty() && !remote.is_empty()).then_some(meta.server_id);
@@ -359,7 +360,7 @@ impl Instance {
     }
 
     /// Sets the other instances of the local group. Instances that are not listed no longer exist.
-    pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
+    pub fn set_siblings(&self, ids: &[InstanceId]) -> io::Result<()> {
         self.update(|meta| {
             let own = meta.instance_id.clone();
             let known = std::mem::take(&mut meta.siblings);
@@ -377,9 +378,9 @@ impl Instance {
     }
 
     /// Adds or updates the address of another instance of the local group.
-    pub fn record_sibling(&self, instance_id: &str, target: Target) -> io::Result<()> {
+    pub fn record_sibling(&self, instance_id: &InstanceId, target: Target) -> io::Result<()> {
         let sibling = Sibling {
-            instance_id: instance_id.to_owned(),
+            instance_id: instance_id.clone(),
             target: Some(target),
         };
         let known = self.meta.read().siblings.contains(&sibling);
@@ -435,20 +436,20 @@ impl Instance {
 }
 
 /// Returns the identity for a directory that has none. `server_id` is the configured one.
-fn new_identity(store: &Store, server_id: u32) -> Meta {
+fn new_identity(store: &Store, server_id: ServerId) -> Meta {
     Meta {
         format: 1,
-        instance_id: random_hex(16),
+        instance_id: random_hex(16).into(),
         cluster_id: random_hex(40),
         cluster_agreed: false,
-        server_id: 0,
+        server_id: ServerId::NONE,
         // If the identity was lost, its epochs can be recovered from the data.
         epoch: store
             .opened()
             .map(|one| known_epoch(one, server_id))
             .max()
-            .unwrap_or(0),
-        writer_epoch: 0,
+            .unwrap_or(Epoch::NONE),
+        writer_epoch: Epoch::NONE,
         incarnation: 0,
         lives: Vec::new(),
         role: StoredRole::Waiting,
@@ -469,11 +470,14 @@ fn new_identity(store: &Store, server_id: u32) -> Meta {
 }
 
 /// Returns the highest epoch of a group in the records of a database.
-pub(super) fn known_epoch(database: &Arc<Database>, server_id: u32) -> u64 {
+pub(super) fn known_epoch(database: &Arc<Database>, server_id: ServerId) -> Epoch {
     let commit = database.commit();
     let origins = commit.history.origins.iter();
     let epochs = origins.filter(|(_, origin)| origin.server_id == server_id);
-    epochs.map(|(_, origin)| origin.epoch).max().unwrap_or(0)
+    epochs
+        .map(|(_, origin)| origin.epoch)
+        .max()
+        .unwrap_or(Epoch::NONE)
 }
 
 /// Returns the rule of quorum mode that a test has left out. Release builds do not read the variable.

@@ -5,14 +5,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_lock::{Mutex, order};
 use tandem_proto::Address;
 use tandem_proto::shards::Successor;
-use tandem_store::{SYSTEM, Store, StoreError};
+use tandem_store::{Lsn, SYSTEM, Store, StoreError};
 
 pub(crate) const KEY: &[u8] = b"successor";
 
 #[derive(Debug, Default)]
 pub(crate) struct Succession {
     /// The stored value, and an LSN of the system database that includes it.
-    known: Mutex<(Option<Successor>, u64)>,
+    known: Mutex<(Option<Successor>, Lsn)>,
     is_complete: AtomicBool,
     /// Held during each step of a hand-over.
     pub(crate) step: Mutex<(), order::HandOver>,

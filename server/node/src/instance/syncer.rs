@@ -65,7 +65,7 @@ impl Syncer {
     }
 
     fn has_step(&self, store: &Store) -> bool {
-        let unsynced = |log: &Log| log.written().saturating_sub(log.durable());
+        let unsynced = |log: &Log| log.written().bytes_since(log.durable());
         !self.never.load(Ordering::Relaxed)
             && store
                 .opened()

@@ -15,6 +15,7 @@ use tandem_link::quorum::{Defeat, Nomination};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
+use tandem_proto::{Epoch, InstanceId};
 use tokio::sync::MutexGuard;
 use tokio::task::{JoinSet, block_in_place};
 
@@ -79,30 +80,30 @@ impl Roll {
     }
 
     /// Whether an instance knows of a promotion after this epoch.
-    pub(super) fn has_epoch_above(&self, epoch: u64) -> bool {
+    pub(super) fn has_epoch_above(&self, epoch: Epoch) -> bool {
         self.answers().any(|(_, it)| it.epoch > epoch)
     }
 
     /// Whether this instance should lead a new group: an existing primary does, or else the first without a role.
-    pub(super) fn is_founder(&self, instance_id: &str) -> bool {
+    pub(super) fn is_founder(&self, instance_id: &InstanceId) -> bool {
         let candidates = self.answers().filter(|(_, it)| it.role != Role::Replica);
         let first = candidates.min_by_key(|(_, it)| it.role == Role::Waiting);
-        first.is_some_and(|(_, it)| it.instance_id == instance_id)
+        first.is_some_and(|(_, it)| it.instance_id == *instance_id)
     }
 
     /// Returns an epoch above all that are known or promised.
-    pub(crate) fn next_epoch(&self) -> u64 {
+    pub(crate) fn next_epoch(&self) -> Epoch {
         let known = self
             .answers()
             .map(|(_, it)| it.epoch.max(promised(it).epoch));
-        known.max().unwrap_or(0).saturating_add(1)
+        known.max().unwrap_or(Epoch::NONE).next()
     }
 
     /// Returns a voter id for each address: the instance id if `is_seated`, or else the address, which never votes.
-    fn seats(&self, is_seated: impl Fn(&InstanceStatus) -> bool) -> Vec<String> {
+    fn seats(&self, is_seated: impl Fn(&InstanceStatus) -> bool) -> Vec<InstanceId> {
         let seat = |(target, status): &(Target, Option<InstanceStatus>)| {
             let seated = status.as_ref().filter(|it| is_seated(it));
-            seated.map_or_else(|| target.to_string(), |it| it.instance_id.clone())
+            seated.map_or_else(|| target.to_string().into(), |it| it.instance_id.clone())
         };
         self.0.iter().map(seat).collect()
     }
@@ -146,7 +147,7 @@ impl Roll {
         server: &Arc<Server>,
         links: &Links,
         turn: &MutexGuard<'_, ()>,
-        epoch: u64,
+        epoch: Epoch,
     ) -> Result<u64, PromotionError> {
         let own_id = server.instance.meta().instance_id;
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
@@ -184,7 +185,7 @@ impl Roll {
     }
 
     /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet.
-    pub(super) async fn repoint_others(&self, server: &Server, epoch: u64) {
+    pub(super) async fn repoint_others(&self, server: &Server, epoch: Epoch) {
         let own_id = server.instance.meta().instance_id;
         let Some((primary, _)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
             return;

@@ -13,6 +13,7 @@ use std::time::Duration;
 use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Event, Nomination};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::quorum::{Ballot, Term};
+use tandem_proto::{InstanceId, ServerId};
 use tokio::sync::{MutexGuard, mpsc};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
@@ -23,11 +24,11 @@ pub(crate) use tandem_link::role::PromotionError;
 pub(crate) async fn cast_ballot(
     server: &Arc<Server>,
     term: Term,
-    candidate: &str,
-    theirs: u32,
+    candidate: &InstanceId,
+    theirs: ServerId,
 ) -> Result<Ballot, PromotionError> {
     let own = server.instance.meta().server_id;
-    if theirs != own && theirs != 0 && own != 0 {
+    if theirs != own && theirs != ServerId::NONE && own != ServerId::NONE {
         return Err(PromotionError::OtherGroup { theirs, own });
     }
     Ok(seal(server, term, candidate).await?.0)
@@ -36,7 +37,7 @@ pub(crate) async fn cast_ballot(
 async fn seal(
     server: &Arc<Server>,
     term: Term,
-    candidate: &str,
+    candidate: &InstanceId,
 ) -> Result<(Ballot, Option<Leaving>), PromotionError> {
     let instance = &*server.instance;
     let promise = instance.role.check_seal(instance, term, candidate)?;

@@ -21,6 +21,7 @@ use tandem_link::handshake::{Held, decide};
 use tandem_link::message::CONFLICTS_WANTED;
 use tandem_link::source::{Receiver, SourceSession, check_not_cloned};
 use tandem_link::{FullMode, Hello, Message, Refusal, RefuseCode, Verdict, Welcome};
+use tandem_proto::Epoch;
 use tandem_proto::status::LinkKind;
 use tandem_store::earlier::EarlierReceiver;
 use tokio::io::{AsyncRead, BufReader};
@@ -364,7 +365,7 @@ async fn until_rejected(shared: &Shared, hello: &Hello, answer: &HelloOutcome) -
         // The hello is outdated. Agreements made since then are no reason to refuse it.
         let now = Hello {
             cluster_id: meta.cluster_id.clone(),
-            epoch: 0,
+            epoch: Epoch::NONE,
             ..hello.clone()
         };
         if let Err(refusal) = decide(&now, &local(&meta, &meta.peer_ids())) {

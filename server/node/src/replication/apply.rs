@@ -116,7 +116,10 @@ impl Host for Applier {
         if meta.role == StoredRole::Writer && !instance.quorum.is_member() {
             let origin = instance.resume_writer(meta.epoch);
             let epoch = origin.map_err(|error| error.to_string())?.epoch;
-            tracing::info!(epoch, "local state discarded, writing under a new origin");
+            tracing::info!(
+                epoch = epoch.0,
+                "local state discarded, writing under a new origin"
+            );
         }
         Ok(())
     }

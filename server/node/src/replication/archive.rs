@@ -12,8 +12,9 @@ use tandem_link::backup::{BackupError, Batch, Position, Progress, Tail};
 use tandem_lock::{Mutex, order};
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Kind, Origin};
+use tandem_proto::ServerId;
 use tandem_proto::status::ArchiveStatus;
-use tandem_store::{Database, SYSTEM, StoreError};
+use tandem_store::{Database, Lsn, SYSTEM, StoreError};
 
 const KEY: &[u8] = b"archive";
 /// The report of an archive is stored in the hash `KEY`, in the field with this prefix and the archive's id.
@@ -94,7 +95,7 @@ impl Reading {
 }
 
 /// Returns the server ids of all masters that can write to these partitions; `None` unless the instance is a shard.
-fn masters_of(instance: &Instance, partitions: &BTreeSet<u32>) -> Option<BTreeSet<u32>> {
+fn masters_of(instance: &Instance, partitions: &BTreeSet<u32>) -> Option<BTreeSet<ServerId>> {
     if !instance.shards.is_enabled() {
         return None;
     }
@@ -159,7 +160,7 @@ impl Archived {
     }
 
     /// Returns the LSN from which an archive needs a database's log, or `None` if none can use any.
-    pub(crate) fn horizon(&self, instance: &Instance, database: &Database) -> Option<u64> {
+    pub(crate) fn horizon(&self, instance: &Instance, database: &Database) -> Option<Lsn> {
         let reports = self.reports.lock().clone();
         let needs = reports.iter().map(|one| horizon(instance, database, one));
         needs.flatten().min()
@@ -228,7 +229,7 @@ impl Archived {
 }
 
 /// Returns the LSN from which one archive needs a database's log, or `None` if it cannot use any.
-fn horizon(instance: &Instance, database: &Database, report: &Progress) -> Option<u64> {
+fn horizon(instance: &Instance, database: &Database, report: &Progress) -> Option<Lsn> {
     let numbering = instance.store.numberings().current();
     if has_expired(instance, report) || !report.position.has_numbering(&numbering) {
         return None;

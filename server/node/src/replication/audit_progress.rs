@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use tandem_link::endpoint::Permits;
 use tandem_lock::Mutex;
+use tandem_proto::InstanceId;
 use tandem_proto::status::audit::{AuditStatus, DifferingKey};
 use tandem_store::checked_json;
 use tandem_store::disk::RealDisk;
@@ -174,7 +175,7 @@ impl Progress {
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 struct Stored {
     /// By instance id.
-    receivers: BTreeMap<String, Progress>,
+    receivers: BTreeMap<InstanceId, Progress>,
 }
 
 /// The audits of all receivers, linked or not.
@@ -197,12 +198,12 @@ impl Audits {
         }
     }
 
-    pub(super) fn progress(&self, instance_id: &str) -> Progress {
+    pub(super) fn progress(&self, instance_id: &InstanceId) -> Progress {
         let all = self.all.lock();
         all.receivers.get(instance_id).cloned().unwrap_or_default()
     }
 
-    pub(super) fn status(&self, instance_id: &str) -> AuditStatus {
+    pub(super) fn status(&self, instance_id: &InstanceId) -> AuditStatus {
         let all = self.all.lock();
         all.receivers
             .get(instance_id)
@@ -210,13 +211,13 @@ impl Audits {
             .unwrap_or_default()
     }
 
-    pub(super) fn update(&self, instance_id: &str, mut progress: Progress) {
+    pub(super) fn update(&self, instance_id: &InstanceId, mut progress: Progress) {
         let now_ms = wall_ms();
         progress.updated_ms = now_ms;
         let mut all = self.all.lock();
         all.receivers
             .retain(|_, it| now_ms.saturating_sub(it.updated_ms) < KEPT_MS);
-        all.receivers.insert(instance_id.to_owned(), progress);
+        all.receivers.insert(instance_id.clone(), progress);
     }
 
     /// Writes the file. Returns false if that has failed, or another link is writing it.

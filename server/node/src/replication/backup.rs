@@ -8,8 +8,8 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
 use tandem_proto::shards::NOT_SERVED;
-use tandem_store::Database;
-use tandem_store::Place;
+use tandem_store::{Database, Lsn};
+use tandem_store::{Lsn, Place};
 
 /// Largest size of a reply.
 const PIECE_BYTES: usize = 1 << 20;
@@ -206,7 +206,7 @@ impl Transfer {
 /// Fails if the instance lacks data that a backup would be expected to have.
 fn ensure_complete(instance: &Instance) -> Result<()> {
     let numberings = instance.store.numberings();
-    let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == 0;
+    let is_awaited = |one: &Arc<Database>| one.is_resyncing() && one.last_record() == Lsn::ZERO;
     let is_filling = !instance.is_writable() && instance.store.opened().any(is_awaited);
     ensure!(
         !instance.meta().unfinished_resync

@@ -12,6 +12,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_link::endpoint::is_same_process;
+use tandem_proto::InstanceId;
 
 /// Largest number of remembered instances. Beyond it, all are forgotten.
 const INSTANCES_MAX: usize = 1_024;
@@ -20,7 +21,7 @@ const EARLIER_MAX: usize = 16;
 
 /// The run ids that instances have used.
 #[derive(Debug, Default)]
-pub(crate) struct Runs(BTreeMap<String, Known>);
+pub(crate) struct Runs(BTreeMap<InstanceId, Known>);
 
 #[derive(Debug, Default)]
 struct Known {
@@ -32,11 +33,16 @@ struct Known {
 impl Runs {
     /// Records a hello and returns whether its sender is a clone that has to end. Of two processes,
     /// the one at the instance's address is kept; `dialled` is its run id.
-    pub(super) fn is_clone(&mut self, instance_id: &str, run: u64, dialled: Option<u64>) -> bool {
+    pub(super) fn is_clone(
+        &mut self,
+        instance_id: &InstanceId,
+        run: u64,
+        dialled: Option<u64>,
+    ) -> bool {
         if self.0.len() >= INSTANCES_MAX && !self.0.contains_key(instance_id) {
             self.0.clear();
         }
-        let known = self.0.entry(instance_id.to_owned()).or_default();
+        let known = self.0.entry(instance_id.clone()).or_default();
         if known.clones.contains(&run) {
             return true;
         }
@@ -74,30 +80,42 @@ mod tests {
         let after = endpoint.run();
         let mut runs = Runs::default();
         for run in [before, after, before, after] {
-            assert!(!runs.is_clone("a", run, Some(before)), "{run}");
+            assert!(!runs.is_clone(&"a".into(), run, Some(before)), "{run}");
         }
-        assert!(!runs.is_clone("a", 2, Some(after)), "it may be a restart");
-        assert!(!runs.is_clone("a", after, Some(after)));
-        assert!(runs.is_clone("a", 2, Some(after)), "another process");
+        assert!(
+            !runs.is_clone(&"a".into(), 2, Some(after)),
+            "it may be a restart"
+        );
+        assert!(!runs.is_clone(&"a".into(), after, Some(after)));
+        assert!(
+            runs.is_clone(&"a".into(), 2, Some(after)),
+            "another process"
+        );
     }
 
     #[test]
     fn a_restart_is_not_a_clone() {
         let mut runs = Runs::default();
         for run in [1, 1, 2, 3, 3, 4] {
-            assert!(!runs.is_clone("a", run, None), "{run}");
+            assert!(!runs.is_clone(&"a".into(), run, None), "{run}");
         }
-        assert!(!runs.is_clone("b", 1, None), "another instance");
+        assert!(!runs.is_clone(&"b".into(), 1, None), "another instance");
     }
 
     #[test]
     fn of_two_live_processes_the_undialled_one_is_the_clone() {
         let mut runs = Runs::default();
-        assert!(!runs.is_clone("a", 1, Some(1)));
-        assert!(!runs.is_clone("a", 2, Some(1)), "it may be a restart");
-        assert!(!runs.is_clone("a", 1, Some(1)), "this one is dialled");
-        assert!(runs.is_clone("a", 2, Some(1)));
-        assert!(runs.is_clone("a", 2, None), "for good");
-        assert!(!runs.is_clone("a", 1, Some(1)));
+        assert!(!runs.is_clone(&"a".into(), 1, Some(1)));
+        assert!(
+            !runs.is_clone(&"a".into(), 2, Some(1)),
+            "it may be a restart"
+        );
+        assert!(
+            !runs.is_clone(&"a".into(), 1, Some(1)),
+            "this one is dialled"
+        );
+        assert!(runs.is_clone(&"a".into(), 2, Some(1)));
+        assert!(runs.is_clone(&"a".into(), 2, None), "for good");
+        assert!(!runs.is_clone(&"a".into(), 1, Some(1)));
     }
 }

@@ -6,8 +6,8 @@ use super::upstream::Request;
 use crate::instance::RoleError;
 use crate::instance::identity::{StoredRole, Target};
 use tandem_link::FullMode;
-use tandem_proto::Refusal;
 use tandem_proto::status::LinkState;
+use tandem_proto::{Epoch, Refusal, ServerId};
 use tandem_store::StoreError;
 
 /// Reason why a command was rejected. The text is the complete RESP error.
@@ -21,10 +21,10 @@ pub enum CommandError {
     OtherPeer,
     /// Two peers have the same server id.
     #[error("ERR server id {0} is named twice; each group has an id of its own")]
-    Twice(u32),
+    Twice(ServerId),
     /// No link can be resynced with `TANDEM RESYNC`.
     #[error("ERR {}", nothing_to_resync(*.0))]
-    NothingToResync(Option<u32>),
+    NothingToResync(Option<ServerId>),
     /// There is no link to this address.
     #[error("ERR no link to {0}; it is neither followed nor the other master")]
     NoLink(Target),
@@ -45,7 +45,7 @@ impl From<CommandError> for Refusal {
     }
 }
 
-fn nothing_to_resync(server_id: Option<u32>) -> String {
+fn nothing_to_resync(server_id: Option<ServerId>) -> String {
     match server_id {
         Some(id) => {
             format!("server id {id} is not a peer of this master; TANDEM STATUS lists the links")
@@ -111,7 +111,7 @@ impl Links {
             StoredRole::Writer if !meta.peers.is_empty() => instance.pair(None)?,
             StoredRole::Writer => {}
             StoredRole::Replica | StoredRole::Waiting => {
-                instance.become_writer(meta.epoch.max(instance.quorum.promised().epoch) + 1)?;
+                instance.become_writer(meta.epoch.max(instance.quorum.promised().epoch).next())?;
             }
         }
         dialer::adjust(&self.shared);
@@ -119,7 +119,7 @@ impl Links {
     }
 
     /// Runs `TANDEM FOLLOW`: follows a primary of the local group.
-    pub fn follow(&self, epoch: u64, target: Target) -> Result<(), CommandError> {
+    pub fn follow(&self, epoch: Epoch, target: Target) -> Result<(), CommandError> {
         if self.is_self(&target) {
             return Err(CommandError::Itself);
         }

@@ -5,6 +5,7 @@ use super::shared::Shared;
 use tandem_link::source::check_server_ids;
 use tandem_link::{Hello, Refusal, RefuseCode, Welcome};
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
 
 /// Checks a master that wants to pull from this instance.
 pub(super) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
@@ -42,7 +43,7 @@ pub(super) fn check(shared: &Shared, hello: &Hello) -> Result<(), Refusal> {
 pub(super) fn end_others(shared: &Shared, welcome: &Welcome, address: &str) {
     for downstream in shared.receivers.lock().iter() {
         let receiver = &downstream.receiver;
-        let claim = receiver.own.map_or(0, |origin| origin.epoch);
+        let claim = receiver.own.map_or(Epoch::NONE, |origin| origin.epoch);
         if receiver.kind == LinkKind::Peer
             && receiver.server_id == welcome.server_id
             && receiver.instance_id != welcome.instance_id
@@ -53,7 +54,7 @@ pub(super) fn end_others(shared: &Shared, welcome: &Welcome, address: &str) {
     }
 }
 
-fn text(server_id: u32, address: &str) -> String {
+fn text(server_id: ServerId, address: &str) -> String {
     format!(
         "server id {server_id} is that of {address}, too, which is the other master here; give one of \
          the two groups another number with `CONFIG SET server-id N`"

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 use tandem_link::Backoff;
+use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState};
 
 /// Returns the links that the instance should have.
@@ -29,7 +30,7 @@ fn wanted(shared: &Shared) -> Vec<LinkSpec> {
     let peer = |peer: Peer| LinkSpec {
         kind: LinkKind::Peer,
         target: peer.target,
-        expected: (peer.server_id != 0).then_some(peer.server_id),
+        expected: (peer.server_id != ServerId::NONE).then_some(peer.server_id),
         incarnation,
         run,
     };

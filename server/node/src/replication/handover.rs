@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_link::Backoff;
+use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -21,7 +22,7 @@ pub struct Collected {
     /// Instances whose data is now complete here.
     pub complete: Vec<Target>,
     /// Instance id and run of each of them.
-    pub runs: Vec<(String, u64)>,
+    pub runs: Vec<(InstanceId, u64)>,
     /// The others, with the reason.
     pub failed: Vec<(Target, String)>,
 }
@@ -44,7 +45,7 @@ async fn pull(
     target: Target,
     deadline: Instant,
     refusals_max: u32,
-) -> (u64, Result<(String, u64), String>) {
+) -> (u64, Result<(InstanceId, u64), String>) {
     let wanted = LinkSpec {
         kind: LinkKind::Handover,
         target,

@@ -11,6 +11,7 @@ use tandem_link::receiver::{has_objects_to_compare, held_databases};
 use tandem_link::source::answer_databases;
 use tandem_link::{Decision, FullMode, Hello, RefuseCode, Verdict, Version, Welcome};
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
 use tandem_store::StoreError;
 
 /// Builds the receiver's hello in the common protocol version. `only` limits it to one database.
@@ -52,7 +53,7 @@ pub(crate) fn hello(
 }
 
 /// Returns the identity of the source for the handshake.
-pub(crate) fn local<'m>(meta: &'m Meta, peers: &'m [u32]) -> Local<'m> {
+pub(crate) fn local<'m>(meta: &'m Meta, peers: &'m [ServerId]) -> Local<'m> {
     Local {
         cluster_id: &meta.cluster_id,
         cluster_agreed: meta.cluster_agreed,
@@ -134,9 +135,9 @@ pub(crate) struct Agreed {
 pub(crate) struct Adoption {
     kind: LinkKind,
     cluster_id: Option<String>,
-    server_id: u32,
+    server_id: ServerId,
     source: Sibling,
-    epoch: u64,
+    epoch: Epoch,
     waits: bool,
 }
 
@@ -194,7 +195,7 @@ impl Adoption {
                             meta.siblings.clear();
                         }
                         meta.server_id = self.server_id;
-                        meta.epoch = 0;
+                        meta.epoch = Epoch::NONE;
                     }
                     meta.epoch = meta.epoch.max(self.epoch);
                     // Stored at once: if this replica is promoted, it must know that its former

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_link::reservations::Removed;
 use tandem_merge::origin::Heir;
 use tandem_merge::{Origin, OriginIndex, Stamp};
+use tandem_proto::ServerId;
 use tandem_store::database::Commit;
 use tandem_store::{Database, StoreError};
 
@@ -147,7 +148,7 @@ fn closable(
     commit: &Commit,
     meta: &Meta,
     removed: &Removed,
-    former: &BTreeSet<u32>,
+    former: &BTreeSet<ServerId>,
     database: &Database,
 ) -> Vec<Origin> {
     let history = &commit.history;
@@ -182,6 +183,7 @@ mod tests {
     use crate::base::machine::Machine;
     use std::sync::Arc;
     use tandem_config::Config;
+    use tandem_proto::Epoch;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
 
@@ -200,7 +202,7 @@ mod tests {
             |_, _| {},
         );
         let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
-        instance.join_group(1, &[]).unwrap();
+        instance.join_group(ServerId(1), &[]).unwrap();
         let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
         let write = |origin: Origin| {
             let mut commit = database.commit();
@@ -208,15 +210,15 @@ mod tests {
             commit.history.vv.raise(index, 1);
         };
         let origin = |server_id, epoch, incarnation| Origin {
-            server_id,
-            epoch,
+            server_id: ServerId(server_id),
+            epoch: Epoch(epoch),
             incarnation,
         };
-        let earlier = instance.become_writer(3).unwrap();
+        let earlier = instance.become_writer(Epoch(3)).unwrap();
         write(earlier);
         instance.suspend();
         // The epoch remains the same after a restart.
-        write(instance.resume_writer(3).unwrap());
+        write(instance.resume_writer(Epoch(3)).unwrap());
         let (superseded, newer) = (origin(1, 2, 5), origin(1, 4, 5));
         let (twin, peer) = (origin(1, 3, 5), origin(2, 1, 5));
         for one in [superseded, newer, twin, peer] {
@@ -232,8 +234,8 @@ mod tests {
         assert_eq!(found(), BTreeSet::from([earlier, superseded]));
 
         let last = instance.meta();
-        instance.join_group(7, &[]).unwrap();
-        let under_the_old_id = origin(1, last.writer_epoch, last.incarnation);
+        instance.join_group(ServerId(7), &[]).unwrap();
+        let under_the_old_id = origin(1, last.writer_epoch.0, last.incarnation);
         assert_eq!(found(), BTreeSet::from([earlier, under_the_old_id]));
     }
 }

@@ -20,8 +20,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_link::source::Receiver;
 use tandem_link::{Endpoint, Version};
+use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
-use tandem_store::Database;
+use tandem_store::{Database, Lsn};
 use tokio::net::TcpListener;
 use tokio::time::Instant;
 
@@ -205,12 +206,12 @@ impl Links {
     }
 
     /// Whether a linked replica has acknowledged everything that this instance holds.
-    pub fn replica_holds_all(&self, instance_id: &str) -> bool {
+    pub fn replica_holds_all(&self, instance_id: &InstanceId) -> bool {
         self.replica_satisfies(instance_id, Receiver::reaches)
     }
 
     /// Whether this instance holds everything that a linked replica is known to hold.
-    pub fn holds_all_of(&self, instance_id: &str) -> bool {
+    pub fn holds_all_of(&self, instance_id: &InstanceId) -> bool {
         self.replica_satisfies(instance_id, Receiver::is_within)
     }
 
@@ -228,7 +229,7 @@ impl Links {
     /// Evaluates a predicate on a linked replica. Returns false if the replica is not linked.
     fn replica_satisfies(
         &self,
-        instance_id: &str,
+        instance_id: &InstanceId,
         is_so: impl Fn(&Receiver, &Database) -> bool,
     ) -> bool {
         let receivers = self.shared.receivers.lock();
@@ -240,17 +241,17 @@ impl Links {
     }
 
     /// Returns the LSN in the source's log up to which a database was received.
-    pub fn received_lsn(&self, database: u32) -> u64 {
+    pub fn received_lsn(&self, database: u32) -> Lsn {
         let dials = self.shared.dials.lock();
         let received = dials.iter().filter_map(|dial| {
             let received = dial.received.lock();
             received.get(&database).copied()
         });
-        received.max().unwrap_or(0)
+        received.max().unwrap_or(Lsn::ZERO)
     }
 
     /// Returns the LSN from which reservations or other shards need a database's log, or `None` if none does.
-    pub fn horizon(&self, database: &Database) -> Option<u64> {
+    pub fn horizon(&self, database: &Database) -> Option<Lsn> {
         let is_writer = self.shared.instance.meta().role == StoredRole::Writer;
         let reservations = &self.shared.endpoint.reservations;
         let shards = self
@@ -281,7 +282,7 @@ impl Links {
     }
 
     /// Sets the other instances of the local group. Instances that are not listed no longer exist.
-    pub fn set_siblings(&self, ids: &[String]) -> io::Result<()> {
+    pub fn set_siblings(&self, ids: &[InstanceId]) -> io::Result<()> {
         self.shared.instance.set_siblings(ids)?;
         self.shared.endpoint.reservations.retain_replicas(ids);
         Ok(())
@@ -317,8 +318,8 @@ impl Links {
 /// Iterates over the links that serve an instance as a replica.
 fn links_of_replica<'a>(
     receivers: &'a [Arc<Downstream>],
-    instance_id: &'a str,
+    instance_id: &'a InstanceId,
 ) -> impl Iterator<Item = &'a Receiver> {
     let all = receivers.iter().map(|downstream| &*downstream.receiver);
-    all.filter(move |one| one.kind == LinkKind::Replica && one.instance_id == instance_id)
+    all.filter(move |one| one.kind == LinkKind::Replica && one.instance_id == *instance_id)
 }

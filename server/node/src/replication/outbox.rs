@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tandem_link::{Hello, SourceSession, Version};
 use tandem_lock::Mutex;
 use tandem_proto::status::LinkKind;
+use tandem_store::Lsn;
 
 /// Limit of waiting messages per receiver, in bytes. Beyond it, messages are dropped.
 const WAITING_BYTES_MAX: usize = 64 << 20;
@@ -13,7 +14,7 @@ const WAITING_BYTES_MAX: usize = 64 << 20;
 #[derive(Debug)]
 pub(super) struct Waiting {
     pub(super) database: u32,
-    pub(super) lsn: u64,
+    pub(super) lsn: Lsn,
     pub(super) frame: Arc<[u8]>,
 }
 

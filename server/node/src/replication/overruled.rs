@@ -16,6 +16,7 @@ use std::time::Duration;
 use tandem_link::Message;
 use tandem_link::message::CONFLICTS_WANTED;
 use tandem_proto::status::LinkKind;
+use tandem_store::Lsn;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::sleep;
 
@@ -47,7 +48,7 @@ pub(super) async fn serve(shared: &Shared, downstream: &Downstream) -> Infallibl
     let send = |frame: Vec<u8>| {
         let is_queued = downstream.outbox.add(Waiting {
             database: 0,
-            lsn: 0,
+            lsn: Lsn::ZERO,
             frame: frame.into(),
         });
         downstream.wake.notify_one();

@@ -9,6 +9,7 @@ use std::time::Duration;
 use tandem_link::reservations::Removed;
 use tandem_link::{Frontier, FullMode};
 use tandem_merge::{Origins, VersionVector};
+use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use tandem_store::StoreError;
 use tokio::time::sleep;
@@ -50,7 +51,7 @@ impl Links {
 
     /// Runs `TANDEM RESYNC`: merges the state of the peer with this server id, or of all peers that
     /// have purged log needed here.
-    pub fn resync(&self, server_id: Option<u32>) -> Result<(), CommandError> {
+    pub fn resync(&self, server_id: Option<ServerId>) -> Result<(), CommandError> {
         let is_meant = |link: &LinkStatus| match server_id {
             Some(id) => link.server_id == id,
             None => link.state == LinkState::LostPlace,
@@ -72,7 +73,7 @@ impl Links {
 
     /// Removes a group from the data set. Returns whether it was a peer. If so, it is refused from now on, also after a
     /// failover, and this group closes its origins.
-    pub async fn remove(&self, server_id: u32) -> Result<bool, CommandError> {
+    pub async fn remove(&self, server_id: ServerId) -> Result<bool, CommandError> {
         let shared = &self.shared;
         let meta = shared.instance.meta();
         let is_peer = meta.peers.iter().any(|peer| peer.server_id == server_id);
@@ -92,7 +93,7 @@ impl Links {
 
     /// Refuses a group and closes its links. It must not receive the heartbeat that `remove` writes next, because
     /// holding that record is how a group proves that it has rejoined.
-    async fn end_links_of(&self, server_id: u32) {
+    async fn end_links_of(&self, server_id: ServerId) {
         let shared = &self.shared;
         let opened = shared.instance.store.opened();
         let never = shared.own().map(|own| Frontier::up_to(own, u64::MAX));
@@ -132,7 +133,11 @@ impl Links {
 
     /// Returns whether a group is refused because it was removed from the data set. `held` is the number, the origins
     /// and the vector of each of its databases.
-    pub(crate) fn refuses(&self, server_id: u32, held: &[(u32, Origins, VersionVector)]) -> bool {
+    pub(crate) fn refuses(
+        &self,
+        server_id: ServerId,
+        held: &[(u32, Origins, VersionVector)],
+    ) -> bool {
         let held = held.iter();
         let held = held.map(|(number, origins, vv)| (*number, origins, vv));
         let reservations = &self.shared.endpoint.reservations;

@@ -13,7 +13,9 @@ use crate::base::publication::Topic;
 use std::sync::Arc;
 use tandem_link::Message;
 use tandem_link::message::FRAME_BYTES_MAX;
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
+use tandem_store::Lsn;
 
 /// Largest size of a frame besides channel and payload.
 const HEAD_BYTES_MAX: usize = 64;
@@ -27,7 +29,7 @@ pub(super) fn forward(
     topic: Topic,
     channel: &[u8],
     payload: &[u8],
-    from: Option<u32>,
+    from: Option<ServerId>,
 ) {
     let receivers = shared.receivers.lock();
     let goes_to = |downstream: &&Arc<Downstream>| {
@@ -53,7 +55,7 @@ pub(super) fn forward(
     .encode(&mut frame);
     let frame: Arc<[u8]> = frame.into();
     let written = shared.instance.store.get(database);
-    let lsn = written.map_or(0, |database| database.commit().head());
+    let lsn = written.map_or(Lsn::ZERO, |database| database.commit().head());
     for downstream in receivers {
         let message = Waiting {
             database,

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, ServerId};
 use tokio::task::block_in_place;
 use tokio::time::timeout;
 
@@ -22,7 +22,7 @@ const RECORDS_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) async fn remove(
     instance: &Instance,
     links: &Links,
-    server_id: u32,
+    server_id: ServerId,
     is_forced: bool,
 ) -> Result<(), Refusal> {
     let meta = instance.meta();
@@ -38,7 +38,12 @@ pub(crate) async fn remove(
         collect_writes(instance, links, peer).await?;
     }
     let was_peer = links.remove(server_id).await?;
-    tracing::info!(server_id, was_peer, is_forced, "group removed");
+    tracing::info!(
+        server_id = server_id.0,
+        was_peer,
+        is_forced,
+        "group removed"
+    );
     Ok(())
 }
 

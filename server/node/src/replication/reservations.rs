@@ -11,6 +11,7 @@ use tandem_link::reservation_table::{Membership, ReservationTable};
 use tandem_link::reservations::{Bounds, End, PRESENCE_MS};
 use tandem_link::source::Receiver;
 use tandem_link::{Endpoint, Owner};
+use tandem_proto::InstanceId;
 
 /// Name of the file. It contains one frame of the link protocol.
 const FILE: &str = "reservations";
@@ -41,7 +42,7 @@ pub(super) fn review(
     receivers: &[Arc<Receiver>],
 ) -> io::Result<()> {
     let now = now();
-    let mut linked: BTreeMap<Owner, BTreeSet<String>> = BTreeMap::new();
+    let mut linked: BTreeMap<Owner, BTreeSet<InstanceId>> = BTreeMap::new();
     for receiver in receivers {
         if let Some(owner) = &receiver.owner
             && receiver.idle_ms(now) <= PRESENCE_MS

@@ -32,7 +32,7 @@ use tandem_link::source::{BatchSizes, SourceSettings};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
 use tandem_proto::status::LinkKind;
-use tandem_store::StoreError;
+use tandem_store::{Lsn, StoreError};
 use tokio::sync::Notify;
 
 pub(crate) struct Shared {
@@ -183,7 +183,7 @@ impl Shared {
     }
 
     /// Asks the replicas and peers to sync databases as soon as they have them up to these LSNs.
-    pub(crate) fn request_syncs(&self, ends: &[(u32, u64)]) {
+    pub(crate) fn request_syncs(&self, ends: &[(u32, Lsn)]) {
         let mut frame = Vec::new();
         let (clock_ms, asked_ms) = (now().wall_ms, SYNC_WANTED);
         Message::Pong { clock_ms, asked_ms }.encode(&mut frame);

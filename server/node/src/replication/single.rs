@@ -21,6 +21,7 @@ use tandem_link::message::{FRAME_BYTES_MAX, Hello, Lead, WelcomeDatabase};
 use tandem_link::source::Receiver;
 use tandem_link::{Decision, FullMode, Message, SourceSession, Verdict, Version, Welcome};
 use tandem_proto::status::LinkKind;
+use tandem_store::Lsn;
 use tokio::io::DuplexStream;
 use tokio::task::{JoinSet, block_in_place};
 
@@ -34,7 +35,7 @@ pub(crate) struct Tunnel {
     pub(crate) receiver: Arc<OnceLock<Arc<Receiver>>>,
     pub(crate) session: JoinSet<Result<()>>,
     /// See [`tandem_link::shards::leave::give`].
-    pub(crate) intent_lsn: Option<u64>,
+    pub(crate) intent_lsn: Option<Lsn>,
     /// Watches on keys of another database that the receiver has read.
     pub(crate) watches: Vec<Arc<AtomicBool>>,
 }

@@ -11,6 +11,8 @@ use tandem_link::{FullMode, Welcome};
 use tandem_lock::{Mutex, order};
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+use tandem_proto::{Epoch, InstanceId, ServerId};
+use tandem_store::Lsn;
 
 /// Age from which an estimate of the time left is not shown, because the transfer has stalled.
 const ESTIMATE_AGE_MS_MAX: u64 = 30_000;
@@ -21,7 +23,7 @@ pub(crate) struct LinkSpec {
     pub(crate) kind: LinkKind,
     pub(crate) target: Target,
     /// Server id that the source must have.
-    pub(crate) expected: Option<u32>,
+    pub(crate) expected: Option<ServerId>,
     /// Incarnation of this instance as a writer. A new one is announced by a new handshake.
     pub(crate) incarnation: u64,
     /// Run of the local data. The handshake of an earlier run is no longer valid.
@@ -76,7 +78,7 @@ pub(crate) struct Upstream {
     /// Uptime in milliseconds since which records may be missing; 0 if none are.
     behind_since_ms: AtomicU64,
     /// LSN in the source's log up to which each database was received.
-    pub(crate) received: Mutex<BTreeMap<u32, u64>>,
+    pub(crate) received: Mutex<BTreeMap<u32, Lsn>>,
     task: Mutex<Option<tokio::task::AbortHandle>>,
     /// Number of the latest task. Only that task updates the status.
     turn: AtomicU64,
@@ -100,11 +102,11 @@ impl Drop for Upstream {
 struct ReportedState {
     state: LinkState,
     reason: Reason,
-    server_id: u32,
-    instance_id: String,
+    server_id: ServerId,
+    instance_id: InstanceId,
     run: u64,
     /// Highest epoch of the source's group.
-    epoch: u64,
+    epoch: Epoch,
     transfer: Option<TransferStatus>,
     /// Uptime in milliseconds at which `transfer` was set.
     estimated_ms: u64,
@@ -135,10 +137,10 @@ impl Upstream {
             shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,
                 reason: Reason::Text(String::new()),
-                server_id: 0,
-                instance_id: String::new(),
+                server_id: ServerId::NONE,
+                instance_id: InstanceId::default(),
                 run: 0,
-                epoch: 0,
+                epoch: Epoch::NONE,
                 transfer: None,
                 estimated_ms: 0,
             }),
@@ -211,24 +213,29 @@ impl Upstream {
     }
 
     /// Returns the instance id and the run of the source.
-    pub(crate) fn source(&self) -> (String, u64) {
+    pub(crate) fn source(&self) -> (InstanceId, u64) {
         let shown = self.shown.lock();
         (shown.instance_id.clone(), shown.run)
     }
 
     /// Returns the run id of the source if it is this instance.
-    pub(crate) fn run_of(&self, instance_id: &str) -> Option<u64> {
+    pub(crate) fn run_of(&self, instance_id: &InstanceId) -> Option<u64> {
         let shown = self.shown.lock();
-        (shown.instance_id == instance_id).then_some(shown.run)
+        (shown.instance_id == *instance_id).then_some(shown.run)
     }
 
     /// Whether this is an active link to a different instance with the same server id and at least the same epoch.
-    pub(crate) fn is_linked_to_other(&self, server_id: u32, instance_id: &str, epoch: u64) -> bool {
+    pub(crate) fn is_linked_to_other(
+        &self,
+        server_id: ServerId,
+        instance_id: &InstanceId,
+        epoch: Epoch,
+    ) -> bool {
         let shown = self.shown.lock();
         self.wanted.kind == LinkKind::Peer
             && shown.state.is_up()
             && shown.server_id == server_id
-            && shown.instance_id != instance_id
+            && shown.instance_id != *instance_id
             && shown.epoch >= epoch
     }
 
@@ -286,7 +293,7 @@ impl Upstream {
             host: self.wanted.target.host.clone(),
             port: self.wanted.target.port,
             server_id: match shown.server_id {
-                0 => self.wanted.expected.unwrap_or(0),
+                ServerId::NONE => self.wanted.expected.unwrap_or(ServerId::NONE),
                 named => named,
             },
             instance_id: shown.instance_id.clone(),
@@ -318,10 +325,10 @@ mod tests {
         let shown = ReportedState {
             state: LinkState::FullResync,
             reason: Reason::Resyncing(1),
-            server_id: 1,
-            instance_id: String::new(),
+            server_id: ServerId(1),
+            instance_id: InstanceId::default(),
             run: 1,
-            epoch: 1,
+            epoch: Epoch::FIRST,
             transfer: Some(transfer),
             estimated_ms: 0,
         };

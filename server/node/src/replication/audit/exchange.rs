@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::Message;
 use tandem_merge::{DecodeError, Stamp};
-use tandem_store::Database;
 use tandem_store::resync::audit::{
     self, Answer, AuditError, Cursor, Held, Outcome, Question, Step,
 };
+use tandem_store::{Database, Lsn};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{Instant, sleep};
@@ -53,7 +53,7 @@ pub(super) async fn compare(
     // The question waits for no record here, because that would hold up the published messages after it.
     let waiting = Waiting {
         database: database.number,
-        lsn: 0,
+        lsn: Lsn::ZERO,
         frame: frame.into(),
     };
     if !downstream.outbox.add(waiting) {
