@@ -29,7 +29,7 @@ use tandem_merge::{Origin, Stamp};
 use tandem_proto::Address;
 use tandem_proto::shards::{ArrivalPhase, Move, ShardStatus};
 use tandem_proto::status::LinkKind;
-use tandem_store::{Place, Store, StoreError};
+use tandem_store::{Lsn, Place, Store, StoreError};
 use tokio::task::block_in_place;
 
 /// Interval at which the marks are read while clients wait for a partition.
@@ -89,7 +89,7 @@ impl Member for Shared {
         self.instance.logs.announce_durable();
     }
 
-    fn request_sync(&self, database: u32, lsn: u64) {
+    fn request_sync(&self, database: u32, lsn: Lsn) {
         self.request_syncs(&[(database, lsn)]);
     }
 

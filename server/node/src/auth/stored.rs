@@ -8,13 +8,14 @@
 use super::account::Account;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
+use tandem_store::Lsn;
 
 pub(super) type Accounts = BTreeMap<String, Arc<Account>>;
 
 /// The new definition of one user.
 struct Change {
     /// The change takes effect when the system database is committed up to this LSN.
-    lsn: u64,
+    lsn: Lsn,
     name: String,
     /// `None` if the user is deleted.
     account: Option<Arc<Account>>,
@@ -33,7 +34,7 @@ pub(super) struct StoredUsers {
 
 impl StoredUsers {
     /// Takes the users that the system database has up to `lsn`. `generation` was read before them.
-    pub(super) fn replace(&mut self, users: Accounts, lsn: u64, generation: u64) {
+    pub(super) fn replace(&mut self, users: Accounts, lsn: Lsn, generation: u64) {
         if generation != self.generation {
             self.generation = generation;
             self.changes.clear();
@@ -55,7 +56,7 @@ impl StoredUsers {
     }
 
     /// Whether a change up to this LSN is not in effect yet.
-    pub(super) fn has_change_up_to(&self, lsn: u64) -> bool {
+    pub(super) fn has_change_up_to(&self, lsn: Lsn) -> bool {
         self.changes.front().is_some_and(|change| change.lsn <= lsn)
     }
 
@@ -65,12 +66,12 @@ impl StoredUsers {
     }
 
     /// Returns the LSN of the last change that is not in effect yet.
-    pub(super) fn last_change(&self) -> Option<u64> {
+    pub(super) fn last_change(&self) -> Option<Lsn> {
         self.changes.back().map(|change| change.lsn)
     }
 
     /// Puts the changes up to an LSN into effect.
-    pub(super) fn commit(&mut self, lsn: u64) {
+    pub(super) fn commit(&mut self, lsn: Lsn) {
         while let Some(change) = self.changes.pop_front_if(|change| change.lsn <= lsn) {
             match change.account {
                 Some(account) => self.committed.insert(change.name, account),

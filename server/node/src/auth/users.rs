@@ -20,7 +20,7 @@ use tandem_acl::{DEFAULT_USER, User};
 use tandem_config::{Config, acl_file};
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_proto::Refusal;
-use tandem_store::{Locked, SYSTEM, StoreError};
+use tandem_store::{Locked, Lsn, SYSTEM, StoreError};
 
 fn accounts(users: &BTreeMap<String, User>) -> Accounts {
     let account = |name: &str, user: &User| Account::new(name, user.clone(), UserSource::File);
@@ -233,7 +233,7 @@ impl Users {
     /// to reach each other, so all users take effect.
     pub(crate) fn load_recovered(&self, instance: &Instance) -> Result<(), StoreError> {
         self.load_stored(instance)?;
-        self.update(|table| table.stored.commit(u64::MAX));
+        self.update(|table| table.stored.commit(Lsn::MAX));
         Ok(())
     }
 
@@ -267,7 +267,10 @@ impl Users {
             }
         })?;
         drop(table);
-        let lsn = instance.store.get(SYSTEM).map_or(0, |it| it.last_record());
+        let lsn = instance
+            .store
+            .get(SYSTEM)
+            .map_or(Lsn::ZERO, |it| it.last_record());
         self.update(|table| {
             table.stored.replace(users, lsn, generation);
             table.is_outdated = is_outdated;
@@ -301,7 +304,10 @@ impl Users {
 
     #[cold]
     fn apply_changes(&self, instance: &Instance) {
-        let committed = instance.store.get(SYSTEM).map_or(0, |it| it.committed());
+        let committed = instance
+            .store
+            .get(SYSTEM)
+            .map_or(Lsn::ZERO, |it| it.committed());
         // Read last: the commit point concerns the changes only if the generation is still theirs.
         let generation = instance.quorum.generation();
         let is_due = |stored: &StoredUsers| {
@@ -318,12 +324,12 @@ impl Users {
     }
 
     /// Returns the LSN of the last change that waits for a majority.
-    pub(crate) fn last_change(&self) -> Option<u64> {
+    pub(crate) fn last_change(&self) -> Option<Lsn> {
         self.table.read().stored.last_change()
     }
 
     /// Whether a change up to this LSN waits for a majority.
-    pub(crate) fn has_change_up_to(&self, lsn: u64) -> bool {
+    pub(crate) fn has_change_up_to(&self, lsn: Lsn) -> bool {
         self.table.read().stored.has_change_up_to(lsn)
     }
 

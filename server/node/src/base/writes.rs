@@ -2,7 +2,7 @@
 
 use smallvec::SmallVec;
 use tandem_merge::Dot;
-use tandem_store::{Receipt, Store};
+use tandem_store::{Lsn, Receipt, Store};
 
 /// The last write of a connection to one database.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct Write {
     /// Identifies the record.
     pub dot: Dot,
     /// LSN of the end of the record.
-    pub lsn: u64,
+    pub lsn: Lsn,
 }
 
 impl Write {

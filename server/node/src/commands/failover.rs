@@ -16,9 +16,9 @@ use crate::state::server::Server;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_proto::Refusal;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, ReceiverStatus};
+use tandem_proto::{Epoch, InstanceId, Refusal};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
@@ -73,7 +73,7 @@ pub(super) fn begin(server: &Arc<Server>, request: &FailoverRequest) -> Result<(
 /// The chosen replica.
 struct Chosen {
     target: Target,
-    instance_id: String,
+    instance_id: InstanceId,
 }
 
 impl From<&ReceiverStatus> for Chosen {
@@ -187,7 +187,7 @@ async fn hand_over(
     let before = server.instance.meta();
     if server.instance.quorum.leading().is_some() {
         // The replica seals this instance, which leads until then.
-        return match promote(server, target, before.epoch + 1).await {
+        return match promote(server, target, before.epoch.next()).await {
             Ok(epoch) => complete(server, target, &before, epoch, begun).await,
             Err(reason) => tracing::warn!(%target, reason, "failover failed"),
         };
@@ -200,7 +200,7 @@ async fn hand_over(
     let outcome = if aborted || !(is_complete || is_forced) {
         Err("aborted, or the replica has not received the last records".to_owned())
     } else {
-        promote(server, target, before.epoch + 1).await
+        promote(server, target, before.epoch.next()).await
     };
     match outcome {
         Ok(epoch) => complete(server, target, &before, epoch, begun).await,
@@ -209,7 +209,11 @@ async fn hand_over(
 }
 
 /// Waits until the replica has all records. Returns false after the deadline or an abort.
-async fn wait_for_sync(server: &Server, instance_id: &str, deadline: Option<Instant>) -> bool {
+async fn wait_for_sync(
+    server: &Server,
+    instance_id: &InstanceId,
+    deadline: Option<Instant>,
+) -> bool {
     loop {
         let holds = |links: &crate::replication::Links| links.replica_holds_all(instance_id);
         if server.links().is_some_and(|links| holds(links)) {
@@ -224,7 +228,7 @@ async fn wait_for_sync(server: &Server, instance_id: &str, deadline: Option<Inst
 }
 
 /// Promotes the replica. If the reply is lost, checks whether the promotion has succeeded.
-async fn promote(server: &Server, target: &Target, epoch: u64) -> Result<u64, String> {
+async fn promote(server: &Server, target: &Target, epoch: Epoch) -> Result<Epoch, String> {
     let command = AdminCommand::Promote {
         epoch,
         from: Vec::new(),
@@ -254,7 +258,7 @@ async fn complete(
     server: &Arc<Server>,
     target: &Target,
     before: &Meta,
-    epoch: u64,
+    epoch: Epoch,
     begun: Instant,
 ) {
     let followed = match server.links() {
@@ -268,7 +272,7 @@ async fn complete(
     }
     tracing::info!(
         %target,
-        epoch,
+        %epoch,
         elapsed_ms = begun.elapsed().as_millis() as u64,
         "failover complete"
     );

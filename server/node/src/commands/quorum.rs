@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::time::Instant;
 use tandem_link::quorum::Gate;
 use tandem_link::quorum::Nomination;
+use tandem_proto::Epoch;
 use tandem_proto::admin::QuorumCommand;
 use tokio::task::block_in_place;
 
@@ -87,7 +88,11 @@ async fn answer(
 
 /// Promotes an instance with `sync-voters`. With an `epoch`, it uses at least that one, and replies like `TANDEM
 /// PROMOTE`.
-pub(super) fn promote_listed(server: &Arc<Server>, links: &Arc<Links>, epoch: Option<u64>) -> Flow {
+pub(super) fn promote_listed(
+    server: &Arc<Server>,
+    links: &Arc<Links>,
+    epoch: Option<Epoch>,
+) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {
         let (instance, begun) = (&server.instance, Instant::now());
@@ -100,7 +105,7 @@ pub(super) fn promote_listed(server: &Arc<Server>, links: &Arc<Links>, epoch: Op
             Ok(0)
         } else {
             let roll = Roll::call(&server).await;
-            let epoch = roll.next_epoch().max(epoch.unwrap_or(0));
+            let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
             roll.promote(&server, &links, &turn, epoch).await
         };
         encode(outcome.map(|records| epoch.map(|_| describe_promotion(&server, records, begun))))

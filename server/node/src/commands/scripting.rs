@@ -29,7 +29,7 @@ pub(super) fn kill(server: &Server, is_function: bool, reply: &mut Reply<'_>) {
     match server.scripts.busy() {
         None => reply.error("NOTBUSY No scripts in execution right now."),
         Some(busy) if busy.is_function != is_function => {
-            reply.refusal(&busy_reason(busy.is_function))
+            reply.refusal(&busy_reason(busy.is_function));
         }
         Some(busy) => {
             busy.is_killed.store(true, Ordering::Relaxed);

@@ -19,10 +19,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_client::url::Url;
 use tandem_link::backup::Request;
-use tandem_proto::Refusal;
 use tandem_proto::admin::{AdminCommand, Context, ImportCommand, ParseError, Peer};
 use tandem_proto::reply::Reply;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{Epoch, Refusal, ServerId};
 use tokio::task::block_in_place;
 
 /// Default timeout for collecting records before a promotion.
@@ -173,7 +173,7 @@ fn import(server: &Arc<Server>, command: ImportCommand) -> Result<(), ImportErro
 }
 
 /// Fetches the records that only the group has, then removes it.
-fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: bool) -> Flow {
+fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: ServerId, is_forced: bool) -> Flow {
     let (server, links) = (Arc::clone(server), Arc::clone(links));
     Flow::Spawn(Box::pin(async move {
         let removed = removal::remove(&server.instance, &links, server_id, is_forced).await;
@@ -182,7 +182,7 @@ fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: u32, is_forced: b
 }
 
 /// Stops accepting writes. The leader of a quorum commits its last ones first.
-fn demote(server: &Arc<Server>, epoch: u64) -> Flow {
+fn demote(server: &Arc<Server>, epoch: Epoch) -> Flow {
     let server = Arc::clone(server);
     Flow::Spawn(Box::pin(async move {
         let _leaving = match server.instance.quorum.leading() {
@@ -198,7 +198,7 @@ fn demote(server: &Arc<Server>, epoch: u64) -> Flow {
 fn promote(
     server: &Arc<Server>,
     links: &Arc<Links>,
-    epoch: u64,
+    epoch: Epoch,
     from: Vec<Target>,
     timeout: Duration,
 ) -> Flow {
@@ -210,7 +210,7 @@ fn promote(
         let (instance, begun) = (&server.instance, Instant::now());
         let collected = links.collect(from, timeout).await.records;
         let _turn = match instance.quorum.promised().epoch {
-            0 => None,
+            Epoch::NONE => None,
             _ => Some(instance.promoting.lock().await),
         };
         let _leaving = match instance.quorum.leading() {

@@ -15,9 +15,9 @@ use tandem_link::source::Receiver;
 use tandem_link::{Frontier, FullMode};
 use tandem_lock::{Mutex, order};
 use tandem_merge::Origin;
-use tandem_proto::Address;
 use tandem_proto::status::duplication::{DuplicationStatus, Traffic};
-use tandem_store::{Database, StoreError};
+use tandem_proto::{Address, ServerId};
+use tandem_store::{Database, Lsn, StoreError};
 use tokio::sync::watch;
 
 /// Time within which sessions resume after a partition has moved. The status hides an interruption for that long.
@@ -81,7 +81,7 @@ impl Plan {
 #[serde(default)]
 pub(super) struct ShardReport {
     /// By server id of each of its masters.
-    pub(super) groups: BTreeMap<u32, GroupReport>,
+    pub(super) groups: BTreeMap<ServerId, GroupReport>,
     /// The partitions that it serves, each with the number of its moves.
     pub(super) partitions: BTreeMap<u32, (u32, Holding)>,
     /// The duplications of those partitions.
@@ -200,7 +200,7 @@ impl Gateway {
 
     /// Returns the LSN from which duplications need a database's log. A running session can need more
     /// than the catalog reserves: the first one reads the log from its beginning.
-    pub(crate) fn horizon(&self, database: &Database) -> Option<u64> {
+    pub(crate) fn horizon(&self, database: &Database) -> Option<Lsn> {
         let flows = self.plan.borrow().flows.clone();
         let flows = flows.iter().filter(|flow| flow.database == database.number);
         let receivers =

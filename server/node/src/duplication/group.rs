@@ -6,6 +6,7 @@ use std::sync::Arc;
 use tandem_link::Frontier;
 use tandem_link::duplication::{Catalog, GroupReport};
 use tandem_link::source::Receiver;
+use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{SYSTEM, Store, StoreError};
 
@@ -13,7 +14,7 @@ use tandem_store::{SYSTEM, Store, StoreError};
 pub(super) fn report(shared: &Shared, catalog: &Catalog) -> Result<GroupReport, StoreError> {
     let (store, meta) = (&shared.instance.store, shared.instance.meta());
     let replicas = shared.present(LinkKind::Replica);
-    let is_linked = |id: &String| replicas.iter().any(|one| one.instance_id == *id);
+    let is_linked = |id: &InstanceId| replicas.iter().any(|one| one.instance_id == *id);
     let absent = meta
         .siblings
         .iter()

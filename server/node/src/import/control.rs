@@ -20,7 +20,7 @@ use tandem_config::BootRole;
 use tandem_lock::MutexGuard;
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::LinkState;
-use tandem_proto::{Code, Wording};
+use tandem_proto::{Code, Epoch, Wording};
 use tandem_store::checked_json;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
@@ -35,7 +35,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 struct StoredImport {
     source: Source,
     /// Epoch of the instance when the import started.
-    epoch: u64,
+    epoch: Epoch,
 }
 
 /// The exclusive right to start or end an import.
@@ -264,7 +264,7 @@ fn promote(server: &Arc<Server>, generation: u64, target: Target) -> Result<(), 
             stored.map_err(|error| error.to_string())
         };
         store(Some(Vec::new()))?;
-        let promoted = instance.become_writer(instance.meta().epoch + 1);
+        let promoted = instance.become_writer(instance.meta().epoch.next());
         let started = promoted
             .map_err(|error| error.to_string())
             .and_then(|_| control.replicate(target).map_err(ImportError::into_line));

@@ -13,9 +13,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime};
 use tandem_link::quorum::Gate;
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
-use tandem_store::Database;
 use tandem_store::database::Retention;
+use tandem_store::{Database, Lsn};
 
 const SECOND: Duration = Duration::from_secs(1);
 const DAY: Duration = Duration::from_hours(24);
@@ -212,7 +213,7 @@ impl Scheduler<'_> {
 }
 
 /// Returns the LSN from which receivers and the archive need a database's log.
-pub(crate) fn horizon(server: &Server, database: &Database) -> u64 {
+pub(crate) fn horizon(server: &Server, database: &Database) -> Lsn {
     let needed = server.log_needed_from(database);
     let needed = needed.unwrap_or_else(|| database.log.durable());
     let archived = server.upkeep.archived.horizon(&server.instance, database);
@@ -249,7 +250,7 @@ fn record_siblings(server: &Server) {
     let Some(links) = server.links() else { return };
     let meta = server.instance.meta();
     let (dialled, receivers) = links.status();
-    let own = |server_id: u32| server_id == meta.server_id && server_id != 0;
+    let own = |server_id: ServerId| server_id == meta.server_id && server_id != ServerId::NONE;
     let followed = dialled
         .into_iter()
         .filter(|_| meta.role == StoredRole::Replica)

@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_merge::Origin;
 use tandem_merge::stamp::ms_of;
+use tandem_proto::ServerId;
 use tandem_store::Database;
 
 /// Intervals at which expired keys that could not be removed are checked again: the first applies after other members
@@ -130,7 +131,7 @@ impl Sweeper {
     }
 
     /// Schedules the expired keys that could not be removed for another check, if that may help.
-    fn recall(&mut self, database: &Arc<Database>, members: &[u32], absence: Duration) {
+    fn recall(&mut self, database: &Arc<Database>, members: &[ServerId], absence: Duration) {
         let now = Instant::now();
         let latest = RECHECK.1.min(absence / 4);
         let times = self.recalls.entry(database.number);
@@ -152,7 +153,7 @@ impl Sweeper {
     }
 
     /// Records when each origin was first seen unsettled. A restart resets the wait.
-    fn note_unsettled(&mut self, database: &Database, members: &[u32], now: Instant) {
+    fn note_unsettled(&mut self, database: &Database, members: &[ServerId], now: Instant) {
         let commit = database.commit();
         let origins = commit.history.unsettled_origins(commit.own(), members);
         let known = self.unsettled.entry(database.number).or_default();

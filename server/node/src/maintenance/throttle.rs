@@ -59,8 +59,8 @@ impl Throttle {
             unsaved_bytes: found.unsaved_bytes.min(found.held_bytes),
             hash_table_bytes: found.hash_table_bytes,
             replay_cost: found.replay_cost,
-            logged: databases().map(|it| it.log.written()).sum(),
-            saved: databases().map(|it| it.replay_from()).sum(),
+            logged: databases().map(|it| it.log.written().0).sum(),
+            saved: databases().map(|it| it.replay_from().0).sum(),
             is_checkpointing: found.is_checkpointing,
         });
         let for_memory = rate_for_excess(found.held_bytes, found.budget_bytes);

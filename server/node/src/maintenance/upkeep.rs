@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use tandem_link::quorum::Gate;
 use tandem_lock::Mutex;
 use tandem_merge::stamp::ms_of;
-use tandem_store::Database;
 use tandem_store::background::lower_priority;
 use tandem_store::database::Retention;
+use tandem_store::{Database, Lsn};
 
 /// Length of log below which it is not worth ending segments early.
 const SEGMENT_BYTES_MIN: u64 = 256 << 10;
@@ -123,7 +123,7 @@ fn write_checkpoint(database: &Database) {
 
 /// Updates the free space and purges the logs up to `horizon`, the LSN from which receivers need
 /// them.
-pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> u64, keep: Retention) {
+pub fn tend_logs(instance: &Instance, horizon: &impl Fn(&Database) -> Lsn, keep: Retention) {
     shorten_logs(instance);
     for database in instance.store.opened() {
         if database.log.is_full() && database.flush_all().is_ok() {
@@ -194,7 +194,11 @@ fn free_log(database: &Arc<Database>) {
         database.begin_segment();
         drop(database.sync());
     }
-    let newest = database.log.segments().last().map_or(0, |it| it.base);
+    let newest = database
+        .log
+        .segments()
+        .last()
+        .map_or(Lsn::ZERO, |it| it.base);
     if database.replay_from() < newest || database.has_shrunk() {
         checkpoint(database);
     }

@@ -222,7 +222,7 @@ fn about_persistence(server: &Server, out: &mut String) {
     field(out, "aof_rewrite_in_progress", u8::from(saving));
     field(out, "aof_last_bgrewrite_status", "ok");
     field(out, "aof_last_write_status", status);
-    let written: u64 = opened.iter().map(|database| database.log.written()).sum();
+    let written: u64 = opened.iter().map(|database| database.log.written().0).sum();
     field(out, "aof_current_size", written);
     field(out, "last_sync_age_ms", server.instance.syncer.age_ms());
     storage::about(server, out);

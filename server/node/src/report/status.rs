@@ -66,16 +66,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         incarnation: is_writer.then(|| format!("{:016x}", meta.incarnation)),
         role,
         writable: is_writer && obstacle.is_none(),
-        not_writable_reason: (instance.gate() == Gate::Shut)
-            .then(|| "NOREPLICAS no majority of the group answers".to_owned())
-            .or_else(|| {
-                server
-                    .accepts_writes()
-                    .err()
-                    .as_ref()
-                    .map(ToString::to_string)
-            })
-            .filter(|_| !(is_hub && is_writer))
+        not_writable_reason: write_refusal(server, is_hub && is_writer)
             .or_else(|| obstacle.as_ref().map(ToString::to_string)),
         eligible: reason.is_none(),
         not_eligible_reason: reason,
@@ -119,6 +110,18 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         contacts: Box::new(instance.contacts()),
         conflicts: Some(instance.store.conflicts().status()),
     }
+}
+
+/// Returns the error that a write would get. A relaying hub refuses all writes by design, which is not reported.
+fn write_refusal(server: &Server, is_relay: bool) -> Option<String> {
+    if is_relay {
+        return None;
+    }
+    if server.instance.gate() == Gate::Shut {
+        return Some("NOREPLICAS no majority of the group answers".to_owned());
+    }
+    let refusal = server.accepts_writes().err()?;
+    Some(refusal.to_string())
 }
 
 fn describe(database: &Database, numbering: &Numbering, fold: Fold) -> DatabaseStatus {

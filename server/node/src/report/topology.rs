@@ -10,7 +10,7 @@ use tandem_link::quorum::Gate;
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{Health, Roster, SLOTS, slots_of};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, InstanceId, Side};
 use tandem_script::{Digest, digest};
 
 /// An instance of a shard, or an address of it.
@@ -281,12 +281,12 @@ impl Topology {
 fn instances(
     roster: &Roster,
     side: Side,
-    own_id: &str,
+    own_id: &InstanceId,
     id: impl Fn(&str) -> Digest,
 ) -> Option<Vec<Node>> {
     roster.nodes.first()?.contacts.on(side)?;
     let nodes = roster.nodes.iter().enumerate().filter_map(|(at, node)| {
-        let (is_master, is_myself) = (at == 0, node.instance_id == own_id);
+        let (is_master, is_myself) = (at == 0, node.instance_id == *own_id);
         Some(Node {
             id: id(&node.name),
             address: node.contacts.on(side)?.address(is_master),

@@ -3,7 +3,7 @@
 use super::view::{Answer, Member, Replica, Sentinel};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_proto::{Address, Contacts, Side};
+use tandem_proto::{Address, Contacts, Epoch, InstanceId, ServerId, Side};
 
 /// Time for which a silent instance is listed, unless it is removed or replaced before.
 const SILENCE_MS_MAX: u64 = 3_600_000;
@@ -13,8 +13,8 @@ struct Known {
     /// Where it was asked.
     address: Address,
     contacts: Contacts,
-    server_id: u32,
-    epoch: u64,
+    server_id: ServerId,
+    epoch: Epoch,
     priority: u32,
     is_primary: bool,
     is_silent: bool,
@@ -23,14 +23,14 @@ struct Known {
     /// Uptime since which clients should not read from it.
     down_since_ms: Option<u64>,
     /// The instances that have named it as a sibling.
-    named_by: BTreeSet<String>,
+    named_by: BTreeSet<InstanceId>,
 }
 
 impl Known {
-    fn member(&self, id: &str, address: Address) -> Member {
+    fn member(&self, id: &InstanceId, address: Address) -> Member {
         Member {
             address,
-            instance_id: id.to_owned(),
+            instance_id: id.clone(),
             epoch: self.epoch,
         }
     }
@@ -38,8 +38,8 @@ impl Known {
     /// Whether an answer shows that this silent instance will not come back.
     fn is_gone(
         &self,
-        id: &str,
-        own_server_id: u32,
+        id: &InstanceId,
+        own_server_id: ServerId,
         Answer { address, status }: &Answer<'_>,
     ) -> bool {
         let name = |it: &Contacts| {
@@ -60,11 +60,11 @@ impl Known {
 
 /// The instances by id.
 #[derive(Debug, Default)]
-pub(super) struct Members(BTreeMap<String, Known>);
+pub(super) struct Members(BTreeMap<InstanceId, Known>);
 
 impl Members {
     /// Takes the current answers, among which is that of the local instance.
-    pub(super) fn update(&mut self, own_server_id: u32, answers: &[Answer<'_>], now_ms: u64) {
+    pub(super) fn update(&mut self, own_server_id: ServerId, answers: &[Answer<'_>], now_ms: u64) {
         for known in self.0.values_mut() {
             known.is_silent = true;
             known.down_since_ms.get_or_insert(now_ms);
@@ -105,7 +105,11 @@ impl Members {
     }
 
     /// Iterates over the addresses of the other instances of a group.
-    pub(super) fn addresses(&self, server_id: u32, own_id: &str) -> impl Iterator<Item = Address> {
+    pub(super) fn addresses(
+        &self,
+        server_id: ServerId,
+        own_id: &InstanceId,
+    ) -> impl Iterator<Item = Address> {
         let others = self
             .0
             .iter()
@@ -114,7 +118,7 @@ impl Members {
     }
 
     /// Returns how many of these instances have not answered since the start, or for too long.
-    pub(super) fn count_missing(&self, ids: &[String]) -> usize {
+    pub(super) fn count_missing(&self, ids: &[InstanceId]) -> usize {
         ids.iter().filter(|id| !self.0.contains_key(*id)).count()
     }
 
@@ -122,11 +126,11 @@ impl Members {
     /// once it has a successor.
     pub(super) fn replicas(
         &self,
-        own_server_id: u32,
+        own_server_id: ServerId,
         has_master: bool,
         side: Side,
     ) -> Vec<Replica> {
-        let replica = |(id, known): (&String, &Known)| {
+        let replica = |(id, known): (&InstanceId, &Known)| {
             let is_replica = if known.is_silent {
                 known.server_id == own_server_id && (has_master || !known.is_primary)
             } else {
@@ -147,8 +151,8 @@ impl Members {
 
     /// Returns the other Sentinels that the clients of one side can reach. Clients never forget them, so they have
     /// their stable names if there are any.
-    pub(super) fn sentinels(&self, own_id: &str, side: Side) -> Vec<Sentinel> {
-        let sentinel = |(id, known): (&String, &Known)| {
+    pub(super) fn sentinels(&self, own_id: &InstanceId, side: Side) -> Vec<Sentinel> {
+        let sentinel = |(id, known): (&InstanceId, &Known)| {
             let contact = known
                 .contacts
                 .on(side)

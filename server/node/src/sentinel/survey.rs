@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_proto::status::{InstanceStatus, LinkKind};
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, InstanceId, Side};
 use tokio::sync::{mpsc, watch};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -245,7 +245,8 @@ fn addresses_to_ask(
             port,
         });
     // A holder in the local group is asked at its client port.
-    let is_foreign = |id: &str| id != own.instance_id && !own.siblings.iter().any(|it| it == id);
+    let is_foreign =
+        |id: &InstanceId| *id != own.instance_id && !own.siblings.iter().any(|it| it == id);
     let route = view::latest_route(answers).filter(|route| is_foreign(&route.holder));
     let holder = route.and_then(|route| route.address.clone());
     let all = holder

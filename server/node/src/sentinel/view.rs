@@ -5,7 +5,7 @@
 
 use tandem_link::role::known_epoch;
 use tandem_proto::status::{InstanceStatus, Route};
-use tandem_proto::{Address, Side};
+use tandem_proto::{Address, Epoch, InstanceId, Side};
 
 /// Age from which a view is not shown. A running process derives one twice a second.
 const AGE_MS_MAX: u64 = 1000;
@@ -23,8 +23,8 @@ pub(super) struct Answer<'a> {
 pub(super) struct Member {
     /// An empty host stands for the address at which the client has reached the local instance.
     pub(super) address: Address,
-    pub(super) instance_id: String,
-    pub(super) epoch: u64,
+    pub(super) instance_id: InstanceId,
+    pub(super) epoch: Epoch,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

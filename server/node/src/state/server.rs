@@ -40,7 +40,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tandem_config::CommandNames;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Refusal, ServerId};
+use tandem_store::Lsn;
 use tandem_store::disk::{Disk, RealDisk};
 
 /// Size of messages that wait for a worker above which publishing clients are throttled.
@@ -380,7 +381,7 @@ impl Server {
             let config = self.instance.config.read();
             (config.server_id, config.double_master())
         };
-        let joined = if group_too && server_id != 0 {
+        let joined = if group_too && server_id != ServerId::NONE {
             self.join_group(server_id)
         } else {
             Ok(())
@@ -401,7 +402,7 @@ impl Server {
 
     /// Changes the server id. If possible, the origins of the group are closed first, because afterwards only those of
     /// this instance are recognised.
-    fn join_group(&self, server_id: u32) -> Result<(), RoleError> {
+    fn join_group(&self, server_id: ServerId) -> Result<(), RoleError> {
         let mut replicas = Vec::new();
         if let Some(links) = self.links() {
             let counts = &self.upkeep.counts;
@@ -501,7 +502,7 @@ impl Server {
     }
 
     /// Returns the LSN from which other instances or clusters need the log of a database, or `None` if none does.
-    pub(crate) fn log_needed_from(&self, database: &tandem_store::Database) -> Option<u64> {
+    pub(crate) fn log_needed_from(&self, database: &tandem_store::Database) -> Option<Lsn> {
         let reserved = self.links().and_then(|links| links.horizon(database));
         let duplicated = self.gateway().and_then(|it| it.horizon(database));
         reserved.into_iter().chain(duplicated).min()

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::quorum::Gate;
 use tandem_merge::{Concurrency, EffectWriter, Stamp};
-use tandem_store::Receipt;
+use tandem_store::{Lsn, Receipt};
 
 /// Limits of replies that wait for a client (`client-output-buffer-limit`).
 #[derive(Debug, Clone, Copy)]
@@ -97,7 +97,7 @@ pub struct Timing {
 /// State of a turn, including the databases whose log has to be written at its end.
 #[derive(Debug)]
 pub struct Turn {
-    pub(crate) touched: SmallVec<[(u32, u64); 2]>,
+    pub(crate) touched: SmallVec<[(u32, Lsn); 2]>,
     /// Index in `touched` by the low byte of the database. An index that leads to another database is out of date.
     touched_at: [u16; 256],
     /// Replies to blocked clients, sent after the log was written.

@@ -113,7 +113,7 @@ async fn step(
         let Some(receipt) = write()? else {
             return Ok(None);
         };
-        let bytes = receipt.lsn.saturating_sub(database.log.written());
+        let bytes = receipt.lsn.bytes_since(database.log.written());
         database.flush(receipt.lsn)?;
         server.log_grew();
         serve_received(&server.instance, &server.frontend, database)?;

@@ -12,6 +12,7 @@ use tandem_merge::history::Sweep;
 use tandem_merge::overruled::mark_as_sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Object, Objects, Origin, Stamp};
+use tandem_proto::ServerId;
 use tandem_store::database::{Commit, Ended, Found, Garbage};
 use tandem_store::hash::{STRIPES, hash_key};
 use tandem_store::{Access, Database, StoreError};
@@ -31,7 +32,7 @@ pub struct SweepResult {
     /// Number of expired keys that were removed.
     pub expired: u64,
     /// Databases in which other members need a heartbeat.
-    pub awaited: BTreeSet<u32>,
+    pub awaited: BTreeSet<ServerId>,
     /// Whether any log was written.
     pub wrote: bool,
     /// Whether the time did not suffice for the keys on disk.
@@ -78,7 +79,7 @@ pub(super) struct ExpiryPass<'a> {
     pub(super) database: &'a Database,
     pub(super) notifier: &'a Notifier,
     pub(super) meta: &'a Meta,
-    pub(super) members: Vec<u32>,
+    pub(super) members: Vec<ServerId>,
     /// Origins that have waited for an instance of their group for longer than the absence bound.
     pub(super) overdue: Vec<Origin>,
     pub(super) now: Stamp,
@@ -271,7 +272,7 @@ impl ExpiryPass<'_> {
         if passed_ms > self.absence_ms {
             return true;
         }
-        let is_own = |group: u32| group == self.meta.server_id;
+        let is_own = |group: ServerId| group == self.meta.server_id;
         if self.members.iter().all(|member| is_own(*member)) {
             return sweep.may_remove(&key);
         }
@@ -400,7 +401,7 @@ mod tests {
         let engine = Engine::new(8 << 20, 64);
         let store = Store::open(root, 1, disk, engine, Options::default(), |_, _| {});
         let instance = Instance::new(store.unwrap(), Config::default(), machine, root).unwrap();
-        instance.join_group(1, &[]).unwrap();
+        instance.join_group(ServerId(1), &[]).unwrap();
         let database = Arc::clone(instance.store.database(0).unwrap().unwrap());
         let notifier = Notifier::new(Arc::default());
         let meta = instance.meta();
@@ -417,7 +418,7 @@ mod tests {
                 database: &database,
                 notifier: &notifier,
                 meta: &meta,
-                members: members.to_vec(),
+                members: members.iter().copied().map(ServerId).collect(),
                 overdue: Vec::new(),
                 now: stamp_of_ms(passed_ms),
                 absence_ms: 1_000,

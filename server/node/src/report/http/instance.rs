@@ -17,7 +17,7 @@ fn identity(server: &Server, page: &mut Page<'_>) -> Result {
     let instance = &server.instance;
     let meta = instance.meta();
     let labels = [
-        ("instance_id", meta.instance_id.clone()),
+        ("instance_id", meta.instance_id.to_string()),
         ("cluster_id", meta.cluster_id.clone()),
         ("server_id", meta.server_id.to_string()),
     ];
@@ -39,7 +39,7 @@ fn identity(server: &Server, page: &mut Page<'_>) -> Result {
     page.gauge(
         "tandem_epoch",
         "Highest known epoch of the group.",
-        meta.epoch,
+        meta.epoch.0,
     )?;
     page.gauge(
         "tandem_writable",

@@ -51,12 +51,12 @@ const DATABASE_GAUGES: [(&str, &str, Look); 17] = [
     (
         "tandem_log_unsynced_bytes",
         "Bytes of the log that are not synced to disk yet.",
-        |d| d.log.written().saturating_sub(d.log.durable()),
+        |d| d.log.written().bytes_since(d.log.durable()),
     ),
     (
         "tandem_log_replay_bytes",
         "Bytes of the log since the last checkpoint, which a restart replays.",
-        |d| d.log.written().saturating_sub(d.replay_from()),
+        |d| d.log.written().bytes_since(d.replay_from()),
     ),
     (
         "tandem_log_full",
@@ -103,12 +103,12 @@ const DATABASE_COUNTERS: [(&str, &str, Look); 4] = [
     (
         "tandem_log_written_bytes",
         "Bytes written to the log.",
-        |d| d.log.written(),
+        |d| d.log.written().0,
     ),
     (
         "tandem_log_durable_bytes",
         "Bytes of the log synced to disk.",
-        |d| d.log.durable(),
+        |d| d.log.durable().0,
     ),
     (
         "tandem_records_held",

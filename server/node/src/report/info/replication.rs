@@ -8,7 +8,7 @@ use crate::instance::identity::{Meta, StoredRole};
 use crate::state::server::Server;
 use tandem_merge::VersionVector;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus, ReceiverStatus};
-use tandem_store::Database;
+use tandem_store::{Database, Lsn};
 
 fn records(vv: &VersionVector) -> u64 {
     vv.rows().map(|(_, row)| row.high).sum()
@@ -192,7 +192,7 @@ fn about_reservations(server: &Server, out: &mut String) {
 fn about_log(server: &Server, database: &Database, out: &mut String) {
     let position = database.commit().position();
     let needed = server.log_needed_from(database);
-    let replay_from = database.replay_from().min(needed.unwrap_or(u64::MAX));
+    let replay_from = database.replay_from().min(needed.unwrap_or(Lsn::MAX));
     let segments = database.log.segments();
     let purgeable = segments
         .windows(2)

@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use tandem_link::tenure::Doubt;
 use tandem_proto::command::Named;
 use tandem_proto::{Refusal, Side};
+use tandem_store::Lsn;
 
 /// The way in which a client has arrived, and where its commands go in a sharded cluster.
 #[derive(Debug, Clone, Copy, Default)]
@@ -82,7 +83,7 @@ pub struct Awaited {
     /// Uptime since which the current command has waited for a majority, without having run.
     pub majority_since_ms: Option<u64>,
     /// LSN of the client's own change of users, which has to take effect before its next command.
-    pub user_change: Option<u64>,
+    pub user_change: Option<Lsn>,
 }
 
 /// The progress of the current command and of the connection.
