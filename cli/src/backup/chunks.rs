@@ -26,6 +26,7 @@ use serde::{Deserialize, Serialize};
 use tandem_link::backup::{Position, for_each_record};
 use tandem_merge::stamp::ms_of;
 use tandem_operator_core::system::clock::unix_ms;
+use tandem_proto::{Epoch, ServerId};
 
 use super::archive::{Base, Manifest};
 use super::masters::Masters;
@@ -56,10 +57,10 @@ pub(super) struct Header {
     pub(super) functions: Option<String>,
     /// Server id, epoch and incarnation under which the server wrote.
     #[serde(default)]
-    pub(super) writer: Option<(u32, u64, u64)>,
+    pub(super) writer: Option<(ServerId, Epoch, u64)>,
     /// The same for each shard of a cluster.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(super) shard_writers: Vec<(u32, u64, u64)>,
+    pub(super) shard_writers: Vec<(ServerId, Epoch, u64)>,
     /// All masters of those shards; `None` without shards, or if a shard or the archiver is of an earlier release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) masters: Option<Masters>,

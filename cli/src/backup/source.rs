@@ -15,6 +15,7 @@ use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
 use tandem_proto::admin::{AdminCommand, ArchiveCommand, BulkCommand};
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, ServerId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::sharded;
@@ -41,9 +42,9 @@ pub(super) struct Source {
     /// The server's clock at the start.
     pub(super) now_ms: u64,
     /// Server id, epoch and incarnation under which a single server writes.
-    pub(super) writer: Option<(u32, u64, u64)>,
+    pub(super) writer: Option<(ServerId, Epoch, u64)>,
     /// The same by number of the shard.
-    pub(super) shard_writers: BTreeMap<u32, (u32, u64, u64)>,
+    pub(super) shard_writers: BTreeMap<u32, (ServerId, Epoch, u64)>,
     /// The records of a cluster that were read.
     position: Position,
     /// For each partition, the time up to which those are all.
@@ -222,7 +223,7 @@ impl Source {
     }
 }
 
-fn writer_of(status: &InstanceStatus) -> Option<(u32, u64, u64)> {
+fn writer_of(status: &InstanceStatus) -> Option<(ServerId, Epoch, u64)> {
     let incarnation = u64::from_str_radix(status.incarnation.as_ref()?, 16).ok()?;
     Some((status.server_id, status.epoch, incarnation))
 }

@@ -4,6 +4,7 @@ use crate::config::WINDOW_RECORDS;
 use crate::error::{ConfigError, Origin};
 use crate::{Address, AuthClients, Config};
 use tandem_acl::DEFAULT_USER;
+use tandem_proto::ServerId;
 
 /// Settings that contradict each other.
 struct Contradiction {
@@ -231,7 +232,7 @@ fn check_pair(config: &Config) -> Result<(), Contradiction> {
         ("double-master-port", config.double_master_port != 0),
         (
             "double-master-server-id",
-            config.double_master_server_id != 0,
+            config.double_master_server_id != ServerId::NONE,
         ),
     ];
     let keys_where = |given| {
@@ -250,7 +251,7 @@ fn check_pair(config: &Config) -> Result<(), Contradiction> {
         );
     }
     if let Some(peer) = config.double_master() {
-        if config.server_id == 0 {
+        if config.server_id == ServerId::NONE {
             return refuse(
                 &given,
                 "a double master needs an id of its own, and `server-id` is not set".to_owned(),

@@ -15,7 +15,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tandem_acl::{DefaultChannels, User};
 use tandem_proto::admin::Peer;
-use tandem_proto::{Contact, Side};
+use tandem_proto::{Contact, ServerId, Side};
 
 /// Default of `sync-window-size`.
 pub(crate) const WINDOW_RECORDS: u64 = 9000;
@@ -154,7 +154,7 @@ pub struct Config {
     pub link_secret_file: Option<PathBuf>,
 
     /// Server id of the group; 0 if it has none.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Id of the data set, 40 hex digits; `None` for the stored or a random one.
     pub cluster_id: Option<String>,
     /// Behaviour before the instance is assigned a role.
@@ -166,7 +166,7 @@ pub struct Config {
     /// Client port of the other master; 0 for none.
     pub double_master_port: u16,
     /// Server id of the other master; 0 for none.
-    pub double_master_server_id: u32,
+    pub double_master_server_id: ServerId,
 
     /// Priority in an election. Lower values are preferred; 0 excludes the instance.
     pub replica_priority: u32,
@@ -342,13 +342,13 @@ impl Default for Config {
             link_secret: None,
             link_secret_previous: None,
             link_secret_file: None,
-            server_id: 0,
+            server_id: ServerId::NONE,
             cluster_id: None,
             boot_role: BootRole::Auto,
             replicaof: None,
             double_master_ip: String::new(),
             double_master_port: 0,
-            double_master_server_id: 0,
+            double_master_server_id: ServerId::NONE,
             replica_priority: 100,
             replica_serve_stale_data: true,
             replica_read_only: true,

@@ -9,6 +9,7 @@ use std::error::Error as _;
 use std::path::Path;
 use std::path::PathBuf;
 use std::time::Duration;
+use tandem_proto::ServerId;
 use tandem_proto::admin::Peer;
 
 fn args(words: &[&str]) -> Vec<String> {
@@ -95,11 +96,11 @@ fn the_pair_of_the_quickstart_is_read() {
     let line = "--port 7001 --dir d --server-id 1 --double-master-ip 127.0.0.1 \
                 --double-master-port 7002 --double-master-server-id 2";
     let config = by_args(&line.split_whitespace().collect::<Vec<_>>()).unwrap();
-    assert_eq!((config.port, config.server_id), (7001, 1));
+    assert_eq!((config.port, config.server_id), (7001, ServerId(1)));
     assert_eq!(config.dir, PathBuf::from("d"));
     let peer = Peer {
         target: address("127.0.0.1", 7002),
-        server_id: 2,
+        server_id: ServerId(2),
         password: None,
     };
     assert_eq!(config.double_master(), Some(peer));

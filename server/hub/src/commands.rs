@@ -7,7 +7,7 @@ use crate::{info, topology};
 use std::net::SocketAddr;
 use tandem_config::{SERVER_ID_MAX, Secret};
 use tandem_proto::reply::{Protocol, Reply};
-use tandem_proto::{Address, Refusal};
+use tandem_proto::{Address, Refusal, ServerId};
 
 /// A client of either port.
 pub(crate) struct Client {
@@ -134,15 +134,15 @@ async fn change(node: &Node, name: &str, args: &[&str]) -> Outcome {
     }
 }
 
-fn number(name: &str, text: &str) -> Result<u32, Refusal> {
+fn number(name: &str, text: &str) -> Result<ServerId, Refusal> {
     text.parse()
         .map_err(|_| not_found(name, text.escape_debug()))
 }
 
 /// Parses the server id of a new member, which must differ from that of the hub.
-fn new_id(node: &Node, text: &str) -> Result<u32, Refusal> {
+fn new_id(node: &Node, text: &str) -> Result<ServerId, Refusal> {
     let own = node.instance.meta().server_id;
-    let is_valid = |id: &u32| (1..=SERVER_ID_MAX).contains(id) && *id != own;
+    let is_valid = |id: &ServerId| (1..=SERVER_ID_MAX).contains(&id.0) && *id != own;
     let id = text.parse().ok().filter(is_valid);
     id.ok_or_else(|| Refusal::err(format!("`{}` is no server id", text.escape_debug())))
 }

@@ -9,7 +9,7 @@ use tandem_config::{
     BindAddress, BootRole, Config, ConfigError, KeyRefusal, LogLevel, OnLostPlace, SERVER_ID_MAX,
     Secret, is_host,
 };
-use tandem_proto::Address;
+use tandem_proto::{Address, ServerId};
 
 /// Port of the server, if `port` is not set.
 const SERVER_PORT: u16 = 7868;
@@ -49,7 +49,7 @@ pub struct HubConfig {
     /// Addresses of the nodes that form the hub on the first start.
     pub(crate) nodes: Vec<Address>,
     /// Members that the hub has on its first start, by server id.
-    pub(crate) members: BTreeMap<u32, Member>,
+    pub(crate) members: BTreeMap<ServerId, Member>,
     /// Configuration of the server in this node.
     pub server: Config,
     /// Limits of the log file.
@@ -95,7 +95,7 @@ impl HubConfig {
         let defaults = Config {
             port: SERVER_PORT,
             bind: Vec::new(),
-            server_id: SERVER_ID_MAX,
+            server_id: ServerId(SERVER_ID_MAX),
             hub: true,
             boot_role: BootRole::Waiting,
             ..Config::default()
@@ -243,14 +243,18 @@ pub(crate) fn parse_address(host: &str, port: &str) -> Option<Address> {
 }
 
 /// Reads `HOST:PORT:SERVER_ID[:PASSWORD]`.
-fn member(text: &str) -> Result<(u32, Member), KeyRefusal> {
+fn member(text: &str) -> Result<(ServerId, Member), KeyRefusal> {
     let mut parts = text.splitn(4, ':');
     let mut next = || parts.next().unwrap_or_default();
     let (host, port, id) = (next(), next(), next());
     let shown = format!("{host}:{port}:{id}");
     let expected = "HOST:PORT:SERVER_ID:PASSWORD for each member";
     let target = parse_address(host, port).ok_or_else(|| invalid(&shown, expected))?;
-    let id = id.parse().ok().filter(|id| (1..SERVER_ID_MAX).contains(id));
+    let id = id
+        .parse()
+        .ok()
+        .filter(|id| (1..SERVER_ID_MAX).contains(id))
+        .map(ServerId);
     let id = id.ok_or_else(|| invalid(&shown, expected))?;
     let password = Secret::new(next());
     Ok((id, Member::new(target, password)))
@@ -299,7 +303,10 @@ mod tests {
         assert_eq!(hub.nodes.len(), 3);
         let first = Member::new(at("10.0.1.1", 9221), Secret::new("se:cret"));
         let second = Member::new(at("10.0.1.2", 9221), None);
-        assert_eq!(hub.members, BTreeMap::from([(1, first), (2, second)]));
+        assert_eq!(
+            hub.members,
+            BTreeMap::from([(ServerId(1), first), (ServerId(2), second)])
+        );
         assert_eq!(
             (hub.rolling.bytes_max, hub.rolling.age_max),
             (Some(4096), None)

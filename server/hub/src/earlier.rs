@@ -8,6 +8,7 @@ use crate::registry::{Leaving, Registry};
 use crate::relay::plan::{Round, promote};
 use crate::relay::send;
 use std::collections::BTreeMap;
+use tandem_proto::ServerId;
 use tandem_proto::status::InstanceStatus;
 
 impl Registry {
@@ -18,7 +19,7 @@ impl Registry {
             return;
         }
         self.has_removals = true;
-        let is_gone = |id: &u32| !self.members.contains_key(id);
+        let is_gone = |id: &ServerId| !self.members.contains_key(id);
         for (id, member) in previous.with_leaving().filter(|(id, _)| is_gone(id)) {
             let is_forced = previous.leaving.get(&id).is_some_and(|one| one.is_forced);
             let member = member.clone();
@@ -38,7 +39,7 @@ pub(crate) fn is_mixed(node: &Node) -> bool {
 pub(crate) async fn promote_without_relay(
     node: &Node,
     mut registry: Registry,
-    id: u32,
+    id: ServerId,
     found: InstanceStatus,
 ) {
     let Some(member) = registry.members.get_mut(&id) else {

@@ -7,6 +7,7 @@ use crate::topology::status_within;
 use futures::future::{join, join_all};
 use std::fmt::Write as _;
 use std::sync::atomic::{AtomicU64, Ordering};
+use tandem_proto::ServerId;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 /// Renders all sections.
@@ -80,7 +81,7 @@ async fn members(node: &Node, registry: &Registry, relay: Option<Member>, out: &
         ));
     }
     let Some(relay) = relay else { return };
-    let is_known = |id: &&u32| {
+    let is_known = |id: &&ServerId| {
         **id == relay.server_id
             || registry.removed.contains(id)
             || registry.with_leaving().any(|(known, _)| known == **id)
@@ -94,7 +95,7 @@ async fn members(node: &Node, registry: &Registry, relay: Option<Member>, out: &
 }
 
 /// Returns the reason if the status of a member shows that it needs manual action.
-fn problem(id: u32, member: &Member, found: &InstanceStatus) -> Option<String> {
+fn problem(id: ServerId, member: &Member, found: &InstanceStatus) -> Option<String> {
     if found.server_id != id || !is_writer(found) {
         return member.promotes.is_none().then(|| {
             format!(
@@ -124,7 +125,7 @@ impl Lines {
 }
 
 /// Describes the links between the relay and a member, in both directions.
-fn links(relay: &InstanceStatus, id: u32, problem: Option<String>) -> String {
+fn links(relay: &InstanceStatus, id: ServerId, problem: Option<String>) -> String {
     let mut dialled = relay.links.iter();
     let received = dialled.find(|link| link.kind == LinkKind::Peer && link.server_id == id);
     let mut receivers = relay.receivers.iter();

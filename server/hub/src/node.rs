@@ -19,7 +19,7 @@ use tandem_node::base::random::random_u64;
 use tandem_node::instance::Instance;
 use tandem_node::instance::caller::Caller;
 use tandem_node::notify::Frontend;
-use tandem_proto::{Address, Refusal};
+use tandem_proto::{Address, Epoch, Refusal};
 use tokio::time::sleep;
 
 /// Name of the file that stores the registry.
@@ -57,7 +57,7 @@ pub(crate) struct NodeStatus {
     /// Number of records that its server holds.
     pub(crate) records: u64,
     /// The epoch under which it relays, if it does.
-    pub(crate) relays: Option<u64>,
+    pub(crate) relays: Option<Epoch>,
     /// Whether it belongs to a hub.
     pub(crate) belongs: bool,
     /// The agreed registry, if it is newer than the caller's.
@@ -115,7 +115,7 @@ pub(crate) struct Node {
     pub(crate) storage: Storage,
     /// The other nodes that answer, with the time of their last answer.
     pub(crate) seen: Mutex<BTreeMap<u64, (Instant, NodeStatus)>>,
-    relays: Mutex<Option<u64>>,
+    relays: Mutex<Option<Epoch>>,
     /// Time at which a node of an existing hub last probed this address.
     pub(crate) expected_at: Mutex<Option<Instant>>,
 }
@@ -170,11 +170,11 @@ impl Node {
     }
 
     /// Returns the epoch under which this node relays, if it does.
-    pub(crate) fn relays(&self) -> Option<u64> {
+    pub(crate) fn relays(&self) -> Option<Epoch> {
         *self.relays.lock()
     }
 
-    pub(crate) fn set_relays(&self, epoch: Option<u64>) {
+    pub(crate) fn set_relays(&self, epoch: Option<Epoch>) {
         *self.relays.lock() = epoch;
     }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use tandem_config::Secret;
-use tandem_proto::{Address, Refusal};
+use tandem_proto::{Address, Refusal, ServerId};
 
 /// Number of replaced masters that are remembered for a member, besides the last one.
 const EARLIER_MAX: usize = 8;
@@ -54,7 +54,7 @@ pub struct Member {
     pub earlier: Vec<Address>,
     /// The server id that the instance at `target` has as a replica, until it is promoted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub promotes: Option<u32>,
+    pub promotes: Option<ServerId>,
 }
 
 impl Member {
@@ -109,21 +109,21 @@ pub struct Leaving {
 pub enum Change {
     /// Adds a member, or changes the password of the member at the same address.
     Add {
-        id: u32,
+        id: ServerId,
         /// The member whose replica it is.
-        source: Option<u32>,
+        source: Option<ServerId>,
         member: Member,
     },
     /// Replaces the master of a member, and cancels its removal.
-    Transfer { id: u32, target: Address },
+    Transfer { id: ServerId, target: Address },
     /// The instance at this address has become the master of a member.
-    Promoted { id: u32, target: Address },
+    Promoted { id: ServerId, target: Address },
     /// Starts the removal of a member.
-    Remove { id: u32 },
+    Remove { id: ServerId },
     /// Removes a server id without waiting for its last writes. It need not be a member.
-    Discard { id: u32 },
+    Discard { id: ServerId },
     /// The relay no longer exchanges writes with a member that was leaving.
-    Left { id: u32 },
+    Left { id: ServerId },
     /// Adds a node, replacing any node at the same address.
     AddNode { id: u64, node: HubNode },
     /// Removes a node.
@@ -142,14 +142,14 @@ pub struct Registry {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub former_nodes: Nodes,
     /// The members by server id.
-    pub members: BTreeMap<u32, Member>,
+    pub members: BTreeMap<ServerId, Member>,
     /// The members that are being removed.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub leaving: BTreeMap<u32, Leaving>,
+    pub leaving: BTreeMap<ServerId, Leaving>,
     /// Server ids that were removed. Only these are taken off the lists of the instances: an id that is merely
     /// unknown may belong to a member that a rebuilt hub has not been given yet.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
-    pub removed: BTreeSet<u32>,
+    pub removed: BTreeSet<ServerId>,
     /// Whether `leaving` and `removed` are complete. A node of an earlier release drops all three fields.
     #[serde(default)]
     pub has_removals: bool,
@@ -183,22 +183,22 @@ impl Registry {
     }
 
     /// Returns the members, including those that are being removed.
-    pub fn with_leaving(&self) -> impl Iterator<Item = (u32, &Member)> {
+    pub fn with_leaving(&self) -> impl Iterator<Item = (ServerId, &Member)> {
         let members = self.members.iter().map(|(id, member)| (*id, member));
         members.chain(self.leaving.iter().map(|(id, one)| (*id, &one.member)))
     }
 
     /// Returns the member if its master can be replaced. That includes a leaving member, unless its writes were
     /// abandoned.
-    pub(crate) fn transferable(&self, id: u32) -> Option<&Member> {
+    pub(crate) fn transferable(&self, id: ServerId) -> Option<&Member> {
         let leaving = self.leaving.get(&id).filter(|one| !one.is_forced);
         self.members.get(&id).or(leaving.map(|one| &one.member))
     }
 
     /// Checks a change without making it.
     pub(crate) fn check(&self, change: &Change) -> Outcome {
-        let is_member = |id: &u32| self.members.contains_key(id);
-        let has_left = |id: &u32| self.leaving.contains_key(id) || self.removed.contains(id);
+        let is_member = |id: &ServerId| self.members.contains_key(id);
+        let has_left = |id: &ServerId| self.leaving.contains_key(id) || self.removed.contains(id);
         match change {
             Change::Add {
                 source: Some(source),
@@ -250,7 +250,7 @@ impl Registry {
     }
 
     /// Refuses an address that belongs to another member than `id`.
-    fn check_unused(&self, id: u32, target: &Address) -> Outcome {
+    fn check_unused(&self, id: ServerId, target: &Address) -> Outcome {
         let mut members = self.with_leaving();
         match members.find(|(other, member)| *other != id && member.target == *target) {
             Some((other, _)) => Err(Refusal::err(format!(
@@ -311,7 +311,7 @@ impl Registry {
         Ok(())
     }
 
-    fn begin_removal(&mut self, id: u32) {
+    fn begin_removal(&mut self, id: ServerId) {
         if let Some(member) = self.members.remove(&id) {
             let is_forced = false;
             self.leaving.insert(id, Leaving { member, is_forced });
@@ -337,19 +337,19 @@ mod tests {
     #[test]
     fn changes_have_the_replies_of_pika_hub() {
         let mut registry = Registry {
-            members: BTreeMap::from([(1, member(1))]),
+            members: BTreeMap::from([(ServerId(1), member(1))]),
             ..Registry::default()
         };
-        let add = |id, source, port| Change::Add {
-            id,
-            source,
+        let add = |id, source: Option<u32>, port| Change::Add {
+            id: ServerId(id),
+            source: source.map(ServerId),
             member: member(port),
         };
         let transfer = |id| Change::Transfer {
-            id,
+            id: ServerId(id),
             target: target(9),
         };
-        let remove = |id| Change::Remove { id };
+        let remove = |id| Change::Remove { id: ServerId(id) };
         let cases = [
             (
                 add(2, Some(9), 2),
@@ -375,7 +375,7 @@ mod tests {
                 "ERR server_id 2 is still being removed; wait until INFO no longer lists it, or give up its last \
                  writes with `REMOVE 2 FORCE`",
             ),
-            (Change::Left { id: 2 }, ""),
+            (Change::Left { id: ServerId(2) }, ""),
         ];
         for (change, wanted) in cases {
             let refusal = registry.apply(&change).err();
@@ -384,41 +384,46 @@ mod tests {
         }
         let transferred = Member {
             former: Some(target(1)),
-            promotes: Some(1),
+            promotes: Some(ServerId(1)),
             ..member(9)
         };
-        assert_eq!(registry.members, BTreeMap::from([(1, transferred)]));
-        assert_eq!(registry.removed, BTreeSet::from([2]));
+        assert_eq!(
+            registry.members,
+            BTreeMap::from([(ServerId(1), transferred)])
+        );
+        assert_eq!(registry.removed, BTreeSet::from([ServerId(2)]));
     }
 
     #[test]
     fn replaced_masters_are_remembered_after_transfers_and_a_new_password() {
         let mut registry = Registry::default();
         let add = |port| Change::Add {
-            id: 1,
+            id: ServerId(1),
             source: None,
             member: member(port),
         };
         let transfer = |port| Change::Transfer {
-            id: 1,
+            id: ServerId(1),
             target: target(port),
         };
         for change in [add(1), transfer(2), transfer(3), transfer(1), add(1)] {
             registry.apply(&change).unwrap();
         }
-        let replaced: Vec<_> = registry.members[&1].replaced().cloned().collect();
+        let replaced: Vec<_> = registry.members[&ServerId(1)].replaced().cloned().collect();
         assert_eq!(replaced, [target(2), target(3)]);
     }
 
     #[test]
     fn a_removal_by_an_earlier_release_is_recorded_and_a_forgotten_member_is_not() {
         let earlier = Registry {
-            members: BTreeMap::from([(1, member(1))]),
-            removed: BTreeSet::from([2]),
+            members: BTreeMap::from([(ServerId(1), member(1))]),
+            removed: BTreeSet::from([ServerId(2)]),
             ..Registry::default()
         };
-        for (has_removals, leaving, removed) in [(false, vec![1], vec![2]), (true, vec![], vec![])]
-        {
+        for (has_removals, leaving, removed) in [
+            (false, vec![ServerId(1)], vec![ServerId(2)]),
+            (true, vec![], vec![]),
+        ] {
             let mut next = Registry {
                 has_removals,
                 ..Registry::default()

@@ -20,8 +20,8 @@ use std::time::{Duration, Instant};
 use tandem_config::{OnLostPlace, Secret};
 use tandem_node::instance::caller::Caller;
 use tandem_node::instance::identity::StoredRole;
-use tandem_proto::Address;
 use tandem_proto::admin::Peer;
+use tandem_proto::{Address, Epoch, ServerId};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
@@ -44,7 +44,7 @@ struct Relay {
     /// The peers that were last sent to the local server.
     sent_peers: Option<Vec<Peer>>,
     /// The last error for each instance, subcommand and removed server id.
-    refusals: BTreeMap<(Address, &'static str, Option<u32>), String>,
+    refusals: BTreeMap<(Address, &'static str, Option<ServerId>), String>,
     /// Time of the last `TANDEM RESYNC` to each member.
     resyncs: BTreeMap<Address, Instant>,
 }
@@ -57,7 +57,7 @@ pub struct Candidate {
     /// Number of records that its server holds.
     pub records: u64,
     /// The epoch under which it relays, if it does.
-    pub relays: Option<u64>,
+    pub relays: Option<Epoch>,
 }
 
 /// Returns `None` for a node that cannot relay.

@@ -9,7 +9,7 @@ use crate::relay::plan::is_writer;
 use std::time::{Duration, Instant};
 use tandem_node::instance::caller::Caller;
 use tandem_proto::status::{InstanceStatus, Role};
-use tandem_proto::{Address, Refusal};
+use tandem_proto::{Address, Refusal, ServerId};
 use tokio::time::sleep;
 
 /// Maximum number of records that a replica may lack when `COPY` makes it a member.
@@ -48,7 +48,7 @@ async fn own_status(node: &Node) -> Result<InstanceStatus, Refusal> {
 }
 
 /// Runs `ADD` for a member.
-pub(crate) async fn add(node: &Node, id: u32, member: Member) -> Outcome {
+pub(crate) async fn add(node: &Node, id: ServerId, member: Member) -> Outcome {
     let registry = node.latest().await?.registry;
     let (target, found) = (&member.target, fetch_status(node, &member).await?);
     if found.server_id != id {
@@ -103,7 +103,7 @@ fn check_eligible(target: &Address, found: &InstanceStatus) -> Outcome {
 }
 
 /// Whether the master of a member answers within [`OFFLINE_AFTER`]. Rejecting the password counts as an answer.
-async fn is_online(node: &Node, id: u32, member: &Member) -> bool {
+async fn is_online(node: &Node, id: ServerId, member: &Member) -> bool {
     let deadline = Instant::now() + OFFLINE_AFTER;
     while Instant::now() < deadline {
         let mut caller = Caller::new(member.target.clone(), member.password.clone());
@@ -119,7 +119,7 @@ async fn is_online(node: &Node, id: u32, member: &Member) -> bool {
 }
 
 /// Runs `TRANSFER`: makes a replica the master of its member, and promotes it if necessary.
-pub(crate) async fn transfer(node: &Node, id: u32, target: Address) -> Outcome {
+pub(crate) async fn transfer(node: &Node, id: ServerId, target: Address) -> Outcome {
     let registry = node.latest().await?.registry;
     let current = registry.transferable(id);
     let current = current.ok_or_else(|| not_found("server_id", id))?;
@@ -155,7 +155,7 @@ pub(crate) async fn transfer(node: &Node, id: u32, target: Address) -> Outcome {
 }
 
 /// Runs `COPY`: makes a replica of a member a separate member.
-pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> Outcome {
+pub(crate) async fn copy(node: &Node, source: ServerId, id: ServerId, member: Member) -> Outcome {
     let change = Change::Add {
         id,
         source: Some(source),
@@ -163,7 +163,7 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
     };
     let registry = node.latest().await?.registry;
     // For the master of another member, "no replica" below is the more helpful reply.
-    let is_other = |(other, one): (u32, &Member)| other != id && one.target == member.target;
+    let is_other = |(other, one): (ServerId, &Member)| other != id && one.target == member.target;
     if !registry.with_leaving().any(is_other) {
         registry.check(&change)?;
     }
@@ -187,7 +187,7 @@ pub(crate) async fn copy(node: &Node, source: u32, id: u32, member: Member) -> O
 }
 
 /// Waits until the instance at `target` is the master of a member.
-async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
+async fn await_master(node: &Node, id: ServerId, target: &Address) -> Outcome {
     let deadline = Instant::now() + PROMOTION_TIMEOUT;
     loop {
         let is_late = Instant::now() >= deadline;
@@ -220,7 +220,7 @@ async fn await_master(node: &Node, id: u32, target: &Address) -> Outcome {
 }
 
 /// Runs `REMOVE` for a member. If the member does not answer, its removal stays pending, and `INFO` shows it.
-pub(crate) async fn remove(node: &Node, id: u32, is_forced: bool) -> Outcome {
+pub(crate) async fn remove(node: &Node, id: ServerId, is_forced: bool) -> Outcome {
     let registry = node.latest().await?.registry;
     if !registry.with_leaving().any(|(known, _)| known == id) {
         let meta = node.instance.meta();

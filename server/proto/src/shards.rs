@@ -14,6 +14,7 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts, is_host};
+use crate::ids::InstanceId;
 use crate::status::transfer::TransferStatus;
 
 /// Number of hash slots, as in Redis Cluster.
@@ -216,7 +217,7 @@ pub struct Node {
     /// Its name, which outlasts its volume.
     pub name: String,
     /// Id of its data directory.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Its addresses.
     pub contacts: Contacts,
     /// Whether clients should use it.

@@ -12,6 +12,7 @@ pub mod transfer;
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts};
+use crate::ids::{Epoch, InstanceId, ServerId};
 use quorum::{Ballot, LeaderStatus, Term};
 use transfer::TransferStatus;
 
@@ -34,13 +35,13 @@ pub struct InstanceStatus {
     /// Version of this layout; 1.
     pub format: u32,
     /// Random id of this data directory, 16 hex digits; survives restarts.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Random id of the data set, 40 hex digits; equal on all instances that replicate with each other.
     pub cluster_id: String,
     /// Server id of the group; 0 until one is assigned.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Highest epoch of the group this instance has seen or claimed.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Incarnation of the origin under which it writes, 16 hex digits; absent on a replica.
     pub incarnation: Option<String>,
     /// Its current role.
@@ -77,7 +78,7 @@ pub struct InstanceStatus {
     #[serde(default)]
     pub reservations: Vec<ReservationStatus>,
     /// Server ids of the members, from `TANDEM MEMBERS` or the configuration.
-    pub members: Vec<u32>,
+    pub members: Vec<ServerId>,
     /// Milliseconds since the last completed fsync of any log. Reveals a hung disk.
     pub last_sync_age_ms: u64,
     /// Whether a failed fsync poisoned a database (writes are refused until restart).
@@ -98,7 +99,7 @@ pub struct InstanceStatus {
     /// Ids of the other known instances of its group. While one of them is away, no metadata is collected that its
     /// records might need.
     #[serde(default)]
-    pub siblings: Vec<String>,
+    pub siblings: Vec<InstanceId>,
     /// Whether it belongs to a hub. The primary of a hub refuses the writes of clients even though `writable` is true.
     #[serde(default)]
     pub hub: bool,
@@ -214,14 +215,14 @@ pub struct Route {
     #[serde(rename = "term")]
     pub revision: u64,
     /// Instance id of the holder.
-    pub holder: String,
+    pub holder: InstanceId,
     /// Host and `rw-port` of the holder; unknown after a restart.
     pub address: Option<Address>,
 }
 
 impl Route {
     /// Returns the sort key of the route. The holder breaks the tie if two operators have chosen the same revision.
-    pub fn rank(&self) -> (u64, &str) {
+    pub fn rank(&self) -> (u64, &InstanceId) {
         (self.revision, &self.holder)
     }
 }
@@ -288,9 +289,9 @@ pub struct DatabaseStatus {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VvRow {
     /// Server id of the origin.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Epoch of the origin.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Incarnation of the origin, 16 hex digits; with a prefix in a summary.
     pub incarnation: String,
     /// Highest sequence held.
@@ -393,9 +394,9 @@ pub struct LinkStatus {
     /// Client port of the source (the link port is this + 2000).
     pub port: u16,
     /// Server id that the source reported. Before the first contact, the expected id, or 0 if there is none.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Instance id that the source reported; empty before the first contact.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// State of the link.
     pub state: LinkState,
     /// Last refusal or failure, empty when none.
@@ -429,9 +430,9 @@ pub struct ReceiverStatus {
     /// Client port it announced.
     pub port: u16,
     /// Its server id.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Its instance id.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// State of the link.
     pub state: LinkState,
     /// Bytes of log between the head and the position that it has applied.

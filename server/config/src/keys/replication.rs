@@ -5,13 +5,14 @@ use super::words::BOOT_ROLE_WORDS;
 use super::{Key, Read, key, read, show};
 use crate::SERVER_ID_MAX;
 use crate::value::{self, GIB, MIB, SECONDS_MAX};
+use tandem_proto::ServerId;
 
 pub(super) static KEYS: &[Key] = &[
     key!(
         "server-id",
         AtRunTime,
         One,
-        |c, v| c.server_id = value::number(v, 0..=SERVER_ID_MAX)?,
+        |c, v| c.server_id = ServerId(value::number(v, 0..=SERVER_ID_MAX)?),
         |c| c.server_id.to_string()
     ),
     key!(
@@ -53,7 +54,7 @@ pub(super) static KEYS: &[Key] = &[
         "double-master-server-id",
         AtRunTime,
         One,
-        |c, v| c.double_master_server_id = value::number(v, 0..=SERVER_ID_MAX)?,
+        |c, v| c.double_master_server_id = ServerId(value::number(v, 0..=SERVER_ID_MAX)?),
         |c| c.double_master_server_id.to_string()
     ),
     key!(

@@ -19,7 +19,7 @@ use stateright::{Checker, HasDiscoveries, Model, Property};
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use tandem_proto::Address;
+use tandem_proto::{Address, ServerId};
 
 const KEEPS_CHANGES: &str = "a chosen version contains all changes that were chosen before";
 const READS_LATEST: &str = "no majority confirms an outdated version";
@@ -144,7 +144,7 @@ impl Hub {
     fn change(&self, running: (usize, Option<&Change>), registry: &mut Registry) -> Outcome {
         let (number, change) = running;
         let mark = Member::new(Address::default(), None);
-        registry.members.insert(number as u32, mark);
+        registry.members.insert(ServerId(number as u32), mark);
         if self.lacks(Rule::JointUntilChosen) {
             registry.former_nodes.clear();
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tandem_lock::Mutex;
-use tandem_proto::Address;
+use tandem_proto::{Address, ServerId};
 
 struct World {
     acceptors: BTreeMap<u64, Mutex<Voter>>,
@@ -79,7 +79,7 @@ async fn administer(
     own: u64,
     first: Version,
     shared: Arc<Mutex<Version>>,
-) -> Vec<u32> {
+) -> Vec<ServerId> {
     let mut known = first;
     let mut acknowledged = Vec::new();
     let mut above = 0;
@@ -91,7 +91,7 @@ async fn administer(
                 known = latest;
             }
         }
-        let id = own as u32 * 100 + number;
+        let id = ServerId(own as u32 * 100 + number);
         let other = 1 + world.below(5);
         let change = match world.below(4) {
             0 => Change::AddNode {
@@ -104,7 +104,7 @@ async fn administer(
             _ => Change::Add {
                 id,
                 source: None,
-                member: Member::new(node(id.into()).address, None),
+                member: Member::new(node(id.0.into()).address, None),
             },
         };
         let proposed = propose(&*world, world.begin(own, &known, above), |registry| {
@@ -233,7 +233,7 @@ fn the_file_of_the_previous_release_is_read() {
     };
     let registry = Registry {
         nodes: BTreeMap::from([(7, node(7))]),
-        members: BTreeMap::from([(1, member)]),
+        members: BTreeMap::from([(ServerId(1), member)]),
         ..Registry::default()
     };
     assert_eq!(voter.chosen.unwrap().registry, registry);

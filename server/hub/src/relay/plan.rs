@@ -21,9 +21,9 @@ pub use round::{Command, Order, Round};
 use crate::registry::Member;
 use round::{peer_links, source};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, Peer};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
+use tandem_proto::{Address, Epoch, ServerId};
 
 /// Plans the next commands. Those for the same instance must be sent in this order.
 pub fn plan(round: &Round) -> Vec<Order> {
@@ -52,13 +52,13 @@ fn promotion(round: &Round, own: &InstanceStatus) -> Option<Order> {
     };
     let claims = round.answering().map(|(_, status)| status.epoch);
     let origins = round.origins(own.server_id).map(|origin| origin.epoch);
-    let highest = origins.chain(claims).max().unwrap_or(0);
+    let highest = origins.chain(claims).max().unwrap_or(Epoch::NONE);
     let is_contested = others().any(|(_, other)| is_writer(other) && other.epoch >= own.epoch);
     if is_writer(own) && own.epoch >= highest && !is_contested {
         return None;
     }
     let promote = AdminCommand::Promote {
-        epoch: highest + 1,
+        epoch: highest.next(),
         from: others().map(|(target, _)| target.clone()).collect(),
         timeout: None,
     };
@@ -109,7 +109,7 @@ fn siblings(round: &Round) -> Vec<Order> {
 /// and the instance has its last writes; otherwise it would collect metadata that it needs to merge them.
 fn member_lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     let known = round.members.keys().copied().chain([own.server_id]);
-    let mut listed: BTreeSet<u32> = known.chain(round.listed()).collect();
+    let mut listed: BTreeSet<ServerId> = known.chain(round.listed()).collect();
     if round.is_confirmed {
         listed.retain(|id| !round.removed.contains(id));
     }
@@ -119,11 +119,11 @@ fn member_lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     });
     let mut orders = Vec::new();
     for (target, status) in round.answering().chain(members) {
-        let current: BTreeSet<u32> = status.members.iter().copied().collect();
-        let is_awaited = |id: &&u32| own.missing_at(status, **id) > 0;
+        let current: BTreeSet<ServerId> = status.members.iter().copied().collect();
+        let is_awaited = |id: &&ServerId| own.missing_at(status, **id) > 0;
         let awaited = current.difference(&listed).filter(is_awaited);
-        let listed: BTreeSet<u32> = awaited.chain(&listed).copied().collect();
-        let gone: Vec<u32> = current.difference(&listed).copied().collect();
+        let listed: BTreeSet<ServerId> = awaited.chain(&listed).copied().collect();
+        let gone: Vec<ServerId> = current.difference(&listed).copied().collect();
         orders.extend(gone.iter().map(|id| remove(round, target, *id, true)));
         if gone.is_empty() && current != listed {
             let ids = listed.iter().copied().collect();
@@ -133,7 +133,7 @@ fn member_lists(round: &Round, own: &InstanceStatus) -> Vec<Order> {
     orders
 }
 
-fn remove(round: &Round, to: &Address, server_id: u32, is_forced: bool) -> Order {
+fn remove(round: &Round, to: &Address, server_id: ServerId, is_forced: bool) -> Order {
     let is_forced = is_forced && *to == round.own;
     round.order(
         to,
@@ -171,7 +171,7 @@ fn resyncs(round: &Round) -> Vec<Order> {
 
 /// Whether a member may exchange writes: all instances list it and belong to one data set. The hub first agrees on the
 /// cluster id with one member, and the other members adopt it.
-fn may_exchange(round: &Round, own: &InstanceStatus, id: u32) -> bool {
+fn may_exchange(round: &Round, own: &InstanceStatus, id: ServerId) -> bool {
     let mut members = round.present();
     let is_agreed = members.any(|(_, _, status)| status.cluster_id == own.cluster_id);
     let is_first = round
@@ -183,7 +183,7 @@ fn may_exchange(round: &Round, own: &InstanceStatus, id: u32) -> bool {
 
 /// Links the relay with each member.
 fn peers(round: &Round, own: &InstanceStatus) -> Vec<Order> {
-    let linked: BTreeMap<Address, u32> = peer_links(own)
+    let linked: BTreeMap<Address, ServerId> = peer_links(own)
         .map(|link| (source(link), link.server_id))
         .collect();
     let mut wanted = BTreeMap::new();

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::address::Address;
+use crate::ids::{Epoch, InstanceId, ServerId};
 use crate::secret::Secret;
 use crate::shards::{Assignment, Directory, Move};
 use crate::status::Route;
@@ -24,27 +25,33 @@ pub enum AdminCommand {
     /// `PROMOTE epoch [FROM host:port]... [TIMEOUT ms]`: collects the records of the instances in `from`, for at most
     /// `timeout` (by default one second), and then becomes the primary.
     Promote {
-        epoch: u64,
+        epoch: Epoch,
         from: Vec<Address>,
         timeout: Option<Duration>,
     },
     /// `DEMOTE epoch`: stops accepting writes, raises the epoch to at least `epoch`, and waits for a role.
-    Demote { epoch: u64 },
+    Demote { epoch: Epoch },
     /// `FOLLOW epoch host port`: becomes a replica of `primary`.
-    Follow { epoch: u64, primary: Address },
+    Follow { epoch: Epoch, primary: Address },
     /// `PEER host port server-id`: sets a single peer. Unlike `PEERS`, it is understood by every release.
-    Peer { address: Address, server_id: u32 },
+    Peer {
+        address: Address,
+        server_id: ServerId,
+    },
     /// `PEERS [host port server-id [AUTH password]]...`: replaces all peers. `PEER NONE` is the empty list.
     Peers(Vec<Peer>),
     /// `MEMBERS [server-id]...`: sets the groups that share the data set.
-    Members(Vec<u32>),
+    Members(Vec<ServerId>),
     /// `REMOVE server-id [FORCE]`: fetches the last writes of a group and removes it from the data set. `FORCE`
     /// abandons those writes.
-    Remove { server_id: u32, is_forced: bool },
+    Remove {
+        server_id: ServerId,
+        is_forced: bool,
+    },
     /// `RESYNC [server-id]`: starts a full resync on the links that need one, or on the link with one peer.
-    Resync { server_id: Option<u32> },
+    Resync { server_id: Option<ServerId> },
     /// `INSTANCES [instance-id]...`: sets the instances of the group. All others count as removed.
-    Instances(Vec<String>),
+    Instances(Vec<InstanceId>),
     /// `DISCONNECT`: closes the connections of the clients that have written, each between two commands.
     Disconnect,
     /// `RW ...`: moves the `rw-port` between masters.
@@ -126,7 +133,7 @@ pub struct Peer {
     /// Address of the master.
     pub target: Address,
     /// Server id of its group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Its password, if it differs from `masterauth`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub password: Option<Secret>,
@@ -154,7 +161,7 @@ pub enum QuorumCommand {
     /// records for at most `timeout`, and becomes the primary. `first` is a running primary, which is sealed before the
     /// others so that its last writes commit.
     Lead {
-        epoch: u64,
+        epoch: Epoch,
         voters: Voters,
         timeout: Duration,
         first: Option<Address>,
@@ -164,11 +171,11 @@ pub enum QuorumCommand {
     /// [ballot](crate::status::quorum::Ballot) for the candidate with these ids.
     Seal {
         term: Term,
-        candidate: String,
-        server_id: u32,
+        candidate: InstanceId,
+        server_id: ServerId,
     },
     /// `VOTERS epoch voters`: changes the voters of the primary of this epoch.
-    Voters { epoch: u64, voters: Voters },
+    Voters { epoch: Epoch, voters: Voters },
 }
 
 /// A subcommand of `TANDEM IMPORT`.

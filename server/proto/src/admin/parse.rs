@@ -8,6 +8,7 @@ use super::command::{
     Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use crate::address::{Address, is_host};
+use crate::ids::{Epoch, InstanceId, ServerId};
 use crate::number::parse_i64;
 use crate::refusal::Refusal;
 use crate::secret::Secret;
@@ -19,7 +20,7 @@ use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
 #[derive(Debug, Clone, Copy)]
 pub struct Context {
     /// Server id of its group, which no peer may have.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Number of its databases.
     pub database_count: u32,
 }
@@ -81,7 +82,7 @@ pub enum ParseError {
     #[error("ERR `{}` is not a server id; give a number from 1 to {SERVER_ID_MAX}", .0.escape_default())]
     InvalidServerId(String),
     #[error("ERR server id {0} is this group's own; name the other groups only")]
-    LocalServerId(u32),
+    LocalServerId(ServerId),
     #[error("ERR a database has {DIGEST_SLICES} slices")]
     NoSuchSlice,
     #[error("ERR database {0} does not exist")]
@@ -104,14 +105,15 @@ impl AdminCommand {
         let name = name.to_ascii_lowercase();
         Ok(match (name.as_slice(), args) {
             (b"status", _) => status(args).ok_or(ParseError::StatusUsage)?,
-            (b"promote", [epoch, options @ ..]) => {
-                promote(integer(epoch).ok_or(ParseError::InvalidEpoch)?, options)
-            }
+            (b"promote", [epoch, options @ ..]) => promote(
+                integer(epoch).map(Epoch).ok_or(ParseError::InvalidEpoch)?,
+                options,
+            ),
             (b"demote", [epoch]) => Self::Demote {
-                epoch: integer(epoch).unwrap_or(0),
+                epoch: integer(epoch).map_or(Epoch::NONE, Epoch),
             },
             (b"follow", [epoch, host, port]) => Self::Follow {
-                epoch: integer(epoch).ok_or(ParseError::FollowUsage)?,
+                epoch: integer(epoch).map(Epoch).ok_or(ParseError::FollowUsage)?,
                 primary: address(host, port).map_err(|_| ParseError::FollowUsage)?,
             },
             (b"peer", [none]) if is(none, "none") => Self::Peers(Vec::new()),
@@ -120,7 +122,11 @@ impl AdminCommand {
                 address: address(host, port)?,
             },
             (b"peers", _) => Self::Peers(peers(args, context)?),
-            (b"members", ids) => Self::Members(ids.iter().filter_map(|id| integer(id)).collect()),
+            (b"members", ids) => Self::Members(
+                ids.iter()
+                    .filter_map(|id| integer(id).map(ServerId))
+                    .collect(),
+            ),
             (b"remove", [id, options @ ..]) => Self::Remove {
                 is_forced: match options {
                     [] => false,
@@ -132,7 +138,7 @@ impl AdminCommand {
             (b"resync", [] | [_]) => Self::Resync {
                 server_id: args.first().map(|id| server_id(id)).transpose()?,
             },
-            (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id)).collect()),
+            (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
             (b"disconnect", []) => Self::Disconnect,
             (b"handover", words) => hand_over(words)?,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
@@ -162,7 +168,7 @@ fn status(args: &[&[u8]]) -> Option<AdminCommand> {
     }
 }
 
-fn promote(epoch: u64, options: &[&[u8]]) -> AdminCommand {
+fn promote(epoch: Epoch, options: &[&[u8]]) -> AdminCommand {
     let (mut from, mut timeout) = (Vec::new(), None);
     for [option, value] in options.as_chunks().0 {
         if is(option, "from")
@@ -209,7 +215,7 @@ fn rw(args: &[&[u8]]) -> Option<RwCommand> {
         [verb, revision, holder, host, port] => {
             let route = Route {
                 revision: from_str(revision)?,
-                holder: from_str(holder)?,
+                holder: str::from_utf8(holder).ok()?.into(),
                 address: Some(Address {
                     host: Some(text(host)).filter(|host| is_host(host))?,
                     port: from_str(port)?,
@@ -237,7 +243,7 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
             };
             let from = from.iter().map(|address| joined_address(address));
             QuorumCommand::Lead {
-                epoch: integer(epoch)?,
+                epoch: integer(epoch).map(Epoch)?,
                 voters: voters(version, sets)?,
                 timeout: Duration::from_millis(integer::<u32>(timeout)?.into()),
                 first,
@@ -246,14 +252,14 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
         }
         (b"seal", [epoch, round, candidate, server_id]) => QuorumCommand::Seal {
             term: Term {
-                epoch: integer(epoch)?,
+                epoch: integer(epoch).map(Epoch)?,
                 round: integer(round)?,
             },
-            candidate: from_str(candidate)?,
-            server_id: integer(server_id)?,
+            candidate: str::from_utf8(candidate).ok()?.into(),
+            server_id: integer(server_id).map(ServerId)?,
         },
         (b"voters", [epoch, version, sets]) => QuorumCommand::Voters {
-            epoch: integer(epoch)?,
+            epoch: integer(epoch).map(Epoch)?,
             voters: voters(version, sets)?,
         },
         _ => return None,
@@ -261,7 +267,7 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
 }
 
 fn voters(version: &[u8], sets: &[u8]) -> Option<Voters> {
-    let seats = |set: &str| set.split(',').map(str::to_owned).collect();
+    let seats = |set: &str| set.split(',').map(InstanceId::from).collect();
     let mut sets = str::from_utf8(sets).ok()?.split('/').map(seats);
     Some(Voters {
         version: integer(version)?,
@@ -449,12 +455,13 @@ fn address(host: &[u8], port: &[u8]) -> Result<Address, ParseError> {
     })
 }
 
-fn server_id(arg: &[u8]) -> Result<u32, ParseError> {
+fn server_id(arg: &[u8]) -> Result<ServerId, ParseError> {
     let id = integer(arg).filter(|id| (1..=SERVER_ID_MAX).contains(id));
-    id.ok_or_else(|| ParseError::InvalidServerId(text(arg)))
+    id.map(ServerId)
+        .ok_or_else(|| ParseError::InvalidServerId(text(arg)))
 }
 
-fn peer_id(arg: &[u8], context: Context) -> Result<u32, ParseError> {
+fn peer_id(arg: &[u8], context: Context) -> Result<ServerId, ParseError> {
     match server_id(arg)? {
         id if id == context.server_id => Err(ParseError::LocalServerId(id)),
         id => Ok(id),

@@ -6,12 +6,13 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::*;
+use crate::ids::{Epoch, ServerId};
 use crate::status::Route;
 use crate::status::quorum::{Term, Voters};
 use crate::{Address, Secret};
 
 const CONTEXT: Context = Context {
-    server_id: 9,
+    server_id: ServerId(9),
     database_count: 16,
 };
 
@@ -40,7 +41,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Remove,
         Resync, Rw, Status,
     };
-    let peer = |host, server_id, password| Peer { target: at(host, 1), server_id, password: Secret::new(password) };
+    let peer = |host, id, password| Peer { target: at(host, 1), server_id: ServerId(id), password: Secret::new(password) };
     let route = || Route { revision: 4, holder: "00ff".into(), address: Some(at("a", 6380)) };
     let url = Secret::new("redis://r").unwrap();
     let import = |replaces, is_encrypted, credentials: &[&str]| {
@@ -48,12 +49,12 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Import(ImportCommand::Start { source: at("r", 1), replaces, is_encrypted, credentials })
     };
     let (from, timeout) = (vec![at("a", 1), at("::1", 2)], Some(Duration::from_millis(250)));
-    let seats = |ids: &str| ids.chars().map(String::from).collect();
+    let seats = |ids: &str| ids.chars().map(|id| id.to_string().into()).collect();
     let voters = || Voters { version: 2, current: seats("ab-"), earlier: vec![seats("abc")] };
     let lead = |first, from| {
-        Quorum(QuorumCommand::Lead { epoch: 7, voters: voters(), timeout: Duration::from_millis(250), first, from })
+        Quorum(QuorumCommand::Lead { epoch: Epoch(7), voters: voters(), timeout: Duration::from_millis(250), first, from })
     };
-    let term = Term { epoch: 7, round: 1 };
+    let term = Term { epoch: Epoch(7), round: 1 };
     let size = |cancelled| {
         let id = crate::shards::Move { cluster: "c".into(), partition: 1, number: 2, cancelled };
         AdminCommand::Shards(ShardsCommand::Size(id))
@@ -62,18 +63,18 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("STATUS", Status),
         ("STATUS FULL", FullStatus),
         ("STATUS PROBE 100", Probe { hang_timeout_ms: 100 }),
-        ("PROMOTE 7", Promote { epoch: 7, from: Vec::new(), timeout: None }),
-        ("PROMOTE 7 FROM a:1 FROM ::1:2 TIMEOUT 250", Promote { epoch: 7, from, timeout }),
-        ("DEMOTE 7", Demote { epoch: 7 }),
-        ("FOLLOW 7 a 1", Follow { epoch: 7, primary: at("a", 1) }),
-        ("PEER a 1 2", AdminCommand::Peer { address: at("a", 1), server_id: 2 }),
+        ("PROMOTE 7", Promote { epoch: Epoch(7), from: Vec::new(), timeout: None }),
+        ("PROMOTE 7 FROM a:1 FROM ::1:2 TIMEOUT 250", Promote { epoch: Epoch(7), from, timeout }),
+        ("DEMOTE 7", Demote { epoch: Epoch(7) }),
+        ("FOLLOW 7 a 1", Follow { epoch: Epoch(7), primary: at("a", 1) }),
+        ("PEER a 1 2", AdminCommand::Peer { address: at("a", 1), server_id: ServerId(2) }),
         ("PEERS", Peers(Vec::new())),
         ("PEERS a 1 2 AUTH p b 1 3", Peers(vec![peer("a", 2, "p"), peer("b", 3, "")])),
-        ("MEMBERS 1 2", Members(vec![1, 2])),
-        ("REMOVE 2", Remove { server_id: 2, is_forced: false }),
-        ("REMOVE 2 FORCE", Remove { server_id: 2, is_forced: true }),
+        ("MEMBERS 1 2", Members(vec![ServerId(1), ServerId(2)])),
+        ("REMOVE 2", Remove { server_id: ServerId(2), is_forced: false }),
+        ("REMOVE 2 FORCE", Remove { server_id: ServerId(2), is_forced: true }),
         ("RESYNC", Resync { server_id: None }),
-        ("RESYNC 2", Resync { server_id: Some(2) }),
+        ("RESYNC 2", Resync { server_id: Some(ServerId(2)) }),
         ("INSTANCES 0a 0b", Instances(vec!["0a".into(), "0b".into()])),
         ("DISCONNECT", Disconnect),
         ("RW SET 4 00ff a 6380", Rw(RwCommand::Set(route()))),
@@ -81,8 +82,8 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("RW OPEN 4", Rw(RwCommand::Open { revision: 4 })),
         ("QUORUM LEAD 7 2 a,b,-/a,b,c 250", lead(None, Vec::new())),
         ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 FIRST a:1 ::1:2", lead(Some(at("a", 1)), vec![at("::1", 2)])),
-        ("QUORUM SEAL 7 1 0a 3", Quorum(QuorumCommand::Seal { term, candidate: "0a".into(), server_id: 3 })),
-        ("QUORUM VOTERS 7 2 a,b,-/a,b,c", Quorum(QuorumCommand::Voters { epoch: 7, voters: voters() })),
+        ("QUORUM SEAL 7 1 0a 3", Quorum(QuorumCommand::Seal { term, candidate: "0a".into(), server_id: ServerId(3) })),
+        ("QUORUM VOTERS 7 2 a,b,-/a,b,c", Quorum(QuorumCommand::Voters { epoch: Epoch(7), voters: voters() })),
         ("IMPORT r 1", import(false, false, &[])),
         ("IMPORT r 1 TLS AUTH p", import(false, true, &["p"])),
         ("IMPORT r 1 REPLACE AUTH u p", import(true, false, &["u", "p"])),

@@ -26,6 +26,10 @@ pub enum Mode {
 
 /// Whether the reply to a command can depend on the data. In quorum mode, such a reply needs a majority.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[expect(
+    clippy::enum_variant_names,
+    reason = "the table names them without their type"
+)]
 pub(super) enum Exposure {
     /// It can.
     ShowsData,

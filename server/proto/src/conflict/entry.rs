@@ -1,5 +1,7 @@
 //! An overruled write, and the write that has overruled it.
 
+use crate::ids::{Epoch, ServerId};
+
 /// Number of bytes of a value that an entry keeps.
 pub const EXCERPT_BYTES_MAX: usize = 256;
 
@@ -26,8 +28,8 @@ pub struct ConflictId {
     database: u32,
     key: Vec<u8>,
     field: Option<Vec<u8>>,
-    server_id: u32,
-    epoch: u64,
+    server_id: ServerId,
+    epoch: Epoch,
     incarnation: u64,
     sequence: u64,
 }
@@ -87,9 +89,9 @@ impl Rule {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Write {
     /// The server id of its master.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// The epoch of its master.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// The incarnation of its origin.
     pub incarnation: u64,
     /// Its sequence number in that origin.

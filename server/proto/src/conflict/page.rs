@@ -1,6 +1,7 @@
 //! The reply of `TANDEM CONFLICTS`: a cursor, and one map for each entry.
 
 use super::entry::{Conflict, Excerpt, Rule, Write};
+use crate::ids::{Epoch, ServerId};
 use crate::reply::Reply;
 use crate::value::Value;
 
@@ -63,9 +64,9 @@ fn put_write(name: &str, write: &Write, reply: &mut Reply<'_>) {
     reply.map(7);
     put_bytes("value", value.map(|it| it.bytes.as_slice()), reply);
     put_number("length", value.map_or(0, |it| it.length), reply);
-    put_number("server-id", write.server_id.into(), reply);
+    put_number("server-id", write.server_id.0.into(), reply);
     put_number("time-ms", write.time_ms, reply);
-    put_number("epoch", write.epoch, reply);
+    put_number("epoch", write.epoch.0, reply);
     put_bytes("incarnation", Some(incarnation.as_bytes()), reply);
     put_number("sequence", write.sequence, reply);
 }
@@ -99,8 +100,8 @@ fn parse_write(map: &Value) -> Option<Write> {
     let length = number(map, "length")?;
     let bytes = field(map, "value")?.as_bytes().map(<[u8]>::to_vec);
     Some(Write {
-        server_id: number(map, "server-id")?.try_into().ok()?,
-        epoch: number(map, "epoch")?,
+        server_id: ServerId(number(map, "server-id")?.try_into().ok()?),
+        epoch: Epoch(number(map, "epoch")?),
         incarnation: u64::from_str_radix(field(map, "incarnation")?.as_str()?, 16).ok()?,
         sequence: number(map, "sequence")?,
         time_ms: number(map, "time-ms")?,
@@ -117,8 +118,8 @@ mod tests {
     #[test]
     fn a_page_is_read_back_in_both_protocols() {
         let write = |server_id, value| Write {
-            server_id,
-            epoch: 3,
+            server_id: ServerId(server_id),
+            epoch: Epoch(3),
             incarnation: u64::MAX,
             sequence: 4,
             time_ms: 5,

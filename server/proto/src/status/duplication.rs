@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::transfer::TransferStatus;
+use crate::ids::ServerId;
 
 /// Default distance between the client port and the port that other clusters connect to.
 pub const DUPLICATION_PORT_OFFSET: u16 = 3000;
@@ -14,7 +15,7 @@ pub struct ClusterStatus {
     /// Name of this cluster.
     pub name: String,
     /// Server id of the group whose master holds the connections to other clusters.
-    pub gateway: u32,
+    pub gateway: ServerId,
     /// The address book.
     pub remotes: Vec<RemoteStatus>,
     /// All duplications that were not removed.

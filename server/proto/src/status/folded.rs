@@ -5,13 +5,17 @@
 //! instance that holds the listed rows of a group also holds the origins in its summary.
 
 use super::{InstanceStatus, VvRow};
+use crate::ids::{Epoch, ServerId};
 
 const PREFIX: &str = "folded-";
 
 impl VvRow {
     /// Returns the summary of rows of one group, which may include a summary; `None` for no rows.
     pub fn summary<'r>(rows: impl Iterator<Item = &'r Self>) -> Option<Self> {
-        let (mut server_id, mut epoch, mut bits, mut high) = (None, 0, 0, 0u64);
+        let mut server_id = None;
+        let mut epoch = Epoch::NONE;
+        let mut bits = 0;
+        let mut high = 0u64;
         for row in rows {
             let digits = row.incarnation.trim_start_matches(PREFIX);
             bits ^= u64::from_str_radix(digits, 16).ok()?;
@@ -81,7 +85,7 @@ impl InstanceStatus {
     }
 
     /// Returns the number of records of a group that this instance has and `other` lacks.
-    pub fn missing_at(&self, other: &Self, server_id: u32) -> u64 {
+    pub fn missing_at(&self, other: &Self, server_id: ServerId) -> u64 {
         let rows = self.rows_to_compare(other);
         let rows = rows.filter(|(row, _)| row.server_id == server_id);
         rows.map(|(row, there)| row.high.saturating_sub(there.map_or(0, |there| there.high)))
@@ -96,8 +100,8 @@ mod tests {
     /// A vector of ten origins, of which the first `folded` are in a summary.
     fn vector(folded: usize) -> Vec<VvRow> {
         let row = |number: u64| VvRow {
-            server_id: 1,
-            epoch: 1 + number / 8,
+            server_id: ServerId(1),
+            epoch: Epoch(1 + number / 8),
             incarnation: format!("{:016x}", number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
             high: number,
             holes: Vec::new(),

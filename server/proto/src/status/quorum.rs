@@ -5,11 +5,13 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use crate::ids::{Epoch, InstanceId};
+
 /// Orders the primaries of a group. A primary that restarts continues its epoch with the next round.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Term {
     /// Epoch of the primary; 0 if there was none.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Number of times that the primary has resumed this epoch.
     pub round: u64,
 }
@@ -21,7 +23,7 @@ impl fmt::Display for Term {
 }
 
 /// One instance id for each instance of a group, or [`VACANT`].
-pub type Seats = Vec<String>;
+pub type Seats = Vec<InstanceId>;
 
 /// Placeholder for an instance that has never answered, and so has acknowledged nothing.
 pub const VACANT: &str = "-";
@@ -49,9 +51,10 @@ impl Voters {
     /// voters.
     pub fn are_covered_by(&self, ballots: &[Ballot]) -> bool {
         let covers = |seats: &Seats| {
-            let taken: BTreeSet<&str> = seats.iter().map(String::as_str).collect();
+            let taken: BTreeSet<&str> = seats.iter().map(InstanceId::as_str).collect();
             let absent = |counts: fn(&Ballot) -> bool| {
-                let has_voted = |id: &str| ballots.iter().any(|it| it.id == id && counts(it));
+                let has_voted =
+                    |id: &str| ballots.iter().any(|it| it.id.as_str() == id && counts(it));
                 let others = taken.iter().filter(|id| **id != VACANT && !has_voted(id));
                 others.count()
             };
@@ -67,7 +70,7 @@ impl Voters {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ballot {
     /// Instance id of the voter.
-    pub id: String,
+    pub id: InstanceId,
     /// Identifies the voter's process and data: a restart or discarded records give it a new value.
     pub run: u64,
     /// See [`QuorumStatus::synced`].
@@ -79,7 +82,7 @@ pub struct Ballot {
     /// Whether it holds any record.
     pub has_records: bool,
     /// Instance id of the last primary that it has granted a lease.
-    pub lease_holder: String,
+    pub lease_holder: InstanceId,
     /// Milliseconds until that lease ends.
     pub lease_left_ms: u64,
 }
@@ -115,7 +118,7 @@ pub struct LeaderStatus {
     /// Its voters. `earlier` is empty once a majority of the current ones has all writes.
     pub voters: Voters,
     /// Ids of the voters that have answered recently, including the primary.
-    pub in_sync: Vec<String>,
+    pub in_sync: Vec<InstanceId>,
     /// Whether it refuses commands, because no majority has answered for `quorum-timeout`.
     pub has_lost_majority: bool,
 }
@@ -126,7 +129,7 @@ mod tests {
 
     /// `sets` has one word for each set of voters, the current one last. Capital ballots are doubtful.
     fn covers(sets: &str, ballots: &str) -> bool {
-        let seats = |word: &str| word.chars().map(String::from).collect();
+        let seats = |word: &str| word.chars().map(|id| id.to_string().into()).collect();
         let mut earlier: Vec<Seats> = sets.split(' ').map(seats).collect();
         let voters = Voters {
             version: 1,
@@ -134,7 +137,7 @@ mod tests {
             earlier,
         };
         let ballot = |id: char| Ballot {
-            id: id.to_lowercase().collect(),
+            id: id.to_lowercase().to_string().into(),
             is_doubtful: id.is_uppercase(),
             is_complete: true,
             ..Ballot::default()

@@ -4,6 +4,7 @@
 use super::round::{Command, Order, Round, held, is_writer, peer_links};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, Role, VvRow};
+use tandem_proto::{Epoch, ServerId};
 
 /// Plans the commands for all members.
 pub(super) fn plan(round: &Round) -> Vec<Order> {
@@ -18,7 +19,7 @@ pub(super) fn plan(round: &Round) -> Vec<Order> {
 }
 
 /// Makes the replica that `TRANSFER` or `COPY` has named the master of a member.
-pub(crate) fn promote(round: &Round, id: u32) -> Vec<Order> {
+pub(crate) fn promote(round: &Round, id: ServerId) -> Vec<Order> {
     let Some((member, status)) = round.members.get(&id) else {
         return Vec::new();
     };
@@ -51,9 +52,9 @@ pub(crate) fn promote(round: &Round, id: u32) -> Vec<Order> {
 /// Returns the command that promotes an instance above the epochs of all known origins of its member.
 fn promotion(round: &Round, status: &InstanceStatus) -> Command {
     let origins = round.origins(status.server_id).map(|origin| origin.epoch);
-    let highest = origins.fold(status.epoch, u64::max);
+    let highest = origins.fold(status.epoch, Epoch::max);
     Command::Admin(AdminCommand::Promote {
-        epoch: highest + 1,
+        epoch: highest.next(),
         from: Vec::new(),
         timeout: None,
     })

@@ -3,9 +3,9 @@
 use crate::registry::{Change, HubNode, Leaving, Member, Registry};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_config::Secret;
-use tandem_proto::Address;
 use tandem_proto::admin::{AdminCommand, Peer};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow};
+use tandem_proto::{Address, ServerId};
 
 /// Observations of one round.
 #[derive(Debug, Clone)]
@@ -24,15 +24,15 @@ pub struct Round {
     pub sent_peers: Option<Vec<Peer>>,
     /// Replaced masters that answer again and follow no master, or a replaced one, each with the server id of its
     /// member.
-    pub returned: BTreeMap<Address, u32>,
+    pub returned: BTreeMap<Address, ServerId>,
     /// The members, with the status of those that answer.
-    pub members: BTreeMap<u32, (Member, Option<InstanceStatus>)>,
+    pub members: BTreeMap<ServerId, (Member, Option<InstanceStatus>)>,
     /// Replicas that `COPY` has named and that still have the server id of their source, by their new id.
-    pub copies: BTreeMap<u32, InstanceStatus>,
+    pub copies: BTreeMap<ServerId, InstanceStatus>,
     /// The members that are being removed, with the status of those that answer.
-    pub leaving: BTreeMap<u32, (Leaving, Option<InstanceStatus>)>,
+    pub leaving: BTreeMap<ServerId, (Leaving, Option<InstanceStatus>)>,
     /// Server ids whose removal is complete.
-    pub removed: BTreeSet<u32>,
+    pub removed: BTreeSet<ServerId>,
 }
 
 /// A command together with the instance that it is for.
@@ -52,7 +52,7 @@ pub enum Command {
     /// A subcommand of `TANDEM`.
     Admin(AdminCommand),
     /// `CONFIG SET server-id`.
-    SetServerId(u32),
+    SetServerId(ServerId),
     /// `CONFIG REWRITE`. A server without a configuration file refuses it.
     RewriteConfig,
 }
@@ -105,7 +105,7 @@ impl Order {
     }
 
     /// Returns the server id that the order removes, if it is a removal.
-    pub(crate) fn removed_id(&self) -> Option<u32> {
+    pub(crate) fn removed_id(&self) -> Option<ServerId> {
         match self.command {
             Command::Admin(AdminCommand::Remove { server_id, .. }) => Some(server_id),
             _ => None,
@@ -155,7 +155,8 @@ impl Round {
         let hub = servers.map(|target| (target.clone(), answers.remove(&target)));
         let hub = hub.collect();
         // An instance with another server id is not the member, even at its address.
-        let at = |target: &Address, id: u32| answers.get(target).filter(|one| one.server_id == id);
+        let at =
+            |target: &Address, id: ServerId| answers.get(target).filter(|one| one.server_id == id);
         let (mut returned, mut members, mut copies) =
             (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         for (&id, member) in &registry.members {
@@ -201,7 +202,7 @@ impl Round {
             target: member.target.clone(),
         });
         let listed = self.listed();
-        let has_left = |id: &&u32| {
+        let has_left = |id: &&ServerId| {
             let is_removal =
                 |order: &Order| order.to == self.own && order.removed_id() == Some(**id);
             // A member that no instance lists has never exchanged writes, or was removed by an earlier release.
@@ -221,7 +222,7 @@ impl Round {
             || self
                 .present()
                 .any(|(_, _, one)| one.cluster_id == own.cluster_id);
-        let refuses = |id: u32| {
+        let refuses = |id: ServerId| {
             peer_links(own).any(|link| link.server_id == id && link.state == LinkState::Refused)
         };
         let (_, _, status) = self.present().find(|(id, _, _)| refuses(*id))?;
@@ -235,7 +236,7 @@ impl Round {
     }
 
     /// Returns the members that answer.
-    pub(super) fn present(&self) -> impl Iterator<Item = (u32, &Member, &InstanceStatus)> {
+    pub(super) fn present(&self) -> impl Iterator<Item = (ServerId, &Member, &InstanceStatus)> {
         let members = self.members.iter();
         members.filter_map(|(id, (member, status))| Some((*id, member, status.as_ref()?)))
     }
@@ -247,17 +248,17 @@ impl Round {
     }
 
     /// Returns the server ids that any instance lists.
-    pub(super) fn listed(&self) -> BTreeSet<u32> {
+    pub(super) fn listed(&self) -> BTreeSet<ServerId> {
         let ids = self.statuses().flat_map(|status| &status.members);
         ids.copied().collect()
     }
 
-    pub(super) fn is_listed_by_all(&self, id: u32) -> bool {
+    pub(super) fn is_listed_by_all(&self, id: ServerId) -> bool {
         self.statuses().all(|status| status.members.contains(&id))
     }
 
     /// Returns the origins with this server id that any instance has records of.
-    pub(super) fn origins(&self, id: u32) -> impl Iterator<Item = &VvRow> {
+    pub(super) fn origins(&self, id: ServerId) -> impl Iterator<Item = &VvRow> {
         let origins = self.statuses().flat_map(held);
         origins.filter(move |origin| origin.server_id == id)
     }

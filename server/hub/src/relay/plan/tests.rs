@@ -51,7 +51,7 @@ fn settled() -> Round {
     relay.links = vec![link("peer", 1, 1), link("peer", 2, 2)];
     let mut replica = status(HUB_ID, "replica", 5, &members);
     replica.links = vec![link("replica", 71, HUB_ID)];
-    replica.instance_id = "other".to_owned();
+    replica.instance_id = "other".into();
     replica.siblings = vec![relay.instance_id.clone()];
     relay.siblings = vec![replica.instance_id.clone()];
     let member = |id: u32| {
@@ -59,11 +59,11 @@ fn settled() -> Round {
         status.links = vec![link("peer", 71, HUB_ID)];
         status.cluster_id.clone_from(&relay.cluster_id);
         let member = Member::new(at(id as u16), Secret::new(&format!("p{id}")));
-        (id, (member, Some(status)))
+        (ServerId(id), (member, Some(status)))
     };
     let peer = |server_id: u32| Peer {
         target: at(server_id as u16),
-        server_id,
+        server_id: ServerId(server_id),
         password: Secret::new(&format!("p{server_id}")),
     };
     Round {
@@ -92,13 +92,18 @@ impl Round {
 
     /// Begins the removal of a member that does not answer.
     fn leave(&mut self, id: u32, is_forced: bool) {
-        let (member, _) = self.members.remove(&id).unwrap();
+        let (member, _) = self.members.remove(&ServerId(id)).unwrap();
         self.leaving
-            .insert(id, (Leaving { member, is_forced }, None));
+            .insert(ServerId(id), (Leaving { member, is_forced }, None));
     }
 
     fn member(&mut self, id: u32) -> &mut InstanceStatus {
-        self.members.get_mut(&id).unwrap().1.as_mut().unwrap()
+        self.members
+            .get_mut(&ServerId(id))
+            .unwrap()
+            .1
+            .as_mut()
+            .unwrap()
     }
 }
 
@@ -133,7 +138,10 @@ fn the_local_server_is_promoted_above_every_other_epoch() {
         planned(|round| round.own_status().role = Role::Replica),
         promotion(6)
     );
-    assert_eq!(planned(|round| round.other().epoch = 7), promotion(8));
+    assert_eq!(
+        planned(|round| round.other().epoch = Epoch(7)),
+        promotion(8)
+    );
     // The node that relayed before was cut off, and has the same epoch.
     assert_eq!(
         planned(|round| round.other().role = Role::Primary),
@@ -145,7 +153,7 @@ fn the_local_server_is_promoted_above_every_other_epoch() {
 fn other_nodes_are_made_to_follow_the_relay() {
     let follow = ["h:72: FOLLOW 5 h 71"];
     assert_eq!(planned(|round| round.other().links.clear()), follow);
-    assert_eq!(planned(|round| round.other().epoch = 4), follow);
+    assert_eq!(planned(|round| round.other().epoch = Epoch(4)), follow);
 }
 
 #[test]
@@ -153,7 +161,7 @@ fn a_new_member_is_linked_once_all_instances_list_it() {
     let add = |round: &mut Round| {
         let member = Member::new(at(3), None);
         let new = status(3, "primary", 1, &[]);
-        round.members.insert(3, (member, Some(new)));
+        round.members.insert(ServerId(3), (member, Some(new)));
     };
     let members = planned(add);
     assert_eq!(members.len(), 5, "{members:?}");
@@ -164,7 +172,7 @@ fn a_new_member_is_linked_once_all_instances_list_it() {
     );
     let linked = planned(|round| {
         add(round);
-        let all = vec![1, 2, 3, HUB_ID];
+        let all = [1, 2, 3, HUB_ID].map(ServerId).to_vec();
         round.own_status().members.clone_from(&all);
         round.other().members.clone_from(&all);
         for id in 1..=3 {
@@ -199,12 +207,18 @@ fn a_removed_member_stays_linked_until_the_relay_has_its_writes() {
     let mut round = settled();
     round.leave(2, false);
     assert_eq!(round.completed(&[]), []);
-    assert_eq!(round.completed(&plan(&round)), [Change::Left { id: 2 }]);
+    assert_eq!(
+        round.completed(&plan(&round)),
+        [Change::Left { id: ServerId(2) }]
+    );
     let rest = planned(|round| {
-        round.members.remove(&2);
-        round.removed.insert(2);
-        round.own_status().members.retain(|id| *id != 2);
-        round.own_status().links.retain(|link| link.server_id != 2);
+        round.members.remove(&ServerId(2));
+        round.removed.insert(ServerId(2));
+        round.own_status().members.retain(|id| *id != ServerId(2));
+        round
+            .own_status()
+            .links
+            .retain(|link| link.server_id != ServerId(2));
     });
     let peers = "h:71: PEERS h 1 1 AUTH p1";
     assert_eq!(rest, ["h:72: REMOVE 2", "h:1: REMOVE 2", peers]);
@@ -223,14 +237,17 @@ fn removals_do_not_wait_for_each_other() {
 fn a_new_relay_links_a_leaving_member_before_it_removes_it() {
     let linked = planned(|round| {
         round.leave(2, false);
-        round.own_status().links.retain(|link| link.server_id != 2);
+        round
+            .own_status()
+            .links
+            .retain(|link| link.server_id != ServerId(2));
     });
     assert_eq!(linked, ["h:71: PEERS h 1 1 AUTH p1 h 2 2 AUTH p2"]);
 }
 
 #[test]
 fn a_member_that_the_registry_does_not_know_stays_listed() {
-    let unknown = planned(|round| round.member(1).members.push(3));
+    let unknown = planned(|round| round.member(1).members.push(ServerId(3)));
     let lists = ["h:71", "h:72", "h:2"].map(|to| format!("{to}: MEMBERS 1 2 3 100"));
     assert_eq!(unknown, lists);
 }
@@ -240,13 +257,13 @@ fn no_member_is_changed_without_a_majority() {
     let changes: [fn(&mut Round); 4] = [
         |round| round.leave(2, true),
         |round| {
-            round.removed.insert(3);
-            round.member(1).members.push(3);
+            round.removed.insert(ServerId(3));
+            round.member(1).members.push(ServerId(3));
         },
-        |round| round.member(1).members.retain(|id| *id != 2),
+        |round| round.member(1).members.retain(|id| *id != ServerId(2)),
         |round| {
             round.member(1).role = Role::Replica;
-            round.members.get_mut(&1).unwrap().0.promotes = Some(1);
+            round.members.get_mut(&ServerId(1)).unwrap().0.promotes = Some(ServerId(1));
         },
     ];
     for change in changes {
@@ -267,11 +284,13 @@ fn a_copy_is_continued_from_any_step() {
         let mut round = settled();
         hold(round.own_status(), 2, 4);
         let found = status(server_id, role, 1, members);
-        let (member, status) = round.members.get_mut(&2).unwrap();
-        member.promotes = Some(1);
+        let (member, status) = round.members.get_mut(&ServerId(2)).unwrap();
+        member.promotes = Some(ServerId(1));
         *status = Some(found.clone()).filter(|_| server_id == 2);
-        round.copies.extend((server_id == 1).then_some((2, found)));
-        let orders = promote(&round, 2).into_iter();
+        round
+            .copies
+            .extend((server_id == 1).then_some((ServerId(2), found)));
+        let orders = promote(&round, ServerId(2)).into_iter();
         let orders: Vec<String> = orders.map(|order| line(&order)).collect();
         (orders.join("; "), round.completed(&[]).len())
     };
@@ -294,7 +313,7 @@ fn a_copy_is_continued_from_any_step() {
 
 #[test]
 fn a_master_forgets_a_replica_that_has_become_a_member() {
-    let copied = planned(|round| round.member(1).siblings = vec!["i2".to_owned(), "r".to_owned()]);
+    let copied = planned(|round| round.member(1).siblings = vec!["i2".into(), "r".into()]);
     assert_eq!(copied, ["h:1: INSTANCES r"]);
 }
 
@@ -353,14 +372,14 @@ fn a_member_that_streams_from_a_replica_of_the_hub_is_linked_without_a_majority(
 
 #[test]
 fn a_member_that_is_away_keeps_its_link() {
-    let away = planned(|round| round.members.get_mut(&2).unwrap().1 = None);
+    let away = planned(|round| round.members.get_mut(&ServerId(2)).unwrap().1 = None);
     assert_eq!(away, [""; 0]);
 }
 
 #[test]
 fn a_changed_password_of_a_member_is_sent() {
     let changed = planned(|round| {
-        let (member, _) = round.members.get_mut(&2).unwrap();
+        let (member, _) = round.members.get_mut(&ServerId(2)).unwrap();
         member.password = Secret::new("new");
     });
     assert_eq!(changed, ["h:71: PEERS h 1 1 AUTH p1 h 2 2 AUTH new"]);
@@ -369,8 +388,8 @@ fn a_changed_password_of_a_member_is_sent() {
 #[test]
 fn a_former_master_that_returns_follows_the_current_one() {
     let returned = planned(|round| {
-        round.members.get_mut(&2).unwrap().0.former = Some(at(9));
-        round.returned.insert(at(9), 2);
+        round.members.get_mut(&ServerId(2)).unwrap().0.former = Some(at(9));
+        round.returned.insert(at(9), ServerId(2));
     });
     assert_eq!(returned, ["h:9: FOLLOW 1 h 2"]);
 }
@@ -383,7 +402,10 @@ fn a_replaced_master_is_redirected_unless_it_follows_the_current_one_or_is_copie
         former: Some(at(9)),
         ..Member::new(at(1), None)
     };
-    registry.members = BTreeMap::from([(1, member), (2, Member::new(at(9), None))]);
+    registry.members = BTreeMap::from([
+        (ServerId(1), member),
+        (ServerId(2), Member::new(at(9), None)),
+    ]);
     let replica_of = |port| InstanceStatus {
         links: vec![link("replica", port, 1)],
         ..status(1, "replica", 1, &[])
@@ -394,5 +416,5 @@ fn a_replaced_master_is_redirected_unless_it_follows_the_current_one_or_is_copie
         (at(9), status(1, "waiting", 1, &[])),
     ]);
     let round = Round::new(at(71), &registry, answers);
-    assert_eq!(round.returned, BTreeMap::from([(at(7), 1)]));
+    assert_eq!(round.returned, BTreeMap::from([(at(7), ServerId(1))]));
 }
