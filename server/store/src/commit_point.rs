@@ -1,27 +1,28 @@
 //! The positions in a log that quorum mode compares; see [`Database::committed`](crate::Database::committed).
 
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use crate::lsn::{AtomicLsn, Lsn};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 #[derive(Debug)]
 pub(crate) struct CommitPoint {
     /// Whether the database is in quorum mode. Otherwise every record counts as committed.
     pub(crate) is_tracked: AtomicBool,
-    pub(crate) committed: AtomicU64,
+    pub(crate) committed: AtomicLsn,
     /// LSN after the last record. Stored under the commit lock, before the effects of the record are visible.
-    pub(crate) last_record: AtomicU64,
+    pub(crate) last_record: AtomicLsn,
 }
 
 impl CommitPoint {
-    pub(crate) fn new(last_record: u64) -> Self {
+    pub(crate) fn new(last_record: Lsn) -> Self {
         Self {
             is_tracked: AtomicBool::new(false),
-            committed: AtomicU64::new(0),
-            last_record: AtomicU64::new(last_record),
+            committed: AtomicLsn::new(Lsn::ZERO),
+            last_record: AtomicLsn::new(last_record),
         }
     }
 
     /// Notes that the state was replaced at this LSN. The new state is not known to be committed.
-    pub(crate) fn restart_at(&self, head: u64) {
+    pub(crate) fn restart_at(&self, head: Lsn) {
         self.committed.store(0, Ordering::Release);
         self.last_record.store(head, Ordering::Release);
     }

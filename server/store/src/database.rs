@@ -62,6 +62,7 @@ use crate::earlier::EarlierReceivers;
 use crate::error::StoreError;
 use crate::log::LogError;
 use crate::log::{Frame, Log, Position, Tail};
+use crate::lsn::{AtomicLsn, Lsn};
 use crate::mark::{self, Mark};
 use crate::numbering::Numberings;
 use crate::place::Place;
@@ -81,6 +82,7 @@ use tandem_merge::record::{RECORD_BYTES_MAX, encode_plain};
 use tandem_merge::{
     Clock, Context, Dot, EffectWriter, History, Origin, OriginIndex, RecordHeader, Stamp,
 };
+use tandem_proto::ServerId;
 
 /// Size up to which a record is accepted without a look at the free space. The [reserve](crate::reserve) has room for it.
 const UNCHECKED_BYTES_MAX: usize = 512 << 10;
@@ -165,7 +167,7 @@ impl Commit {
     }
 
     /// Returns the LSN of the end of the log.
-    pub fn head(&self) -> u64 {
+    pub fn head(&self) -> Lsn {
         self.frame.head()
     }
 
@@ -181,7 +183,7 @@ pub struct Receipt {
     /// Identifies the record.
     pub dot: Dot,
     /// End of the record. The reply waits until the log is written up to here.
-    pub lsn: u64,
+    pub lsn: Lsn,
     /// Timestamp of the record.
     pub stamp: Stamp,
     /// Size of the record.
@@ -225,9 +227,9 @@ pub struct Database {
     synced: Mutex<SyncFile>,
     pub(crate) upkeep: Mutex<Upkeep, order::Checkpoint>,
     pub(crate) retired: Mutex<Vec<Arc<Tree>>>,
-    pub(crate) replay_from: AtomicU64,
+    pub(crate) replay_from: AtomicLsn,
     /// LSN before which the log belongs to a discarded state, and is never sent to receivers.
-    pub(crate) serve_from: AtomicU64,
+    pub(crate) serve_from: AtomicLsn,
     /// Number of received records that were concurrent with others.
     concurrent: AtomicU64,
     /// Whether another master waits for a local record which shows that its removal was seen.
@@ -240,8 +242,8 @@ pub struct Database {
     sendings: Mutex<usize, order::StripeUpdate>,
     /// Whether a checkpoint is needed because the log is damaged.
     pub(crate) needs_checkpoint: AtomicBool,
-    /// LSN from which a full resync still needs the log; `u64::MAX` while there is none.
-    pub(crate) pin: AtomicU64,
+    /// LSN from which a full resync still needs the log; `Lsn::MAX` while there is none.
+    pub(crate) pin: AtomicLsn,
     /// Whether a full resync is being received.
     pub(crate) resyncing: AtomicBool,
     /// Number of scans in progress for full resyncs and backups.
@@ -280,7 +282,7 @@ impl Database {
     }
 
     /// Returns the LSN before which the log belongs to a discarded state, and is never sent to receivers.
-    pub fn serve_from(&self) -> u64 {
+    pub fn serve_from(&self) -> Lsn {
         self.serve_from.load(Ordering::Acquire)
     }
 
@@ -358,7 +360,7 @@ impl Database {
     }
 
     /// Marks the origins that have become complete, for which removals need no watermarks. Must be called periodically.
-    pub fn review_origins(&self, members: &[u32]) {
+    pub fn review_origins(&self, members: &[ServerId]) {
         let is_news = self.cells.counted() && {
             let mut commit = self.commit.lock();
             let own = commit.own;
@@ -386,7 +388,7 @@ impl Database {
 
     /// Writes the log to the kernel up to `lsn`. The reply to a write waits for this.
     #[inline]
-    pub fn flush(&self, lsn: u64) -> Result<(), StoreError> {
+    pub fn flush(&self, lsn: Lsn) -> Result<(), StoreError> {
         Ok(self.log.flush(lsn, &self.commit)?)
     }
 
@@ -397,7 +399,7 @@ impl Database {
     }
 
     /// Syncs everything appended so far, and updates the `SYNCED` file. Returns the durable LSN.
-    pub fn sync(&self) -> Result<u64, StoreError> {
+    pub fn sync(&self) -> Result<Lsn, StoreError> {
         // Before the commit lock: a write of the sync point must not hold up writers.
         let synced = self.synced.lock().lsn();
         let point = {

@@ -4,6 +4,7 @@
 use crate::counts::{Counts, TreeContents};
 use crate::disk::Disk;
 use crate::error::StoreError;
+use crate::lsn::Lsn;
 use std::io;
 use std::path::{Path, PathBuf};
 use tandem_merge::History;
@@ -31,7 +32,7 @@ pub struct Manifest {
     /// Name of the tree's directory within the database directory.
     pub tree: String,
     /// LSN from which the log is replayed: the tree holds everything before it.
-    pub replay_from: u64,
+    pub replay_from: Lsn,
     /// The history at that LSN.
     pub history: History,
     /// Key counts of the tree.
@@ -41,7 +42,7 @@ pub struct Manifest {
     /// The last timestamp that the local clock had issued.
     pub stamp: u64,
     /// LSN before which the log belongs to a discarded state, and is never sent to receivers.
-    pub serve_from: u64,
+    pub serve_from: Lsn,
     /// Whether most of the data was lost with a damaged file.
     pub hollow: bool,
 }
@@ -73,12 +74,12 @@ impl Manifest {
         let mut out = MAGIC.to_vec();
         put_varint(&mut out, FORMAT);
         put_prefixed(&mut out, self.tree.as_bytes());
-        put_varint(&mut out, self.replay_from);
+        put_varint(&mut out, self.replay_from.0);
         put_varint(&mut out, self.counts.keys.max(0) as u64);
         put_varint(&mut out, self.counts.expires.max(0) as u64);
         out.push(u8::from(self.counted));
         put_varint(&mut out, self.stamp);
-        put_varint(&mut out, self.serve_from);
+        put_varint(&mut out, self.serve_from.0);
         let mut history = Vec::new();
         self.history.encode(&mut history);
         put_prefixed(&mut out, &history);
@@ -100,14 +101,14 @@ impl Manifest {
             return Err(reader.error("manifest of format 2 to 5"));
         }
         let tree = String::from_utf8_lossy(reader.prefixed("tree name")?).into_owned();
-        let replay_from = reader.varint("replay position")?;
+        let replay_from = Lsn(reader.varint("replay position")?);
         let counts = Counts {
             keys: reader.varint("key count")? as i64,
             expires: reader.varint("expires count")? as i64,
         };
         let counted = reader.byte("counted")? != 0;
         let stamp = reader.varint("stamp")?;
-        let serve_from = reader.varint("serve position")?;
+        let serve_from = Lsn(reader.varint("serve position")?);
         let mut history = Reader::new(reader.prefixed("history")?);
         let history = History::decode(&mut history)?;
         // Older manifests lack this field.

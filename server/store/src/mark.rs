@@ -21,15 +21,16 @@ mod tests;
 
 use std::num::NonZeroU32;
 use tandem_merge::{Dot, History, Origin, RecordHeader, Stamp};
+use tandem_proto::{Epoch, ServerId};
 
-const MODULE_TYPES_SERVER_ID: u32 = u32::MAX - 2;
-const MOVE_SERVER_ID: u32 = u32::MAX - 1;
+const MODULE_TYPES_SERVER_ID: ServerId = ServerId(u32::MAX - 2);
+const MOVE_SERVER_ID: ServerId = ServerId(u32::MAX - 1);
 const GENERATION_MAX: u64 = (1 << 63) - 1;
 
 /// This origin and all greater ones are entries of swaps.
 const FIRST_SWAP: Origin = Origin {
-    server_id: u32::MAX,
-    epoch: 1 << 63,
+    server_id: ServerId(u32::MAX),
+    epoch: Epoch(1 << 63),
     incarnation: 0,
 };
 
@@ -64,7 +65,7 @@ pub enum MoveStep {
     /// The shard, which has this number of masters, has stopped serving the partition in favour of the shard `to`.
     Leave { to: u32, masters: NonZeroU32 },
     /// The master with this server id has written its last record.
-    Closed { server_id: u32 },
+    Closed { server_id: ServerId },
 }
 
 /// One entry of the [numbering](crate::numbering) that a swap has produced.
@@ -102,7 +103,7 @@ impl Mark {
         match self {
             Self::ModuleTypes => Origin {
                 server_id: MODULE_TYPES_SERVER_ID,
-                epoch: 0,
+                epoch: Epoch::NONE,
                 incarnation: 0,
             },
             Self::Move(mark) => mark.encode(),
@@ -146,20 +147,22 @@ impl MoveMark {
             MoveStep::Leave { to, masters } => {
                 move_origin(cluster, number, join(masters.get(), to))
             }
-            MoveStep::Closed { server_id } => move_origin(cluster, number, join(0, server_id)),
+            MoveStep::Closed { server_id } => move_origin(cluster, number, join(0, server_id.0)),
         }
     }
 
     /// Decodes a `Leave` or a `Closed`. Only a reader that knows its cluster can recognise an `Intent`.
     fn decode(origin: &Origin) -> Self {
-        let (cluster, number) = split(origin.epoch);
+        let (cluster, number) = split(origin.epoch.0);
         let (masters, subject) = split(origin.incarnation);
         let step = match NonZeroU32::new(masters) {
             Some(masters) => MoveStep::Leave {
                 to: subject,
                 masters,
             },
-            None => MoveStep::Closed { server_id: subject },
+            None => MoveStep::Closed {
+                server_id: ServerId(subject),
+            },
         };
         Self {
             cluster,
@@ -172,7 +175,7 @@ impl MoveMark {
 const fn move_origin(cluster: u32, number: u32, incarnation: u64) -> Origin {
     Origin {
         server_id: MOVE_SERVER_ID,
-        epoch: join(cluster, number),
+        epoch: Epoch(join(cluster, number)),
         incarnation,
     }
 }
@@ -209,14 +212,14 @@ impl SwapEntry {
     /// Returns two numbers that identify the entry. Archives store them.
     pub(crate) fn fingerprint(self) -> (u64, u64) {
         let origin = self.encode();
-        (origin.epoch, origin.incarnation)
+        (origin.epoch.0, origin.incarnation)
     }
 
     const fn encode(self) -> Origin {
         let numbers = u16::from_be_bytes([self.number, self.stored]);
         Origin {
             server_id: FIRST_SWAP.server_id,
-            epoch: FIRST_SWAP.epoch | self.swap.generation,
+            epoch: Epoch(FIRST_SWAP.epoch.0 | self.swap.generation),
             incarnation: self.swap.writer << 16 | numbers as u64,
         }
     }
@@ -226,7 +229,7 @@ impl SwapEntry {
             return None;
         }
         let swap = SwapId {
-            generation: origin.epoch & GENERATION_MAX,
+            generation: origin.epoch.0 & GENERATION_MAX,
             writer: origin.incarnation >> 16,
         };
         let [.., number, stored] = origin.incarnation.to_be_bytes();

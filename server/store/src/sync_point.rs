@@ -5,6 +5,7 @@
 //! torn, so it is only a lower bound.
 
 use crate::disk::Disk;
+use crate::lsn::Lsn;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::codec::{DecodeError, Reader, put_varint};
@@ -19,9 +20,9 @@ const HEAD_BYTES: usize = 16;
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct SyncPoint {
     /// LSN up to which the log was durable.
-    pub(crate) lsn: u64,
+    pub(crate) lsn: Lsn,
     /// LSN before which the log belongs to a discarded state.
-    pub(crate) serve_from: u64,
+    pub(crate) serve_from: Lsn,
     /// The origin table for `vv`.
     pub(crate) origins: Origins,
     /// The version vector at that LSN.
@@ -31,8 +32,8 @@ pub(crate) struct SyncPoint {
 impl SyncPoint {
     fn encode(&self) -> Vec<u8> {
         let mut body = Vec::new();
-        put_varint(&mut body, self.lsn);
-        put_varint(&mut body, self.serve_from);
+        put_varint(&mut body, self.lsn.0);
+        put_varint(&mut body, self.serve_from.0);
         self.origins.encode(&mut body);
         self.vv.encode(&mut body);
         let mut out = MAGIC.to_vec();
@@ -55,8 +56,8 @@ impl SyncPoint {
             return Err(bad("checksum of a sync point"));
         }
         let mut reader = Reader::new(body);
-        let lsn = reader.varint("lsn")?;
-        let serve_from = reader.varint("serve position")?;
+        let lsn = Lsn(reader.varint("lsn")?);
+        let serve_from = Lsn(reader.varint("serve position")?);
         let origins = Origins::decode(&mut reader)?;
         let vv = VersionVector::decode(&mut reader, origins.len())?;
         Ok(Self {
@@ -88,7 +89,7 @@ pub(crate) struct SyncFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     /// The LSN that the file contains.
-    lsn: u64,
+    lsn: Lsn,
 }
 
 impl SyncFile {
@@ -109,7 +110,7 @@ impl SyncFile {
         }
     }
 
-    pub(crate) fn lsn(&self) -> u64 {
+    pub(crate) fn lsn(&self) -> Lsn {
         self.lsn
     }
 
@@ -127,20 +128,21 @@ impl SyncFile {
 mod tests {
     use super::*;
     use tandem_merge::Origin;
+    use tandem_proto::{Epoch, ServerId};
 
     #[test]
     fn a_sync_point_decodes_with_trailing_bytes_but_not_when_truncated() {
         let mut origins = Origins::default();
         let mut vv = VersionVector::new();
         let origin = origins.intern(Origin {
-            server_id: 1,
-            epoch: 2,
+            server_id: ServerId(1),
+            epoch: Epoch(2),
             incarnation: 3,
         });
         vv.raise(origin, 77);
         let point = SyncPoint {
-            lsn: 1 << 40,
-            serve_from: 9,
+            lsn: Lsn(1 << 40),
+            serve_from: Lsn(9),
             origins,
             vv,
         };

@@ -15,11 +15,12 @@ use crate::counts::Counts;
 use crate::error::StoreError;
 use crate::flags;
 use crate::hash::{SliceId, hash_key};
+use crate::lsn::AtomicLsn;
 use crate::span::Span;
 use crate::stripe::{Changes, LARGE_BYTES, Stripe, begin_flush};
 use crate::tree::{IndexEdits, ReadScope, Stubs, Summary, Tree, read_due};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use tandem_merge::Origins;
 
 /// A string gets a stub from this fraction of the size of a large collection on, by default 512 bytes. The stubs of
@@ -35,7 +36,7 @@ impl Cells {
         &self,
         tree: &Arc<Tree>,
         counts: &mut Counts,
-        last_record: &AtomicU64,
+        last_record: &AtomicLsn,
         seal: impl FnOnce() -> Result<(), StoreError>,
     ) -> Result<(), StoreError> {
         let mut leaves = Leaves::default();

@@ -5,6 +5,7 @@ use std::hash::Hasher as _;
 use std::sync::Arc;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
+use tandem_proto::{Epoch, ServerId};
 
 /// Number of bytes of a field that an entry keeps.
 pub(super) const FIELD_BYTES_MAX: usize = 1 << 10;
@@ -79,8 +80,8 @@ fn fingerprint_of(conflict: &Conflict) -> u64 {
     let loser = &conflict.loser;
     let numbers = [
         u64::from(conflict.database),
-        u64::from(loser.server_id),
-        loser.epoch,
+        u64::from(loser.server_id.0),
+        loser.epoch.0,
         loser.incarnation,
         loser.sequence,
         conflict.key.len() as u64,
@@ -116,8 +117,8 @@ fn put_write(out: &mut Vec<u8>, write: &Write) {
     let value = write.value.as_ref();
     put_varint(out, value.map_or(0, |it| it.length));
     put_optional(out, value.map(|it| it.bytes.as_slice()));
-    put_varint(out, write.server_id.into());
-    put_varint(out, write.epoch);
+    put_varint(out, write.server_id.0.into());
+    put_varint(out, write.epoch.0);
     out.extend_from_slice(&write.incarnation.to_le_bytes());
     put_varint(out, write.sequence);
     put_varint(out, write.time_ms);
@@ -127,8 +128,8 @@ fn take_write(reader: &mut Reader<'_>) -> Result<Write, DecodeError> {
     let length = reader.varint("value length")?;
     let bytes = take_optional(reader, "value")?;
     Ok(Write {
-        server_id: reader.varint32("server id")?,
-        epoch: reader.varint("epoch")?,
+        server_id: ServerId(reader.varint32("server id")?),
+        epoch: Epoch(reader.varint("epoch")?),
         incarnation: reader.fixed64("incarnation")?,
         sequence: reader.varint("sequence")?,
         time_ms: reader.varint("time")?,

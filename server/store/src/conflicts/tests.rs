@@ -9,6 +9,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use tandem_proto::conflict::{Conflict, Excerpt, Page, Query, Rule, Write};
+use tandem_proto::{Epoch, ServerId};
 
 const THREE: Settings = Settings {
     entries_max: 3,
@@ -17,8 +18,8 @@ const THREE: Settings = Settings {
 
 fn conflict(sequence: u64) -> Conflict {
     let write = |server_id| Write {
-        server_id,
-        epoch: 1,
+        server_id: ServerId(server_id),
+        epoch: Epoch::FIRST,
         incarnation: u64::MAX,
         sequence,
         time_ms: sequence,

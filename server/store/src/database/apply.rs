@@ -5,6 +5,7 @@ use super::survey::Survey;
 use crate::cells::{Guards, is_replacement};
 use crate::error::StoreError;
 use crate::hash::hash_key;
+use crate::lsn::Lsn;
 use crate::mark;
 use crate::record_info::{ConflictSearch, RecordInfo};
 use std::collections::BTreeMap;
@@ -98,7 +99,7 @@ pub enum Applied {
     /// The record was already held.
     Skipped(Dot),
     /// The record was applied, and ends at this LSN in the local log.
-    Applied(Dot, u64),
+    Applied(Dot, Lsn),
 }
 
 impl Database {

@@ -13,6 +13,7 @@ use crate::counts::Counts;
 use crate::disk::Disk;
 use crate::error::StoreError;
 use crate::log::has_segments;
+use crate::lsn::Lsn;
 use crate::manifest::{Format, Manifest};
 use crate::sync_point::SyncPoint;
 use crate::tree::{Engine, Tree, TreeError};
@@ -113,7 +114,7 @@ fn return_to_former(
     directory: &Path,
     engine: &Engine,
     stored: &Manifest,
-    serve_from: u64,
+    serve_from: Lsn,
 ) -> Result<Option<ReplayStart>, StoreError> {
     let path = directory.join(FORMER_MANIFEST);
     let bytes = disk
@@ -176,7 +177,7 @@ fn is_fresh(disk: &dyn Disk, directory: &Path, point: &SyncPoint) -> Result<bool
 /// Creates an empty tree, on which the log is replayed from `from` on.
 fn empty(
     tree: String,
-    from: u64,
+    from: Lsn,
     engine: &Engine,
     directory: &Path,
     damage: Option<String>,

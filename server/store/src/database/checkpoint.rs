@@ -14,6 +14,7 @@ use super::Database;
 use super::upkeep::Upkeep;
 use crate::counts::Counts;
 use crate::error::StoreError;
+use crate::lsn::Lsn;
 use crate::manifest::Manifest;
 use crate::tree::Tree;
 use std::sync::Arc;
@@ -54,7 +55,7 @@ impl Database {
     }
 
     /// Records that a stored manifest names `tree`, and releases the trees that it has replaced.
-    pub(crate) fn manifest_stored(&self, upkeep: &mut Upkeep, tree: &Arc<Tree>, replay_from: u64) {
+    pub(crate) fn manifest_stored(&self, upkeep: &mut Upkeep, tree: &Arc<Tree>, replay_from: Lsn) {
         upkeep.replay_from = replay_from;
         upkeep.tree_changed = false;
         self.replay_from.store(replay_from, Ordering::Release);
@@ -75,13 +76,13 @@ impl Database {
     }
 
     /// Returns the LSN from which a restart would replay.
-    pub fn replay_from(&self) -> u64 {
+    pub fn replay_from(&self) -> Lsn {
         self.replay_from.load(Ordering::Acquire)
     }
 
     /// Returns the bytes of log since the start of the last checkpoint, which a restart would replay.
     pub fn unsaved_log(&self) -> u64 {
-        self.log.written().saturating_sub(self.replay_from())
+        self.log.written().bytes_since(self.replay_from())
     }
 
     /// Whether the log has grown enough since the last checkpoint.

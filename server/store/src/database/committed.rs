@@ -8,6 +8,7 @@
 //! Records after the commit point may be [discarded](super::rewind), so nothing outside the group may see them.
 
 use super::Database;
+use crate::lsn::Lsn;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
@@ -17,22 +18,22 @@ const POLL_PERIOD: Duration = Duration::from_millis(1);
 impl Database {
     /// Returns an LSN that covers every record whose effects a reader may have seen.
     #[inline]
-    pub fn last_record(&self) -> u64 {
+    pub fn last_record(&self) -> Lsn {
         self.point.last_record.load(Ordering::Acquire)
     }
 
-    /// Returns the LSN up to which the log is committed; `u64::MAX` outside quorum mode.
+    /// Returns the LSN up to which the log is committed; `Lsn::MAX` outside quorum mode.
     #[inline]
-    pub fn committed(&self) -> u64 {
+    pub fn committed(&self) -> Lsn {
         if self.point.is_tracked.load(Ordering::Acquire) {
             self.point.committed.load(Ordering::Acquire)
         } else {
-            u64::MAX
+            Lsn::MAX
         }
     }
 
     /// Returns the LSN up to which the log may be sent out of the group.
-    pub fn committed_log(&self) -> u64 {
+    pub fn committed_log(&self) -> Lsn {
         let (written, committed) = (self.log.written(), self.committed());
         if committed >= self.last_record() {
             written
@@ -42,7 +43,7 @@ impl Database {
     }
 
     /// Raises the commit point. Returns whether it has moved.
-    pub fn commit_up_to(&self, lsn: u64) -> bool {
+    pub fn commit_up_to(&self, lsn: Lsn) -> bool {
         self.point.committed.fetch_max(lsn, Ordering::AcqRel) < lsn
     }
 
@@ -51,7 +52,7 @@ impl Database {
     }
 
     /// Blocks until an LSN is committed, for at most `timeout` and only while `goes_on` holds. Returns whether it is.
-    pub fn await_committed(&self, lsn: u64, timeout: Duration, goes_on: impl Fn() -> bool) -> bool {
+    pub fn await_committed(&self, lsn: Lsn, timeout: Duration, goes_on: impl Fn() -> bool) -> bool {
         let begun = Instant::now();
         while self.committed() < lsn {
             if begun.elapsed() >= timeout || !goes_on() {

@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use tandem_merge::history::Expired;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Dot, NEVER, Object, Stamp};
+use tandem_proto::ServerId;
 
 /// Maximum number of agenda entries that are processed under one lock of a stripe.
 const CHECKED_MAX: usize = 1_000;
@@ -239,7 +240,7 @@ impl Database {
     }
 
     /// Drops the dead contributions of a key that no future record can affect. Writes no record.
-    pub fn drop_dead(&self, key: &[u8], members: &[u32]) -> Result<Dropped, StoreError> {
+    pub fn drop_dead(&self, key: &[u8], members: &[ServerId]) -> Result<Dropped, StoreError> {
         let hash = hash_key(key);
         let mut guards = self.cells.lock_one(hash, key)?;
         let Some(stripe) = guards.stripe_mut(hash) else {

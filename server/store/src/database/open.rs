@@ -13,6 +13,7 @@ use crate::log::{
     Class, Corruption, Entry, Frame, Known, Log, LogOptions, Recovered, SET_ASIDE_EXTENSION,
     SegmentHead, scan,
 };
+use crate::lsn::{AtomicLsn, Lsn};
 use crate::manifest::Manifest;
 use crate::record_info::{ConflictSearch, RecordInfo};
 use crate::remnant::Remnant;
@@ -349,7 +350,10 @@ impl Database {
     /// Whether the log alone can rebuild the data.
     fn has_whole_log(&self) -> bool {
         let has_all = self.commit().history.can_serve(&VersionVector::new());
-        has_all && !self.has_holes() && self.log.oldest_lsn() == 0 && self.serve_from() == 0
+        has_all
+            && !self.has_holes()
+            && self.log.oldest_lsn() == Lsn::ZERO
+            && self.serve_from() == Lsn::ZERO
     }
 
     fn recover(
@@ -402,7 +406,7 @@ impl Database {
         let frame = Frame::resume(&recovered, LogOptions { segment_bytes });
         let holes = AtomicBool::new(history.vv.has_holes());
         let has_records = history.vv.rows().next().is_some();
-        let point_of_commit = CommitPoint::new(if has_records { frame.head() } else { 0 });
+        let point_of_commit = CommitPoint::new(if has_records { frame.head() } else { Lsn::ZERO });
         let commit = first_commit(frame, history, manifest.stamp);
         let database = Self {
             number,
@@ -421,15 +425,15 @@ impl Database {
             synced: Mutex::new(SyncFile::of(disk, directory, &point)),
             upkeep: Mutex::new(upkeep),
             retired: Mutex::new(replay.retired),
-            replay_from: AtomicU64::new(manifest.replay_from),
-            serve_from: AtomicU64::new(serve_from),
+            replay_from: AtomicLsn::new(manifest.replay_from),
+            serve_from: AtomicLsn::new(serve_from),
             concurrent: AtomicU64::new(0),
             owes_heartbeat: AtomicBool::new(false),
             owes_confirmation: AtomicBool::new(false),
             has_news: AtomicBool::new(false),
             sendings: Mutex::new(0),
             needs_checkpoint: AtomicBool::new(report.damage.is_some() || report.given_up > 0),
-            pin: AtomicU64::new(u64::MAX),
+            pin: AtomicLsn::new(Lsn::MAX),
             resyncing: AtomicBool::new(false),
             scans: AtomicUsize::new(0),
             failed_scan: Mutex::new(None),
@@ -477,7 +481,7 @@ fn cells_over(tree: &Arc<Tree>, manifest: &Manifest, options: &Options) -> Cells
 }
 
 /// Notes in the history which records the log cannot provide.
-fn exclude_unservable(history: &mut History, recovered: &Recovered, serve_from: u64) {
+fn exclude_unservable(history: &mut History, recovered: &Recovered, serve_from: Lsn) {
     let oldest = recovered.segments.values().next();
     if let Some(oldest) = oldest.filter(|info| info.base >= serve_from) {
         history.base.join(&oldest.vv);
@@ -510,7 +514,7 @@ fn replay_log(
 ) -> Result<Recovered, StoreError> {
     let first = SegmentHead {
         number: 1,
-        base: 0,
+        base: Lsn::ZERO,
         origins: replay.history.origins.clone(),
         vv: replay.history.vv.clone(),
     };

@@ -3,6 +3,7 @@
 use super::Database;
 use crate::error::StoreError;
 use crate::log::SegmentInfo;
+use crate::lsn::Lsn;
 use std::sync::atomic::Ordering;
 use std::time::SystemTime;
 use tandem_merge::VersionVector;
@@ -26,7 +27,7 @@ impl Database {
     /// Purges the segments before both the last checkpoint and `horizon`, within the limits of `keep`. `horizon` is the
     /// LSN from which the slowest receiver needs the log. A database with holes purges nothing (rule 7). Returns the
     /// number of purged segments, and whether a receiver needed any of them.
-    pub fn purge(&self, horizon: u64, keep: Retention) -> Result<(usize, bool), StoreError> {
+    pub fn purge(&self, horizon: Lsn, keep: Retention) -> Result<(usize, bool), StoreError> {
         if self.has_holes() {
             return Ok((0, false));
         }
@@ -37,7 +38,7 @@ impl Database {
                 break;
             };
             let over =
-                keep.bytes_max > 0 && self.log.written().saturating_sub(next.base) > keep.bytes_max;
+                keep.bytes_max > 0 && self.log.written().bytes_since(next.base) > keep.bytes_max;
             let pinned = next.base > self.pin.load(Ordering::Acquire);
             // The head of the next segment may not be durable yet: without it a power loss would leave no
             // log at all.
@@ -67,7 +68,7 @@ impl Database {
 
     /// Returns the LSN from which a receiver with this version vector needs the log, or `None` if the log no longer has
     /// all the records that it lacks.
-    pub fn needed_from(&self, held: &VersionVector) -> Option<u64> {
+    pub fn needed_from(&self, held: &VersionVector) -> Option<Lsn> {
         let can_serve = self.commit.lock().history.can_serve(held);
         let start = || self.log.start_for(|vv| vv.reached_by(held));
         can_serve.then(|| start().max(self.serve_from()))

@@ -3,6 +3,7 @@
 
 use super::{Database, Locked, Receipt};
 use crate::error::StoreError;
+use crate::lsn::Lsn;
 use std::sync::atomic::Ordering;
 use tandem_merge::record::RECORD_BYTES_MAX;
 use tandem_merge::{CellId, Effect, EffectWriter, Objects, Observed, Stamp, Watermarks};
@@ -56,7 +57,7 @@ impl Database {
     /// Stops serving the log up to the end of the segment that contains `lsn`, because it is damaged or cannot be sent.
     /// A receiver that needs it gets a full resync. The data is intact, and a checkpoint is requested to make it
     /// independent of that log.
-    pub fn give_up_log_at(&self, lsn: u64) {
+    pub fn give_up_log_at(&self, lsn: Lsn) {
         let segments = self.log.segments();
         let next = segments.into_iter().find(|info| info.base > lsn);
         let mut commit = self.commit.lock();

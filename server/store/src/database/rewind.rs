@@ -16,6 +16,7 @@ use crate::cells::Cells;
 use crate::counts::Counts;
 use crate::error::{ResyncError, StoreError};
 use crate::log::{Class, LogReader};
+use crate::lsn::Lsn;
 use crate::manifest::Manifest;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,7 +48,7 @@ impl Database {
     }
 
     /// Builds the state at an LSN, unless the checkpoint is of no use for that. Also returns the counts of the tree.
-    pub(super) fn replay_up_to(&self, cut: u64) -> Result<Option<(Replay, Counts)>, StoreError> {
+    pub(super) fn replay_up_to(&self, cut: Lsn) -> Result<Option<(Replay, Counts)>, StoreError> {
         let tree = self.cells.tree();
         let manifest = Manifest::load(&*self.disk, &self.directory);
         let Ok(Some((mut manifest, _))) = manifest.map_err(StoreError::io("read the manifest"))?
@@ -89,7 +90,7 @@ impl Database {
     }
 
     /// Replaces the objects and the history, unless the log has grown beyond `head`.
-    fn take_state(&self, mut replay: Replay, head: u64) -> bool {
+    fn take_state(&self, mut replay: Replay, head: Lsn) -> bool {
         let mut guards = self.cells.lock_all();
         let mut commit = self.commit();
         if commit.head() != head || commit.own().is_some() {

@@ -5,6 +5,7 @@
 //! tree            marked as damaged: a repair or a refill replaces the table
 //! ```
 
+use crate::lsn::Lsn;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -49,11 +50,11 @@ impl Database {
     /// that does.
     pub fn scrub(&self, from: ScrubStage, pace: &mut StagePace<'_>) -> ControlFlow<()> {
         if let ScrubStage::Log { lsn, end } = from {
-            return self.scrub_log(lsn, end.min(self.log.durable()), pace);
+            return self.scrub_log(Lsn(lsn), Lsn(end).min(self.log.durable()), pace);
         }
         self.scrub_manifest();
         self.scrub_tree(pace)?;
-        self.scrub_log(0, self.log.durable(), pace)
+        self.scrub_log(Lsn::ZERO, self.log.durable(), pace)
     }
 
     fn scrub_manifest(&self) {
@@ -86,7 +87,7 @@ impl Database {
         ControlFlow::Continue(())
     }
 
-    fn scrub_log(&self, mut lsn: u64, end: u64, pace: &mut StagePace<'_>) -> ControlFlow<()> {
+    fn scrub_log(&self, mut lsn: Lsn, end: Lsn, pace: &mut StagePace<'_>) -> ControlFlow<()> {
         // With holes, the log is needed as it is, for their repair.
         if self.has_holes() {
             return ControlFlow::Continue(());
@@ -117,15 +118,18 @@ impl Database {
                 }
             }
             pace(
-                ScrubStage::Log { lsn, end },
-                lsn.saturating_sub(from) as usize,
+                ScrubStage::Log {
+                    lsn: lsn.0,
+                    end: end.0,
+                },
+                lsn.bytes_since(from) as usize,
             )?;
         }
     }
 
     /// Like [`read_step`](Self::read_step), but confirms an error by reading from the beginning of the segment. A
     /// stored LSN can be inside an entry, if the log was cut and has grown again.
-    fn verify_step(&self, lsn: &mut u64, end: u64) -> Result<(), ReadError> {
+    fn verify_step(&self, lsn: &mut Lsn, end: Lsn) -> Result<(), ReadError> {
         if self.read_step(lsn, end).is_ok() {
             return Ok(());
         }
@@ -140,7 +144,7 @@ impl Database {
     }
 
     /// Reads a step of the log from `lsn` on, and advances `lsn` past the intact entries.
-    fn read_step(&self, lsn: &mut u64, end: u64) -> Result<(), ReadError> {
+    fn read_step(&self, lsn: &mut Lsn, end: Lsn) -> Result<(), ReadError> {
         let goal = *lsn + STEP_BYTES;
         let mut reader = LogReader::open(Arc::clone(&self.log), *lsn)?;
         while *lsn < goal {

@@ -5,6 +5,7 @@
 use super::Database;
 use crate::error::{ResyncError, StoreError};
 use crate::log::{Class, LogReader};
+use crate::lsn::Lsn;
 use std::fmt::Write as _;
 use std::io;
 use std::sync::Arc;
@@ -20,7 +21,7 @@ const FILE_BYTES_MAX: usize = 64 << 20;
 impl Database {
     /// Copies the log from the first record that `kept` does not cover. Returns the LSN of that record, or `None` if
     /// the log has none.
-    pub(super) fn set_aside(&self, kept: &VersionVector) -> Result<Option<u64>, StoreError> {
+    pub(super) fn set_aside(&self, kept: &VersionVector) -> Result<Option<Lsn>, StoreError> {
         let start = self.log.start_for(|vv| vv.reached_by(kept));
         let mut reader = LogReader::open(Arc::clone(&self.log), start.max(self.serve_from()))
             .map_err(ResyncError::ReadLog)?;

@@ -4,6 +4,7 @@ use super::{Database, Garbage};
 use crate::error::StoreError;
 use crate::hash::{STRIPES, hash_key};
 use crate::log::LogError;
+use crate::lsn::Lsn;
 use crate::resync::tests::world::{LATE_MS, Link, Resync, Site, try_open, unload_all};
 use crate::resync::{Mode, Source};
 use crate::tree::ReadScope;
@@ -181,7 +182,7 @@ fn a_run_that_read_an_incomplete_object_does_not_become_visible() {
 #[test]
 fn a_logged_record_that_cannot_be_applied_stops_writes_checkpoints_and_scans() {
     let (mut primary, replica) = (master(), Site::new(1, 2));
-    let mut link = Link::new(&primary.database, 0);
+    let mut link = Link::new(&primary.database, Lsn::ZERO);
     link.apply(&replica.database, u64::MAX);
     let database = replica.database;
     damage_first_page(&database, None);
@@ -226,7 +227,7 @@ fn a_flush_does_not_drop_concurrent_writes_that_it_cannot_read() {
     let (site, mut other) = (master(), Site::new(2, 1).write_as_master());
     damage_first_page(&site.database, None);
     other.flush();
-    Link::new(&other.database, 0).pump(&site.database, u64::MAX, |record, map| {
+    Link::new(&other.database, Lsn::ZERO).pump(&site.database, u64::MAX, |record, map| {
         assert_page_error(site.database.apply(record, map, &mut |_| {}));
     });
     assert!(site.database.log.is_poisoned());

@@ -1,6 +1,7 @@
 //! The state that checkpoints and the switch of a full resync share.
 
 use crate::counts::Counts;
+use crate::lsn::Lsn;
 use crate::tree::{Engine, Tree};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ pub(crate) struct Upkeep {
     /// Key counts of the current tree.
     pub(crate) tree_counts: Counts,
     /// `replay_from` of the current manifest.
-    pub(crate) replay_from: u64,
+    pub(crate) replay_from: Lsn,
     /// Replaced trees that the current manifest may still name.
     pub(crate) retired: Vec<Arc<Tree>>,
     /// Trees that the start has found and not used. They stay for as long as the database has holes.

@@ -5,6 +5,7 @@ use super::format::{
     read_fragment, read_sync_point,
 };
 use crate::disk::DiskFile;
+use crate::lsn::Lsn;
 use std::io;
 use std::ops::Range;
 
@@ -150,7 +151,7 @@ impl<'f> Cursor<'f> {
     /// Whether a sync point after the cursor shows that the log was durable beyond `lsn`. Checks every offset, because
     /// damage may hide where entries begin. A value that looks like such a sync point only causes a torn tail to be
     /// reported as corruption, which loses no more data.
-    pub(super) fn was_durable(&mut self, base: u64, lsn: u64) -> io::Result<bool> {
+    pub(super) fn was_durable(&mut self, base: Lsn, lsn: Lsn) -> io::Result<bool> {
         let mut from = self.offset + 1;
         // A sync point never crosses a block.
         while let bytes @ [_, ..] = self.bytes(from)? {

@@ -8,6 +8,8 @@
 //! The checksum covers kind and payload. If the rest of a block has no room for a payload, it is filled with zeros. No
 //! fragment crosses a block, so a reader can resynchronise at the next block after damage.
 
+use crate::lsn::Lsn;
+
 /// Size of a block in bytes.
 pub const BLOCK_BYTES: usize = 32 << 10;
 const _: () = assert!(
@@ -59,9 +61,9 @@ pub struct Entry<'a> {
     /// Type of the entry.
     pub class: Class,
     /// LSN of its first byte.
-    pub start: u64,
+    pub start: Lsn,
     /// LSN after its last byte.
-    pub end: u64,
+    pub end: Lsn,
     /// The contents, without fragment headers.
     pub payload: &'a [u8],
 }
@@ -123,14 +125,14 @@ pub enum Damage {
 pub(super) const SYNC_POINT_BYTES: usize = FRAGMENT_HEADER + 8;
 
 /// Returns the LSN of the sync point at the start of `bytes`, if there is a valid one.
-pub(super) fn read_sync_point(bytes: &[u8]) -> Option<u64> {
+pub(super) fn read_sync_point(bytes: &[u8]) -> Option<Lsn> {
     let (head, payload) = bytes.split_first_chunk::<FRAGMENT_HEADER>()?;
     if head[4..] != [8, 0, Class::SyncPoint.bits() | 1] {
         return None;
     }
     let payload: [u8; 8] = payload.first_chunk().copied()?;
     let computed = crc32c::crc32c_append(crc32c::crc32c(&[head[6]]), &payload);
-    (computed.to_le_bytes() == head[..4]).then(|| u64::from_le_bytes(payload))
+    (computed.to_le_bytes() == head[..4]).then(|| Lsn(u64::from_le_bytes(payload)))
 }
 
 /// A fragment with a valid header and checksum.

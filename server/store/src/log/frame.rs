@@ -4,6 +4,7 @@ use super::buffers;
 use super::format::{Class, SYNC_POINT_BYTES, append_entry, block_room};
 use super::recover::Recovered;
 use super::segment::{Position, SegmentHead, SegmentInfo};
+use crate::lsn::Lsn;
 use tandem_merge::{Origins, VersionVector};
 
 /// Sizes of a log.
@@ -25,13 +26,13 @@ pub struct Frame {
     /// The segments that begin in `pending`.
     rolls: Vec<Roll>,
     segment: u64,
-    base: u64,
+    base: Lsn,
     offset: u64,
     segment_bytes: u64,
     /// Offset at or beyond which the next record starts a new segment.
     roll_from: u64,
     announced: usize,
-    sync_point: u64,
+    sync_point: Lsn,
 }
 
 /// The start of a new segment within bytes that are not written yet.
@@ -47,7 +48,7 @@ pub(super) struct Roll {
 pub(super) struct Batch {
     pub(super) bytes: Vec<u8>,
     pub(super) rolls: Vec<Roll>,
-    pub(super) end: u64,
+    pub(super) end: Lsn,
 }
 
 impl Frame {
@@ -67,13 +68,13 @@ impl Frame {
                 options.segment_bytes
             },
             announced: recovered.announced.len(),
-            sync_point: 0,
+            sync_point: Lsn::ZERO,
         }
     }
 
     /// Returns the LSN of the end of the log.
     #[inline]
-    pub fn head(&self) -> u64 {
+    pub fn head(&self) -> Lsn {
         self.base + self.offset
     }
 
@@ -88,7 +89,7 @@ impl Frame {
     /// Appends one record and returns its end LSN. First starts a new segment and announces new origins if necessary.
     /// `origins` and `vv` are the state before this record.
     #[inline]
-    pub fn append(&mut self, parts: [&[u8]; 2], origins: &Origins, vv: &VersionVector) -> u64 {
+    pub fn append(&mut self, parts: [&[u8]; 2], origins: &Origins, vv: &VersionVector) -> Lsn {
         if self.pending.capacity() == 0 {
             self.pending = buffers::WRITTEN.take();
         }
@@ -136,7 +137,7 @@ impl Frame {
 
     /// Moves the pending bytes to `batch`. Adds a sync point if `durable` has advanced and the block has room for it,
     /// because recovery only recognises unfragmented ones.
-    pub(super) fn take(&mut self, durable: u64, batch: &mut Batch) {
+    pub(super) fn take(&mut self, durable: Lsn, batch: &mut Batch) {
         assert!(batch.bytes.is_empty(), "the previous batch is written");
         assert!(batch.rolls.is_empty(), "the previous segments have begun");
         let room = block_room(self.offset);
@@ -148,7 +149,7 @@ impl Frame {
         batch.end = self.head();
     }
 
-    fn append_sync_point(&mut self, durable: u64) {
+    fn append_sync_point(&mut self, durable: Lsn) {
         assert!(
             durable <= self.head(),
             "a sync point never claims bytes beyond the head"
@@ -159,7 +160,7 @@ impl Frame {
             "a sync point is never fragmented"
         );
         self.sync_point = durable;
-        let sync_point = durable.to_le_bytes();
+        let sync_point = durable.0.to_le_bytes();
         self.offset = append_entry(
             &mut self.pending,
             self.offset,
@@ -170,7 +171,7 @@ impl Frame {
 
     /// Appends a final sync point on shutdown, so that recovery can distinguish later damage from a torn tail. Does
     /// nothing if the segment is full or the block has no room.
-    pub fn seal(&mut self, durable: u64) {
+    pub fn seal(&mut self, durable: Lsn) {
         let room = block_room(self.offset);
         let is_announced = self.sync_point + SYNC_POINT_BYTES as u64 >= self.head();
         if durable > self.sync_point

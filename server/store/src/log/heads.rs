@@ -4,6 +4,7 @@ use super::cursor::{Cursor, EntryAt};
 use super::format::Class;
 use super::segment::{SegmentHead, number_of, path_of};
 use crate::disk::Disk;
+use crate::lsn::Lsn;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -16,9 +17,9 @@ pub(crate) const SET_ASIDE_EXTENSION: &str = "damaged";
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Known {
     /// LSN at which replay starts.
-    pub from: u64,
+    pub from: Lsn,
     /// Lower bound of the durable LSN.
-    pub durable: u64,
+    pub durable: Lsn,
     /// Whether the checkpoint is lost, so that only the segment heads can show which records it had.
     pub lacks_checkpoint: bool,
     /// Whether to set aside segments with an unreadable head, leaving a hole for another instance to fill.
@@ -27,7 +28,7 @@ pub struct Known {
 
 impl Known {
     /// Returns the LSN before which damage cannot be a torn tail.
-    pub(super) fn saved(&self) -> u64 {
+    pub(super) fn saved(&self) -> Lsn {
         self.from.max(self.durable)
     }
 }
@@ -41,7 +42,7 @@ pub(super) struct Files<'h> {
 
 impl Files<'_> {
     /// Whether a sync point in a segment after `number` shows that the log was durable beyond `lsn`.
-    pub(super) fn has_sync_point_above(&self, number: u64, lsn: u64) -> io::Result<bool> {
+    pub(super) fn has_sync_point_above(&self, number: u64, lsn: Lsn) -> io::Result<bool> {
         for (later, head) in self.heads.range(number + 1..) {
             let file = self.disk.open(&path_of(self.directory, *later))?;
             if Cursor::new(&*file)?.was_durable(head.base, lsn)? {
@@ -191,12 +192,12 @@ fn overlapping(
     disk: &Arc<dyn Disk>,
     directory: &Path,
     heads: &BTreeMap<u64, SegmentHead>,
-    lsn: u64,
+    lsn: Lsn,
 ) -> io::Result<Option<u64>> {
     for (number, head) in heads.iter().rev() {
         let file = disk.open(&path_of(directory, *number))?;
         let mut cursor = Cursor::new(&*file)?;
-        let limit = lsn.saturating_sub(head.base);
+        let limit = lsn.bytes_since(head.base);
         while cursor.len > limit {
             match cursor.next()? {
                 Ok(Some(EntryAt {
@@ -222,23 +223,23 @@ fn end_before(
     directory: &Path,
     heads: &BTreeMap<u64, SegmentHead>,
     number: u64,
-) -> io::Result<u64> {
+) -> io::Result<Lsn> {
     match heads.last_key_value() {
         Some((last, head)) if last + 1 == number => {
             Ok(head.base + disk.open(&path_of(directory, *last))?.len()?)
         }
-        _ => Ok(0),
+        _ => Ok(Lsn::ZERO),
     }
 }
 
 /// Whether a sync point in any of these files shows that the log was durable beyond `lsn`. The first file has no valid
 /// head.
-fn has_durable_data(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: u64) -> io::Result<bool> {
+fn has_durable_data(disk: &Arc<dyn Disk>, paths: &[&PathBuf], lsn: Lsn) -> io::Result<bool> {
     for path in paths {
         let file = disk.open(path)?;
         let mut cursor = Cursor::new(&*file)?;
         // The base is unknown, so any LSN in a sync point is plausible.
-        if cursor.was_durable(u64::MAX - cursor.len, lsn)? {
+        if cursor.was_durable(Lsn::MAX - cursor.len, lsn)? {
             return Ok(true);
         }
     }

@@ -11,6 +11,7 @@ use super::format::{
 use super::segment::Position;
 use super::writer::Log;
 use crate::disk::DiskFile;
+use crate::lsn::Lsn;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
@@ -49,7 +50,7 @@ pub struct LogReader {
     log: Arc<Log>,
     file: Arc<dyn DiskFile>,
     segment: u64,
-    base: u64,
+    base: Lsn,
     offset: u64,
     /// The first `held` bytes are those of the file from `chunk_at` on. It keeps its size, so it is zeroed only once.
     chunk: Vec<u8>,
@@ -57,7 +58,7 @@ pub struct LogReader {
     chunk_at: u64,
     whole: Vec<u8>,
     /// Number and base of the next segment, once it exists.
-    next: Option<(u64, u64)>,
+    next: Option<(u64, Lsn)>,
 }
 
 impl std::fmt::Debug for LogReader {
@@ -71,7 +72,7 @@ impl std::fmt::Debug for LogReader {
 
 impl LogReader {
     /// Opens a reader at `lsn`, which must be the start of an entry or of a segment.
-    pub fn open(log: Arc<Log>, lsn: u64) -> Result<Self, ReadError> {
+    pub fn open(log: Arc<Log>, lsn: Lsn) -> Result<Self, ReadError> {
         let info = log
             .segments()
             .into_iter()
@@ -98,7 +99,7 @@ impl LogReader {
     }
 
     /// Returns the LSN of the next entry.
-    pub fn lsn(&self) -> u64 {
+    pub fn lsn(&self) -> Lsn {
         self.base + self.offset
     }
 
@@ -112,7 +113,7 @@ impl LogReader {
 
     /// Returns the next entry, or `None` if the reader has reached `limit`, which must be the end of a written entry.
     /// An error does not move the reader.
-    pub fn next(&mut self, limit: u64) -> Result<Option<Entry<'_>>, ReadError> {
+    pub fn next(&mut self, limit: Lsn) -> Result<Option<Entry<'_>>, ReadError> {
         loop {
             if self.lsn() >= limit {
                 return Ok(None);

@@ -17,6 +17,7 @@ use super::format::{Class, Damage, Entry, append_entry};
 use super::heads::{Files, Known, read_heads};
 use super::segment::{Position, SegmentHead, SegmentInfo, path_of};
 use crate::disk::{Disk, DiskFile};
+use crate::lsn::Lsn;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -45,7 +46,7 @@ pub struct Recovered {
     /// The position of the next append.
     pub position: Position,
     /// LSN of the newest segment's start.
-    pub base: u64,
+    pub base: Lsn,
     /// Origins announced in the newest segment, its head included.
     pub announced: Origins,
     /// Whether the newest segment is damaged, so that the next record starts a new one.
@@ -56,7 +57,7 @@ pub struct Recovered {
     pub torn_bytes: u64,
     /// The LSNs between a damage and the end of the last record whose origin it hides. A reader that starts
     /// there would not notice the damage.
-    pub unannounced: Vec<Range<u64>>,
+    pub unannounced: Vec<Range<Lsn>>,
 }
 
 impl std::fmt::Debug for Recovered {
@@ -100,7 +101,7 @@ pub fn scan(
         synced,
         corruptions: Vec::new(),
         unannounced: Vec::new(),
-        sync_point: 0,
+        sync_point: Lsn::ZERO,
         unconfirmed: None,
         torn_bytes: 0,
     };
@@ -164,7 +165,7 @@ pub fn scan(
 struct Scanned {
     file: Arc<dyn DiskFile>,
     number: u64,
-    base: u64,
+    base: Lsn,
     offset: u64,
     origins: Origins,
     /// Whether the bytes after `offset` are a torn tail.
@@ -172,12 +173,12 @@ struct Scanned {
 }
 
 impl Scanned {
-    fn end(&self) -> u64 {
+    fn end(&self) -> Lsn {
         self.base + self.offset
     }
 
     /// Makes the segment durable from the LSN `safe` on.
-    fn save(&self, safe: u64) -> io::Result<()> {
+    fn save(&self, safe: Lsn) -> io::Result<()> {
         let mut at = safe.max(self.base) - self.base;
         if at >= self.offset {
             return Ok(());
@@ -209,18 +210,18 @@ struct Pass<'o> {
     origins: &'o Origins,
     synced: &'o SegmentHead,
     corruptions: Vec<Corruption>,
-    unannounced: Vec<Range<u64>>,
+    unannounced: Vec<Range<Lsn>>,
     /// The highest durable LSN in any sync point.
-    sync_point: u64,
+    sync_point: Lsn,
     /// LSN of the last damage that only a sync point further on proves to be corruption. Nothing is cut before that
     /// sync point: the next recovery would mistake the damage for a torn tail, and drop the records after it.
-    unconfirmed: Option<u64>,
+    unconfirmed: Option<Lsn>,
     torn_bytes: u64,
 }
 
 impl Pass<'_> {
     /// Whether a segment ends before the base of the next one because a power loss has torn it.
-    fn is_short(&self, before: &Scanned, next: u64, base: u64) -> io::Result<bool> {
+    fn is_short(&self, before: &Scanned, next: u64, base: Lsn) -> io::Result<bool> {
         let end = before.end();
         let may_be_torn = next == before.number + 1 && end < base && end >= self.known.saved();
         Ok(may_be_torn
@@ -237,8 +238,8 @@ impl Pass<'_> {
     }
 
     /// Reports what is missing between a segment's end and the LSN at which the next one begins.
-    fn missing(&mut self, before: &Scanned, next: u64, base: u64) {
-        let lost = base.saturating_sub(before.end());
+    fn missing(&mut self, before: &Scanned, next: u64, base: Lsn) {
+        let lost = base.bytes_since(before.end());
         if lost == 0 {
             return;
         }
@@ -252,7 +253,7 @@ impl Pass<'_> {
 
     /// Adds the origins whose announcements a damaged segment may have lost, from the checkpoint, and from the head of
     /// the next segment or else the last sync.
-    fn complete(&self, origins: &mut Origins, segment: u64, end: u64) {
+    fn complete(&self, origins: &mut Origins, segment: u64, end: Lsn) {
         if self.origins.len() > origins.len() {
             origins.clone_from(self.origins);
         }
@@ -326,7 +327,7 @@ impl Pass<'_> {
                         }
                         Class::SyncPoint => {
                             let sync_point = payload.first_chunk().copied().map(u64::from_le_bytes);
-                            let sync_point = sync_point.unwrap_or(0);
+                            let sync_point = sync_point.map_or(Lsn::ZERO, Lsn);
                             self.sync_point = self.sync_point.max(sync_point);
                             self.unconfirmed
                                 .take_if(|lsn| (*lsn + 1..=start).contains(&sync_point));
@@ -403,7 +404,7 @@ fn begin(
             bytes: head.base - first.base,
         });
     }
-    let lost = known.durable.saturating_sub(head.base + offset);
+    let lost = known.durable.bytes_since(head.base + offset);
     if lost > 0 {
         corruptions.push(Corruption {
             position: Position {

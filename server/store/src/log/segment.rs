@@ -1,5 +1,6 @@
 //! Segments, the files of the log: their names, heads and in-memory metadata.
 
+use crate::lsn::Lsn;
 use std::path::{Path, PathBuf};
 use tandem_merge::codec::{DecodeError, Reader, put_varint};
 use tandem_merge::{Origins, VersionVector};
@@ -14,7 +15,7 @@ pub struct SegmentHead {
     /// Number of the segment, from 1.
     pub number: u64,
     /// LSN of the segment's first byte.
-    pub base: u64,
+    pub base: Lsn,
     /// The origin table at the start of the segment. Later origins are announced before their first use.
     pub origins: Origins,
     /// The version vector at the start of the segment. A receiver that covers it can start here.
@@ -36,7 +37,7 @@ impl SegmentHead {
         let mut out = MAGIC.to_vec();
         put_varint(&mut out, FORMAT);
         put_varint(&mut out, self.number);
-        put_varint(&mut out, self.base);
+        put_varint(&mut out, self.base.0);
         self.origins.encode(&mut out);
         self.vv.encode(&mut out);
         out
@@ -61,7 +62,7 @@ impl SegmentHead {
         let vv = VersionVector::decode(&mut reader, origins.len())?;
         Ok(Self {
             number,
-            base,
+            base: Lsn(base),
             origins,
             vv,
         })
@@ -83,7 +84,7 @@ pub struct SegmentInfo {
     /// Number, from 1.
     pub number: u64,
     /// LSN of its first byte.
-    pub base: u64,
+    pub base: Lsn,
     /// The version vector at the start of the segment.
     pub vv: VersionVector,
 }

@@ -15,6 +15,7 @@ use super::recover::Recovered;
 use super::segment::{SegmentInfo, path_of};
 use super::timing::Timing;
 use crate::disk::{Disk, DiskFile};
+use crate::lsn::{AtomicLsn, Lsn};
 use rustix::io::Errno;
 use std::collections::BTreeMap;
 use std::io;
@@ -72,7 +73,7 @@ pub fn is_out_of_space(error: &io::Error) -> bool {
 struct Writer {
     file: Arc<dyn DiskFile>,
     /// LSN of the first byte of `file`.
-    base: u64,
+    base: Lsn,
     /// Bytes written to `file`.
     offset: u64,
     /// Closed segments that are not durable yet, oldest first.
@@ -112,8 +113,8 @@ pub struct Log {
     ahead: Mutex<Option<u64>>,
     /// The newest segment, whose descriptor readers share with the writer.
     open: Mutex<Numbered, order::Innermost>,
-    written: AtomicU64,
-    durable: AtomicU64,
+    written: AtomicLsn,
+    durable: AtomicLsn,
     poisoned: AtomicBool,
     /// Whether a full disk poisoned the log.
     starved: AtomicBool,
@@ -152,8 +153,8 @@ impl Log {
             }),
             syncing: Mutex::new(()),
             ahead: Mutex::new(None),
-            written: AtomicU64::new(head),
-            durable: AtomicU64::new(head),
+            written: AtomicLsn::new(head),
+            durable: AtomicLsn::new(head),
             poisoned: AtomicBool::new(false),
             starved: AtomicBool::new(false),
             full: AtomicBool::new(false),
@@ -167,13 +168,13 @@ impl Log {
 
     /// Returns the LSN up to which the log was written to the kernel.
     #[inline]
-    pub fn written(&self) -> u64 {
+    pub fn written(&self) -> Lsn {
         self.written.load(Ordering::Acquire)
     }
 
     /// Returns the LSN up to which the log is synced.
     #[inline]
-    pub fn durable(&self) -> u64 {
+    pub fn durable(&self) -> Lsn {
         self.durable.load(Ordering::Acquire)
     }
 
@@ -232,7 +233,7 @@ impl Log {
     /// Writes the log to the kernel at least up to the LSN `upto`. One caller writes the entries of all threads.
     pub fn flush<T: Tail>(
         &self,
-        upto: u64,
+        upto: Lsn,
         tail: &Mutex<T, order::Commit>,
     ) -> Result<(), LogError> {
         if self.written() >= upto {
@@ -381,7 +382,7 @@ impl Log {
 
     /// Syncs everything written so far and returns the durable LSN. A failure poisons the log: the kernel may have
     /// dropped the dirty pages, so a retry could succeed without saving them (fsyncgate).
-    pub fn sync(&self) -> Result<u64, LogError> {
+    pub fn sync(&self) -> Result<Lsn, LogError> {
         let _one_at_a_time = self.syncing.lock();
         if self.is_poisoned() {
             return Err(self.poison());

@@ -9,13 +9,15 @@ const LEAVE: MoveStep = MoveStep::Leave {
     to: 7,
     masters: NonZeroU32::new(2).unwrap(),
 };
-const CLOSED: MoveStep = MoveStep::Closed { server_id: 9 };
+const CLOSED: MoveStep = MoveStep::Closed {
+    server_id: ServerId(9),
+};
 const WRITER: Origin = origin(1, 1, 0xa1a2_a3a4_a5a6_a7a8);
 
 const fn origin(server_id: u32, epoch: u64, incarnation: u64) -> Origin {
     Origin {
-        server_id,
-        epoch,
+        server_id: ServerId(server_id),
+        epoch: Epoch(epoch),
         incarnation,
     }
 }

@@ -1,5 +1,6 @@
 //! The tree, the history and the log of a database as of one moment.
 
+use crate::lsn::Lsn;
 use std::sync::Arc;
 
 use tandem_merge::{History, RecordHeader, VersionVector};
@@ -19,8 +20,8 @@ pub(super) struct Baseline {
     pub(super) history: History,
     /// The other side's history, with local indexes.
     pub(super) theirs: History,
-    pub(super) replay_from: u64,
-    head: u64,
+    pub(super) replay_from: Lsn,
+    head: Lsn,
     log: LogReader,
 }
 
@@ -67,7 +68,7 @@ impl Baseline {
     }
 
     /// Returns the LSN after which the tree has no effect of a record. No checkpoint may have followed the view.
-    pub(super) fn newest_in_tree(&self) -> u64 {
+    pub(super) fn newest_in_tree(&self) -> Lsn {
         match self.tree.summary() {
             Ok(Some(summary)) => summary.last_record.max(self.replay_from),
             Ok(None) => self.replay_from,
@@ -78,7 +79,7 @@ impl Baseline {
     /// Calls `each` with the end, header and effects of all records that the tree or the other side may lack.
     pub(super) fn read_log(
         &mut self,
-        mut each: impl FnMut(u64, &RecordHeader, &[u8]) -> Result<(), RepairError>,
+        mut each: impl FnMut(Lsn, &RecordHeader, &[u8]) -> Result<(), RepairError>,
     ) -> Result<(), RepairError> {
         while let Some(entry) = self.log.next(self.head)? {
             if entry.class == Class::Record {

@@ -3,6 +3,7 @@
 mod interrupted;
 mod left_out;
 
+use crate::lsn::Lsn;
 use std::fs;
 use std::ops::{ControlFlow, Range};
 use std::path::PathBuf;
@@ -68,7 +69,7 @@ fn save_in_new_segment(site: &Site) {
 }
 
 fn purge(database: &Database) {
-    assert!(database.purge(u64::MAX, Retention::default()).unwrap().0 > 0);
+    assert!(database.purge(Lsn::MAX, Retention::default()).unwrap().0 > 0);
 }
 
 /// Returns masters with the same keys, which are no longer in their logs.

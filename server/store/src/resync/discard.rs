@@ -5,6 +5,7 @@ use super::full_resync::FullResync;
 use super::source::Chunk;
 use crate::database::{Database, OriginMap, Retention};
 use crate::error::StoreError;
+use crate::lsn::Lsn;
 use std::sync::Arc;
 use tandem_merge::History;
 
@@ -23,6 +24,6 @@ impl Database {
         self.begin_segment();
         self.sync()?;
         self.checkpoint()?;
-        self.purge(u64::MAX, Retention::default()).map(drop)
+        self.purge(Lsn::MAX, Retention::default()).map(drop)
     }
 }

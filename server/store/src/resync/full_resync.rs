@@ -10,6 +10,7 @@ use super::{Mode, room};
 use crate::database::{Database, OriginMap};
 use crate::error::{ResyncError, StoreError};
 use crate::log::{Class, LogReader};
+use crate::lsn::Lsn;
 use crate::tree::Tree;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -45,10 +46,10 @@ pub struct FullResync {
     /// Reads the local log from the LSN of the floor on.
     pub(super) own: LogReader,
     /// LSN up to which the local log belongs to the backlog. It is fixed once the spool is empty, so the backlog ends.
-    backlog_end: u64,
+    backlog_end: Lsn,
     /// LSN up to which the local log precedes the spool. After a bookmark, the source leaves out these records, although
     /// the ones that it sends may depend on them.
-    prelude_end: u64,
+    prelude_end: Lsn,
     map: Arc<OriginMap>,
 }
 
@@ -79,7 +80,7 @@ impl Drop for FullResync {
         } else if !self.tree.is_to_be_deleted() {
             self.database.keep_remnant(Arc::clone(&self.tree));
         }
-        self.database.pin.store(u64::MAX, Ordering::Release);
+        self.database.pin.store(Lsn::MAX, Ordering::Release);
         self.database.side_bytes.store(0, Ordering::Relaxed);
         self.database.resyncing.store(false, Ordering::Release);
     }
@@ -113,10 +114,10 @@ impl FullResync {
         if database.resyncing.swap(true, Ordering::AcqRel) {
             return Err(ResyncError::InProgress.into());
         }
-        database.pin.store(0, Ordering::Release);
+        database.pin.store(Lsn::ZERO, Ordering::Release);
         let begun = Self::prepare(database, mode, theirs, map, bytes);
         if begun.is_err() {
-            database.pin.store(u64::MAX, Ordering::Release);
+            database.pin.store(Lsn::MAX, Ordering::Release);
             database.resyncing.store(false, Ordering::Release);
         }
         begun
@@ -181,8 +182,8 @@ impl FullResync {
             expected_bytes: bytes,
             chunk_bytes: 0,
             own,
-            backlog_end: 0,
-            prelude_end: 0,
+            backlog_end: Lsn::ZERO,
+            prelude_end: Lsn::ZERO,
             map: Arc::new(map.clone()),
         })
     }
@@ -403,12 +404,12 @@ impl FullResync {
             return Ok(false);
         }
         if self.mode != Mode::Replace {
-            self.replay_step(u64::MAX)?;
+            self.replay_step(Lsn::MAX)?;
         }
         Ok(vv.within(&self.side()?.history.vv))
     }
 
-    fn replay_step(&mut self, stop: u64) -> Result<u64, StoreError> {
+    fn replay_step(&mut self, stop: Lsn) -> Result<u64, StoreError> {
         let mut side = self.take_side()?;
         let replayed = self.replay_until(&mut side, stop);
         self.put_back(side);
@@ -417,11 +418,11 @@ impl FullResync {
 
     /// Writes the local log, and replays it to its end. Returns the number of bytes replayed.
     pub(super) fn replay_local_log(&mut self, side: &mut Side) -> Result<u64, StoreError> {
-        self.replay_until(side, u64::MAX)
+        self.replay_until(side, Lsn::MAX)
     }
 
     /// Like [`replay_local_log`](Self::replay_local_log), but leaves the entries that begin at or after `stop`.
-    fn replay_until(&mut self, side: &mut Side, stop: u64) -> Result<u64, StoreError> {
+    fn replay_until(&mut self, side: &mut Side, stop: Lsn) -> Result<u64, StoreError> {
         self.database.flush_all()?;
         let limit = self.database.log.written();
         let from = self.own.lsn();

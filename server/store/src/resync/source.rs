@@ -8,6 +8,7 @@ use super::part::copy_part;
 use crate::database::Database;
 use crate::error::{ResyncError, StoreError};
 use crate::hash::{SLICES, STRIPES, hash_key};
+use crate::lsn::Lsn;
 use crate::scan_step::ScanStep;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -47,7 +48,7 @@ pub(super) fn scan_end(database: &Database, first: u64, bytes_max: usize) -> u64
 pub struct Source {
     database: Arc<Database>,
     history: History,
-    lsn: u64,
+    lsn: Lsn,
     remainder: Remainder,
     buffers: Buffers,
 }
@@ -108,7 +109,7 @@ impl Source {
     }
 
     /// Returns the LSN from which the receiver needs the log.
-    pub fn lsn(&self) -> u64 {
+    pub fn lsn(&self) -> Lsn {
         self.lsn
     }
 

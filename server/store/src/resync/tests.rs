@@ -13,6 +13,7 @@ pub(crate) mod world;
 use super::{Mode, Source};
 use crate::error::{ResyncError, StoreError};
 use crate::log::LogReader;
+use crate::lsn::Lsn;
 use fastrand::Rng;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Barrier};
@@ -27,7 +28,7 @@ const SEEDS: u64 = 12;
 fn oracle(sites: [&Site; 2]) -> Site {
     let all = Site::new(9, 0);
     for site in sites {
-        Link::new(&site.database, 0).apply(&all.database, u64::MAX);
+        Link::new(&site.database, Lsn::ZERO).apply(&all.database, u64::MAX);
     }
     all
 }
@@ -36,8 +37,8 @@ fn oracle(sites: [&Site; 2]) -> Site {
 fn diverged(seed: u64) -> (Site, Site) {
     let mut a = Site::new(1, seed).write_as_master();
     let mut b = Site::new(2, seed).write_as_master();
-    let mut to_b = Link::new(&a.database, 0);
-    let mut to_a = Link::new(&b.database, 0);
+    let mut to_b = Link::new(&a.database, Lsn::ZERO);
+    let mut to_a = Link::new(&b.database, Lsn::ZERO);
     for _ in 0..20 {
         a.act_often(10);
         b.act_often(10);
@@ -66,7 +67,7 @@ fn assert_equals_merging_the_logs(mode: Mode) {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
         // The link in the other direction keeps streaming.
-        let mut to_a = Link::new(&b.database, 0);
+        let mut to_a = Link::new(&b.database, Lsn::ZERO);
         if seed % 2 == 0 {
             // This leaves a remnant, which both sides then outdate.
             drop(Resync::scanned(&a, &b, mode));
@@ -191,7 +192,7 @@ fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
     for seed in 1..=SEEDS {
         let (mut a, mut b) = diverged(seed);
         let mut random = Rng::with_seed(seed);
-        let mut to_c = Link::new(&b.database, 0);
+        let mut to_c = Link::new(&b.database, Lsn::ZERO);
         let mode = if seed % 2 == 0 {
             Mode::Merge
         } else {
@@ -211,7 +212,7 @@ fn a_resync_that_is_dropped_before_the_switch_changes_nothing() {
         }
         drop(resync);
         assert!(!b.database.is_resyncing());
-        assert_eq!(b.database.pin.load(Ordering::Relaxed), u64::MAX);
+        assert_eq!(b.database.pin.load(Ordering::Relaxed), Lsn::MAX);
         b.act_often(10);
         let c = Site::new(3, seed);
         to_c.apply(&c.database, u64::MAX);
@@ -278,7 +279,7 @@ fn keys_that_the_receiver_deleted_stay_deleted() {
     for key in ["stays", "goes", "again"] {
         a.command(|draft| draft.set(key.as_bytes(), b"of a", NEVER));
     }
-    Link::new(&a.database, 0).apply(&b.database, u64::MAX);
+    Link::new(&a.database, Lsn::ZERO).apply(&b.database, u64::MAX);
     delete(&mut b, b"goes");
     let mut resync = Resync::scanned(&a, &b, Mode::Merge);
     delete(&mut b, b"again");
@@ -294,11 +295,11 @@ fn counters_add_up_and_the_later_expiry_wins() {
     let mut a = Site::new(1, 1).write_as_master();
     let mut b = Site::new(2, 1).write_as_master();
     add(&mut a, 5);
-    Link::new(&a.database, 0).apply(&b.database, u64::MAX);
+    Link::new(&a.database, Lsn::ZERO).apply(&b.database, u64::MAX);
     add(&mut a, 10);
     add(&mut b, 100);
     a.command(|draft| draft.set(b"ttl", b"v", stamp_of_ms(1_500_000)));
-    Link::new(&a.database, 0).apply(&b.database, u64::MAX);
+    Link::new(&a.database, Lsn::ZERO).apply(&b.database, u64::MAX);
     a.command(|draft| {
         draft.expire(b"ttl", stamp_of_ms(1_700_000));
     });
@@ -318,7 +319,7 @@ fn a_counter_that_the_source_deleted_stays_deleted_while_the_receiver_adds_to_it
     for mode in [Mode::Merge, Mode::Replace] {
         let mut a = Site::new(1, 1).write_as_master();
         let mut b = Site::new(2, 1).write_as_master();
-        let mut to_a = Link::new(&b.database, 0);
+        let mut to_a = Link::new(&b.database, Lsn::ZERO);
         add(&mut b, 100);
         to_a.apply(&a.database, u64::MAX);
         let mut resync = Resync::scanned(&a, &b, mode);
@@ -398,7 +399,7 @@ fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
     let pinned = b.database.pin.load(Ordering::Relaxed);
     fill(&mut b);
     checkpoint(&b.database);
-    let (removed, _) = b.database.purge(u64::MAX, keep).expect("purges");
+    let (removed, _) = b.database.purge(Lsn::MAX, keep).expect("purges");
     assert!(removed > 0, "the log before the pin is purged");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_ok());
     while resync.scan(&b, 1 << 16) {
@@ -408,7 +409,7 @@ fn the_log_that_a_resync_needs_is_purged_only_afterwards() {
     resync.receiver.switch().expect("switches");
     fill(&mut b);
     checkpoint(&b.database);
-    b.database.purge(u64::MAX, keep).expect("purges");
+    b.database.purge(Lsn::MAX, keep).expect("purges");
     assert!(LogReader::open(Arc::clone(&b.database.log), pinned).is_err());
     assert!(b.database.replay_from() > pinned);
     assert_survives_restart(b, 1);
@@ -421,7 +422,7 @@ fn an_instance_with_holes_can_receive_a_full_resync_but_not_send_one() {
     a.act_often(50);
     a.command(|draft| draft.set(b"last", b"v", NEVER));
     {
-        let mut link = Link::new(&a.database, 0);
+        let mut link = Link::new(&a.database, Lsn::ZERO);
         link.announce(&b.database);
         let theirs = a.database.commit().history.clone();
         b.database.commit().history.start_from_now(&theirs);

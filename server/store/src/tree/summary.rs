@@ -11,6 +11,7 @@ use super::error::TreeError;
 use super::row_key::{PAGE_HASH, RowKey};
 use super::{Sink, Tree};
 use crate::counts::Counts;
+use crate::lsn::Lsn;
 use std::io;
 use tandem_merge::codec::{Reader, put_varint};
 use tandem_merge::{DecodeError, Dot, OriginIndex, Origins};
@@ -28,8 +29,8 @@ pub(crate) struct Summary {
     /// All origins that the objects refer to. They determine the order of lists, so replay needs them from its first
     /// record on.
     pub(crate) origins: Origins,
-    /// The tree has no effect of a record after this LSN. `u64::MAX` in the trees of earlier releases.
-    pub(crate) last_record: u64,
+    /// The tree has no effect of a record after this LSN. `Lsn::MAX` in the trees of earlier releases.
+    pub(crate) last_record: Lsn,
     /// Whether the stubs are up to date. Earlier releases ignore stubs, and rewrite the row without this field.
     pub(crate) keeps_stubs: bool,
     /// Whether `counts.expires` is right. Earlier releases take the roster of a hash for an expiry, and rewrite the row
@@ -64,7 +65,8 @@ impl Summary {
             counts,
             copies,
             origins: origins.transpose()?.unwrap_or_default(),
-            last_record: lsn.map_or(Ok(u64::MAX), |row| Reader::new(row).fixed64("lsn"))?,
+            last_record: lsn
+                .map_or(Ok(Lsn::MAX), |row| Reader::new(row).fixed64("lsn").map(Lsn))?,
             keeps_stubs: marks.first() == Some(&1),
             knows_rosters: marks.get(1) == Some(&1),
         })
@@ -101,7 +103,7 @@ impl Sink<'_> {
         summary.origins.encode(&mut origins);
         origins.extend([summary.keeps_stubs, summary.knows_rosters].map(u8::from));
         self.put(PAGE_HASH, &ORIGINS_KEY, Some(origins))?;
-        let lsn = summary.last_record.to_le_bytes();
+        let lsn = summary.last_record.0.to_le_bytes();
         self.put(PAGE_HASH, &LAST_RECORD_KEY, Some(lsn.to_vec()))
     }
 }

@@ -4,6 +4,7 @@
 use crate::database::Database;
 use crate::error::StoreError;
 use crate::hash::{STRIPES, SliceId, hash_key, stripe_of};
+use crate::lsn::Lsn;
 use crate::resync::Mode;
 use crate::resync::tests::index::assert_index_is_exact;
 use crate::resync::tests::world::{
@@ -117,7 +118,7 @@ fn references_have_the_same_result_as_listed_elements() {
         let mut random = Rng::with_seed(seed);
         let [mut site, mut twin] = [1, 1].map(|id| Site::new(id, seed).write_as_master());
         let (replica, merged) = (Site::new(1, seed), Site::new(2, seed));
-        let mut link = Link::new(&site.database, 0);
+        let mut link = Link::new(&site.database, Lsn::ZERO);
         site.images.armed.store(true, Ordering::Relaxed);
         for step in 0..80 {
             let commands = random.fork();
@@ -216,7 +217,7 @@ fn a_run_has_both_keys_of_a_rename_or_neither() {
 #[test]
 fn a_receiver_with_concurrent_writes_needs_a_full_resync() {
     let [mut a, mut b] = [1, 2].map(|id| Site::new(id, 1).write_as_master());
-    let mut link = Link::new(&a.database, 0);
+    let mut link = Link::new(&a.database, Lsn::ZERO);
     fill(&mut a, "key-1", b"v");
     link.apply(&b.database, u64::MAX);
     rename(&a, "key-1", "key-2");
@@ -231,7 +232,7 @@ fn a_receiver_with_concurrent_writes_needs_a_full_resync() {
         assert!(matches!(applied, Err(StoreError::NeedsState)));
     });
     assert_eq!(b.vector(), before);
-    Link::new(&b.database, 0).apply(&a.database, u64::MAX);
+    Link::new(&b.database, Lsn::ZERO).apply(&a.database, u64::MAX);
     merge(&a, &b);
     assert_eq!(a.digest(), b.digest());
     b.command(|draft| {
@@ -245,7 +246,7 @@ fn a_full_resync_accepts_a_reference_only_after_its_scan() {
     for is_during_scan in [false, true] {
         let mut primary = Site::new(1, 1).write_as_master();
         let (source, receiver) = (Site::new(1, 2), Site::new(1, 3));
-        let mut link = Link::new(&primary.database, 0);
+        let mut link = Link::new(&primary.database, Lsn::ZERO);
         fill(&mut primary, "key-1", b"v");
         link.apply(&source.database, u64::MAX);
         let mut resync = Resync::begin(&source, &receiver, Mode::Replace);

@@ -3,6 +3,7 @@
 use crate::counts::Counts;
 use crate::database::{Access, Database};
 use crate::hash::hash_key;
+use crate::lsn::Lsn;
 use crate::resync::tests::world::{
     LATE_MS, Link, Site, checkpoint, copy_of, digest, name, open, unload_all,
 };
@@ -136,7 +137,7 @@ fn a_received_set_keeps_a_stored_write_that_it_has_not_seen() {
     replace(&mut a, KEY, b"the earlier write", NEVER);
     replace(&mut b, KEY, b"the later write", NEVER);
     cool(&b.database);
-    Link::new(&a.database, 0).apply(&b.database, u64::MAX);
+    Link::new(&a.database, Lsn::ZERO).apply(&b.database, u64::MAX);
     assert_eq!(b.string("key-1").unwrap(), "the later write");
 }
 
@@ -145,7 +146,7 @@ fn masters_that_replace_cold_keys_converge_with_exact_counts() {
     let mut unread = 0;
     for seed in 0..4 {
         let mut sites = [1, 2].map(|id| Site::new(id, seed).write_as_master());
-        let mut links = [0, 1].map(|at| Link::new(&sites[at].database, 0));
+        let mut links = [0, 1].map(|at| Link::new(&sites[at].database, Lsn::ZERO));
         for at in [0, 1].repeat(12) {
             let site = &mut sites[at];
             site.keys = 12;

@@ -3,6 +3,7 @@
 use super::Garbage;
 use crate::database::{Access, Database, Found};
 use crate::hash::{KEY_BYTES_MAX, SliceId, hash_key};
+use crate::lsn::Lsn;
 use crate::resync::tests::index::assert_index_is_exact;
 use crate::resync::tests::world::{LATE_MS, Link, Site, open, unload_all};
 use std::path::{Path, PathBuf};
@@ -69,10 +70,10 @@ fn every_kind_of_garbage_is_found_and_a_replica_leaves_expiries_for_its_promotio
         );
     });
     site.command(|draft| draft.set(b"hollow", b"v", NEVER));
-    Link::new(&site.database, 0).apply(&other.database, u64::MAX);
+    Link::new(&site.database, Lsn::ZERO).apply(&other.database, u64::MAX);
     other.command(|draft| assert!(draft.delete(b"hollow")));
     site.command(|draft| assert!(draft.expire(b"hollow", deadline_of_ms(2 * LATE_MS))));
-    let mut link = Link::new(&other.database, 0);
+    let mut link = Link::new(&other.database, Lsn::ZERO);
     link.pump(&site.database, u64::MAX, |record, map| {
         site.database.apply(record, map, &mut |_| {}).unwrap();
     });
@@ -167,7 +168,7 @@ fn a_backlog_is_found_in_steps_and_shows_as_lag() {
 fn long_strings_expire_unread_on_a_primary_and_its_replica() {
     let site = with_cold_keys(10, &vec![b'v'; 20_000]);
     let replica = Site::new(1, 2);
-    let mut link = Link::new(&site.database, 0);
+    let mut link = Link::new(&site.database, Lsn::ZERO);
     link.apply(&replica.database, u64::MAX);
     cool(&replica.database);
     assert_eq!(
@@ -201,7 +202,7 @@ fn long_strings_expire_unread_on_a_primary_and_its_replica() {
 fn a_received_expiry_keeps_a_stored_string_that_was_written_since() {
     let mut site = with_cold_keys(1, &[b'v'; 600]);
     let mut other = Site::new(2, 1).write_as_master();
-    let mut link = Link::new(&site.database, 0);
+    let mut link = Link::new(&site.database, Lsn::ZERO);
     link.apply(&other.database, u64::MAX);
     other.command(|draft| draft.set(&key(0), &[b'w'; 600], deadline_of_ms(LATE_MS)));
     cool(&other.database);

@@ -1,5 +1,6 @@
 //! A scrub that is interrupted by restarts.
 
+use crate::lsn::Lsn;
 use std::fs;
 use std::ops::ControlFlow;
 
@@ -124,6 +125,6 @@ fn a_stored_position_inside_an_entry_is_not_damage() {
     let site = master();
     for lsn in [1_001, 400_003, u64::MAX - 1] {
         finish(&site.database, ScrubStage::Log { lsn, end: u64::MAX });
-        assert_eq!(site.database.serve_from(), 0);
+        assert_eq!(site.database.serve_from(), Lsn::ZERO);
     }
 }

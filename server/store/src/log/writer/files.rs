@@ -3,6 +3,7 @@
 use super::Log;
 use crate::disk::DiskFile;
 use crate::log::segment::{SegmentInfo, path_of};
+use crate::lsn::Lsn;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -17,26 +18,26 @@ impl Log {
 
     /// Returns the LSN at which a receiver starts to read: the base of the newest segment whose initial version vector
     /// satisfies `reaches`, or else that of the oldest segment.
-    pub fn start_for(&self, reaches: impl Fn(&VersionVector) -> bool) -> u64 {
+    pub fn start_for(&self, reaches: impl Fn(&VersionVector) -> bool) -> Lsn {
         let segments = self.segments.lock();
         let reached = segments.values().rev().find(|info| reaches(&info.vv));
         let start = reached.or_else(|| segments.values().next());
-        start.map_or(0, |info| info.base)
+        start.map_or(Lsn::ZERO, |info| info.base)
     }
 
     /// Returns the base of the oldest segment. Everything before it has been purged.
-    pub(crate) fn oldest_lsn(&self) -> u64 {
+    pub(crate) fn oldest_lsn(&self) -> Lsn {
         self.segments
             .lock()
             .values()
             .next()
-            .map_or(0, |info| info.base)
+            .map_or(Lsn::ZERO, |info| info.base)
     }
 
     /// Returns the size of the log on disk in bytes.
     pub fn bytes(&self) -> u64 {
         let oldest = self.oldest_lsn();
-        self.written().saturating_sub(oldest)
+        self.written().bytes_since(oldest)
     }
 
     /// Returns the number of the newest segment on disk.
@@ -45,7 +46,7 @@ impl Log {
     }
 
     /// Returns the number and base of the next segment after this one.
-    pub fn segment_after(&self, number: u64) -> Option<(u64, u64)> {
+    pub fn segment_after(&self, number: u64) -> Option<(u64, Lsn)> {
         self.segments
             .lock()
             .range(number + 1..)

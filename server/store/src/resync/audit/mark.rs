@@ -3,6 +3,7 @@
 use super::error::AuditError;
 use crate::database::Database;
 use crate::log::{Class, LogReader};
+use crate::lsn::Lsn;
 use crate::tree::Tree;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
@@ -14,9 +15,9 @@ const LOG_BYTES_MAX: u64 = 256 << 20;
 /// The end of the log of an intact database at some time.
 #[derive(Debug)]
 pub(super) struct Mark {
-    lsn: u64,
+    lsn: Lsn,
     /// A rewind changes this.
-    serve_from: u64,
+    serve_from: Lsn,
     /// A full resync changes this.
     tree: Weak<Tree>,
 }
@@ -41,7 +42,7 @@ impl Mark {
     }
 
     /// Fails unless the log has all changes since the mark. Returns the end of the log.
-    pub(super) fn check(&self, database: &Database) -> Result<u64, AuditError> {
+    pub(super) fn check(&self, database: &Database) -> Result<Lsn, AuditError> {
         let now = Self::of(database)?;
         if now.serve_from != self.serve_from || !now.tree.ptr_eq(&self.tree) {
             return Err(AuditError::Replaced);

@@ -3,6 +3,7 @@
 use super::error::AuditError;
 use super::exchange::{Answer, Question};
 use super::step::{Cursor, Outcome, Step, answer};
+use crate::lsn::Lsn;
 use crate::resync::Mode;
 use crate::resync::tests::world::{Link, Resync, Site, checkpoint, name, unload_all};
 use std::collections::BTreeSet;
@@ -14,7 +15,7 @@ fn master(server_id: u32) -> Site {
 }
 
 fn send(from: &Site, to: &Site) {
-    let mut link = Link::new(&from.database, 0);
+    let mut link = Link::new(&from.database, Lsn::ZERO);
     while link.apply(&to.database, 1_000) {}
 }
 

@@ -1,5 +1,6 @@
 //! The bytes that a full resync sends and writes if the receiver has most of the objects.
 
+use crate::lsn::Lsn;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -65,7 +66,7 @@ pub(super) fn copy(source: &Site) -> Site {
         draft.delete(b"key-1");
     });
     site.database.end_origin();
-    Link::new(&source.database, 0).apply(&site.database, u64::MAX);
+    Link::new(&source.database, Lsn::ZERO).apply(&site.database, u64::MAX);
     checkpoint(&site.database);
     unload_all(&site.database);
     site

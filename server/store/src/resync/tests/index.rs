@@ -4,6 +4,7 @@ use super::world::{LATE_MS, Link, Resync, Site, unload_all};
 use crate::database::Database;
 use crate::due::{Due, Lane};
 use crate::error::StoreError;
+use crate::lsn::Lsn;
 use crate::resync::Mode;
 use crate::tree::{IndexKey, ReadScope};
 use tandem_merge::stamp::deadline_of_ms;
@@ -39,7 +40,7 @@ pub(crate) fn assert_index_is_exact(database: &Database) {
 fn the_index_follows_random_writes_failed_checkpoints_and_crashes() {
     for seed in 0..2 {
         let mut sites = [1, 2].map(|id| Site::new(id, seed).write_as_master());
-        let mut links = [0, 1].map(|at| Link::new(&sites[at].database, 0));
+        let mut links = [0, 1].map(|at| Link::new(&sites[at].database, Lsn::ZERO));
         for at in [0, 1].repeat(8) {
             let site = &mut sites[at];
             let database = std::sync::Arc::clone(&site.database);

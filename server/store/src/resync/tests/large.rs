@@ -2,6 +2,7 @@
 
 use super::Link;
 use super::world::{Resync, Site};
+use crate::lsn::Lsn;
 use crate::resync::Mode;
 use tandem_merge::Kind;
 
@@ -26,7 +27,7 @@ fn a_hash_that_does_not_fit_in_memory_is_taken_and_merged_in_parts() {
         let mut to_a = None;
         if mode == Mode::Merge {
             b = b.write_as_master();
-            to_a = Some(Link::new(&b.database, 0));
+            to_a = Some(Link::new(&b.database, Lsn::ZERO));
             for field in FIELDS / 2..2 * FIELDS {
                 put(&mut b, field, b'y');
             }

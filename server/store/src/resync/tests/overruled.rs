@@ -2,6 +2,7 @@
 
 use super::world::{Link, Resync, Site, checkpoint, unload_all};
 use crate::database::Database;
+use crate::lsn::Lsn;
 use crate::resync::Mode;
 use tandem_merge::{Kind, NEVER};
 use tandem_proto::conflict::Query;
@@ -49,7 +50,7 @@ fn a_link_a_recovery_and_a_full_resync_find_the_same_losers() {
     let a = master(1);
 
     let linked = master(2);
-    Link::new(&a.database, 0).apply(&linked.database, u64::MAX);
+    Link::new(&a.database, Lsn::ZERO).apply(&linked.database, u64::MAX);
     assert_eq!(losers(&linked.database), expected);
 
     let (_directory, recovered) = linked.after_crash();
@@ -71,7 +72,7 @@ fn a_replay_finds_an_overruled_removal_but_no_conflict_with_a_later_overwrite() 
     let mut resync = Resync::begin(&a, &b, Mode::Merge);
     a.command(|draft| assert!(draft.delete(b"key-0")));
     b.command(|draft| draft.set(b"key-1", b"first", NEVER));
-    Link::new(&b.database, 0).apply(&a.database, u64::MAX);
+    Link::new(&b.database, Lsn::ZERO).apply(&a.database, u64::MAX);
     a.command(|draft| draft.set(b"key-1", b"second", NEVER));
     while resync.scan(&b, 1 << 16) {}
     resync.records(&b, u64::MAX);

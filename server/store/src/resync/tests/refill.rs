@@ -3,6 +3,7 @@
 use super::world::{Link, Resync, Site, checkpoint, copy_of, open, unload_all};
 use crate::database::{Database, Retention};
 use crate::error::{ResyncError, StoreError};
+use crate::lsn::Lsn;
 use crate::resync::{FullResync, Mode, Source};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ fn filled() -> (Site, Site) {
             draft.set(format!("cold-{key}").as_bytes(), &[b'x'; 200], NEVER);
         }
     });
-    Link::new(&source.database, 0).apply(&receiver.database, u64::MAX);
+    Link::new(&source.database, Lsn::ZERO).apply(&receiver.database, u64::MAX);
     for site in [&source, &receiver] {
         checkpoint(&site.database);
         unload_all(&site.database);
@@ -132,7 +133,7 @@ fn a_refill_is_refused_if_it_would_lose_writes_that_are_no_longer_in_the_log() {
     receiver.database.begin_segment();
     receiver.database.sync().expect("syncs");
     checkpoint(&receiver.database);
-    let purged = receiver.database.purge(u64::MAX, Retention::default());
+    let purged = receiver.database.purge(Lsn::MAX, Retention::default());
     assert!(purged.expect("purges").0 > 0);
     damage(&receiver);
     let attempt = || {

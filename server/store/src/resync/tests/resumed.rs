@@ -1,5 +1,6 @@
 //! Full resyncs that take records during the scan, and continue on other connections.
 
+use crate::lsn::Lsn;
 use fastrand::Rng;
 use tandem_merge::{Kind, NEVER};
 
@@ -81,7 +82,7 @@ fn two_sources_take_turns_within_a_large_collection() {
     let mut primary = Site::new(1, 1).write_as_master();
     // Its own origin gives the primary's another index.
     let other = Site::new(2, 1).write_as_master();
-    let mut to_other = Link::new(&primary.database, 0);
+    let mut to_other = Link::new(&primary.database, Lsn::ZERO);
     let mut put = |site: &mut Site, field: usize, value: u8| {
         let name = format!("f{field}");
         site.command(|draft| {
@@ -111,7 +112,7 @@ fn a_source_that_lacks_a_scanned_write_or_the_log_cannot_continue() {
     let mut primary = Site::new(1, 1).write_as_master();
     primary.act_often(20);
     let behind = Site::new(2, 1);
-    Link::new(&primary.database, 0).apply(&behind.database, u64::MAX);
+    Link::new(&primary.database, Lsn::ZERO).apply(&behind.database, u64::MAX);
     let replica = Site::new(3, 1);
     let mut resync = Resync::begin(&primary, &replica, Mode::Replace);
     primary.act_often(20);

@@ -5,6 +5,7 @@ use crate::disk::{Disk, DiskFile, RealDisk, Space};
 use crate::error::StoreError;
 use crate::hash::SliceId;
 use crate::log::{Class, LogReader};
+use crate::lsn::Lsn;
 use crate::resync::{FullResync, Mode, Offer, Source};
 use crate::tree::{Engine, ReadScope};
 use fastrand::Rng;
@@ -17,6 +18,7 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{
     Draft, History, Kind, NEVER, Number, Objects, Origin, Patch, Side, VersionVector,
 };
+use tandem_proto::{Epoch, ServerId};
 use tempfile::TempDir;
 
 type Action = Box<dyn FnOnce() + Send>;
@@ -147,8 +149,8 @@ impl Site {
         let disk: Arc<dyn Disk> = Arc::<Images>::clone(&images);
         let database = open_on(directory.path(), &disk).expect("opens");
         let origin = Origin {
-            server_id,
-            epoch: 1,
+            server_id: ServerId(server_id),
+            epoch: Epoch::FIRST,
             incarnation: u64::from(server_id) << 32 | seed,
         };
         Self {
@@ -403,7 +405,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(from: &Arc<Database>, lsn: u64) -> Self {
+    pub(crate) fn new(from: &Arc<Database>, lsn: Lsn) -> Self {
         Self {
             from: Arc::clone(from),
             reader: LogReader::open(Arc::clone(&from.log), lsn).expect("opens the log"),

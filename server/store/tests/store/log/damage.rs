@@ -4,15 +4,16 @@ use super::journal::{Appended, Journal, read_back, read_through, segment};
 use std::io;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
+use tandem_store::Lsn;
 use tandem_store::disk::Disk;
 use tandem_store::log::{Corruption, Damage, Known, Recovered};
 
 const BLOCK: u64 = 32 << 10;
 
 /// Returns a log of one segment and two blocks, and the LSN up to which its sync points declare it durable.
-fn with_sync_point() -> (Journal, u64) {
+fn with_sync_point() -> (Journal, Lsn) {
     let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
-    let mut durable = 0;
+    let mut durable = Lsn::ZERO;
     for length in [20, 700, 3_000, 9_000, 500, 15_000, 6_000, 2_000, 90] {
         journal.append(u32::from(length > 2_500), length);
         durable = journal.log.durable();
@@ -20,7 +21,7 @@ fn with_sync_point() -> (Journal, u64) {
     }
     journal.append(0, 300);
     journal.flush().unwrap();
-    assert!(durable > BLOCK && durable < journal.head());
+    assert!(durable > Lsn(BLOCK) && durable < journal.head());
     // The last batch carries the sync point.
     let durable = journal.log.durable();
     (journal, durable)
@@ -35,7 +36,7 @@ fn flip(journal: &Journal, number: u64, at: u64) -> SimDisk {
 }
 
 /// Whether a byte is in the padding at the end of a block, which is never read.
-fn is_padding(journal: &Journal, base: u64, at: u64) -> bool {
+fn is_padding(journal: &Journal, base: Lsn, at: u64) -> bool {
     let next_block = (at / BLOCK + 1) * BLOCK;
     next_block - at <= 7
         && !journal.appended.iter().any(|one| {
@@ -106,7 +107,7 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
     let (mut reported, mut cut, stride) = (0, 0, tandem_support::tier::stride());
     for at in (0..length).step_by(stride) {
         let disk = flip(&journal, 1, at);
-        match read_back(&disk, 0) {
+        match read_back(&disk, Lsn::ZERO) {
             Err(error) => {
                 assert_eq!(error.kind(), io::ErrorKind::InvalidData);
                 assert!(at < 40, "byte {at} is not of the head: {error}");
@@ -117,7 +118,7 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
                 );
             }
             Ok((found, _)) if is_padding(&journal, 0, at) => assert_eq!(found, journal.appended),
-            Ok((found, recovered)) if at < durable => {
+            Ok((found, recovered)) if Lsn(at) < durable => {
                 check_reported(&found, &recovered, &journal, 1, at);
                 assert_eq!(recovered.torn_bytes, 0, "byte {at}");
                 reported += 1;
@@ -131,7 +132,11 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
                 assert_eq!(again.recovered.torn_bytes, 0, "byte {at} was cut already");
                 again.append(0, 10);
                 again.sync();
-                assert_eq!(read_back(&disk, 0).unwrap().0, again.appended, "byte {at}");
+                assert_eq!(
+                    read_back(&disk, Lsn::ZERO).unwrap().0,
+                    again.appended,
+                    "byte {at}"
+                );
                 cut += 1;
             }
         }
@@ -167,10 +172,10 @@ fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
             let case = format!("segment {} byte {at}", info.number);
             if info.number == 1 && at < FIRST_HEAD_BYTES {
                 // The first head of a log is always durable, and a sync point says so.
-                read_back(&disk, 0).expect_err("damage");
+                read_back(&disk, Lsn::ZERO).expect_err("damage");
                 continue;
             }
-            let (found, recovered) = read_back(&disk, 0).unwrap();
+            let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
             assert_eq!(recovered.corruptions, [], "{case}");
             assert_eq!(found, journal.appended[..found.len()], "{case}");
             let before = journal
@@ -192,7 +197,11 @@ fn a_flipped_byte_in_an_unsynced_closed_segment_truncates_the_log_there() {
             again.append(0, 2_990);
             again.append(1, 20);
             again.sync();
-            assert_eq!(read_back(&disk, 0).unwrap().0, again.appended, "{case}");
+            assert_eq!(
+                read_back(&disk, Lsn::ZERO).unwrap().0,
+                again.appended,
+                "{case}"
+            );
             cut += 1;
         }
     }
@@ -211,7 +220,7 @@ fn every_flipped_byte_of_a_closed_segment_is_reported() {
     for info in &segments[..segments.len() - 1] {
         let length = journal.disk.bytes(&segment(info.number)).unwrap().len() as u64;
         for at in 0..length {
-            match read_back(&flip(&journal, info.number, at), 0) {
+            match read_back(&flip(&journal, info.number, at), Lsn::ZERO) {
                 Ok((found, recovered)) => {
                     check_reported(&found, &recovered, &journal, info.number, at);
                 }
@@ -234,7 +243,8 @@ fn a_durable_last_segment_with_a_damaged_head_is_not_removed() {
     journal.sync();
     let newest = journal.log.newest();
     assert_eq!(newest, 2);
-    let error = read_back(&flip(&journal, newest, 9), 0).expect_err("its records were durable");
+    let error =
+        read_back(&flip(&journal, newest, 9), Lsn::ZERO).expect_err("its records were durable");
     assert!(error.to_string().contains("log.0000000002"), "{error}");
 }
 
@@ -259,7 +269,7 @@ fn a_closed_segment_that_ends_early_is_reported() {
         .end;
     let disk = journal.disk.copy();
     disk.put(&segment(1), bytes[..cut as usize].to_vec());
-    let (found, recovered) = read_back(&disk, 0).unwrap();
+    let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
     assert_eq!(recovered.corruptions.len(), 1);
     assert_eq!(recovered.corruptions[0].position.offset, cut);
     assert_eq!(recovered.corruptions[0].bytes, second - cut);
@@ -284,7 +294,7 @@ fn a_closed_segment_that_was_never_durable_may_end_anywhere() {
             again.append(2, 3_100);
             again.append(0, 5);
             again.sync();
-            let (found, recovered) = read_back(&disk, 0).unwrap();
+            let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
             assert_eq!(found, again.appended, "{case}, then more");
             assert_eq!(recovered.torn_bytes, 0, "{case}");
         }
@@ -296,7 +306,7 @@ fn the_head_of_another_segment_is_not_mistaken_for_a_torn_one() {
     let journal = rolled();
     let disk = journal.disk.copy();
     disk.put(&segment(2), disk.bytes(&segment(3)).unwrap());
-    let error = read_back(&disk, 0).expect_err("a whole head of another segment");
+    let error = read_back(&disk, Lsn::ZERO).expect_err("a whole head of another segment");
     assert!(error.to_string().contains("log.0000000002"), "{error}");
     assert!(disk.bytes(&segment(3)).is_some(), "nothing was removed");
 }
@@ -333,7 +343,7 @@ fn a_segment_that_is_missing_is_reported() {
     assert!(segments.len() >= 4);
     let disk = journal.disk.copy();
     tandem_store::disk::Disk::remove(&disk, &segment(2)).unwrap();
-    let (found, recovered) = read_back(&disk, 0).unwrap();
+    let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
     let lost = segments[1].base..segments[2].base;
     assert_eq!(recovered.corruptions.len(), 1);
     let corruption = &recovered.corruptions[0];
@@ -384,7 +394,7 @@ fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recover
         again.sync();
         let (found, _) = read_back(&disk, checkpoint).unwrap();
         assert_eq!((found.len(), &found), (1, &again.appended));
-        let (found, recovered) = read_back(&disk, 0).unwrap();
+        let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
         assert_eq!(found, [&journal.appended[..2], &again.appended].concat());
         assert_eq!(recovered.corruptions.len(), 1, "it stays reported");
     }
@@ -396,7 +406,7 @@ fn origins_whose_announcement_is_damaged_are_not_mistaken_for_others() {
     journal.append(0, 20);
     journal.sync();
     // Origin 1 is announced at the offset that will be damaged.
-    let offset = journal.head();
+    let offset = journal.head().0;
     journal.append(1, 31_000);
     journal.append(0, 3_000);
     for number in [2, 1, 0, 2] {
@@ -405,7 +415,7 @@ fn origins_whose_announcement_is_damaged_are_not_mistaken_for_others() {
     journal.sync();
     journal.append(0, 60);
     journal.sync();
-    let (found, recovered) = read_back(&flip(&journal, 1, offset + 9), 0).unwrap();
+    let (found, recovered) = read_back(&flip(&journal, 1, offset + 9), Lsn::ZERO).unwrap();
     assert!(
         recovered.corruptions.len() > 1,
         "a damaged range, and records of unknown origins"

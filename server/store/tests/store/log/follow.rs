@@ -3,14 +3,15 @@
 use super::journal::Journal;
 use std::sync::Arc;
 use tandem_sim::disk::SimDisk;
+use tandem_store::Lsn;
 use tandem_store::log::{Class, LogReader, ReadError};
 
-fn open(journal: &Journal, lsn: u64) -> LogReader {
+fn open(journal: &Journal, lsn: Lsn) -> LogReader {
     LogReader::open(Arc::clone(&journal.log), lsn).unwrap()
 }
 
 /// Reads all records up to the limit.
-fn records(reader: &mut LogReader, limit: u64) -> Vec<Vec<u8>> {
+fn records(reader: &mut LogReader, limit: Lsn) -> Vec<Vec<u8>> {
     let mut found = Vec::new();
     let mut before = reader.lsn();
     while let Some(entry) = reader.next(limit).unwrap() {
@@ -27,7 +28,7 @@ fn records(reader: &mut LogReader, limit: u64) -> Vec<Vec<u8>> {
 fn a_reader_follows_a_growing_log_across_segments() {
     for segment_bytes in [1, 500, 40_000, u64::MAX] {
         let mut journal = Journal::open(&SimDisk::default(), segment_bytes);
-        let mut reader = open(&journal, 0);
+        let mut reader = open(&journal, Lsn::ZERO);
         let mut seen = Vec::new();
         for round in 0..120usize {
             journal.append(
@@ -67,7 +68,7 @@ fn a_reader_on_a_full_disk_sees_only_complete_entries() {
         let mut journal = Journal::open(&disk, 900);
         journal.append(0, 100);
         journal.flush().unwrap();
-        let mut reader = open(&journal, 0);
+        let mut reader = open(&journal, Lsn::ZERO);
         let mut seen = records(&mut reader, journal.log.written());
         disk.set_capacity(Some(disk.used_bytes() + room));
         for length in [300, 500, 700] {
@@ -138,7 +139,7 @@ fn a_reader_reports_the_position_of_damage_and_stays_there() {
     journal.sync();
     let path = super::journal::segment(1);
     journal.disk.flip(&path, 40_000, 1);
-    let mut reader = open(&journal, 0);
+    let mut reader = open(&journal, Lsn::ZERO);
     let limit = journal.log.written();
     for _ in 0..3 {
         assert!(

@@ -2,6 +2,7 @@
 
 use super::journal::{Journal, read_back};
 use tandem_sim::disk::{Crash, SimDisk};
+use tandem_store::Lsn;
 use tandem_store::log::LogError;
 
 #[test]
@@ -70,7 +71,7 @@ fn written_records_survive_a_crash_on_a_full_disk() {
         let written = journal
             .flush()
             .map_or(journal.log.written(), |()| journal.head());
-        let (found, recovered) = read_back(&disk, 0).unwrap();
+        let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
         assert_eq!(found, journal.appended[..found.len()], "room {room}");
         assert!(found.len() >= journal.count_upto(written), "room {room}");
         assert_eq!(recovered.corruptions, [], "room {room}");

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};
+use tandem_store::Lsn;
 use tandem_store::disk::{Disk, DiskFile};
 use tandem_store::log::Known;
 
@@ -134,7 +135,7 @@ fn a_recovery_that_is_interrupted_after_any_step_is_completed_by_the_next() {
             }
             next.sync();
             disk.crash(Crash::Power, &mut |count| numbers.usize(..count));
-            let (found, recovered) = read_back(&disk, 0).unwrap();
+            let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
             assert_eq!(found, next.appended, "{case}");
             assert_eq!(recovered.corruptions, [], "{case}");
             if done.is_some() {

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::record::{encode_plain, peek};
 use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::SimDisk;
+use tandem_store::Lsn;
 use tandem_store::disk::Disk;
 use tandem_store::log::{
     Class, Corruption, Frame, Known, Log, LogError, LogOptions, Recovered, SegmentHead, Tail, scan,
@@ -31,7 +33,7 @@ impl Tail for JournalTail {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Appended {
     pub(crate) bytes: Vec<u8>,
-    pub(crate) end: u64,
+    pub(crate) end: Lsn,
 }
 
 impl Appended {
@@ -57,8 +59,8 @@ pub(crate) struct Journal {
 
 pub(crate) fn origin(number: u32) -> Origin {
     Origin {
-        server_id: number + 1,
-        epoch: 1,
+        server_id: ServerId(number + 1),
+        epoch: Epoch::FIRST,
         incarnation: u64::from(number) * 77 + 5,
     }
 }
@@ -69,7 +71,7 @@ pub(crate) fn segment(number: u64) -> std::path::PathBuf {
 }
 
 /// Returns the entries and the result of a scan that starts at `from`.
-pub(crate) fn read_back(disk: &SimDisk, from: u64) -> io::Result<(Vec<Appended>, Recovered)> {
+pub(crate) fn read_back(disk: &SimDisk, from: Lsn) -> io::Result<(Vec<Appended>, Recovered)> {
     let known = Known {
         from,
         ..Known::default()
@@ -84,7 +86,7 @@ pub(crate) fn read_through(
 ) -> io::Result<(Vec<Appended>, Recovered)> {
     let first = SegmentHead {
         number: 1,
-        base: 0,
+        base: Lsn::ZERO,
         origins: Origins::default(),
         vv: VersionVector::new(),
     };
@@ -118,11 +120,11 @@ pub(crate) fn read_through(
 impl Journal {
     /// Opens or creates the log on this disk.
     pub(crate) fn open(disk: &SimDisk, segment_bytes: u64) -> Self {
-        Self::open_from(disk, segment_bytes, 0)
+        Self::open_from(disk, segment_bytes, Lsn::ZERO)
     }
 
     /// Like [`open`](Self::open), with a checkpoint at LSN `from`.
-    pub(crate) fn open_from(disk: &SimDisk, segment_bytes: u64, from: u64) -> Self {
+    pub(crate) fn open_from(disk: &SimDisk, segment_bytes: u64, from: Lsn) -> Self {
         let (appended, recovered) = read_back(disk, from).unwrap();
         let options = LogOptions { segment_bytes };
         let frame = Frame::resume(&recovered, options);
@@ -171,7 +173,7 @@ impl Journal {
         });
     }
 
-    pub(crate) fn head(&self) -> u64 {
+    pub(crate) fn head(&self) -> Lsn {
         self.tail.lock().frame.head()
     }
 
@@ -180,7 +182,7 @@ impl Journal {
         self.log.flush(head, &self.tail)
     }
 
-    pub(crate) fn sync(&self) -> u64 {
+    pub(crate) fn sync(&self) -> Lsn {
         self.flush().unwrap();
         self.log.sync().unwrap()
     }
@@ -188,7 +190,7 @@ impl Journal {
     /// Asserts that a recovery finds exactly the appended records, and neither damage nor a torn tail.
     #[track_caller]
     pub(crate) fn assert_intact(&self, case: &str) {
-        let (found, recovered) = read_back(&self.disk, 0).unwrap();
+        let (found, recovered) = read_back(&self.disk, Lsn::ZERO).unwrap();
         assert_eq!(found, self.appended, "{case}");
         assert_eq!(recovered.corruptions, [], "{case}");
         assert_eq!(recovered.torn_bytes, 0, "{case}");
@@ -200,7 +202,7 @@ impl Journal {
     }
 
     /// Counts the records that end at or before this LSN.
-    pub(crate) fn count_upto(&self, lsn: u64) -> usize {
+    pub(crate) fn count_upto(&self, lsn: Lsn) -> usize {
         self.appended.iter().filter(|one| one.end <= lsn).count()
     }
 }

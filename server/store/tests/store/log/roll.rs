@@ -4,6 +4,7 @@ use super::journal::{Journal, read_back, segment};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_sim::disk::{Crash, SimDisk};
+use tandem_store::Lsn;
 use tandem_support::stop::Stop;
 
 #[test]
@@ -24,7 +25,7 @@ fn records_are_read_back_for_all_sizes_of_segments_and_records() {
             journal.sync();
             written = journal.appended;
         }
-        let (found, recovered) = read_back(&disk, 0).unwrap();
+        let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
         assert_eq!(found, written, "segments of {segment_bytes}");
         assert_eq!((recovered.corruptions.len(), recovered.torn_bytes), (0, 0));
     }
@@ -53,7 +54,7 @@ fn a_head_has_the_version_vector_at_the_start_of_its_segment() {
         journal.append(0, 100);
     }
     journal.sync();
-    let (_, recovered) = read_back(&journal.disk, 0).unwrap();
+    let (_, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
     assert!(recovered.segments.len() > 3);
     assert_eq!(
         recovered.segments.into_values().collect::<Vec<_>>(),
@@ -80,7 +81,7 @@ fn segments_that_were_not_synced_are_one_torn_tail() {
     let newest = journal.log.newest();
     assert!(newest > 2);
     journal.disk.crash(Crash::Power, &mut |_| 0);
-    let (found, recovered) = read_back(&journal.disk, 0).unwrap();
+    let (found, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
     assert_eq!(recovered.corruptions, []);
     assert_eq!(found, journal.appended[..1]);
     for number in 2..=newest {
@@ -114,7 +115,7 @@ fn a_sync_saves_closed_segments_and_creates_the_next_file() {
     }
     assert_eq!(again.disk.creates(), creates, "no writer creates it");
     again.sync();
-    assert_eq!(read_back(&again.disk, 0).unwrap().0, again.appended);
+    assert_eq!(read_back(&again.disk, Lsn::ZERO).unwrap().0, again.appended);
 }
 
 #[test]
@@ -126,7 +127,7 @@ fn segments_roll_while_other_threads_sync() {
             let log = Arc::clone(&journal.log);
             scope.spawn(|| {
                 let log = log;
-                let mut durable = 0;
+                let mut durable = Lsn::ZERO;
                 while !is_done.load(Ordering::Acquire) {
                     let upto = log.sync().expect("syncs");
                     assert!(upto >= durable, "the durable LSN never decreases");
@@ -143,7 +144,7 @@ fn segments_roll_while_other_threads_sync() {
     assert!(journal.log.newest() > 5_000);
     assert_eq!(journal.sync(), journal.head());
     journal.disk.crash(Crash::Power, &mut |_| 0);
-    let (found, recovered) = read_back(&journal.disk, 0).unwrap();
+    let (found, recovered) = read_back(&journal.disk, Lsn::ZERO).unwrap();
     assert_eq!(found.len(), journal.appended.len());
     assert!(found == journal.appended);
     assert_eq!((recovered.corruptions.len(), recovered.torn_bytes), (0, 0));

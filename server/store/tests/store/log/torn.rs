@@ -2,9 +2,10 @@
 
 use super::journal::{Journal, read_back, segment};
 use tandem_sim::disk::{Crash, SimDisk};
+use tandem_store::Lsn;
 
 /// Truncates the newest segment at every byte, and checks the recovered records.
-fn cut_everywhere(journal: &Journal, newest: u64, base: u64) {
+fn cut_everywhere(journal: &Journal, newest: u64, base: Lsn) {
     let bytes = journal.disk.bytes(&segment(newest)).unwrap();
     for length in 0..=bytes.len() {
         let disk = journal.disk.copy();
@@ -31,7 +32,7 @@ fn a_log_truncated_at_any_byte_keeps_the_earlier_records_and_accepts_appends() {
         journal.append(1, length);
     }
     journal.flush().unwrap();
-    cut_everywhere(&journal, 1, 0);
+    cut_everywhere(&journal, 1, Lsn::ZERO);
 }
 
 #[test]
@@ -50,19 +51,19 @@ fn truncating_the_last_segment_leaves_the_previous_one_intact() {
 fn a_record_that_ends_in_or_near_the_padding_is_followed_by_the_next() {
     for short in 0..24 {
         let mut journal = Journal::open(&SimDisk::default(), u64::MAX);
-        let room = (32 << 10) - journal.head() as usize;
+        let room = (32 << 10) - journal.head().0 as usize;
         // The first record announces its origin, too; the second ends `short` before the block does.
         journal.append(0, 100);
-        let used = journal.head() as usize - ((32 << 10) - room);
+        let used = journal.head().0 as usize - ((32 << 10) - room);
         let mut header = Vec::new();
         let index = tandem_merge::OriginIndex(0);
         tandem_merge::record::encode_plain(index, 2, 1 << 17, &mut header);
         journal.append(0, room - used - 7 - header.len() - short);
-        assert_eq!(journal.head() as usize, (32 << 10) - short);
+        assert_eq!(journal.head().0 as usize, (32 << 10) - short);
         journal.append(0, 0);
         journal.append(0, 33_000);
         journal.sync();
-        let (found, _) = read_back(&journal.disk, 0).unwrap();
+        let (found, _) = read_back(&journal.disk, Lsn::ZERO).unwrap();
         assert_eq!(
             found, journal.appended,
             "{short} bytes before the end of the block"

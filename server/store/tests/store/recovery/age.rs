@@ -9,7 +9,7 @@ use tandem_merge::NEVER;
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options};
+use tandem_store::{Database, Lsn, Options};
 use tempfile::TempDir;
 
 const DAY: Duration = Duration::from_hours(24);
@@ -59,18 +59,18 @@ fn only_old_segments_are_purged_by_age() {
     assert!(database.checkpoint().unwrap());
     let now = SystemTime::now();
     let keep = a_week_before(now);
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (0, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (0, false));
     written_at(directory.path(), 1..=3, now - 8 * DAY);
     written_at(directory.path(), 4..=4, now - 6 * DAY);
     let of_any_age = Retention {
         old_before: None,
         ..keep
     };
-    assert_eq!(database.purge(u64::MAX, of_any_age).unwrap(), (0, false));
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (3, false));
+    assert_eq!(database.purge(Lsn::MAX, of_any_age).unwrap(), (0, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (3, false));
     assert_eq!(database.log.segments()[0].number, 4);
     let tomorrow = a_week_before(now + DAY + DAY / 2);
-    assert_eq!(database.purge(u64::MAX, tomorrow).unwrap(), (1, false));
+    assert_eq!(database.purge(Lsn::MAX, tomorrow).unwrap(), (1, false));
 }
 
 #[test]
@@ -81,9 +81,9 @@ fn ten_segments_stay_however_old_they_are() {
     let numbers = || database.log.segments().into_iter().map(|one| one.number);
     written_at(directory.path(), numbers(), now - 400 * DAY);
     let keep = a_week_before(now);
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (5, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (5, false));
     assert_eq!(numbers().count(), 10);
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (0, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (0, false));
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn an_old_segment_that_a_restart_replays_stays() {
     let numbers = segments.iter().map(|one| one.number);
     written_at(directory.path(), numbers, now - 400 * DAY);
     let keep = a_week_before(now);
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (0, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (0, false));
     assert!(database.checkpoint().unwrap());
-    assert_eq!(database.purge(u64::MAX, keep).unwrap(), (5, false));
+    assert_eq!(database.purge(Lsn::MAX, keep).unwrap(), (5, false));
 }

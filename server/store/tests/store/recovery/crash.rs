@@ -2,6 +2,7 @@
 
 use super::site::{Site, life, segment};
 use tandem_sim::disk::Crash;
+use tandem_store::Lsn;
 
 #[test]
 fn a_log_cut_at_every_byte_of_its_last_batches_gives_the_state_before_the_cut() {
@@ -21,7 +22,7 @@ fn a_log_cut_at_every_byte_of_its_last_batches_gives_the_state_before_the_cut() 
         let again = Site::on(disk, u64::MAX);
         let whole = states
             .iter()
-            .rposition(|(end, _)| *end <= length as u64)
+            .rposition(|(end, _)| *end <= Lsn(length as u64))
             .unwrap();
         assert_eq!(again.digest(), states[whole].1, "cut at {length}");
         assert_eq!(again.row(1).high, whole as u64, "cut at {length}");

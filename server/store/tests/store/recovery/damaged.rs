@@ -6,10 +6,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::{NEVER, Objects, Origin};
+use tandem_proto::{Epoch, ServerId};
 use tandem_store::database::{OpenReport, Repair, Retention};
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options, StoreError};
+use tandem_store::{Database, Lsn, Options, StoreError};
 use tempfile::TempDir;
 
 type Opened = Result<(Arc<Database>, OpenReport), StoreError>;
@@ -26,8 +27,8 @@ fn open(directory: &Path, repair: Repair) -> Opened {
 
 fn begin_origin(database: &Database, incarnation: u64) {
     database.begin_origin(Origin {
-        server_id: 1,
-        epoch: 1,
+        server_id: ServerId(1),
+        epoch: Epoch::FIRST,
         incarnation,
     });
 }
@@ -66,7 +67,7 @@ fn filled(is_purged: bool) -> (TempDir, (u128, u64)) {
             segments_min: 1,
             ..Retention::default()
         };
-        let (purged, _) = database.purge(u64::MAX, keep).unwrap();
+        let (purged, _) = database.purge(Lsn::MAX, keep).unwrap();
         assert!(purged > 0);
     }
     for number in 100..110 {
@@ -172,7 +173,7 @@ fn with_damage_that_the_replay_needs() -> TempDir {
         segments_min: 1,
         ..Retention::default()
     };
-    database.purge(u64::MAX, keep).unwrap();
+    database.purge(Lsn::MAX, keep).unwrap();
     database.seal().unwrap();
     drop(database);
     let tables = fs::read_dir(directory.path().join("tree-1/tables")).unwrap();

@@ -10,7 +10,7 @@ use tandem_store::disk::Disk;
 use tandem_store::log::{Class, Damage, LogReader};
 use tandem_store::resync::{FullResync, Mode, Source};
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options};
+use tandem_store::{Database, Lsn, Options};
 
 /// Returns a site with ten durable keys of one origin, followed by a sync point.
 fn ten(segment_bytes: u64) -> Site {
@@ -30,7 +30,7 @@ pub(crate) fn ship(from: &Arc<Database>, to: &Arc<Database>) {
     for (_, origin) in origins.iter() {
         to.announce(&mut map, origin);
     }
-    let mut reader = LogReader::open(Arc::clone(&from.log), 0).unwrap();
+    let mut reader = LogReader::open(Arc::clone(&from.log), Lsn::ZERO).unwrap();
     while let Some(entry) = reader.next(from.log.written()).unwrap() {
         if entry.class == Class::Record {
             to.apply(entry.payload, &map, &mut |_| {}).unwrap();
@@ -98,7 +98,7 @@ fn a_hole_prevents_purges_and_scans() {
         bytes_max: 1,
         old_before: None,
     };
-    assert_eq!(site.database.purge(u64::MAX, keep).unwrap(), (0, false));
+    assert_eq!(site.database.purge(Lsn::MAX, keep).unwrap(), (0, false));
     let refused = Source::begin(&site.database).unwrap_err().to_string();
     assert!(refused.contains("hole"), "{refused}");
 }

@@ -4,11 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Draft, NEVER, Objects, Origin, Row};
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_store::database::OpenReport;
 use tandem_store::disk::Disk;
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options, StoreError};
+use tandem_store::{Database, Lsn, Options, StoreError};
 
 pub(crate) const DIRECTORY: &str = "db0";
 
@@ -24,8 +25,8 @@ pub(crate) struct Site {
 /// Returns the origin of a writer's n-th term.
 pub(crate) fn life(number: u64) -> Origin {
     Origin {
-        server_id: 1,
-        epoch: number,
+        server_id: ServerId(1),
+        epoch: Epoch(number),
         incarnation: number * 1_000 + 7,
     }
 }
@@ -129,7 +130,7 @@ impl Site {
     }
 
     /// Returns the LSN of the end of the log.
-    pub(crate) fn head(&self) -> u64 {
+    pub(crate) fn head(&self) -> Lsn {
         self.database.commit().head()
     }
 
