@@ -7,7 +7,7 @@ use tandem_merge::{
     Context, DecodeError, Dot, Draft, Effect, EffectReader, EffectWriter, Object, Objects, Origin,
     OriginIndex, Origins, Stamp, VersionVector,
 };
-use tandem_proto::{Protocol, Reply, Value, command, value, words};
+use tandem_proto::{Epoch, Protocol, Reply, ServerId, Value, command, value, words};
 
 pub(crate) const KEY: &[u8] = b"k";
 const WALL_MS: u64 = 1_700_000_000_000;
@@ -57,8 +57,8 @@ impl Keyspace {
         let mut origins = Origins::default();
         for server_id in [1, 2] {
             origins.intern(Origin {
-                server_id,
-                epoch: 1,
+                server_id: ServerId(server_id),
+                epoch: Epoch(1),
                 incarnation: 42,
             });
         }

@@ -55,7 +55,7 @@ impl Env<'_> {
     pub(crate) fn distinct_writer(&self, draft: &Draft<'_>) -> u32 {
         match draft.origin() {
             Some(origin) if self.concurrency.has_successive_writers() => {
-                origin.server_id.rotate_left(4) ^ (origin.epoch % 16) as u32
+                origin.server_id.0.rotate_left(4) ^ (origin.epoch.0 % 16) as u32
             }
             _ => self.stream_writer(),
         }

@@ -12,6 +12,7 @@ use crate::stamp::{NEVER, Stamp};
 use counter::{Entry, Parts, Share};
 use smallvec::{SmallVec, smallvec};
 use std::borrow::Cow;
+use tandem_proto::ServerId;
 use written::Written;
 
 /// One live write of a cell.
@@ -191,7 +192,7 @@ impl<'a> Cell<'a> {
 }
 
 /// Order of concurrent writes: stamp, server id, incarnation.
-pub(crate) type Rank = (Stamp, u32, u64);
+pub(crate) type Rank = (Stamp, ServerId, u64);
 
 pub(crate) fn rank(dot: Dot, stamp: Stamp, origins: &Origins) -> Rank {
     let origin = origins.named(dot.origin);

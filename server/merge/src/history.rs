@@ -20,6 +20,7 @@ use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
 use crate::vv::{Row, VersionVector};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 
 /// The latest information from an origin.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -179,7 +180,7 @@ impl History {
             let context = self.last_context(writer);
             context.is_some_and(|context| context.covers(dot)) && self.is_settled(writer)
         };
-        let has_confirmed = |member: &u32| {
+        let has_confirmed = |member: &ServerId| {
             *member == heir.origin.server_id
                 || self.newest_origin(*member).is_some_and(has_observed)
         };

@@ -5,14 +5,17 @@
 
 use crate::codec::{DecodeError, Reader, put_varint};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::{Epoch, ServerId};
+
+pub use tandem_proto::{Epoch, ServerId};
 
 /// One term of one writer. Origins sort by server id, then epoch, then incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// Server id of the writer's group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// The group's epoch when this origin began.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Random bits that make the origin unique (rule 8).
     pub incarnation: u64,
 }
@@ -20,16 +23,16 @@ pub struct Origin {
 impl Origin {
     /// Appends the encoded form.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        put_varint(out, u64::from(self.server_id));
-        put_varint(out, self.epoch);
+        put_varint(out, u64::from(self.server_id.0));
+        put_varint(out, self.epoch.0);
         out.extend_from_slice(&self.incarnation.to_le_bytes());
     }
 
     /// Reads the encoded form.
     pub fn decode(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         Ok(Self {
-            server_id: reader.varint32("server id")?,
-            epoch: reader.varint("epoch")?,
+            server_id: ServerId(reader.varint32("server id")?),
+            epoch: Epoch(reader.varint("epoch")?),
             incarnation: reader.fixed64("incarnation")?,
         })
     }
@@ -118,7 +121,7 @@ pub struct Heir {
     /// The local origin.
     pub origin: Origin,
     /// Server ids of the groups that write to the database.
-    pub members: BTreeSet<u32>,
+    pub members: BTreeSet<ServerId>,
     /// Whether the data set was shared with other groups when the members were listed.
     pub is_shared: bool,
     /// Whether it also owns the strings without a value of any member. True in at most one group.
@@ -215,8 +218,8 @@ impl Origins {
     /// Returns the origin at an index, or an origin of all zeros if the index is out of range.
     pub(crate) fn named(&self, index: OriginIndex) -> Origin {
         self.origin(index).unwrap_or(Origin {
-            server_id: 0,
-            epoch: 0,
+            server_id: ServerId::NONE,
+            epoch: Epoch::NONE,
             incarnation: 0,
         })
     }

@@ -9,7 +9,7 @@ use tandem_merge::draft::{Draft, Objects};
 use tandem_merge::effect::{Effect, EffectReader, EffectWriter, Kind, Watermarks};
 use tandem_merge::history::{Admission, Expired, History, Refused, Sweep};
 use tandem_merge::object::{Object, merge_objects};
-use tandem_merge::origin::{Dot, Origin, OriginIndex, Origins};
+use tandem_merge::origin::{Dot, Epoch, Origin, OriginIndex, Origins, ServerId};
 use tandem_merge::overruled::{Arrival, Found, Search, compare_states};
 use tandem_merge::record::RecordHeader;
 use tandem_merge::rules::{Rule, off};
@@ -175,11 +175,11 @@ fn apply_effects(
 #[derive(Debug, Clone)]
 pub struct Site {
     /// Server id of the group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Epoch of the group.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Server ids of all groups that write to the data set.
-    pub members: Vec<u32>,
+    pub members: Vec<ServerId>,
     /// History and objects.
     pub data: Data,
     /// Records that can be served, oldest first.
@@ -199,9 +199,9 @@ impl Site {
     /// Creates an empty instance.
     pub fn new(server_id: u32, members: &[u32]) -> Self {
         Self {
-            server_id,
-            epoch: 0,
-            members: members.to_vec(),
+            server_id: ServerId(server_id),
+            epoch: Epoch::NONE,
+            members: members.iter().copied().map(ServerId).collect(),
             data: Data::default(),
             log: Vec::new(),
             clock: Clock::default(),

@@ -274,7 +274,7 @@ fn is_of_class(class: u8, byte: u8) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::lua::Lua;
+    use crate::lua::{Lua, Stack};
     use crate::state::State;
     use std::rc::Rc;
 
@@ -296,15 +296,12 @@ mod tests {
             let subject: String = (0..random.usize(..8))
                 .map(|_| random.choice(['a', 'b', '-']).unwrap())
                 .collect();
-            let found = lua.enter(|stack| {
-                let push = || {
-                    stack
-                        .push(&*subject)
-                        .and(stack.push(&*format!("^{pattern}")))
-                };
-                stack.call(None, &find, push, |end| {
-                    Ok(end.ok().map(|end| end.as_integer().map(|end| end as usize)))
-                })
+            let push = |stack: &Stack<'_>| {
+                stack.push(&*subject)?;
+                stack.push(&*format!("^{pattern}"))
+            };
+            let found = lua.call(None, &find, push, |_, end| {
+                Ok(end.ok().map(|end| end.as_integer().map(|end| end as usize)))
             });
             let Some(expected) = found.unwrap() else {
                 continue;

@@ -9,6 +9,7 @@ use tandem_link::backup::{Replay, for_each_record};
 use tandem_link::message::{FRAME_HEAD, Message, RecordsFrame};
 use tandem_merge::codec::{Reader, put_prefixed};
 use tandem_merge::{NEVER, Origin, RecordHeader};
+use tandem_proto::{Epoch, ServerId};
 
 pub(super) fn check(input: &[u8]) -> bool {
     // Damaged frames, as a store would return them.
@@ -45,8 +46,8 @@ pub(super) fn check(input: &[u8]) -> bool {
 pub(super) fn seeds() -> Vec<Vec<u8>> {
     let seed = |records: Vec<u8>| {
         let origin = |server_id| Origin {
-            server_id,
-            epoch: 1,
+            server_id: ServerId(server_id),
+            epoch: Epoch(1),
             incarnation: 1,
         };
         let (mut table, mut frame, mut seed) = (Vec::new(), Vec::new(), Vec::new());

@@ -16,6 +16,8 @@ use tandem_link::{
 use tandem_merge::codec::Reader;
 use tandem_merge::{History, OriginIndex, Row, VersionVector};
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
+use tandem_store::Lsn;
 
 pub(super) fn check(input: &[u8]) -> bool {
     if input.is_empty() {
@@ -72,11 +74,11 @@ fn handshake() -> [Message<'static>; 5] {
         kind: LinkKind::Peer,
         cluster_id: "c".to_owned(),
         cluster_agreed: true,
-        server_id: 2,
-        instance_id: "i".to_owned(),
+        server_id: ServerId(2),
+        instance_id: "i".into(),
         run: 77,
         own: origins.origin(OriginIndex(1)),
-        epoch: 9,
+        epoch: Epoch(9),
         by_hand: false,
         merges_lost_place: true,
         host: "h".to_owned(),
@@ -92,10 +94,10 @@ fn handshake() -> [Message<'static>; 5] {
     };
     let welcome = Welcome {
         cluster_id: "c".to_owned(),
-        server_id: 1,
-        instance_id: "j".to_owned(),
+        server_id: ServerId(1),
+        instance_id: "j".into(),
         run: 5,
-        epoch: 4,
+        epoch: Epoch(4),
         port: 7001,
         databases: vec![WelcomeDatabase {
             number: 0,
@@ -122,7 +124,11 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     let origins = Keyspace::new().origins;
     let held = Frontier::new(&vector(), &origins);
     let mut reservations = Reservations::default();
-    reservations.attach(Owner::Member(2), "i", [(3, Start::State(held.clone()))]);
+    reservations.attach(
+        Owner::Member(ServerId(2)),
+        &"i".into(),
+        [(3, Start::State(held.clone()))],
+    );
     let history = encoded(|out| History::default().encode(out));
     let database = 1;
     let messages = [
@@ -133,14 +139,14 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         },
         Message::Records {
             database,
-            lsn: 1 << 40,
+            lsn: Lsn(1 << 40),
             packed: b"\x03abc\x01d",
         },
         Message::Ack(Ack {
             database,
             applied: vec![(OriginIndex(0), 5)],
-            applied_lsn: 8,
-            durable_lsn: 7,
+            applied_lsn: Lsn(8),
+            durable_lsn: Lsn(7),
         }),
         Message::Held { database, held },
         Message::Reservations {

@@ -14,7 +14,9 @@ use std::path::Path;
 use std::sync::Arc;
 use tandem_merge::record::encode_plain;
 use tandem_merge::{Origin, OriginIndex, Origins, VersionVector};
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::SimDisk;
+use tandem_store::Lsn;
 use tandem_store::disk::Disk;
 use tandem_store::log::{BLOCK_BYTES, Class, Known, Log, LogReader, Recovered, SegmentHead, scan};
 
@@ -33,14 +35,14 @@ const RAW: u8 = 2;
 const FILL_BLOCK: u8 = 3;
 
 /// The start, end and payload of a record.
-type Record = (u64, u64, Vec<u8>);
+type Record = (Lsn, Lsn, Vec<u8>);
 
 pub(super) fn check(input: &[u8]) -> bool {
     let Some((durable, instructions)) = input.split_first_chunk() else {
         return false;
     };
     let known = Known {
-        durable: u16::from_le_bytes(*durable).into(),
+        durable: Lsn(u16::from_le_bytes(*durable).into()),
         ..Known::default()
     };
     let disk = SimDisk::default();
@@ -64,7 +66,7 @@ pub(super) fn check(input: &[u8]) -> bool {
     let end = recovered.base + recovered.position.offset;
     let log = Arc::new(Log::new(disk, DIRECTORY.into(), recovered));
     let mut shipped = Vec::new();
-    if let Ok(mut reader) = LogReader::open(log, 0) {
+    if let Ok(mut reader) = LogReader::open(log, Lsn::ZERO) {
         while let Ok(Some(entry)) = reader.next(end) {
             if entry.class == Class::Record {
                 shipped.push((entry.start, entry.end, entry.payload.to_vec()));
@@ -92,7 +94,7 @@ fn recover(disk: &Arc<dyn Disk>, known: Known) -> io::Result<(Vec<Record>, Recov
 fn head(number: u64, base: u64, origins: Origins) -> SegmentHead {
     SegmentHead {
         number,
-        base,
+        base: Lsn(base),
         origins,
         vv: VersionVector::new(),
     }
@@ -136,8 +138,8 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     };
     let origins = Keyspace::new().origins;
     let origin = Origin {
-        server_id: 3,
-        epoch: 1,
+        server_id: ServerId(3),
+        epoch: Epoch(1),
         incarnation: 1,
     };
     let record = encoded(|out| encode_plain(OriginIndex(2), 1, 1 << 40, out));

@@ -18,7 +18,7 @@ fn damaged_content_is_refused_or_read() {
         }
         let mut args = Vec::new();
         words::split(command.trim_end().as_bytes(), |word| {
-            args.push(word.to_vec())
+            args.push(word.to_vec());
         })
         .expect("quotes that close");
         let Some(payload) = args.get(3) else {

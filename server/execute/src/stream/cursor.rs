@@ -5,6 +5,7 @@ use super::layout::{FieldReader, FieldWriter, Writer};
 use super::run::{Author, Run, Runs};
 use super::view::Stream;
 use std::ops::RangeInclusive;
+use tandem_proto::ServerId;
 
 /// Read position of a group: all entries up to an id that were known at the time.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -40,8 +41,8 @@ impl Marks {
                 Author::Lone {
                     server_id,
                     incarnation,
-                } => [u64::from(server_id), incarnation],
-                Author::Retired(server_id) => [RETIRED | u64::from(server_id), 0],
+                } => [u64::from(server_id.0), incarnation],
+                Author::Retired(server_id) => [RETIRED | u64::from(server_id.0), 0],
             });
             numbers.extend([run.last.ms, run.last.number]);
         }
@@ -58,11 +59,11 @@ impl Marks {
         let runs = runs.iter().map(|&[server, incarnation, ms, number]| Run {
             author: if server < RETIRED {
                 Author::Lone {
-                    server_id: server as u32,
+                    server_id: ServerId(server as u32),
                     incarnation,
                 }
             } else {
-                Author::Retired(server as u32)
+                Author::Retired(ServerId(server as u32))
             },
             last: id(ms, number),
         });

@@ -26,6 +26,7 @@
 use super::id::StreamId;
 use tandem_merge::Origin;
 use tandem_merge::codec::{Reader, put_prefixed, put_varint};
+use tandem_proto::ServerId;
 
 /// Prefix of an element name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -107,9 +108,9 @@ impl Name {
     }
 
     /// Appends the heir of a server id in place of a writer. Release 0.1.0 takes it for a writer without entries.
-    pub(super) fn with_heir(self, server_id: u32) -> Self {
+    pub(super) fn with_heir(self, server_id: ServerId) -> Self {
         self.with(
-            [0, server_id, Writer::MAX]
+            [0, server_id.0, Writer::MAX]
                 .map(u32::to_be_bytes)
                 .as_flattened(),
         )
@@ -311,9 +312,9 @@ pub(super) fn writer_in(name: &[u8]) -> Writer {
 }
 
 /// The server id in the name of a share, if that is an heir.
-pub(super) fn heir_in(name: &[u8]) -> Option<u32> {
+pub(super) fn heir_in(name: &[u8]) -> Option<ServerId> {
     let rest = name.get(1 + size_of::<Writer>()..)?;
-    rest.first_chunk().copied().map(u32::from_be_bytes)
+    Some(ServerId(u32::from_be_bytes(*rest.first_chunk()?)))
 }
 
 /// The number at the end of a name.

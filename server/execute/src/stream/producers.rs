@@ -14,6 +14,7 @@ use crate::refusal::Done;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use tandem_merge::{Draft, Kind};
+use tandem_proto::ServerId;
 use xxhash_rust::xxh3::xxh3_128;
 
 /// Most expired receipts that a new one removes. It bounds the size of the record.
@@ -86,7 +87,7 @@ impl Tally {
     }
 
     /// Moves the tally of a writer to the heir of a server id.
-    pub(super) fn retire(key: &[u8], writer: Writer, server_id: u32, draft: &mut Draft<'_>) {
+    pub(super) fn retire(key: &[u8], writer: Writer, server_id: ServerId, draft: &mut Draft<'_>) {
         let name = Name::tally(writer);
         let tally = Stream::of(draft, key)
             .value(&name)

@@ -10,6 +10,7 @@ use super::unread::late_indexes;
 use super::view::Stream;
 use crate::env::Env;
 use tandem_merge::Draft;
+use tandem_proto::ServerId;
 
 /// Number of earlier writers that stay. If a retired one still returns with new entries, groups get its old ones again.
 pub(super) const WRITERS_KEPT: usize = 8;
@@ -27,7 +28,9 @@ pub(super) fn retire_writers(
     env: &Env<'_>,
     draft: &mut Draft<'_>,
 ) {
-    let server_id = draft.origin().map_or(0, |origin| origin.server_id);
+    let server_id = draft
+        .origin()
+        .map_or(ServerId::NONE, |origin| origin.server_id);
     let mut oldest: Vec<_> = state.masters().collect();
     {
         let stream = Stream::of(draft, key);
@@ -49,7 +52,7 @@ pub(super) fn retire_writers(
 }
 
 /// Whether a writer is known to have had this server id.
-fn belongs_to(stream: &Stream<'_>, writer: Writer, server_id: u32) -> bool {
+fn belongs_to(stream: &Stream<'_>, writer: Writer, server_id: ServerId) -> bool {
     let author = stream.author(&Name::writer(writer));
     author.is_some_and(|origin| origin.server_id == server_id && is_writer_of(writer, origin))
 }

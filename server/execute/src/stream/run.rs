@@ -8,14 +8,18 @@ use super::id::StreamId;
 use super::layout::{FieldReader, Name, heir_in};
 use super::view::Stream;
 use tandem_merge::Origin;
+use tandem_proto::ServerId;
 
 /// The writer of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Author {
     /// Writer 0, with the origin of its last write.
-    Lone { server_id: u32, incarnation: u64 },
+    Lone {
+        server_id: ServerId,
+        incarnation: u64,
+    },
     /// The retired writers of the group with this server id.
-    Retired(u32),
+    Retired(ServerId),
 }
 
 impl Author {
@@ -26,7 +30,7 @@ impl Author {
         }
     }
 
-    fn lone_server(self) -> Option<u32> {
+    fn lone_server(self) -> Option<ServerId> {
         match self {
             Self::Lone { server_id, .. } => Some(server_id),
             Self::Retired(_) => None,

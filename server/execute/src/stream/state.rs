@@ -5,6 +5,7 @@ use super::layout::{FieldReader, FieldWriter, Name, Writer, heir_in, id_in, writ
 use super::view::Stream;
 use tandem_merge::rules::{Rule, off};
 use tandem_merge::{Draft, Kind, Stamp};
+use tandem_proto::ServerId;
 
 /// The additions of one writer.
 #[derive(Debug, Clone, Copy, Default)]
@@ -104,7 +105,7 @@ impl State {
     }
 
     /// Moves the share of a writer to the heir of a server id.
-    pub(super) fn retire(key: &[u8], writer: Writer, server_id: u32, draft: &mut Draft<'_>) {
+    pub(super) fn retire(key: &[u8], writer: Writer, server_id: ServerId, draft: &mut Draft<'_>) {
         let read =
             |name: &Name| Share::read(Stream::of(draft, key).value(name).unwrap_or_default());
         let name = Name::writer(writer);

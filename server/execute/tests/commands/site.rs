@@ -8,7 +8,7 @@ use tandem_merge::{
     OriginIndex, Origins, Stamp,
 };
 use tandem_proto::value::{Value, decode};
-use tandem_proto::{Protocol, Reply, command, words};
+use tandem_proto::{Epoch, Protocol, Reply, ServerId, command, words};
 
 /// The wall clock at which a site begins.
 pub(crate) const WALL_MS: u64 = 1_700_000_000_000;
@@ -37,8 +37,8 @@ impl Site {
     pub(crate) fn new() -> Self {
         let mut origins = Origins::default();
         let own = origins.intern(Origin {
-            server_id: 1,
-            epoch: 1,
+            server_id: ServerId(1),
+            epoch: Epoch(1),
             incarnation: 42,
         });
         Self {

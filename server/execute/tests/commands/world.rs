@@ -6,7 +6,7 @@ use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Concurrency, Draft};
 use tandem_model::Site;
 use tandem_proto::value::{Value, decode};
-use tandem_proto::{Protocol, Reply, command};
+use tandem_proto::{Epoch, Protocol, Reply, ServerId, command};
 
 pub(crate) const SITES: usize = 3;
 
@@ -46,7 +46,7 @@ impl Topology {
                 return Site::new(number, &numbers);
             }
             let mut site = Site::new(1, &[1]);
-            site.epoch = number.into();
+            site.epoch = Epoch(number.into());
             site
         })
     }
@@ -110,7 +110,8 @@ impl World {
     pub(crate) fn unaware(masters: [(u32, u64); SITES]) -> Self {
         let mut world = Self::new(0);
         for (site, master) in world.sites.iter_mut().zip(masters) {
-            (site.server_id, site.epoch) = master;
+            site.server_id = ServerId(master.0);
+            site.epoch = Epoch(master.1);
         }
         world.topology = Topology::Failover;
         world.skews_ms = [0; SITES];

@@ -373,6 +373,7 @@ impl Number {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::{Epoch, ServerId};
 
     /// Adds numbers one after another, and prints the sum.
     fn added(numbers: &[Number]) -> String {
@@ -415,8 +416,8 @@ mod tests {
     fn sums_do_not_depend_on_the_order_in_which_origins_became_known() {
         let share = |server_id, sum| Share {
             origin: Origin {
-                server_id,
-                epoch: 0,
+                server_id: ServerId(server_id),
+                epoch: Epoch::NONE,
                 incarnation: 0,
             },
             sum: Number::Float(sum),

@@ -6,6 +6,7 @@ use crate::effect::{Kind, Number};
 use crate::object::Object;
 use crate::origin::{Origin, OriginIndex, Origins};
 use crate::stamp::Stamp;
+use tandem_proto::{Epoch, ServerId};
 
 /// Reason why an increment was rejected. The draft is unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -29,8 +30,8 @@ pub enum AddError {
 
 /// Stands in for a local origin that has not written yet. Sorts after every real origin.
 const FUTURE_ORIGIN: Origin = Origin {
-    server_id: u32::MAX,
-    epoch: u64::MAX,
+    server_id: ServerId(u32::MAX),
+    epoch: Epoch(u64::MAX),
     incarnation: u64::MAX,
 };
 

@@ -18,6 +18,7 @@ use crate::position::Side;
 use crate::stamp::Stamp;
 use std::borrow::Cow;
 use std::ops::Range;
+use tandem_proto::{Epoch, ServerId};
 
 /// Names the origins that wrote the elements of a draft.
 #[derive(Debug, Clone, Copy, Default)]
@@ -33,8 +34,8 @@ impl Authors<'_> {
         let index = (dot.sequence > 0).then_some(dot.origin).or(self.own);
         let known = index.and_then(|index| self.origins?.origin(index));
         known.unwrap_or(Origin {
-            server_id: 0,
-            epoch: 0,
+            server_id: ServerId::NONE,
+            epoch: Epoch::NONE,
             incarnation: 0,
         })
     }

@@ -20,6 +20,7 @@ use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
 use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
+use tandem_proto::ServerId;
 
 /// A key or field that is past its expiry.
 #[derive(Debug, Clone, Copy)]
@@ -49,8 +50,8 @@ impl<'h> Sweep<'h> {
     pub fn new(
         history: &'h History,
         own: Option<OriginIndex>,
-        own_group: u32,
-        members: &[u32],
+        own_group: ServerId,
+        members: &[ServerId],
         is_presumed_settled: &dyn Fn(Origin) -> bool,
     ) -> Self {
         let is_settled = |writer: &OriginIndex| {
@@ -163,7 +164,7 @@ impl History {
     }
 
     /// Returns the unsettled ones among the local origin and the newest origin of each member.
-    pub fn unsettled_origins(&self, own: Option<OriginIndex>, members: &[u32]) -> Vec<Origin> {
+    pub fn unsettled_origins(&self, own: Option<OriginIndex>, members: &[ServerId]) -> Vec<Origin> {
         let newest = members
             .iter()
             .filter_map(|group| self.newest_origin(*group));

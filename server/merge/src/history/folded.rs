@@ -4,6 +4,7 @@
 use super::History;
 use crate::origin::OriginIndex;
 use std::collections::BTreeMap;
+use tandem_proto::ServerId;
 
 /// Minimum number of closed origins of a group that stay listed, and the number that are folded at a time. An instance
 /// that lags by a few origins therefore usually has the same summary.
@@ -13,7 +14,7 @@ impl History {
     /// Returns the old closed origins of each group that has many. They have no holes, and the context of a listed
     /// origin covers them: an instance that holds the listed origins holds these, too.
     pub fn folded_origins(&self) -> Vec<Vec<OriginIndex>> {
-        let mut groups: BTreeMap<u32, Vec<_>> = BTreeMap::new();
+        let mut groups: BTreeMap<ServerId, Vec<_>> = BTreeMap::new();
         for ((index, origin), last) in self.origins.iter().zip(&self.last) {
             if last.is_closed && self.vv.high(index) > 0 {
                 let closed = groups.entry(origin.server_id).or_default();

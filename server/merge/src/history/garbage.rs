@@ -4,11 +4,12 @@ use super::{History, Last};
 use crate::origin::{Dot, Origin, OriginIndex};
 use crate::rules::{Rule, off};
 use crate::stamp::Stamp;
+use tandem_proto::ServerId;
 
 impl History {
     /// Whether an origin is over: it is closed, and the settled context of every member covers the record that closed
     /// it. No further record of it can arrive (rule 10).
-    pub fn is_over(&self, origin: &Origin, members: &[u32]) -> bool {
+    pub fn is_over(&self, origin: &Origin, members: &[ServerId]) -> bool {
         let Some(by) = self.ends.get(origin) else {
             return false;
         };
@@ -62,7 +63,11 @@ impl History {
 
     /// Recomputes which origins are [complete](crate::Origins::is_complete). While there are holes, no origin is
     /// complete; while the members are unknown, only the local one. Returns whether the result has changed.
-    pub fn find_complete(&mut self, own: Option<OriginIndex>, members: Option<&[u32]>) -> bool {
+    pub fn find_complete(
+        &mut self,
+        own: Option<OriginIndex>,
+        members: Option<&[ServerId]>,
+    ) -> bool {
         let is_whole = !self.vv.has_holes();
         let complete: Vec<bool> = self
             .origins
@@ -82,7 +87,7 @@ impl History {
         origin: OriginIndex,
         remover: Dot,
         own: Option<OriginIndex>,
-        members: &[u32],
+        members: &[ServerId],
     ) -> bool {
         if self.vv.has_holes() {
             return false;
@@ -99,7 +104,7 @@ impl History {
     }
 
     /// Returns the largest stamp among the last records of the groups that `of` selects by server id.
-    pub fn latest_stamp(&self, of: impl Fn(u32) -> bool) -> Stamp {
+    pub fn latest_stamp(&self, of: impl Fn(ServerId) -> bool) -> Stamp {
         let of_group = self
             .origins
             .iter()
@@ -109,7 +114,7 @@ impl History {
     }
 
     /// Returns the newest unclosed origin of a group that has written.
-    pub fn newest_origin(&self, group: u32) -> Option<OriginIndex> {
+    pub fn newest_origin(&self, group: ServerId) -> Option<OriginIndex> {
         let of_group = self
             .open_origins()
             .filter(|(_, origin, _)| origin.server_id == group);

@@ -11,6 +11,7 @@ use crate::object::{Object, TypeDot};
 use crate::origin::{Dot, Origins};
 use crate::stamp::ms_of;
 use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
+use tandem_proto::{Epoch, ServerId};
 
 /// One side of a conflict: a write, and its value unless it is a removal.
 pub(super) type Party<'a> = (Written, Option<&'a [u8]>);
@@ -111,13 +112,13 @@ impl<'a> Contest<'a> {
     pub(super) fn survived_unknown(
         &mut self,
         field: Option<&[u8]>,
-        server_id: u32,
+        server_id: ServerId,
         winner: Written,
         value: &[u8],
     ) {
         let loser = Write {
             server_id,
-            epoch: 0,
+            epoch: Epoch::NONE,
             incarnation: 0,
             ..describe((winner, None), self.origins)
         };

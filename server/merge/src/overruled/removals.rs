@@ -10,6 +10,7 @@ use crate::origin::Origins;
 use crate::roster::is_on_roster;
 use crate::stamp::NEVER;
 use crate::vv::VersionVector;
+use tandem_proto::ServerId;
 
 /// Two states of a key, or the same parts of them.
 pub(super) struct Removals<'a> {
@@ -84,7 +85,7 @@ impl Removals<'_> {
 
     /// Returns the server id of the records that only the received state has: 0 if they have several, and `None` if
     /// there are no such records.
-    fn remover(&self, origins: &Origins) -> Option<u32> {
+    fn remover(&self, origins: &Origins) -> Option<ServerId> {
         let all = self.their_vv.rows().map(|(origin, _)| origin);
         all.filter(|origin| self.their_vv.high(*origin) > self.my_vv.high(*origin))
             .map(|origin| origins.named(origin).server_id)

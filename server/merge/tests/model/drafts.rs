@@ -10,6 +10,7 @@ use tandem_merge::{
     Number, Object, ObservedTtl, OriginIndex, Origins, Stamp, name_hash, score,
 };
 use tandem_model::{Shown, Site};
+use tandem_proto::{Epoch, ServerId};
 
 type Objects = BTreeMap<Vec<u8>, Object>;
 
@@ -345,8 +346,8 @@ impl SingleWriter {
     fn new() -> Self {
         let mut origins = Origins::default();
         let origin = tandem_merge::Origin {
-            server_id: 1,
-            epoch: 0,
+            server_id: ServerId(1),
+            epoch: Epoch::NONE,
             incarnation: 5,
         };
         let own = origins.intern(origin);

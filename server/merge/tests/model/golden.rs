@@ -12,6 +12,7 @@ use tandem_merge::{
     Watermarks,
 };
 use tandem_model::{Record, Shown, Site};
+use tandem_proto::{Epoch, ServerId};
 
 const MODEL_NEVER: u64 = 1 << 50;
 const MODEL_SKEW: u64 = 30;
@@ -53,8 +54,8 @@ fn bytes(kind: Kind, value: &Value) -> Vec<u8> {
 
 fn origin(value: &Value) -> Origin {
     Origin {
-        server_id: value[0].as_u64().unwrap() as u32,
-        epoch: value[1].as_u64().unwrap(),
+        server_id: ServerId(value[0].as_u64().unwrap() as u32),
+        epoch: Epoch(value[1].as_u64().unwrap()),
         incarnation: value[2].as_u64().unwrap(),
     }
 }

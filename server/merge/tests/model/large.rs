@@ -74,7 +74,7 @@ fn check_order(draft: &Draft<'_>) {
 }
 
 fn write(site: &mut Site, random: &mut Random, now: u64) {
-    let mut drawn = 100 * u64::from(site.server_id);
+    let mut drawn = 100 * u64::from(site.server_id.0);
     let mut draw = || {
         drawn += 1;
         drawn

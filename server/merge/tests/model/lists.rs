@@ -71,7 +71,7 @@ fn shown(site: &Site) -> Vec<Vec<u8>> {
 
 fn write(site: &mut Site, random: &mut Random, count: &mut u64, now: u64) {
     let mut list = shown(site);
-    let mut drawn = 100 * u64::from(site.server_id);
+    let mut drawn = 100 * u64::from(site.server_id.0);
     let mut run = |draft: &mut Draft<'_>, _: &Objects| {
         for _ in 0..random.between(1, 3) {
             step(random, count, draft, &mut list);

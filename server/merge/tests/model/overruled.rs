@@ -7,6 +7,7 @@ use tandem_merge::overruled::{Found, mark_as_sweep};
 use tandem_merge::stamp::{deadline_of_ms, stamp_of_ms};
 use tandem_merge::{Concurrency, Draft, EffectWriter, Kind, NEVER, Number, Patch, Side, direct};
 use tandem_model::Site;
+use tandem_proto::ServerId;
 use tandem_proto::conflict::Write;
 use tandem_proto::status::SYSTEM_DATABASE;
 
@@ -261,7 +262,7 @@ fn a_merge_of_states_lists_the_removals_that_it_can_prove() {
         take(&mut sites, 0, 1, true);
         assert_eq!(journal(&sites), expected, "{write} against {removal}");
         let mut entries = sites[0].overruled.conflicts.iter();
-        assert!(entries.all(|one| one.loser.server_id == 2));
+        assert!(entries.all(|one| one.loser.server_id == ServerId(2)));
     }
 }
 

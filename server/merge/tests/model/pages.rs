@@ -8,6 +8,7 @@ use tandem_merge::{
     Context, Dot, Draft, Effect, EffectReader, EffectWriter, Kind, Number, Object, Origin,
     OriginIndex, Origins, PageId, Pages, Row, Side, VersionVector, Watermarks,
 };
+use tandem_proto::{Epoch, ServerId};
 
 const KEY: &[u8] = b"key";
 /// Later than all stamps.
@@ -53,8 +54,8 @@ impl World {
     fn new(kind: Kind) -> Self {
         let mut origins = Origins::default();
         origins.intern(Origin {
-            server_id: 1,
-            epoch: 1,
+            server_id: ServerId(1),
+            epoch: Epoch(1),
             incarnation: 1,
         });
         let leaves = Leaves::default();
@@ -383,8 +384,8 @@ fn a_failed_read_does_not_damage_the_order_of_a_few_long_members() {
 fn dead_contributions_that_have_to_stay_leave_their_pages_alone() {
     let mut world = World::new(Kind::Hash);
     world.origins.intern(Origin {
-        server_id: 2,
-        epoch: 1,
+        server_id: ServerId(2),
+        epoch: Epoch(1),
         incarnation: 2,
     });
     let origins = &world.origins;

@@ -8,6 +8,7 @@ use tandem_merge::patch::LONG_BYTES;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{CellId, Concurrency, Draft, Kind, NEVER, Number, Object, Patch};
 use tandem_model::Site;
+use tandem_proto::ServerId;
 
 const KEY: &[u8] = b"k";
 
@@ -17,7 +18,7 @@ fn sites() -> [Site; 3] {
 
 /// Runs a transaction. Returns the bytes of its effects.
 fn write(site: &mut Site, now: u64, mut commands: impl FnMut(&mut Draft<'_>)) -> usize {
-    let incarnation = u64::from(site.server_id);
+    let incarnation = u64::from(site.server_id.0);
     let record = site.write(
         now,
         &mut || incarnation,
@@ -236,10 +237,10 @@ fn patch_count(site: &Site) -> usize {
 
 fn make_heir(site: &mut Site) {
     let heir = Heir {
-        origin: site.next_origin(&mut || site.server_id.into()),
-        members: [1, 2, 3].into(),
+        origin: site.next_origin(&mut || site.server_id.0.into()),
+        members: [1, 2, 3].map(ServerId).into(),
         is_shared: true,
-        is_first: site.server_id == 1,
+        is_first: site.server_id == ServerId(1),
     };
     site.data.history.origins.set_heir(heir);
 }
@@ -264,7 +265,7 @@ fn a_successor_folds_only_once_it_is_the_heir() {
     write(&mut site, 1, |draft| draft.set(KEY, &[0], NEVER));
     make_heir(&mut site);
     site.own = None;
-    site.epoch += 1;
+    site.epoch = site.epoch.next();
     set_bit(&mut site, 0);
     assert_eq!(patch_count(&site), 1);
     make_heir(&mut site);
@@ -274,7 +275,7 @@ fn a_successor_folds_only_once_it_is_the_heir() {
 }
 
 fn heartbeat(site: &mut Site) {
-    let incarnation = u64::from(site.server_id);
+    let incarnation = u64::from(site.server_id.0);
     site.write(1, &mut || incarnation, None, true, &[]);
 }
 

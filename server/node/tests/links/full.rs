@@ -10,6 +10,7 @@ use std::path::Path;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
 use tandem_proto::status::LinkState::{FullResync, Streaming};
+use tandem_store::Lsn;
 
 /// Bytes per second at which a throttled receiver accepts a state.
 const SLOW: u64 = 400_000;
@@ -57,7 +58,7 @@ async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
     let write = Write {
         database: 0,
         dot,
-        lsn: 0,
+        lsn: Lsn::ZERO,
     };
     until("the replica has it", || {
         primary.links.count_applied(&[write]) == 1

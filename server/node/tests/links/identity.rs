@@ -4,6 +4,7 @@ use crate::support::{Node, Setup, converged, until};
 use tandem_config::Secret;
 use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_proto::status::LinkState::{Refused, Streaming};
+use tandem_proto::{Epoch, ServerId};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_wrong_password_is_refused_until_it_is_right() {
@@ -56,7 +57,7 @@ async fn a_second_master_with_the_id_of_the_other_one_is_refused() {
             host: "127.0.0.1".to_owned(),
             port: a_setup.port,
         },
-        server_id: 1,
+        server_id: ServerId(1),
         password: None,
     };
     b.links.set_peers(vec![peer]).expect("has a peer");
@@ -224,5 +225,5 @@ async fn an_old_claim_is_refused_and_learns_of_the_newer_one() {
         .follow(7, old.target())
         .expect("was told of epoch 7");
     replica.wait_for_reason(Refused, "older than epoch 7").await;
-    assert_eq!(old.instance.meta().epoch, 7);
+    assert_eq!(old.instance.meta().epoch, Epoch(7));
 }

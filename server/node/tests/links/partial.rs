@@ -3,6 +3,7 @@
 use crate::support::{Node, Setup, converged, start_diverged, start_members, start_pair, until};
 use std::time::Duration;
 use tandem_node::base::writes::Write;
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Streaming;
 
@@ -67,7 +68,7 @@ async fn a_replica_forwards_records_to_its_own_replica() {
         1,
         "a replica has the id of its primary"
     );
-    assert_eq!(last.instance.meta().server_id, 1);
+    assert_eq!(last.instance.meta().server_id, ServerId(1));
     let head = primary.database(3).commit().head();
     let write = Write {
         database: 3,

@@ -15,6 +15,7 @@ use tandem_node::instance::Instance;
 use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_node::notify::Frontend;
 use tandem_node::replication::Links;
+use tandem_proto::ServerId;
 use tandem_proto::status::{LinkState, LinkStatus};
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
@@ -114,10 +115,10 @@ impl Node {
             .expect("the store opens");
         let instance = Instance::new(store, config, Machine::default(), directory)
             .expect("the identity loads");
-        let server_id = setup.server_id;
+        let server_id = ServerId(setup.server_id);
         instance
             .update(|meta| {
-                if meta.server_id == 0 {
+                if meta.server_id == ServerId::NONE {
                     meta.server_id = server_id;
                 }
             })
@@ -157,7 +158,7 @@ impl Node {
     /// Makes it a writer of the next epoch.
     pub(crate) fn promote(&self) -> Origin {
         self.instance
-            .become_writer(self.instance.meta().epoch + 1)
+            .become_writer(self.instance.meta().epoch.next())
             .expect("writes")
     }
 

@@ -10,6 +10,7 @@ use tandem_merge::{Kind, Origin, OriginIndex, Origins, VersionVector};
 use tandem_node::instance::identity::StoredRole;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Refused;
+use tandem_proto::{Epoch, ServerId};
 use tandem_store::{SYSTEM, StoreError};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::TcpStream;
@@ -21,11 +22,11 @@ pub(crate) fn hello(password: &str) -> Hello {
         kind: LinkKind::Replica,
         cluster_id: "f".repeat(40),
         cluster_agreed: false,
-        server_id: 1,
-        instance_id: "0123456789abcdef".to_owned(),
+        server_id: ServerId(1),
+        instance_id: "0123456789abcdef".into(),
         run: 1,
         own: None,
-        epoch: 0,
+        epoch: Epoch::NONE,
         by_hand: false,
         merges_lost_place: false,
         host: String::new(),
@@ -93,8 +94,8 @@ async fn a_hello_with_the_secret_may_list_all_databases_with_many_origins() {
     let mut origins = Origins::default();
     for incarnation in 0..3_100 {
         origins.intern(Origin {
-            server_id: 1 << 30,
-            epoch: 1 << 60,
+            server_id: ServerId(1 << 30),
+            epoch: Epoch(1 << 60),
             incarnation,
         });
     }
@@ -223,7 +224,7 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
     let (listener, target) = listen().await;
     let peer = tandem_node::instance::identity::Peer {
         target,
-        server_id: 2,
+        server_id: ServerId(2),
         password: None,
     };
     node.links.set_peers(vec![peer]).expect("has a peer");
@@ -237,10 +238,10 @@ async fn a_clone_is_believed_only_from_a_side_that_proved_the_secret() {
     vv.raise(OriginIndex(0), 1_000_000);
     let welcome = Welcome {
         cluster_id: hello.cluster_id,
-        server_id: 2,
-        instance_id: "fedcba9876543210".to_owned(),
+        server_id: ServerId(2),
+        instance_id: "fedcba9876543210".into(),
         run: 1,
-        epoch: 1,
+        epoch: Epoch(1),
         port: 1,
         databases: vec![WelcomeDatabase {
             number: 0,

@@ -4,6 +4,7 @@ use crate::gate::Gate;
 use crate::support::{Client, Site, pair, primary_with_replica, until};
 use tandem_config::deployment::IDENTITY_FILE;
 use tandem_proto::conflict::{Conflict, Excerpt, Page, Rule, Write};
+use tandem_proto::{Epoch, ServerId};
 
 fn read(client: &mut Client, options: &str) -> Vec<Conflict> {
     let reply = client.call_line(&format!("TANDEM CONFLICTS {options}"));
@@ -12,8 +13,8 @@ fn read(client: &mut Client, options: &str) -> Vec<Conflict> {
 
 fn conflict(key: &str) -> Conflict {
     let write = |server_id| Write {
-        server_id,
-        epoch: 1,
+        server_id: ServerId(server_id),
+        epoch: Epoch(1),
         incarnation: 2,
         sequence: 3,
         time_ms: 4,

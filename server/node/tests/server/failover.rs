@@ -3,6 +3,7 @@
 use super::support::{Client, Site, bulk, converged, primary_with_replica, simple, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use tandem_proto::Epoch;
 use tandem_proto::value::Value;
 
 fn phase(site: &Site) -> String {
@@ -69,7 +70,7 @@ fn no_acknowledged_write_is_lost_under_load() {
     primary.client().wait_for_value("after", "1");
     converged(&primary, &replica);
     assert_eq!(phase(&primary), "no-failover");
-    assert_eq!(replica.status().epoch, 2);
+    assert_eq!(replica.status().epoch, Epoch(2));
 }
 
 /// Clients reconnect to the new target, and no write is refused or left without its answer.

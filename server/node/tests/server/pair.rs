@@ -1,6 +1,7 @@
 //! Pairs of masters that are formed, moved and dissolved at run time.
 
 use super::support::{Site, bulk, converged, pair, primary_with_replica, until, wait_for_link};
+use tandem_proto::ServerId;
 use tandem_proto::status::Role;
 use tandem_proto::value::Value;
 
@@ -51,7 +52,10 @@ fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
     converged(&one, &three);
     assert_eq!(three.client().integer(&["DBSIZE"]), 104);
     let status = three.status();
-    assert_eq!((status.server_id, status.role), (3, Role::DoubleMaster));
+    assert_eq!(
+        (status.server_id, status.role),
+        (ServerId(3), Role::DoubleMaster)
+    );
     assert_eq!(one.status().members, [1, 3]);
 }
 
@@ -122,7 +126,7 @@ fn a_chained_replica_joins_the_group_of_its_primary() {
     let chained = Site::start(&[]);
     chained.follow(&replica);
     wait_for_link(&chained);
-    assert_eq!(chained.status().server_id, 1);
+    assert_eq!(chained.status().server_id, ServerId(1));
 }
 
 #[test]

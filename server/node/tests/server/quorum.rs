@@ -5,6 +5,7 @@ use crate::support::{Client, Site, assert_error, converged, until};
 use std::sync::Arc;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
+use tandem_proto::Epoch;
 use tandem_proto::value::Value;
 
 /// Starts three voters. The first is the primary.
@@ -232,7 +233,7 @@ fn an_instance_that_has_lost_its_disk_does_not_make_a_majority() {
 
     old.begin();
     await_voters(&old, 3);
-    assert_eq!(old.status().epoch, 1);
+    assert_eq!(old.status().epoch, Epoch(1));
     converged(&old, &wiped);
     assert_eq!(wiped.client().integer(&["EXISTS", "acknowledged"]), 1);
 }

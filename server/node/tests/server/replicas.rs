@@ -98,7 +98,7 @@ fn a_promoted_replica_keeps_the_data_and_writes() {
     client.ok(&["REPLICAOF", "NO", "ONE"]);
     assert_eq!(client.call(&["GET", "k"]), bulk("v"));
     client.ok(&["SET", "k", "w"]);
-    assert_eq!(replica.status().epoch, primary.status().epoch + 1);
+    assert_eq!(replica.status().epoch, primary.status().epoch.next());
 }
 
 #[test]

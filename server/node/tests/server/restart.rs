@@ -6,6 +6,7 @@ use super::support::{Client, Site, bulk, pair, primary_with_replica, until};
 use std::process::{Child, Stdio};
 use tandem_config::Config;
 use tandem_node::process::start::Running;
+use tandem_proto::Epoch;
 use tandem_proto::status::Role;
 use tandem_support::child;
 
@@ -66,7 +67,7 @@ fn a_killed_primary_resumes_its_role_under_a_new_incarnation() {
         }
         let status = super::support::status(&mut client);
         assert!(status.writable && status.role == Role::Primary);
-        assert_eq!(status.epoch, 1);
+        assert_eq!(status.epoch, Epoch(1));
         incarnations.extend(status.incarnation);
         drop(process);
     }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, ServerId};
 
 fn keyspace(site: &Site) -> Option<String> {
     site.client().info("keyspace", "db0")
@@ -306,7 +307,7 @@ fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
     one.wait_for_peer();
     two.wait_for_peer();
     until("the replica has the new number", || {
-        replica.status().server_id == 2_000_000_071
+        replica.status().server_id == ServerId(2_000_000_071)
     });
     assert_eq!(one.status().members, [2_000_000_071, 2]);
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
@@ -358,8 +359,8 @@ fn the_status_summarises_old_origins_and_still_counts_their_records() {
     let mut earlier = Vec::new();
     for incarnation in 1..=LIVES {
         let life = tandem_merge::Origin {
-            server_id: 1,
-            epoch: 0,
+            server_id: ServerId(1),
+            epoch: Epoch::NONE,
             incarnation,
         };
         database.begin_origin(life);
@@ -372,7 +373,7 @@ fn the_status_summarises_old_origins_and_still_counts_their_records() {
     let full: InstanceStatus = serde_json::from_str(&text).expect("a status");
     let of_one = |status: &InstanceStatus| -> (usize, u64) {
         let rows = status.databases[0].version_vector.iter();
-        let rows = rows.filter(|row| row.server_id == 1 && row.epoch == 0);
+        let rows = rows.filter(|row| row.server_id == ServerId(1) && row.epoch == Epoch::NONE);
         rows.fold((0, 0), |(count, sum), row| (count + 1, sum + row.high))
     };
     assert_eq!(of_one(&full), (100, LIVES + 1));

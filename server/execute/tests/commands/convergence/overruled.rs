@@ -3,6 +3,7 @@
 use crate::world::World;
 use std::collections::BTreeSet;
 use tandem_merge::draft::Removal;
+use tandem_proto::ServerId;
 use tandem_proto::conflict::Rule;
 use tandem_proto::value::Value;
 
@@ -43,13 +44,14 @@ fn check(start: &str, earlier: &str, later: &str, rule: Option<Rule>) {
             site.switch(merged).expect("states merge");
         }
         world.converge();
-        let losers: BTreeSet<(Rule, u32)> = world
+        let losers: BTreeSet<(Rule, ServerId)> = world
             .sites
             .iter()
             .flat_map(|site| &site.overruled.conflicts)
             .map(|one| (one.rule, one.loser.server_id))
             .collect();
-        let expected: BTreeSet<(Rule, u32)> = rule.into_iter().map(|rule| (rule, 1)).collect();
+        let expected: BTreeSet<(Rule, ServerId)> =
+            rule.into_iter().map(|rule| (rule, ServerId(1))).collect();
         assert_eq!(losers, expected, "by state: {by_state}{}", world.story);
     }
 }

@@ -4,6 +4,7 @@ use crate::site::{Site, run_cases, shown};
 use std::collections::BTreeMap;
 use tandem_merge::{Cursors, Origin, name_hash};
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, ServerId};
 
 fn cursor_of(name: &[u8]) -> u64 {
     Cursors::ELEMENTS.of(name_hash(name))
@@ -117,8 +118,8 @@ fn fields_keep_their_place_under_a_new_origin() {
     let mut site = Site::new();
     site.run_all(&["HINCRBY h d 1", "HSET h c 1", "HINCRBY h d 1"]);
     site.own = site.origins.intern(Origin {
-        server_id: 1,
-        epoch: 1,
+        server_id: ServerId(1),
+        epoch: Epoch(1),
         incarnation: 7,
     });
     site.sequence = 0;

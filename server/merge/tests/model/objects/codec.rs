@@ -8,6 +8,7 @@ use tandem_merge::{
     OriginIndex, Origins, RecordHeader, Row, VersionVector,
 };
 use tandem_model::Site;
+use tandem_proto::{Epoch, ServerId};
 
 fn read_all(bytes: &[u8]) -> Result<Vec<String>, DecodeError> {
     let mut reader = EffectReader::new(bytes);
@@ -101,8 +102,8 @@ fn random_header(random: &mut Random) -> RecordHeader {
     for _ in 0..random.below(3) {
         let server_id = random.below(9) as u32;
         header.closes.push(Origin {
-            server_id,
-            epoch: 3,
+            server_id: ServerId(server_id),
+            epoch: Epoch(3),
             incarnation: random.bits(),
         });
     }
@@ -178,8 +179,8 @@ fn an_unordered_state_is_sorted_and_its_winners_are_chosen() {
     let mut origins = Origins::default();
     for server_id in [2, 9, 4] {
         origins.intern(Origin {
-            server_id,
-            epoch: 1,
+            server_id: ServerId(server_id),
+            epoch: Epoch(1),
             incarnation: 1,
         });
     }

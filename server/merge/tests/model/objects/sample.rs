@@ -5,6 +5,7 @@ use tandem_merge::{
     CellId, Context, Dot, Effect, Kind, NEVER, Number, Object, Observed, Origin, OriginIndex,
     Origins, Row, VersionVector, Watermark, Watermarks,
 };
+use tandem_proto::{Epoch, ServerId};
 
 /// Three writers and their last sequences.
 pub(crate) struct Table {
@@ -19,8 +20,8 @@ impl Table {
         // The origins do not sort in the order of their indexes.
         for (server_id, incarnation) in [(2, 7), (1, 9), (2, 3)] {
             origins.intern(Origin {
-                server_id,
-                epoch: 0,
+                server_id: ServerId(server_id),
+                epoch: Epoch::NONE,
                 incarnation,
             });
         }
@@ -193,8 +194,8 @@ impl OwnedEffect {
         if random.chance(0.1) {
             let key = if self.op == 0 { &self.key[..] } else { &[] };
             let origin = Origin {
-                server_id: 1,
-                epoch: 0,
+                server_id: ServerId(1),
+                epoch: Epoch::NONE,
                 incarnation: random.pick(&[9, 5]),
             };
             let start = random.between(1, 3) as u64;

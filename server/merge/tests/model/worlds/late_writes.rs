@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use tandem_merge::rules::{Rule, without};
 use tandem_merge::{Draft, Kind, Object, Origin};
 use tandem_model::Site;
+use tandem_proto::Epoch;
 
 /// The master that fails, its successor, and the master of the other group.
 const FAILED: usize = 0;
@@ -60,7 +61,7 @@ fn keys_after_the_return(creator: usize, sweeper: usize) -> Vec<(String, u64)> {
         draft.put(b"session", Kind::Hash, b"admin", b"1");
         draft.expire(b"lease", EXTENDED);
     });
-    story.0[SUCCESSOR].epoch = 1;
+    story.0[SUCCESSOR].epoch = Epoch(1);
     story.heartbeat(SUCCESSOR, 200, false, &[]);
     story.heartbeat(OTHER, 200, true, &[]);
     story.exchange(SUCCESSOR, OTHER);
@@ -110,7 +111,7 @@ fn expired_keys_wait_for_writes_that_their_group_has_sent_and_lost() {
     });
     story.exchange(FAILED, OTHER);
 
-    story.0[SUCCESSOR].epoch = 1;
+    story.0[SUCCESSOR].epoch = Epoch(1);
     story.heartbeat(SUCCESSOR, 300, true, &[]);
     assert!(story.0[SUCCESSOR].due(400).is_empty());
 }

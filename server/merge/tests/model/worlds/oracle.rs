@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use tandem_merge::{CellId, Effect, EffectReader, End, Kind, NEVER, Number, Origin};
 use tandem_model::{Held, Record, Shown};
+use tandem_proto::ServerId;
 
 /// A cell: a key and one of its parts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -214,7 +215,7 @@ fn parse(kind: Kind, value: &[u8]) -> Option<f64> {
     std::str::from_utf8(value).unwrap().parse().ok()
 }
 
-type Writes = BTreeMap<Cell, Vec<(u64, u32, u64, Vec<u8>)>>;
+type Writes = BTreeMap<Cell, Vec<(u64, ServerId, u64, Vec<u8>)>>;
 type Additions = BTreeMap<Cell, BTreeMap<Origin, Vec<Addition>>>;
 
 fn live(history: &[Entry]) -> (Writes, Additions) {

@@ -212,7 +212,7 @@ impl World {
     }
 
     fn group(&self, at: usize) -> usize {
-        self.sites[at].server_id as usize - 1
+        self.sites[at].server_id.0 as usize - 1
     }
 
     fn is_writer(&self, at: usize) -> bool {
@@ -786,7 +786,7 @@ impl World {
             .map(|one| self.sites[*one].epoch)
             .max();
         let site = &mut self.sites[new];
-        site.epoch = epoch.unwrap_or_default() + 1;
+        site.epoch = epoch.unwrap_or_default().next();
         site.own = None;
         self.writer[group] = new;
         self.log(|world| {

@@ -4,6 +4,7 @@ use super::{fill, loaded, slowly, took};
 use crate::support::{Node, Setup, converged, start_members, start_pair, until};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkState;
 use tandem_proto::status::LinkState::{FullResync, LostPlace, Streaming};
 
@@ -175,7 +176,7 @@ async fn a_primary_with_foreign_data_follows_only_by_force() {
     until("the instance belongs to the new primary's data set", || {
         let meta = b.instance.meta();
         meta.cluster_id == a.instance.meta().cluster_id
-            && (meta.server_id, meta.unfinished_resync) == (1, false)
+            && (meta.server_id, meta.unfinished_resync) == (ServerId(1), false)
     })
     .await;
     a.set(0, "streamed", "v");

@@ -11,6 +11,7 @@ use tandem_link::{
     SourceSession, Version, Welcome,
 };
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::scan::scan_inline;
 use tandem_store::Store;
 use tandem_store::database::Retention;
@@ -100,10 +101,10 @@ impl Pair {
         });
         let welcome = Welcome {
             cluster_id: hello.cluster_id.clone(),
-            server_id: 1,
-            instance_id: "source".to_owned(),
+            server_id: ServerId(1),
+            instance_id: "source".into(),
             run: 1,
-            epoch: 1,
+            epoch: Epoch(1),
             port: 1,
             databases: answer_databases(store, &endpoint.reservations, &hello, true)
                 .expect("answers"),

@@ -19,7 +19,7 @@ async fn answer_hello(listener: &TcpListener, mode: FullMode, messages: Vec<u8>)
     let welcome = Welcome {
         cluster_id: hello.cluster_id.clone(),
         server_id: hello.server_id,
-        instance_id: "0123456789abcdef".to_owned(),
+        instance_id: "0123456789abcdef".into(),
         run: 1,
         epoch: hello.epoch,
         port: 1,

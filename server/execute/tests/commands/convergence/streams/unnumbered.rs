@@ -4,6 +4,7 @@ use super::{CREATE, READ, STEPS, add_after_restart, delivered_by};
 use crate::world::{SITES, Topology, World, shown};
 use std::collections::BTreeSet;
 use tandem_merge::Kind;
+use tandem_proto::ServerId;
 use tandem_proto::value::Value;
 
 const READ_ONE: &str = "XREADGROUP GROUP g ann COUNT 1 NOACK STREAMS s >";
@@ -68,7 +69,7 @@ fn a_group_that_reads_during_a_first_merge_skips_nothing() {
         if seed % 2 == 1 {
             // Servers need no id while they are alone.
             for site in &mut world.sites {
-                site.server_id = 0;
+                site.server_id = ServerId::NONE;
             }
         }
         let mut unread = grow_apart(&mut world);
