@@ -33,6 +33,7 @@ use crate::earlier::Version;
 use crate::proof::{Challenge, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::{Origin, OriginIndex, SparseVector};
+use tandem_store::Lsn;
 
 /// Marks an unsolicited `Pong`, by which a receiver reports that a long frame is still arriving.
 pub const RECEIVING: u64 = 0;
@@ -60,9 +61,9 @@ pub struct Ack {
     /// Rows of the receiver's version vector that have risen since its last ack.
     pub applied: Rows,
     /// LSN in the source's log up to which all records are applied.
-    pub applied_lsn: u64,
+    pub applied_lsn: Lsn,
     /// LSN in the source's log up to which all records are durable at the receiver.
-    pub durable_lsn: u64,
+    pub durable_lsn: Lsn,
 }
 
 /// A message.
@@ -95,7 +96,7 @@ pub enum Message<'a> {
         /// Number of the database.
         database: u32,
         /// LSN in the source's log after the last record.
-        lsn: u64,
+        lsn: Lsn,
         /// [`PackedRecords`].
         packed: &'a [u8],
     },
@@ -104,9 +105,9 @@ pub enum Message<'a> {
         /// Number of the database.
         database: u32,
         /// LSN up to which the receiver has been sent all records that it lacks.
-        lsn: u64,
+        lsn: Lsn,
         /// LSN after the source's last record.
-        head: u64,
+        head: Lsn,
         /// Rows of the source's version vector that have risen since the last `Head`.
         rows: Rows,
     },
@@ -270,7 +271,7 @@ pub enum Message<'a> {
         /// Number of the database.
         database: u32,
         /// LSN in the leader's log.
-        lsn: u64,
+        lsn: Lsn,
     },
     /// Ends the link.
     Bye {

@@ -18,14 +18,16 @@ mod tests;
 pub use frontier::{DurableFrontier, Frontier};
 
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::{InstanceId, ServerId};
+use tandem_store::Lsn;
 
 /// Owner of a reservation. Members are ordered before replicas.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Owner {
     /// Another group that writes to the data set, by its server id.
-    Member(u32),
+    Member(ServerId),
     /// A replica of the local group, by its instance id.
-    Replica(String),
+    Replica(InstanceId),
 }
 
 impl std::fmt::Display for Owner {
@@ -57,7 +59,7 @@ pub struct Reservation {
     /// Databases for which a full resync to the owner is in progress.
     filling: BTreeSet<u32>,
     /// Reports of the owner's linked instances, by instance id and database.
-    reports: BTreeMap<(String, u32), Frontier>,
+    reports: BTreeMap<(InstanceId, u32), Frontier>,
     /// Unix milliseconds since which the owner has no linked instance; `None` while it has one.
     away_since_ms: Option<u64>,
     /// Whether the reservation has exceeded a limit and keeps no log any more.
@@ -130,11 +132,11 @@ pub struct ReviewInput<'a> {
     /// source.
     pub is_writer: bool,
     /// Server ids of the other groups that write to the data set; `None` if unknown.
-    pub others: Option<&'a [u32]>,
+    pub others: Option<&'a [ServerId]>,
     /// The subset of `others` that replicates from this instance.
-    pub peers: &'a [u32],
+    pub peers: &'a [ServerId],
     /// Linked instances, by owner.
-    pub linked: &'a BTreeMap<Owner, BTreeSet<String>>,
+    pub linked: &'a BTreeMap<Owner, BTreeSet<InstanceId>>,
     /// Returns the size of the log that a reservation keeps, or `None` if some of that log was
     /// purged.
     pub kept_bytes: &'a dyn Fn(&Reservation) -> Option<u64>,
@@ -159,7 +161,7 @@ pub struct Reservations {
 
 /// Groups that were removed from the data set, by server id, with the contents of each database at that moment. An
 /// instance that holds these records has rejoined since.
-pub type Removed = BTreeMap<u32, BTreeMap<u32, Frontier>>;
+pub type Removed = BTreeMap<ServerId, BTreeMap<u32, Frontier>>;
 
 impl Reservations {
     /// Returns all reservations with their owners.
@@ -172,7 +174,7 @@ impl Reservations {
     pub fn attach(
         &mut self,
         owner: Owner,
-        instance_id: &str,
+        instance_id: &InstanceId,
         starts: impl IntoIterator<Item = (u32, Start)>,
     ) {
         let one = self.by_owner.entry(owner).or_default();
@@ -196,7 +198,7 @@ impl Reservations {
                     );
                     // The data in the hello counts as the instance's report, so that other instances cannot advance the
                     // frontier past it.
-                    one.reports.insert((instance_id.to_owned(), database), held);
+                    one.reports.insert((instance_id.clone(), database), held);
                 }
                 Start::State(source) => {
                     one.filling.insert(database);
@@ -208,13 +210,19 @@ impl Reservations {
 
     /// Records what an instance of the owner holds durably. The linked instance that holds least determines the
     /// frontier.
-    pub fn report(&mut self, owner: &Owner, instance_id: &str, database: u32, held: Frontier) {
+    pub fn report(
+        &mut self,
+        owner: &Owner,
+        instance_id: &InstanceId,
+        database: u32,
+        held: Frontier,
+    ) {
         let Some(one) = self.by_owner.get_mut(owner).filter(|one| !one.has_ended) else {
             return;
         };
         one.filling.remove(&database);
         let mut lowest = held.clone();
-        one.reports.insert((instance_id.to_owned(), database), held);
+        one.reports.insert((instance_id.clone(), database), held);
         for ((_, other), held) in &one.reports {
             if *other == database {
                 lowest.meet(held);
@@ -281,7 +289,7 @@ impl Reservations {
     }
 
     /// Removes a group from the data set. No log is kept for it any more.
-    pub fn remove_member(&mut self, server_id: u32, frontiers: BTreeMap<u32, Frontier>) {
+    pub fn remove_member(&mut self, server_id: ServerId, frontiers: BTreeMap<u32, Frontier>) {
         self.by_owner.remove(&Owner::Member(server_id));
         self.removed.insert(server_id, frontiers);
     }
@@ -293,7 +301,7 @@ impl Reservations {
 
     /// Ends the reservations of replicas that are not in `instance_ids`, because those no longer
     /// exist.
-    pub fn retain_replicas(&mut self, instance_ids: &[String]) {
+    pub fn retain_replicas(&mut self, instance_ids: &[InstanceId]) {
         self.by_owner.retain(|owner, one| match owner {
             Owner::Member(_) => true,
             Owner::Replica(id) => one.is_linked_here() || instance_ids.contains(id),
@@ -365,7 +373,7 @@ impl Reservations {
 
     /// Returns the lowest LSN that `lsn_of` gives for an active reservation, or `None` if there is
     /// none.
-    pub fn lowest(&self, lsn_of: impl Fn(&Reservation) -> Option<u64>) -> Option<u64> {
+    pub fn lowest(&self, lsn_of: impl Fn(&Reservation) -> Option<Lsn>) -> Option<Lsn> {
         let kept = self.by_owner.values().filter(|one| !one.has_ended);
         kept.filter_map(lsn_of).min()
     }

@@ -8,8 +8,8 @@
 //!                                                                └──── any other move ─────────────▶ Closed
 //! ```
 
-use tandem_proto::Address;
 use tandem_proto::status::Route;
+use tandem_proto::{Address, InstanceId};
 
 /// Time for which the former holder keeps serving its clients in a planned move, so that it can close their connections
 /// between two commands.
@@ -53,14 +53,14 @@ pub struct StaleRoute {
 ///   the port.
 #[derive(Debug, Clone)]
 pub struct Routing {
-    instance_id: String,
+    instance_id: InstanceId,
     route: Option<Route>,
     phase: Phase,
 }
 
 impl Routing {
     /// Resumes with the result of [`Routing::stored`] from before a restart.
-    pub fn resume(instance_id: String, route: Option<Route>) -> Self {
+    pub fn resume(instance_id: InstanceId, route: Option<Route>) -> Self {
         let holds = route.as_ref().is_some_and(|it| it.holder == instance_id);
         Self {
             instance_id,

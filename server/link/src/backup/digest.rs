@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::{Effect, EffectReader, History, RecordHeader, Stamp, VersionVector};
-use tandem_store::Database;
 use tandem_store::hash::hash_key;
 use tandem_store::log::{Class, LogReader};
 use tandem_store::resync::digest_keys;
+use tandem_store::{Database, Lsn};
 
 /// Number of keys after which a range ends.
 const RANGE_KEYS: u64 = 16_384;
@@ -22,7 +22,7 @@ const CHANGED_MAX: usize = 250_000;
 /// The end of a database's log at some time.
 #[derive(Debug, Clone)]
 pub struct Mark {
-    pub(super) lsn: u64,
+    pub(super) lsn: Lsn,
     vv: VersionVector,
     held: Frontier,
 }
@@ -34,7 +34,7 @@ impl Mark {
         Self::new(commit.head(), &commit.history)
     }
 
-    pub(super) fn new(lsn: u64, history: &History) -> Self {
+    pub(super) fn new(lsn: Lsn, history: &History) -> Self {
         Self {
             lsn,
             vv: history.vv.clone(),

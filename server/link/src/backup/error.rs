@@ -2,6 +2,7 @@
 
 use crate::message::{FrameError, MessageError};
 use tandem_merge::{DecodeError, Stamp};
+use tandem_proto::ServerId;
 use tandem_store::StoreError;
 use tandem_store::log::ReadError;
 
@@ -50,5 +51,5 @@ pub enum BackupError {
     #[error(
         "server id {0} was used in the backup, too; give its group a new one (`CONFIG SET server-id N`)"
     )]
-    ServerId(u32),
+    ServerId(ServerId),
 }

@@ -10,11 +10,11 @@ use crate::session::source::BatchSizes;
 use std::sync::Arc;
 use tandem_merge::RecordHeader;
 use tandem_merge::effect::has_copies;
-use tandem_store::Database;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader};
 use tandem_store::mark::forget_swaps;
 use tandem_store::resync::Source;
+use tandem_store::{Database, Lsn};
 
 /// A backup of one database in progress. The log is not purged while it exists.
 pub struct Export {
@@ -94,7 +94,7 @@ impl Export {
         Ok(self.database.flush_all()?)
     }
 
-    fn copy_log(&mut self, end: u64, out: &mut Vec<u8>) -> Result<bool, BackupError> {
+    fn copy_log(&mut self, end: Lsn, out: &mut Vec<u8>) -> Result<bool, BackupError> {
         let mut frame = RecordsFrame::begin(out, self.database.number);
         while frame.bytes(out) < BatchSizes::default().bytes
             && let Some(entry) = self.reader.next(end)?

@@ -15,6 +15,7 @@ use tandem_merge::effect::has_copies;
 use tandem_merge::{
     Admission, Context, History, Origin, RecordHeader, Refused, SparseVector, Stamp, VersionVector,
 };
+use tandem_store::Lsn;
 use tandem_store::resync::Chunk;
 
 /// The history of one database during a restore, without its data.
@@ -117,7 +118,7 @@ impl Replay {
             {
                 frame.push(&mut out, &record);
             }
-            frame.finish(&mut out, 0);
+            frame.finish(&mut out, Lsn::ZERO);
         }
         Ok(out)
     }

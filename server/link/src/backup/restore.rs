@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use tandem_merge::codec::Reader;
 use tandem_merge::{History, ORIGINS_MAX, Origin, VersionVector};
+use tandem_proto::ServerId;
 use tandem_store::Database;
 use tandem_store::database::OriginMap;
 use tandem_store::resync::{Chunk, FullResync, Mode};
@@ -28,7 +29,7 @@ pub enum Restored {
 pub struct Restore {
     database: Arc<Database>,
     /// Server ids of this cluster.
-    groups: BTreeSet<u32>,
+    groups: BTreeSet<ServerId>,
     map: OriginMap,
     frames: Frames,
     /// End of the archived records that follow the backup, if there are any.
@@ -42,7 +43,7 @@ pub struct Restore {
 
 impl Restore {
     /// Prepares a restore. `groups` are the server ids of this cluster.
-    pub fn new(database: &Arc<Database>, groups: BTreeSet<u32>) -> Self {
+    pub fn new(database: &Arc<Database>, groups: BTreeSet<ServerId>) -> Self {
         Self {
             database: Arc::clone(database),
             groups,

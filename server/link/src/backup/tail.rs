@@ -17,8 +17,9 @@ use std::sync::Arc;
 use tandem_merge::effect::has_copies;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{Dot, RecordHeader, Stamp};
+use tandem_proto::ServerId;
 use tandem_store::log::{Class, LogReader};
-use tandem_store::{Database, Place, Store};
+use tandem_store::{Database, Lsn, Place, Store};
 
 /// Bytes of each log that one step reads.
 const STEP_BYTES: u64 = 2 << 20;
@@ -54,7 +55,7 @@ pub struct Batch {
     pub gaps: BTreeSet<u32>,
     /// In a shard, the server ids of all masters that can write to the served partitions. Earlier releases omit them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub masters: Option<BTreeSet<u32>>,
+    pub masters: Option<BTreeSet<ServerId>>,
 }
 
 /// The state of the logs at one time.
@@ -62,7 +63,7 @@ pub struct Batch {
 struct Moment {
     ms: u64,
     /// The LSN that each reader has to reach.
-    ends: BTreeMap<u32, u64>,
+    ends: BTreeMap<u32, Lsn>,
     /// The partitions that a shard served.
     served: BTreeSet<u32>,
 }
@@ -188,7 +189,7 @@ impl Tail {
         &mut self,
         database: &Database,
         out: &mut Vec<u8>,
-    ) -> Result<Option<(u64, u64)>, BackupError> {
+    ) -> Result<Option<(Lsn, Lsn)>, BackupError> {
         let (number, place, length) = (database.number, database.place(), out.len());
         if self.stays.insert(number, place.stay()) != Some(place.stay()) {
             self.readers.remove(&number);
@@ -204,7 +205,7 @@ impl Tail {
                 .lacks(&Frontier::of(database))
                 == 0
         {
-            return Ok(Some((u64::MAX, end)));
+            return Ok(Some((Lsn::MAX, end)));
         }
         match self.read(database, number, out) {
             // A copy that has left can be removed at any moment.
@@ -223,7 +224,7 @@ impl Tail {
         database: &Database,
         number: u32,
         out: &mut Vec<u8>,
-    ) -> Result<(u64, u64), BackupError> {
+    ) -> Result<(Lsn, Lsn), BackupError> {
         if database.has_holes() {
             return Err(BackupError::Hole(number));
         }

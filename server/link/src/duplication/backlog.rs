@@ -56,11 +56,12 @@ impl Backlog {
 mod tests {
     use super::*;
     use tandem_merge::Origin;
+    use tandem_proto::{Epoch, ServerId};
 
     fn frontier(sequence: u64) -> Frontier {
         let origin = Origin {
-            server_id: 1,
-            epoch: 1,
+            server_id: ServerId(1),
+            epoch: Epoch(1),
             incarnation: 1,
         };
         Frontier::up_to(origin, sequence)

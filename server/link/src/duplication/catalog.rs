@@ -12,6 +12,7 @@ use hmac::{Hmac, Mac as _};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{Direction, FailMode, Phase};
 
 /// The duplications of a cluster.
@@ -24,13 +25,13 @@ pub struct Catalog {
     /// Name of this cluster; empty until `DUP CLUSTER`.
     pub name: String,
     /// Server id of the group whose master talks to other clusters.
-    pub gateway: u32,
+    pub gateway: ServerId,
     /// The address book, by name.
     pub remotes: BTreeMap<String, Remote>,
     /// Summaries of this cluster and of all known ones, by name.
     pub summaries: BTreeMap<String, Summary>,
     /// Reports of this cluster's groups, by server id.
-    pub groups: BTreeMap<u32, GroupReport>,
+    pub groups: BTreeMap<ServerId, GroupReport>,
     /// The deployment that first used each key, by key id. Entries outlive their keys, because a copy of the
     /// cluster could be given the same key again.
     pub(super) bindings: BTreeMap<String, String>,
@@ -104,10 +105,10 @@ pub(super) struct DuplicationProgress {
 /// Value of one field of the hash.
 #[derive(Serialize, Deserialize)]
 enum Row {
-    Cluster(String, u64, u32),
+    Cluster(String, u64, ServerId),
     Remote(String, Remote),
     Summary(Summary),
-    Group(u32, GroupReport),
+    Group(ServerId, GroupReport),
     Definition(Definition),
     Progress(u64, DuplicationProgress),
     Appointment(u32, Appointment),

@@ -5,6 +5,7 @@ use super::catalog::{Catalog, Remote};
 use super::facts::Facts;
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
+use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{Direction, FailMode, Phase, Terms};
 
 /// A change of the catalog.
@@ -140,7 +141,7 @@ impl Catalog {
     }
 
     fn rename(&mut self, name: String, facts: &Facts) -> Result<(), CommandError> {
-        if facts.server_id == 0 {
+        if facts.server_id == ServerId::NONE {
             refuse!("a duplication needs a server id that no other cluster uses; set `server-id`");
         }
         if name != self.name {

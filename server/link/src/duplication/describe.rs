@@ -5,14 +5,14 @@ use super::facts::{Facts, applied};
 use super::summary::{Definition, State};
 use crate::reservations::Frontier;
 use tandem_proto::status::duplication::{Direction, DuplicationStatus, Phase, Traffic};
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Lsn, Store};
 
 impl Catalog {
     /// Returns the LSN from which duplications need a database's log, or `None` if none does.
-    pub fn horizon(&self, database: &Database, now_ms: u64) -> Option<u64> {
+    pub fn horizon(&self, database: &Database, now_ms: u64) -> Option<Lsn> {
         let kept = self.active_in(database.number).filter_map(|one| {
             let from = self.needed_from(one, database)?;
-            let bytes = database.log.written().saturating_sub(from);
+            let bytes = database.log.written().bytes_since(from);
             let is_within = |value, limit| limit == 0 || value <= limit;
             let is_kept = one.terms.direction != Direction::In
                 && is_within(bytes, one.terms.keep_bytes)
@@ -23,7 +23,7 @@ impl Catalog {
     }
 
     /// Returns the LSN from which one duplication needs the log, or `None` if some of that log was purged.
-    fn needed_from(&self, one: &Definition, database: &Database) -> Option<u64> {
+    fn needed_from(&self, one: &Definition, database: &Database) -> Option<Lsn> {
         let mut frontier = one.start.clone();
         frontier.join(self.confirmed(one));
         let held = frontier.vector(&database.commit().history.origins);
@@ -60,7 +60,7 @@ impl Catalog {
             let log_bytes = match store.get(terms.database).filter(|_| pending > 0) {
                 Some(database) => self
                     .needed_from(one, database)
-                    .map(|from| database.log.written().saturating_sub(from)),
+                    .map(|from| database.log.written().bytes_since(from)),
                 None => Some(0),
             };
             DuplicationStatus {

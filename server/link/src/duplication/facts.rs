@@ -6,6 +6,7 @@ use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
+use tandem_proto::ServerId;
 
 /// Contents of one database of a gateway.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,9 +30,9 @@ pub struct Sharding {
     /// The shard that serves each partition. A partition is missing while that is unknown.
     pub owners: BTreeMap<u32, u32>,
     /// Server ids of the masters, by shard.
-    pub masters: BTreeMap<u32, BTreeSet<u32>>,
+    pub masters: BTreeMap<u32, BTreeSet<ServerId>>,
     /// Reports of the groups of other shards, by server id.
-    pub reports: BTreeMap<u32, GroupReport>,
+    pub reports: BTreeMap<ServerId, GroupReport>,
     /// Describes a shard that is not connected to the gateway.
     pub absence: Option<String>,
 }
@@ -44,9 +45,9 @@ pub struct Facts {
     /// A random number.
     pub nonce: u64,
     /// Server id of the local group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Server ids of all groups of this cluster.
-    pub groups: BTreeSet<u32>,
+    pub groups: BTreeSet<ServerId>,
     /// Number of databases that clients can select.
     pub database_count: u32,
     /// Limits for writes from other clusters.
@@ -74,13 +75,13 @@ impl Facts {
     }
 
     /// Returns the server ids of the masters that serve a partition.
-    pub(super) fn masters_of(&self, partition: u32) -> Option<&BTreeSet<u32>> {
+    pub(super) fn masters_of(&self, partition: u32) -> Option<&BTreeSet<ServerId>> {
         let sharding = self.sharding.as_ref()?;
         sharding.masters.get(sharding.owners.get(&partition)?)
     }
 
     /// Iterates over the origins of these groups that have written to any local database.
-    pub(super) fn origins_of(&self, groups: &BTreeSet<u32>) -> impl Iterator<Item = Origin> {
+    pub(super) fn origins_of(&self, groups: &BTreeSet<ServerId>) -> impl Iterator<Item = Origin> {
         let rows = self.own.values().flat_map(|one| one.applied.rows());
         rows.map(|(origin, _)| origin)
             .filter(|origin| groups.contains(&origin.server_id))

@@ -4,6 +4,7 @@ use super::summary::Ticket;
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 
 /// The state of a group, on which other clusters rely.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,7 +26,7 @@ pub struct Promise {
     /// Duplications for which log is kept.
     pub(super) duplications: BTreeSet<u64>,
     /// Groups of other clusters that count as members, by database.
-    pub(super) members: BTreeMap<u32, BTreeSet<u32>>,
+    pub(super) members: BTreeMap<u32, BTreeSet<ServerId>>,
     /// Databases that are closed for a switchover in progress.
     pub(super) closed: BTreeMap<u32, Ticket>,
 }

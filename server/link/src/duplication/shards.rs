@@ -19,6 +19,7 @@ use super::catalog::{Catalog, DuplicationProgress};
 use super::summary::{Appointment, Definition, State, Summary};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 use tandem_proto::status::duplication::Direction;
 
 /// The part of the gateway's catalog that the other shards store. It omits the address book with its secret keys.
@@ -26,7 +27,7 @@ use tandem_proto::status::duplication::Direction;
 pub struct SharedCatalog {
     name: String,
     identity: u64,
-    gateway: u32,
+    gateway: ServerId,
     summaries: BTreeMap<String, Summary>,
     definitions: BTreeMap<u64, Definition>,
     progress: BTreeMap<u64, DuplicationProgress>,
@@ -119,7 +120,7 @@ impl Catalog {
     }
 
     /// Returns the [version](Self::version) if all instances of these groups have stored what it requires, or else 0.
-    pub fn promised_version(&self, groups: &BTreeSet<u32>) -> u64 {
+    pub fn promised_version(&self, groups: &BTreeSet<ServerId>) -> u64 {
         let promise = self.promise();
         let has_promised = |id| self.groups.get(id).is_some_and(|it| it.promise == promise);
         self.version() * u64::from(groups.iter().all(has_promised))

@@ -3,6 +3,7 @@
 use crate::reservations::Frontier;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 use tandem_proto::status::duplication::Terms;
 
 /// Maximum rates per second at which a cluster wants to receive each database; 0 for no limit.
@@ -28,7 +29,7 @@ pub struct Summary {
     /// Random number that distinguishes the cluster from another with the same name.
     pub(super) identity: u64,
     /// Server ids of its groups.
-    pub(super) groups: BTreeSet<u32>,
+    pub(super) groups: BTreeSet<ServerId>,
     /// Incarnations of its groups' origins, by which other clusters recognise its backups.
     #[serde(default, rename = "lives")]
     pub(super) incarnations: BTreeSet<u64>,
@@ -64,9 +65,9 @@ pub(super) struct DatabaseSummary {
     pub(super) interruption: Option<String>,
     /// The groups that write to it, unless all groups of the cluster do.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) masters: Option<BTreeSet<u32>>,
+    pub(super) masters: Option<BTreeSet<ServerId>>,
     /// Groups of other clusters that all instances of this cluster count as members.
-    pub(super) members: BTreeSet<u32>,
+    pub(super) members: BTreeSet<ServerId>,
     pub(super) appointment: Option<Appointment>,
     /// Present once no instance of the cluster can accept a write before a later appointment. It
     /// includes every write that the cluster has accepted.

@@ -8,6 +8,7 @@ use crate::message::{FullMode, Message, Verdict, Welcome, WelcomeDatabase};
 use std::collections::BTreeSet;
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::duplication::Phase;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 use world::{NAMES, World};
 
 /// Settles the world, and returns the phase and the reason of a duplication.
@@ -31,8 +32,8 @@ fn members_of_a_chain_are_known_everywhere_and_only_in_their_database() {
     world.duplicate((1, 3), (2, 1), false);
     assert_eq!(outcome(&mut world, 0, id), (Phase::Log, String::new()));
     let members = |at: usize, database| world.instances[at].catalog.remote_members(database);
-    assert_eq!(members(1, 0), [3, 4].into());
-    assert_eq!(members(4, 1), [1, 2, 3].into());
+    assert_eq!(members(1, 0), [3, 4].map(ServerId).into());
+    assert_eq!(members(4, 1), [1, 2, 3].map(ServerId).into());
     assert_eq!(members(4, 0), [].into());
 }
 
@@ -110,10 +111,10 @@ fn another_cluster_can_neither_discard_data_nor_reach_other_databases() {
     let welcome = |number, mode| {
         Message::Welcome(Box::new(Welcome {
             cluster_id: String::new(),
-            server_id: 1,
-            instance_id: String::new(),
+            server_id: ServerId(1),
+            instance_id: InstanceId::default(),
             run: 1,
-            epoch: 1,
+            epoch: Epoch(1),
             port: 1,
             databases: vec![WelcomeDatabase {
                 number,

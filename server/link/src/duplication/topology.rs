@@ -4,6 +4,7 @@ use super::catalog::Catalog;
 use super::facts::Facts;
 use super::summary::{DatabaseSummary, Definition, Edge, State, Summary};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_proto::ServerId;
 use tandem_proto::status::duplication::{Direction, Terms};
 
 /// A database of a cluster.
@@ -85,11 +86,11 @@ impl Catalog {
 
     /// Returns the groups of other clusters whose writes arrive in a database. They are members in
     /// the sense of rules 9 to 11.
-    pub fn remote_members(&self, database: u32) -> BTreeSet<u32> {
+    pub fn remote_members(&self, database: u32) -> BTreeSet<ServerId> {
         self.members_of((&self.name, database))
     }
 
-    fn members_of(&self, node: Node<'_>) -> BTreeSet<u32> {
+    fn members_of(&self, node: Node<'_>) -> BTreeSet<ServerId> {
         let sources = self.reach(node, |cluster, edge| {
             edge.definition.terms.direction != Direction::Out && self.is_agreed(cluster, edge)
         });
@@ -248,7 +249,7 @@ impl Catalog {
     }
 }
 
-fn id_taken(id: u32, cluster: &str, other: &str) -> String {
+fn id_taken(id: ServerId, cluster: &str, other: &str) -> String {
     format!(
         "server id {id} of {cluster} is or was used in {other}, too; give its group an id that \
          neither cluster has used (`CONFIG SET server-id N`)"

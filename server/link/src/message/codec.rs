@@ -11,6 +11,7 @@ use crate::proof::{Challenge, PROOFS_MAX, Proof};
 use crate::reservations::{Frontier, Reservations};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{ORIGINS_MAX, Origin, OriginIndex, SparseVector};
+use tandem_store::Lsn;
 
 /// Type bytes. Their numbers are never reused.
 pub(super) mod kind {
@@ -81,7 +82,7 @@ impl Message<'_> {
                 packed,
             } => {
                 start(out, kind::RECORDS, *database);
-                out.extend_from_slice(&lsn.to_le_bytes());
+                out.extend_from_slice(&lsn.0.to_le_bytes());
                 out.extend_from_slice(packed);
             }
             Self::Head {
@@ -91,15 +92,15 @@ impl Message<'_> {
                 rows,
             } => {
                 start(out, kind::HEAD, *database);
-                put_varint(out, *lsn);
-                put_varint(out, *head);
+                put_varint(out, lsn.0);
+                put_varint(out, head.0);
                 put_rows(rows, out);
             }
             Self::Ack(ack) => {
                 start(out, kind::ACK, ack.database);
                 put_rows(&ack.applied, out);
-                put_varint(out, ack.applied_lsn);
-                put_varint(out, ack.durable_lsn);
+                put_varint(out, ack.applied_lsn.0);
+                put_varint(out, ack.durable_lsn.0);
             }
             Self::Held { database, held } => {
                 start(out, kind::HELD, *database);
@@ -203,7 +204,7 @@ impl Message<'_> {
             }
             Self::Committed { database, lsn } => {
                 start(out, kind::COMMITTED, database);
-                put_varint(out, lsn);
+                put_varint(out, lsn.0);
             }
             _ => {}
         }
@@ -291,7 +292,8 @@ impl Message<'_> {
                 }
             }
             kind::RECORDS => {
-                let (database, lsn) = (r.varint32("database")?, r.fixed64("lsn")?);
+                let database = r.varint32("database")?;
+                let lsn = Lsn(r.fixed64("lsn")?);
                 return Ok(Message::Records {
                     database,
                     lsn,
@@ -310,15 +312,15 @@ impl Message<'_> {
             }
             kind::HEAD => Message::Head {
                 database: r.varint32("database")?,
-                lsn: r.varint("lsn")?,
-                head: r.varint("head")?,
+                lsn: Lsn(r.varint("lsn")?),
+                head: Lsn(r.varint("head")?),
                 rows: take_rows(r)?,
             },
             kind::ACK => Message::Ack(Ack {
                 database: r.varint32("database")?,
                 applied: take_rows(r)?,
-                applied_lsn: r.varint("applied lsn")?,
-                durable_lsn: r.varint("durable lsn")?,
+                applied_lsn: Lsn(r.varint("applied lsn")?),
+                durable_lsn: Lsn(r.varint("durable lsn")?),
             }),
             kind::HELD => Message::Held {
                 database: r.varint32("database")?,
@@ -381,7 +383,7 @@ fn take_quorum(which: u8, r: &mut Reader<'_>) -> Result<Message<'static>, Decode
         },
         _ => Message::Committed {
             database: r.varint32("database")?,
-            lsn: r.varint("lsn")?,
+            lsn: Lsn(r.varint("lsn")?),
         },
     })
 }

@@ -4,6 +4,7 @@ use crate::earlier::Version;
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// Treatment of the receiver's existing state in a full resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,15 +43,15 @@ pub struct Hello {
     /// Whether contact with another instance has confirmed that id.
     pub cluster_agreed: bool,
     /// Server id of its group; 0 if it has none.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Id of its data directory.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Id of its [run](crate::Endpoint::run).
     pub run: u64,
     /// Origin under which it currently writes.
     pub own: Option<Origin>,
     /// Highest epoch seen in its group.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Whether an administrator has pointed the receiver at this source. The source then adopts the receiver's epoch.
     pub by_hand: bool,
     /// Whether the receiver merges the source's state if the log it needs was purged. Otherwise it waits until an
@@ -158,7 +159,7 @@ impl Refusal {
     const REMOVED: &str = "was removed from this data set";
 
     /// Creates the refusal of a group that was removed and still has its old data.
-    pub fn of_removed(server_id: u32) -> Self {
+    pub fn of_removed(server_id: ServerId) -> Self {
         let remedy = "start it with an empty data directory";
         let reason = format!("server id {server_id} {}; {remedy}", Self::REMOVED);
         Self::new(RefuseCode::ServerId, reason)
@@ -213,7 +214,7 @@ pub enum Lead {
     /// It accepts writes in Async mode.
     Async {
         /// Epoch of its promotion.
-        epoch: u64,
+        epoch: Epoch,
     },
     /// It leads this term.
     Quorum(Term),
@@ -225,13 +226,13 @@ pub struct Welcome {
     /// Id of the data set that both sides belong to from now on.
     pub cluster_id: String,
     /// Server id of the source's group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Id of the source's data directory.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Id of the source's [run](crate::Endpoint::run).
     pub run: u64,
     /// Highest epoch seen in the source's group.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// The source's client port.
     pub port: u16,
     /// Answers for each database.

@@ -10,6 +10,7 @@ use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
 use tandem_merge::{Origin, Origins, VersionVector};
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
+use tandem_proto::{Epoch, ServerId};
 
 // The flags of a hello. The other five bits belong to its version.
 const BY_HAND: u8 = 1;
@@ -70,14 +71,14 @@ pub(super) fn put_hello(hello: &Hello, out: &mut Vec<u8>) {
     });
     put_prefixed(out, hello.cluster_id.as_bytes());
     out.push(u8::from(hello.cluster_agreed));
-    put_varint(out, u64::from(hello.server_id));
+    put_varint(out, u64::from(hello.server_id.0));
     put_prefixed(out, hello.instance_id.as_bytes());
     out.extend_from_slice(&hello.run.to_le_bytes());
     out.push(u8::from(hello.own.is_some()));
     if let Some(own) = &hello.own {
         own.encode(out);
     }
-    put_varint(out, hello.epoch);
+    put_varint(out, hello.epoch.0);
     out.push(flags_of(hello));
     put_prefixed(out, hello.host.as_bytes());
     put_varint(out, u64::from(hello.port));
@@ -101,15 +102,15 @@ pub(super) fn take_hello(r: &mut Reader<'_>) -> Result<Hello, MessageError> {
     };
     let cluster_id = take_id(r, "cluster id")?;
     let cluster_agreed = r.byte("cluster agreed")? != 0;
-    let server_id = r.varint32("server id")?;
-    let instance_id = take_id(r, "instance id")?;
+    let server_id = ServerId(r.varint32("server id")?);
+    let instance_id = take_id(r, "instance id")?.into();
     let run = r.fixed64("run")?;
     let own = if r.byte("origin flag")? == 0 {
         None
     } else {
         Some(Origin::decode(r)?)
     };
-    let epoch = r.varint("epoch")?;
+    let epoch = Epoch(r.varint("epoch")?);
     let flags = r.byte("flags")?;
     let version = Version::decode(format, flags);
     let flags = flags & version.permitted_flags();
@@ -176,10 +177,10 @@ fn take_held(r: &mut Reader<'_>) -> Result<(u32, Origins, VersionVector), Decode
 
 pub(super) fn put_welcome(welcome: &Welcome, out: &mut Vec<u8>) {
     put_prefixed(out, welcome.cluster_id.as_bytes());
-    put_varint(out, u64::from(welcome.server_id));
+    put_varint(out, u64::from(welcome.server_id.0));
     put_prefixed(out, welcome.instance_id.as_bytes());
     out.extend_from_slice(&welcome.run.to_le_bytes());
-    put_varint(out, welcome.epoch);
+    put_varint(out, welcome.epoch.0);
     put_varint(out, u64::from(welcome.port));
     put_varint(out, welcome.databases.len() as u64);
     for database in &welcome.databases {
@@ -201,8 +202,8 @@ pub(super) fn put_welcome(welcome: &Welcome, out: &mut Vec<u8>) {
     let numbers: &[u64] = match welcome.lead {
         Lead::Unknown => &[],
         Lead::Member => &[1],
-        Lead::Async { epoch } => &[2, epoch],
-        Lead::Quorum(term) => &[3, term.epoch, term.round],
+        Lead::Async { epoch } => &[2, epoch.0],
+        Lead::Quorum(term) => &[3, term.epoch.0, term.round],
     };
     for number in numbers {
         put_varint(out, *number);
@@ -216,10 +217,10 @@ fn take_lead(r: &mut Reader<'_>) -> Result<Lead, DecodeError> {
     Ok(match r.varint("lead")? {
         1 => Lead::Member,
         2 => Lead::Async {
-            epoch: r.varint("epoch")?,
+            epoch: Epoch(r.varint("epoch")?),
         },
         3 => Lead::Quorum(Term {
-            epoch: r.varint("epoch")?,
+            epoch: Epoch(r.varint("epoch")?),
             round: r.varint("round")?,
         }),
         _ => return Err(r.error("lead")),
@@ -228,10 +229,10 @@ fn take_lead(r: &mut Reader<'_>) -> Result<Lead, DecodeError> {
 
 pub(super) fn take_welcome(r: &mut Reader<'_>) -> Result<Welcome, MessageError> {
     let cluster_id = take_id(r, "cluster id")?;
-    let server_id = r.varint32("server id")?;
-    let instance_id = take_id(r, "instance id")?;
+    let server_id = ServerId(r.varint32("server id")?);
+    let instance_id = take_id(r, "instance id")?.into();
     let run = r.fixed64("run")?;
-    let epoch = r.varint("epoch")?;
+    let epoch = Epoch(r.varint("epoch")?);
     let port = take_port(r)?;
     let mut databases = Vec::new();
     for _ in 0..take_database_count(r)? {

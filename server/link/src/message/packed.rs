@@ -3,6 +3,7 @@
 use super::codec::kind;
 use super::frame::{close_frame, open_frame};
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use tandem_store::Lsn;
 
 /// Encoder for a [`Message::Records`](super::Message::Records) frame.
 #[derive(Debug)]
@@ -46,12 +47,12 @@ impl RecordsFrame {
     }
 
     /// Ends the frame, or removes it if it is empty. `lsn` is the position after the last record.
-    pub fn finish(self, out: &mut Vec<u8>, lsn: u64) -> u64 {
+    pub fn finish(self, out: &mut Vec<u8>, lsn: Lsn) -> u64 {
         if self.count == 0 {
             out.truncate(self.at);
             return 0;
         }
-        out[self.lsn_at..self.lsn_at + 8].copy_from_slice(&lsn.to_le_bytes());
+        out[self.lsn_at..self.lsn_at + 8].copy_from_slice(&lsn.0.to_le_bytes());
         close_frame(out, self.at);
         self.count
     }

@@ -2,11 +2,12 @@ use super::*;
 use crate::reservations::{Owner, Start};
 use tandem_merge::VersionVector;
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, ServerId};
 
 fn origin(server_id: u32) -> Origin {
     Origin {
-        server_id,
-        epoch: 3,
+        server_id: ServerId(server_id),
+        epoch: Epoch(3),
         incarnation: 0xdead_beef_0000_0000 + u64::from(server_id),
     }
 }
@@ -41,11 +42,11 @@ pub(super) fn hello() -> Hello {
         kind: LinkKind::Peer,
         cluster_id: "c".repeat(40),
         cluster_agreed: true,
-        server_id: 2,
-        instance_id: "i".repeat(16),
+        server_id: ServerId(2),
+        instance_id: "i".repeat(16).into(),
         run: 77,
         own: Some(origin(2)),
-        epoch: 9,
+        epoch: Epoch(9),
         by_hand: true,
         merges_lost_place: true,
         host: "h".to_owned(),
@@ -70,10 +71,10 @@ fn welcome() -> Welcome {
     };
     Welcome {
         cluster_id: "c".to_owned(),
-        server_id: 1,
-        instance_id: "j".to_owned(),
+        server_id: ServerId(1),
+        instance_id: "j".into(),
         run: 5,
-        epoch: 4,
+        epoch: Epoch(4),
         port: 7001,
         databases: verdicts.into_iter().enumerate().map(database).collect(),
         lead: crate::message::Lead::Unknown,
@@ -84,8 +85,12 @@ fn welcome() -> Welcome {
 fn reservations() -> Reservations {
     let mut all = Reservations::default();
     let frontier = Frontier::new(&vector(), &origins());
-    all.attach(Owner::Member(2), "i", [(3, Start::State(frontier.clone()))]);
-    let own = Owner::Replica("j".to_owned());
+    all.attach(
+        Owner::Member(ServerId(2)),
+        &"i".into(),
+        [(3, Start::State(frontier.clone()))],
+    );
+    let own = Owner::Replica("j".into());
     all.with_own(own, [(0, frontier)].into())
 }
 
@@ -158,20 +163,20 @@ fn others() -> Vec<Message<'static>> {
         },
         Message::Records {
             database: 15,
-            lsn: 1 << 40,
+            lsn: Lsn(1 << 40),
             packed: b"\x03abc",
         },
         Message::Head {
             database: 0,
-            lsn: 9,
-            head: 12,
+            lsn: Lsn(9),
+            head: Lsn(12),
             rows: rows.clone(),
         },
         Message::Ack(Ack {
             database: 2,
             applied: rows,
-            applied_lsn: 8,
-            durable_lsn: 7,
+            applied_lsn: Lsn(8),
+            durable_lsn: Lsn(7),
         }),
         Message::Held {
             database: 2,
@@ -350,11 +355,11 @@ fn records_packed_in_place_are_a_records_message() {
     frame.push(&mut out, b"one");
     frame.push(&mut out, b"");
     assert_eq!((frame.count(), frame.bytes(&out)), (2, 5));
-    assert_eq!(frame.finish(&mut out, 99), 2);
+    assert_eq!(frame.finish(&mut out, Lsn(99)), 2);
     let message = Message::decode(payload(&out[6..])).expect("decodes");
     let Message::Records {
         database: 4,
-        lsn: 99,
+        lsn: Lsn(99),
         packed,
     } = message
     else {
@@ -370,7 +375,7 @@ fn records_packed_in_place_are_a_records_message() {
 fn an_empty_records_frame_is_removed() {
     let mut out = b"before".to_vec();
     let frame = RecordsFrame::begin(&mut out, 4);
-    assert_eq!(frame.finish(&mut out, 99), 0);
+    assert_eq!(frame.finish(&mut out, Lsn(99)), 0);
     assert_eq!(out, b"before");
 }
 

@@ -2,6 +2,7 @@
 
 use super::state::Quorum;
 use crate::Rule;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{Ballot, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.
@@ -11,9 +12,9 @@ pub(super) struct Campaign<A> {
     own: Ballot,
     others: Vec<(A, Ballot)>,
     /// For each ballot: the leader to which the voter has granted a lease, and when that lease ends.
-    leases: Vec<(String, u64)>,
+    leases: Vec<(InstanceId, u64)>,
     /// Ids of all instances that have answered. A former leader among them has resigned, so its lease is void.
-    sealed: Vec<String>,
+    sealed: Vec<InstanceId>,
     skips_voters: bool,
 }
 
@@ -92,19 +93,23 @@ impl<A: PartialEq> Campaign<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::Epoch;
     use tandem_proto::status::quorum::Term;
 
     /// Whether `a` wins with the incomplete voter `b`, and without `c`. The epochs are those in which they are synced.
     fn wins(own_epoch: u64, voter_epoch: u64) -> bool {
         let ballot = |id: &str, epoch| Ballot {
-            id: id.to_owned(),
-            synced: Term { epoch, round: 0 },
+            id: id.into(),
+            synced: Term {
+                epoch: Epoch(epoch),
+                round: 0,
+            },
             is_complete: id == "a",
             has_records: true,
             ..Ballot::default()
         };
         let voters = Voters {
-            current: ["a", "b", "c"].map(String::from).into(),
+            current: ["a", "b", "c"].map(InstanceId::from).into(),
             ..Voters::default()
         };
         let quorum = Quorum::default();

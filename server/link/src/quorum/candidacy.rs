@@ -11,7 +11,7 @@ use super::campaign::Campaign;
 use super::state::{Quorum, QuorumError};
 use crate::Rule;
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
-use tandem_proto::{Code, Refusal};
+use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 
 /// Timeout for the ballot of another instance.
 pub const BALLOT_TIMEOUT_MS: u64 = 1_000;
@@ -20,7 +20,7 @@ pub const BALLOT_TIMEOUT_MS: u64 = 1_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Nomination<A> {
     /// The epoch to lead.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// The voters of that epoch.
     pub voters: Voters,
     /// A primary that still runs. It is sealed first, so that its last writes reach a majority.
@@ -59,7 +59,7 @@ pub enum Event<A> {
     /// Follows `Seal`: the candidate's own ballot.
     Sealed(Ballot),
     /// Follows `Collect`: the instance id and the run of each voter whose records are now all here.
-    Collected(Vec<(String, u64)>),
+    Collected(Vec<(InstanceId, u64)>),
 }
 
 /// The next step of a promotion.
@@ -122,7 +122,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
     /// Begins the promotion of the instance with this id.
     pub fn begin(
         quorum: &Quorum,
-        id: &str,
+        id: &InstanceId,
         mut nomination: Nomination<A>,
     ) -> Result<(Self, Action<A>), QuorumError> {
         let term = quorum.next_term(nomination.epoch);
@@ -248,7 +248,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
     fn confirm(
         &mut self,
         mut campaign: Box<Campaign<A>>,
-        runs: &[(String, u64)],
+        runs: &[(InstanceId, u64)],
         now_ms: u64,
     ) -> Action<A> {
         assert!(campaign.is_won(), "only a winner collects");
@@ -286,7 +286,7 @@ mod tests {
 
     fn ballot(id: Voter) -> Ballot {
         Ballot {
-            id: id.to_owned(),
+            id: id.into(),
             is_complete: true,
             has_records: true,
             lease_left_ms: 300,
@@ -306,15 +306,16 @@ mod tests {
     fn after(events: Vec<Event<Voter>>) -> Result<Action<Voter>, Defeat> {
         let quorum = Quorum::default();
         let nomination = Nomination {
-            epoch: 1,
+            epoch: Epoch(1),
             voters: Voters {
-                current: ["a", "b", "c"].map(String::from).into(),
+                current: ["a", "b", "c"].map(InstanceId::from).into(),
                 ..Voters::default()
             },
             first: None,
             from: vec!["b", "c"],
         };
-        let (mut candidacy, mut action) = Candidacy::begin(&quorum, "a", nomination).unwrap();
+        let (mut candidacy, mut action) =
+            Candidacy::begin(&quorum, &"a".into(), nomination).unwrap();
         let opening = [Event::Answers(Vec::new()), Event::Sealed(ballot("a"))];
         for event in opening.into_iter().chain(events) {
             action = candidacy.step(&quorum, event, 0)?;
@@ -324,7 +325,7 @@ mod tests {
 
     #[test]
     fn a_majority_outvotes_a_later_promise_and_waits_for_the_leases() {
-        let collected = Event::Collected(vec![("c".to_owned(), 0)]);
+        let collected = Event::Collected(vec![("c".into(), 0)]);
         let action = after(vec![refused("b", STALE), granted("c"), collected]);
         assert_eq!(action.unwrap(), Action::Wait(Some(300)));
     }
@@ -340,7 +341,7 @@ mod tests {
 
     #[test]
     fn a_later_ballot_replaces_that_of_a_restarted_voter() {
-        let restarted = Event::Collected(vec![("b".to_owned(), 1)]);
+        let restarted = Event::Collected(vec![("b".into(), 1)]);
         let action = after(vec![granted("b"), restarted, granted("c")]);
         assert_eq!(action.unwrap(), Action::Collect(vec!["c"]));
     }

@@ -7,7 +7,8 @@ use super::tally::{Tally, VOTERS_MIN, Vote};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
 use tandem_proto::status::quorum::{Term, VACANT, Voters};
-use tandem_store::{Database, Store};
+use tandem_proto::{Epoch, InstanceId};
+use tandem_store::{Database, Lsn, Store};
 
 /// Time after a beacon for which the leader relies on its votes. The rest of the lease allows for clock drift.
 const LEASE_USED_MS: u64 = 250;
@@ -24,14 +25,14 @@ pub(crate) struct Duties {
 /// The progress of a voter in one database, as positions in the leader's log.
 pub(crate) struct Holding {
     pub(crate) database: Arc<Database>,
-    pub(crate) applied_lsn: u64,
-    pub(crate) durable_lsn: u64,
+    pub(crate) applied_lsn: Lsn,
+    pub(crate) durable_lsn: Lsn,
 }
 
 /// The news from one message of a voter.
 pub(crate) struct VoterReport<'a> {
     /// Instance id of the voter.
-    pub(crate) id: &'a str,
+    pub(crate) id: &'a InstanceId,
     /// Present if the message answers a beacon.
     pub(crate) vote: Option<Vote>,
     /// Whether the last beacon that the voter has answered asked it to sync.
@@ -107,7 +108,12 @@ impl Quorum {
     ///
     /// The voters are stored before they count, so that a leader that restarts seals every instance that may have
     /// helped it to commit.
-    pub fn set_voters(&self, store: &Store, epoch: u64, voters: Voters) -> Result<(), QuorumError> {
+    pub fn set_voters(
+        &self,
+        store: &Store,
+        epoch: Epoch,
+        voters: Voters,
+    ) -> Result<(), QuorumError> {
         check_seats(&voters)?;
         let _fence = self.fence.write();
         let Some(term) = self.leading().filter(|term| term.epoch == epoch) else {
@@ -184,22 +190,22 @@ impl Quorum {
     }
 
     /// Whether this instance leads, and forms a majority with the voters whose ids satisfy a condition.
-    pub(crate) fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
+    pub(crate) fn has_majority(&self, agrees: impl Fn(&InstanceId) -> bool) -> bool {
         self.leadership
             .with_tally(|tally| tally.has_majority(agrees))
             .unwrap_or(false)
     }
 
     /// Whether this instance leads, and the ids of all other voters satisfy a condition.
-    pub(crate) fn are_all_voters(&self, fits: impl Fn(&str) -> bool) -> bool {
-        let is_fine = |id: &String| *id == self.id || id == VACANT || fits(id);
+    pub(crate) fn are_all_voters(&self, fits: impl Fn(&InstanceId) -> bool) -> bool {
+        let is_fine = |id: &InstanceId| *id == self.id || id.as_str() == VACANT || fits(id);
         self.leadership
             .with_tally(|tally| tally.voters().current.iter().all(is_fine))
             .unwrap_or(false)
     }
 
     /// Returns the duties of the replica with this id, or `None` if the term is over.
-    pub(crate) fn duties_of(&self, term: Term, id: &str) -> Option<Duties> {
+    pub(crate) fn duties_of(&self, term: Term, id: &InstanceId) -> Option<Duties> {
         self.leadership.in_term(term, |tally| Duties {
             is_voter: tally.is_seated(id),
             must_sync: tally.is_durable,
@@ -234,7 +240,7 @@ impl Quorum {
     }
 
     /// Returns whether the vote has extended the lease.
-    fn count_vote(&self, tally: &mut Tally, id: &str, vote: Vote) -> bool {
+    fn count_vote(&self, tally: &mut Tally, id: &InstanceId, vote: Vote) -> bool {
         tally.voted(id, vote);
         if let Some(majority) = tally.majority_vote() {
             self.heard_ms.fetch_max(majority.heard_ms, SeqCst);
@@ -248,7 +254,7 @@ impl Quorum {
     }
 
     /// Notes that a voter is receiving a long record, which delays the beacons that it would answer.
-    pub(crate) fn count_receiving(&self, term: Term, id: &str, now_ms: u64) {
+    pub(crate) fn count_receiving(&self, term: Term, id: &InstanceId, now_ms: u64) {
         self.leadership.in_term(term, |tally| {
             let alive_ms = tally.receiving(id, now_ms);
             self.note_progress(alive_ms);
@@ -264,7 +270,7 @@ impl Quorum {
     ///
     /// The tally is not locked while the file is written, so the instance may be in another term by then. This
     /// majority says nothing about that term.
-    fn finish_founding(&self, term: Term, id: &str, vote: Vote) {
+    fn finish_founding(&self, term: Term, id: &InstanceId, vote: Vote) {
         let majority = self.leadership.in_term(term, |tally| {
             tally.voted(id, vote);
             tally.majority_vote()

@@ -92,11 +92,15 @@ impl Leadership {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::Epoch;
 
-    const TERM: Term = Term { epoch: 1, round: 0 };
+    const TERM: Term = Term {
+        epoch: Epoch(1),
+        round: 0,
+    };
 
     fn tally() -> Tally {
-        Tally::new(TERM, "a".to_owned(), false)
+        Tally::new(TERM, "a".into(), false)
     }
 
     fn leader() -> Leadership {

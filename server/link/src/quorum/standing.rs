@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{Term, Voters};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
@@ -19,7 +20,7 @@ use tandem_store::disk::Disk;
 pub(super) struct Standing {
     pub(super) promised: Term,
     /// Instance id of the candidate or leader of `promised`.
-    pub(super) promised_to: String,
+    pub(super) promised_to: InstanceId,
     /// Latest term that the instance has led, or in which it has caught up with the leader.
     pub(super) synced: Term,
     /// Whether the instance has led or followed a term. From then on, its uncommitted records may be discarded.
@@ -55,12 +56,12 @@ impl Standing {
     }
 
     /// Asserts that this is the standing of the leader of `term`. That is certain only under the fence.
-    pub(super) fn assert_leads(&self, term: Term, own_id: &str) {
+    pub(super) fn assert_leads(&self, term: Term, own_id: &InstanceId) {
         assert_eq!(
             self.promised, term,
             "a later promise ends the leader's term"
         );
-        assert_eq!(self.promised_to, own_id, "a leader has its own promise");
+        assert_eq!(self.promised_to, *own_id, "a leader has its own promise");
         assert_eq!(self.synced, term, "a leader is synced in its term");
         assert!(self.is_member, "a leader is in quorum mode");
     }

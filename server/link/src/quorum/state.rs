@@ -9,7 +9,8 @@ use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_lock::{Mutex, RwLock, RwLockReadGuard, order};
 use tandem_proto::status::quorum::{Ballot, QuorumStatus, Term, Voters};
-use tandem_store::Store;
+use tandem_proto::{Epoch, InstanceId};
+use tandem_store::{Lsn, Store};
 
 /// Interval at which the leader asks its voters to renew its lease.
 pub const BEACON_PERIOD_MS: u64 = 50;
@@ -29,11 +30,11 @@ pub enum QuorumError {
         /// Term of the promise.
         promised: Term,
         /// Instance id of its candidate.
-        to: String,
+        to: InstanceId,
     },
     /// The instance does not lead this epoch.
     #[error("STALE this instance is not the primary of epoch {0} in quorum mode")]
-    NotLeader(u64),
+    NotLeader(Epoch),
     /// The command names an older `Voters::version` than the one that the instance has stored for this epoch.
     #[error("ERR version {0} of the voters is outdated")]
     OldVoters(u64),
@@ -67,7 +68,7 @@ pub enum Gate {
 #[derive(Debug, Clone, Default)]
 struct Grant {
     /// Instance id of the leader; empty if it is unknown.
-    holder: String,
+    holder: InstanceId,
     until_ms: u64,
 }
 
@@ -76,7 +77,7 @@ struct Grant {
 /// Lock order: `fence`, `storing`, then any one of the others.
 #[derive(Debug, Default)]
 pub struct Quorum {
-    pub(super) id: String,
+    pub(super) id: InstanceId,
     pub(super) boot_id: String,
     file: Option<StandingFile>,
     standing: Mutex<Standing, order::Innermost>,
@@ -87,7 +88,7 @@ pub struct Quorum {
     pub(super) fence: RwLock<(), order::Fence>,
     granted: Mutex<Grant>,
     /// Ids of the voters whose records this candidate fetches. Every change of `standing` clears it.
-    sources: Mutex<Vec<String>>,
+    sources: Mutex<Vec<InstanceId>>,
     pub(super) leadership: Leadership,
     /// A copy of `standing.is_member`, which workers read without a lock.
     is_member: AtomicBool,
@@ -105,7 +106,7 @@ impl Quorum {
     pub fn open(
         file: StandingFile,
         store: &Store,
-        id: String,
+        id: InstanceId,
         boot_id: String,
         now_ms: u64,
     ) -> io::Result<Self> {
@@ -183,7 +184,7 @@ impl Quorum {
     }
 
     /// Returns what the instance says about itself in a welcome. `writer_epoch` is its epoch if it accepts writes.
-    pub fn lead_of(&self, writer_epoch: Option<u64>) -> Lead {
+    pub fn lead_of(&self, writer_epoch: Option<Epoch>) -> Lead {
         if let Some(term) = self.leading() {
             Lead::Quorum(term)
         } else if self.is_founding() {
@@ -298,7 +299,7 @@ impl Quorum {
     /// Returns the term in which this instance can become the leader of an epoch.
     ///
     /// A round is used up once the instance is synced in it. Until then, a failed candidacy retries the same round.
-    pub fn next_term(&self, epoch: u64) -> Term {
+    pub fn next_term(&self, epoch: Epoch) -> Term {
         let standing = self.standing.lock();
         let round = match standing.promised {
             term if term.epoch != epoch => 0,
@@ -309,7 +310,7 @@ impl Quorum {
     }
 
     /// Checks whether [`seal`](Self::seal) would succeed, before a primary gives up its role for it.
-    pub(crate) fn check_seal(&self, term: Term, candidate: &str) -> Result<(), QuorumError> {
+    pub(crate) fn check_seal(&self, term: Term, candidate: &InstanceId) -> Result<(), QuorumError> {
         check_candidate(&self.standing.lock(), term, candidate)
     }
 
@@ -319,7 +320,7 @@ impl Quorum {
         &self,
         store: &Store,
         term: Term,
-        candidate: &str,
+        candidate: &InstanceId,
         is_complete: bool,
         now_ms: u64,
     ) -> Result<Ballot, QuorumError> {
@@ -327,7 +328,7 @@ impl Quorum {
         self.change(|standing| {
             check_candidate(standing, term, candidate)?;
             standing.promised = term;
-            candidate.clone_into(&mut standing.promised_to);
+            standing.promised_to.clone_from(candidate);
             // A former leader must not resume once it has promised a term to another instance.
             if candidate != self.id {
                 standing.voters = None;
@@ -347,7 +348,7 @@ impl Quorum {
             synced: standing.synced,
             is_doubtful: standing.is_doubtful,
             is_complete,
-            has_records: store.opened().any(|it| it.last_record() > 0),
+            has_records: store.opened().any(|it| it.last_record() > Lsn::ZERO),
             lease_holder: granted.holder,
             run: 0,
             lease_left_ms: granted.until_ms.saturating_sub(now_ms).min(LEASE_MS),
@@ -385,7 +386,7 @@ impl Quorum {
         &self,
         store: &Store,
         term: Term,
-        leader: &str,
+        leader: &InstanceId,
     ) -> Result<(), QuorumError> {
         let _fence = self.fence.write();
         self.change(|standing| {
@@ -393,7 +394,7 @@ impl Quorum {
                 return Err(stale(standing, term));
             }
             standing.promised = term;
-            leader.clone_into(&mut standing.promised_to);
+            standing.promised_to.clone_from(leader);
             standing.is_member = true;
             standing.is_founding = false;
             standing.voters = None;
@@ -414,7 +415,7 @@ impl Quorum {
         (self.promised(), self.leading())
     }
 
-    pub(super) fn set_sources(&self, ids: Vec<String>) {
+    pub(super) fn set_sources(&self, ids: Vec<InstanceId>) {
         *self.sources.lock() = ids;
     }
 
@@ -485,8 +486,12 @@ pub(super) fn sync_logs(store: &Store) -> io::Result<()> {
 }
 
 /// An epoch has one candidate, so that two administrators cannot promote two primaries with it.
-fn check_candidate(standing: &Standing, term: Term, candidate: &str) -> Result<(), QuorumError> {
-    let is_taken = term.epoch == standing.promised.epoch && standing.promised_to != candidate;
+fn check_candidate(
+    standing: &Standing,
+    term: Term,
+    candidate: &InstanceId,
+) -> Result<(), QuorumError> {
+    let is_taken = term.epoch == standing.promised.epoch && standing.promised_to != *candidate;
     if term < standing.promised || is_taken {
         return Err(stale(standing, term));
     }

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Lsn, Store};
 
 /// Smallest number of voters. With fewer, the leader would commit on its own.
 pub(super) const VOTERS_MIN: usize = 2;
@@ -23,7 +24,7 @@ struct Voter {
     /// When it last reported that it is in the middle of a long record.
     receiving_ms: u64,
     /// LSN in the leader's log up to which it has each database.
-    held: BTreeMap<u32, u64>,
+    held: BTreeMap<u32, Lsn>,
 }
 
 impl Voter {
@@ -35,19 +36,19 @@ impl Voter {
 #[derive(Debug)]
 pub(super) struct Tally {
     pub(super) term: Term,
-    own_id: String,
+    own_id: InstanceId,
     voters: Voters,
     /// The ids in `voters.current`, each once.
-    seated: BTreeSet<String>,
-    by_id: BTreeMap<String, Voter>,
+    seated: BTreeSet<InstanceId>,
+    by_id: BTreeMap<InstanceId, Voter>,
     /// The end of each log when `set_voters` ran. `voters.earlier` is kept until a current majority has reached them.
-    inherited: Vec<(Arc<Database>, u64)>,
+    inherited: Vec<(Arc<Database>, Lsn)>,
     /// Whether the leader's own records count only once they are synced.
     pub(super) is_durable: bool,
 }
 
 impl Tally {
-    pub(super) fn new(term: Term, own_id: String, is_durable: bool) -> Self {
+    pub(super) fn new(term: Term, own_id: InstanceId, is_durable: bool) -> Self {
         Self {
             term,
             own_id,
@@ -78,14 +79,14 @@ impl Tally {
         self.inherited = store.opened().map(so_far).collect();
     }
 
-    pub(super) fn is_seated(&self, id: &str) -> bool {
+    pub(super) fn is_seated(&self, id: &InstanceId) -> bool {
         self.seated.contains(id)
     }
 
-    pub(super) fn voted(&mut self, id: &str, vote: Vote) {
+    pub(super) fn voted(&mut self, id: &InstanceId, vote: Vote) {
         assert!(vote.heard_ms > 0, "time 0 stands for no vote");
         assert!(vote.asked_ms <= vote.heard_ms, "a vote follows its beacon");
-        let known = &mut self.by_id.entry(id.to_owned()).or_default().vote;
+        let known = &mut self.by_id.entry(id.clone()).or_default().vote;
         known.asked_ms = known.asked_ms.max(vote.asked_ms);
         known.heard_ms = known.heard_ms.max(vote.heard_ms);
         self.release_earlier_voters();
@@ -95,7 +96,7 @@ impl Tally {
     ///
     /// Acknowledgements before the first vote do not count. The instance is not synced in this term yet, so the next
     /// candidate would not collect its records.
-    pub(super) fn acknowledged(&mut self, id: &str, database: &Database, lsn: u64) -> bool {
+    pub(super) fn acknowledged(&mut self, id: &InstanceId, database: &Database, lsn: Lsn) -> bool {
         if let Some(voter) = self.by_id.get_mut(id) {
             let held = voter.held.entry(database.number).or_default();
             *held = (*held).max(lsn);
@@ -104,7 +105,7 @@ impl Tally {
     }
 
     /// Notes that an instance that has voted is receiving a long record. Returns when a majority was last alive.
-    pub(super) fn receiving(&mut self, id: &str, now_ms: u64) -> u64 {
+    pub(super) fn receiving(&mut self, id: &InstanceId, now_ms: u64) -> u64 {
         if let Some(voter) = self.by_id.get_mut(id) {
             voter.receiving_ms = now_ms;
         }
@@ -130,7 +131,7 @@ impl Tally {
     pub(super) fn status(&self, since_ms: u64, has_lost_majority: bool) -> LeaderStatus {
         let is_heard = |voter: &Voter| voter.alive_ms() >= since_ms;
         let is_in_sync =
-            |id: &&String| **id == self.own_id || self.by_id.get(*id).is_some_and(is_heard);
+            |id: &&InstanceId| **id == self.own_id || self.by_id.get(*id).is_some_and(is_heard);
         LeaderStatus {
             voters: self.voters.clone(),
             in_sync: self.seated.iter().filter(is_in_sync).cloned().collect(),
@@ -139,7 +140,7 @@ impl Tally {
     }
 
     /// Whether the leader forms a majority with the voters whose ids satisfy a condition.
-    pub(super) fn has_majority(&self, agrees: impl Fn(&str) -> bool) -> bool {
+    pub(super) fn has_majority(&self, agrees: impl Fn(&InstanceId) -> bool) -> bool {
         let agreeing = self
             .seated
             .iter()
@@ -152,33 +153,43 @@ impl Tally {
     /// Until then, a committed record may exist only on earlier voters, and a promotion has to seal those too.
     fn release_earlier_voters(&mut self) {
         let is_held =
-            |(database, lsn): &(Arc<Database>, u64)| self.held_by_majority(database) >= *lsn;
+            |(database, lsn): &(Arc<Database>, Lsn)| self.held_by_majority(database) >= *lsn;
         if self.majority_vote().is_some() && self.inherited.iter().all(is_held) {
             self.voters.earlier.clear();
             self.inherited.clear();
         }
     }
 
-    fn held_by_majority(&self, database: &Database) -> u64 {
+    fn held_by_majority(&self, database: &Database) -> Lsn {
         // A voter receives only what the leader has written.
         let own = if self.is_durable {
             database.log.durable()
         } else {
-            u64::MAX
+            Lsn::MAX
         };
-        let held = |voter: &Voter| voter.held.get(&database.number).copied().unwrap_or(0);
+        let held = |voter: &Voter| {
+            voter
+                .held
+                .get(&database.number)
+                .copied()
+                .unwrap_or(Lsn::ZERO)
+        };
         self.reached_by_majority(own, held)
     }
 
     /// Returns the largest value that a majority of `voters.current` has reached. `own` is the leader's value.
-    fn reached_by_majority(&self, own: u64, value: impl Fn(&Voter) -> u64) -> u64 {
-        let value_of = |id: &String| match self.by_id.get(id) {
+    fn reached_by_majority<T: Copy + Default + Ord>(
+        &self,
+        own: T,
+        value: impl Fn(&Voter) -> T,
+    ) -> T {
+        let value_of = |id: &InstanceId| match self.by_id.get(id) {
             _ if *id == self.own_id => own,
-            voter => voter.map_or(0, &value),
+            voter => voter.map_or_else(T::default, &value),
         };
-        let mut values: Vec<u64> = self.seated.iter().map(value_of).collect();
+        let mut values: Vec<T> = self.seated.iter().map(value_of).collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
         let last = majority_of(self.voters.current.len()) - 1;
-        values.get(last).copied().unwrap_or(0)
+        values.get(last).copied().unwrap_or_default()
     }
 }

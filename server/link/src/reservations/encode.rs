@@ -6,6 +6,7 @@ use super::{Owner, Removed, Reservation, Reservations};
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
 use tandem_merge::codec::{DecodeError, Reader, put_prefixed, put_varint};
+use tandem_proto::ServerId;
 
 const MEMBER: u8 = 1;
 const REPLICA: u8 = 2;
@@ -50,7 +51,7 @@ impl Reservations {
             match owner {
                 Owner::Member(server_id) => {
                     out.push(MEMBER);
-                    put_varint(out, u64::from(*server_id));
+                    put_varint(out, u64::from(server_id.0));
                 }
                 Owner::Replica(instance_id) => {
                     out.push(REPLICA);
@@ -65,7 +66,7 @@ impl Reservations {
         }
         put_varint(out, self.removed.len() as u64);
         for (server_id, frontiers) in &self.removed {
-            put_varint(out, u64::from(*server_id));
+            put_varint(out, u64::from(server_id.0));
             encode_frontiers(frontiers, out);
         }
     }
@@ -75,10 +76,11 @@ impl Reservations {
         let mut by_owner = BTreeMap::new();
         for _ in 0..r.varint("reservation count")? {
             let owner = match r.byte("kind of owner")? {
-                MEMBER => Owner::Member(r.varint32("server id")?),
+                MEMBER => Owner::Member(ServerId(r.varint32("server id")?)),
                 REPLICA => {
                     let bytes = r.prefixed("instance id")?.to_vec();
-                    Owner::Replica(String::from_utf8(bytes).map_err(|_| r.error("instance id"))?)
+                    let id = String::from_utf8(bytes).map_err(|_| r.error("instance id"))?;
+                    Owner::Replica(id.into())
                 }
                 _ => return Err(r.error("kind of owner")),
             };
@@ -96,7 +98,8 @@ impl Reservations {
         }
         let mut removed = Removed::new();
         for _ in 0..r.varint("removed count")? {
-            removed.insert(r.varint32("removed server id")?, decode_frontiers(r)?);
+            let server_id = ServerId(r.varint32("removed server id")?);
+            removed.insert(server_id, decode_frontiers(r)?);
         }
         Ok(Self { by_owner, removed })
     }

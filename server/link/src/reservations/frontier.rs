@@ -3,7 +3,8 @@
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, Stamp, VersionVector};
-use tandem_store::{Database, StoreError};
+use tandem_proto::{Epoch, ServerId};
+use tandem_store::{Database, Lsn, StoreError};
 
 /// The highest sequence of each origin in a set of records: a version vector with full origins and without holes. A
 /// receiver that has reached a frontier needs only the log after it.
@@ -32,7 +33,7 @@ impl<'de> Deserialize<'de> for Frontier {
             )
         };
         Ok(Self(
-            Vec::<(u32, u64, u64, u64)>::deserialize(input)?
+            Vec::<(ServerId, Epoch, u64, u64)>::deserialize(input)?
                 .into_iter()
                 .map(row)
                 .collect(),
@@ -146,13 +147,13 @@ impl Frontier {
 #[derive(Debug, Default)]
 pub struct DurableFrontier {
     held: Frontier,
-    pending: Option<(u64, Frontier)>,
+    pending: Option<(Lsn, Frontier)>,
 }
 
 impl DurableFrontier {
     /// Updates and returns the durable frontier. `now` is the current data, durable or not, `head` is the LSN after it,
     /// and `durable` is the LSN up to which the log is durable.
-    pub fn update(&mut self, now: Frontier, head: u64, durable: u64) -> &Frontier {
+    pub fn update(&mut self, now: Frontier, head: Lsn, durable: Lsn) -> &Frontier {
         if let Some((_, frontier)) = self.pending.take_if(|(end, _)| *end <= durable) {
             self.held = frontier;
         }

@@ -3,12 +3,13 @@
 use super::*;
 use tandem_merge::Origin;
 use tandem_merge::codec::Reader;
+use tandem_proto::Epoch;
 
 /// Returns the frontier after the first `high` records of group 1.
 fn upto(high: u64) -> Frontier {
     let origin = Origin {
-        server_id: 1,
-        epoch: 1,
+        server_id: ServerId(1),
+        epoch: Epoch(1),
         incarnation: 7,
     };
     let mut frontier = Frontier::default();
@@ -27,19 +28,19 @@ fn from_log(held: u64) -> [(u32, Start); 1] {
     [(0, Start::Log { held, base })]
 }
 
-const PEER: Owner = Owner::Member(2);
+const PEER: Owner = Owner::Member(ServerId(2));
 
 fn replica(name: &str) -> Owner {
-    Owner::Replica(name.to_owned())
+    Owner::Replica(name.into())
 }
 
 /// An instance and its reservations.
 #[derive(Default)]
 struct Source {
     all: Reservations,
-    linked: BTreeMap<Owner, BTreeSet<String>>,
+    linked: BTreeMap<Owner, BTreeSet<InstanceId>>,
     is_replica: bool,
-    peers: Vec<u32>,
+    peers: Vec<ServerId>,
     /// Number of records that were purged from the log.
     purged: u64,
     /// Number of records that were written.
@@ -55,9 +56,9 @@ const BOUNDS: Bounds = Bounds {
 
 impl Source {
     fn link(&mut self, owner: &Owner, id: &str, held: u64) {
-        self.all.attach(owner.clone(), id, from_log(held));
+        self.all.attach(owner.clone(), &id.into(), from_log(held));
         let linked = self.linked.entry(owner.clone()).or_default();
-        linked.insert(id.to_owned());
+        linked.insert(id.into());
     }
 
     fn unlink(&mut self, owner: &Owner, id: &str) {
@@ -69,7 +70,7 @@ impl Source {
     }
 
     fn report(&mut self, owner: &Owner, id: &str, held: u64) {
-        self.all.report(owner, id, 0, upto(held));
+        self.all.report(owner, &id.into(), 0, upto(held));
     }
 
     fn review(&mut self, now_ms: u64) -> Vec<(Owner, End)> {
@@ -78,7 +79,7 @@ impl Source {
             now_ms,
             bounds: BOUNDS,
             is_writer: !self.is_replica,
-            others: Some(&[2]),
+            others: Some(&[ServerId(2)]),
             peers: &self.peers,
             linked: &self.linked,
             kept_bytes: &|one| {
@@ -95,7 +96,8 @@ impl Source {
 
     /// Returns the first record that is kept in the log, or `None` if no receiver needs any.
     fn kept_from(&self) -> Option<u64> {
-        self.all.lowest(|one| Some(high(one.frontier(0))))
+        let lowest = self.all.lowest(|one| Some(Lsn(high(one.frontier(0)))));
+        lowest.map(|lsn| lsn.0)
     }
 }
 
@@ -137,7 +139,7 @@ fn a_receiver_reports_what_each_replica_holds_that_may_be_promoted() {
     assert_eq!(held(&b, 1), 70);
     // A replica in a full resync cannot be promoted, and gets all missing records from its source.
     b.all
-        .attach(replica("b2"), "b2", [(0, Start::State(upto(10)))]);
+        .attach(replica("b2"), &"b2".into(), [(0, Start::State(upto(10)))]);
     assert_eq!(held(&b, 1), 70);
     b.report(&replica("b2"), "b2", 60);
     assert_eq!(held(&b, 1), 60);
@@ -224,7 +226,7 @@ fn a_reservation_ends_once_at_its_bound_and_begins_again_when_its_owner_is_back(
 #[test]
 fn a_peer_has_a_reservation_before_it_connects() {
     let mut a = Source {
-        peers: vec![2],
+        peers: vec![ServerId(2)],
         purged: 7,
         ..Source::default()
     };
@@ -264,26 +266,30 @@ fn a_removed_group_is_remembered_by_every_instance() {
     let (mut a0, mut a1) = (Source::default(), Source::default());
     a0.link(&PEER, "b0", 10);
     let frontiers = BTreeMap::from([(0, upto(7))]);
-    a0.all.remove_member(2, frontiers.clone());
+    a0.all.remove_member(ServerId(2), frontiers.clone());
     assert_eq!(a0.kept_from(), None);
     let announced = a0.all.with_own(replica("a0"), BTreeMap::new());
     let mut bytes = Vec::new();
     announced.encode(&mut bytes);
     let announced = Reservations::decode(&mut Reader::new(&bytes)).expect("decodes");
     a1.all.adopt(&announced, &replica("a1"), 0);
-    assert_eq!(a1.all.removed(), &Removed::from([(2, frontiers)]));
+    assert_eq!(a1.all.removed(), &Removed::from([(ServerId(2), frontiers)]));
 }
 
 #[test]
 fn members_and_replicas_that_left_are_not_waited_for() {
     let mut a = Source::default();
-    for (owner, id) in [(PEER, "b"), (Owner::Member(3), "c"), (replica("a1"), "a1")] {
+    for (owner, id) in [
+        (PEER, "b"),
+        (Owner::Member(ServerId(3)), "c"),
+        (replica("a1"), "a1"),
+    ] {
         a.link(&owner, id, 1);
     }
     a.linked.clear();
     a.review(1);
     assert_eq!(a.owners(), [PEER, replica("a1")], "3 is not a member");
-    a.all.retain_replicas(&["a2".to_owned()]);
+    a.all.retain_replicas(&["a2".into()]);
     assert_eq!(a.owners(), [PEER]);
 }
 
@@ -293,7 +299,8 @@ fn reservations_survive_a_restart_even_if_the_file_predates_a_purge() {
     a.link(&PEER, "b0", 10);
     a.link(&replica("a1"), "a1", 90);
     let mut file = Vec::new();
-    a.all.remove_member(9, BTreeMap::from([(0, upto(3))]));
+    a.all
+        .remove_member(ServerId(9), BTreeMap::from([(0, upto(3))]));
     let written = a.all.with_own(replica("a0"), [(0, upto(100))].into());
     written.encode(&mut file);
     let read = Reservations::decode(&mut Reader::new(&file)).expect("decodes");
@@ -313,9 +320,9 @@ fn reservations_survive_a_restart_even_if_the_file_predates_a_purge() {
 #[test]
 fn a_sample_counts_once_the_log_is_durable_up_to_it() {
     let mut durable = DurableFrontier::default();
-    assert_eq!(durable.update(upto(1), 100, 0), &upto(0));
-    assert_eq!(durable.update(upto(2), 200, 99), &upto(0));
-    assert_eq!(durable.update(upto(3), 300, 100), &upto(1));
-    assert_eq!(durable.update(upto(4), 400, 299), &upto(1));
-    assert_eq!(durable.update(upto(4), 400, 400), &upto(4));
+    assert_eq!(durable.update(upto(1), Lsn(100), Lsn(0)), &upto(0));
+    assert_eq!(durable.update(upto(2), Lsn(200), Lsn(99)), &upto(0));
+    assert_eq!(durable.update(upto(3), Lsn(300), Lsn(100)), &upto(1));
+    assert_eq!(durable.update(upto(4), Lsn(400), Lsn(299)), &upto(1));
+    assert_eq!(durable.update(upto(4), Lsn(400), Lsn(400)), &upto(4));
 }

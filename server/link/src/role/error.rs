@@ -2,6 +2,7 @@
 
 use crate::quorum::{Defeat, QuorumError};
 use std::io;
+use tandem_proto::{Epoch, ServerId};
 
 /// Reason why a change of role was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -12,9 +13,9 @@ pub enum RoleError {
     )]
     Stale {
         /// Requested epoch.
-        asked: u64,
+        asked: Epoch,
         /// Highest known epoch.
-        seen: u64,
+        seen: Epoch,
     },
     /// The data is incomplete.
     #[error("NOTELIGIBLE {0}")]
@@ -43,9 +44,9 @@ pub enum PromotionError {
     #[error("ERR the candidate has server id {theirs}, and this group {own}")]
     OtherGroup {
         /// Server id of the candidate.
-        theirs: u32,
+        theirs: ServerId,
         /// Server id of this instance.
-        own: u32,
+        own: ServerId,
     },
 }
 

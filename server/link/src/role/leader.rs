@@ -7,12 +7,13 @@ use super::machine::{RoleMachine, prepare_data};
 use super::state::Role;
 use crate::quorum::{Action, Candidacy, Gate, Nomination};
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::{Epoch, InstanceId};
 
 /// A term that this instance is about to promise to a candidate.
 #[derive(Debug, Clone, Copy)]
 pub struct Promise<'c> {
     term: Term,
-    candidate: &'c str,
+    candidate: &'c InstanceId,
     is_from_primary: bool,
 }
 
@@ -31,7 +32,7 @@ pub enum Resumption {
     /// It stands for the next round of its own epoch. That needs no claim, because any later epoch supersedes it.
     Stand {
         /// The epoch that it has led.
-        epoch: u64,
+        epoch: Epoch,
         /// The voters with which it has led.
         voters: Voters,
     },
@@ -67,7 +68,7 @@ impl RoleMachine {
         &self,
         host: &impl RoleHost,
         term: Term,
-        candidate: &'c str,
+        candidate: &'c InstanceId,
     ) -> Result<Promise<'c>, PromotionError> {
         let appointment = host.appointment();
         if term.epoch < appointment.epoch {
@@ -97,7 +98,7 @@ impl RoleMachine {
             candidate,
             is_from_primary,
         } = promise;
-        if is_from_primary && candidate != self.instance_id {
+        if is_from_primary && *candidate != self.instance_id {
             self.demote(host, None).map_err(RoleError::Persist)?;
         }
         let is_complete = host.missing_data().is_none();

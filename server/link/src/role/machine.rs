@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tandem_lock::{Mutex, MutexGuard, order};
 use tandem_merge::Origin;
+use tandem_proto::{Epoch, InstanceId};
 
 /// The role of one process.
 ///
@@ -20,7 +21,7 @@ use tandem_merge::Origin;
 /// under the lock, and the assertions only check that choice.
 #[derive(Debug)]
 pub struct RoleMachine {
-    pub(super) instance_id: String,
+    pub(super) instance_id: InstanceId,
     pub(super) quorum: Arc<Quorum>,
     /// Held during a transition, which can wait for the disk and for running scripts.
     ///
@@ -90,7 +91,7 @@ impl<H: RoleHost> Transition<'_, H> {
 
 impl RoleMachine {
     /// Begins with a stored role. A former primary is [suspended](Role::Suspended) until it is promoted again.
-    pub fn new(instance_id: String, stored: StoredRole, quorum: Arc<Quorum>) -> Self {
+    pub fn new(instance_id: InstanceId, stored: StoredRole, quorum: Arc<Quorum>) -> Self {
         let role = Role::idle(stored);
         Self {
             instance_id,
@@ -132,12 +133,12 @@ impl RoleMachine {
     pub fn become_writer(
         &self,
         host: &impl RoleHost,
-        epoch: u64,
+        epoch: Epoch,
         incarnation: impl FnOnce() -> u64,
     ) -> Result<Origin, RoleError> {
         // Voters leave quorum mode only for an epoch above their promise.
         let seen = self.quorum.promised().epoch;
-        if seen > 0 && epoch <= seen {
+        if seen > Epoch::NONE && epoch <= seen {
             return Err(RoleError::Stale { asked: epoch, seen });
         }
         if host.lists_voters() {
@@ -216,7 +217,7 @@ impl RoleMachine {
     pub fn follow<H: RoleHost>(
         &self,
         host: &H,
-        epoch: u64,
+        epoch: Epoch,
         note_primary: impl FnOnce(&mut H::Identity),
     ) -> Result<(), RoleError> {
         let seen = host.appointment().epoch.max(self.quorum.promised().epoch);
@@ -232,7 +233,7 @@ impl RoleMachine {
     }
 
     /// Gives up any role, and waits for the next. `epoch` is one that the group is known to have reached.
-    pub fn demote(&self, host: &impl RoleHost, epoch: Option<u64>) -> io::Result<()> {
+    pub fn demote(&self, host: &impl RoleHost, epoch: Option<Epoch>) -> io::Result<()> {
         self.reassign(host, |appointment, _| {
             if let Some(epoch) = epoch {
                 appointment.see(epoch);

@@ -95,9 +95,16 @@ impl Role {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::Epoch;
 
-    const TERM: Term = Term { epoch: 2, round: 0 };
-    const LATER: Term = Term { epoch: 2, round: 1 };
+    const TERM: Term = Term {
+        epoch: Epoch(2),
+        round: 0,
+    };
+    const LATER: Term = Term {
+        epoch: Epoch(2),
+        round: 1,
+    };
 
     fn states_before(next: Role) -> Vec<Role> {
         let mut states = vec![

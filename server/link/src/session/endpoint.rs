@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use tandem_lock::Mutex;
+use tandem_proto::InstanceId;
 
 /// Difference between consecutive run ids of a process. Other instances rely on it.
 const RUN_STEP: u64 = 0x9e37_79b9_7f4a_7c15;
@@ -42,7 +43,7 @@ pub struct Endpoint {
 }
 
 /// Views by instance id, run and database. An entry lives as long as a link uses it.
-type Views = BTreeMap<(String, u64, u32), Weak<Mutex<View>>>;
+type Views = BTreeMap<(InstanceId, u64, u32), Weak<Mutex<View>>>;
 
 /// Number of resyncs served since the process started. Each database counts.
 #[derive(Debug, Default)]
@@ -88,9 +89,9 @@ impl Endpoint {
     }
 
     /// Returns the view of a database of another instance in one of that instance's runs.
-    pub fn view(&self, instance_id: &str, run: u64, database: u32) -> SharedView {
+    pub fn view(&self, instance_id: &InstanceId, run: u64, database: u32) -> SharedView {
         let mut views = self.views.lock();
-        let key = (instance_id.to_owned(), run, database);
+        let key = (instance_id.clone(), run, database);
         if let Some(view) = views.get(&key).and_then(Weak::upgrade) {
             return view;
         }

@@ -12,6 +12,7 @@ pub use overlap::Overlap;
 
 use crate::message::{FORMAT, Hello, Refusal, RefuseCode, Welcome};
 use tandem_proto::status::LinkKind;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// Identity of the source.
 #[derive(Debug, Clone, Copy)]
@@ -21,15 +22,15 @@ pub struct Local<'a> {
     /// Whether contact with another instance has confirmed that id.
     pub cluster_agreed: bool,
     /// Server id of its group; 0 if it has none.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Id of its data directory.
-    pub instance_id: &'a str,
+    pub instance_id: &'a InstanceId,
     /// Highest epoch seen in its group.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Server ids of the groups that it exchanges writes with.
-    pub peers: &'a [u32],
+    pub peers: &'a [ServerId],
     /// Server ids of all groups that write to the data set.
-    pub members: &'a [u32],
+    pub members: &'a [ServerId],
 }
 
 /// Largest difference by which an epoch may exceed the known one. A promotion increments the epoch
@@ -80,7 +81,7 @@ pub fn decide(hello: &Hello, local: &Local<'_>) -> Result<Decision, Refusal> {
 pub fn check_welcome(
     hello: &Hello,
     welcome: &Welcome,
-    expected: Option<u32>,
+    expected: Option<ServerId>,
 ) -> Result<Decision, Refusal> {
     if hello.instance_id == welcome.instance_id {
         let text = "The master ip:port and the slave ip:port are the same";
@@ -100,7 +101,14 @@ pub fn check_welcome(
         if is_same_group && welcome.epoch < hello.epoch {
             return Err(superseded(welcome.epoch, hello.epoch));
         }
-        check_lead(welcome.epoch, if is_same_group { hello.epoch } else { 0 })?;
+        check_lead(
+            welcome.epoch,
+            if is_same_group {
+                hello.epoch
+            } else {
+                Epoch::NONE
+            },
+        )?;
     }
     let same_cluster = hello.cluster_id == welcome.cluster_id;
     if hello.kind != LinkKind::Replica && hello.cluster_agreed && !same_cluster {
@@ -117,14 +125,14 @@ pub fn check_welcome(
 fn check_server_ids(hello: &Hello, local: &Local<'_>) -> Result<(), Refusal> {
     let (theirs, mine) = (hello.server_id, local.server_id);
     let text = match hello.kind {
-        LinkKind::Peer if theirs == 0 || mine == 0 => {
+        LinkKind::Peer if theirs == ServerId::NONE || mine == ServerId::NONE => {
             "a double master needs a server id on both sides; set `server-id`".to_owned()
         }
         LinkKind::Peer if theirs == mine => {
             format!("both masters have server id {mine}; give each group its own `server-id`")
         }
         LinkKind::Peer if !is_other_group(theirs, local) => {
-            let expected: Vec<String> = local.peers.iter().map(u32::to_string).collect();
+            let expected: Vec<String> = local.peers.iter().map(ServerId::to_string).collect();
             let known = if expected.is_empty() {
                 "has no other master".to_owned()
             } else {
@@ -135,21 +143,27 @@ fn check_server_ids(hello: &Hello, local: &Local<'_>) -> Result<(), Refusal> {
                  the other one, with `double-master-server-id` (and `-ip`, `-port`) or `TANDEM PEERS`"
             )
         }
-        LinkKind::Replica if theirs != 0 && theirs != mine && is_other_group(theirs, local) => {
+        LinkKind::Replica
+            if theirs != ServerId::NONE && theirs != mine && is_other_group(theirs, local) =>
+        {
             format!(
                 "server id {theirs} is another master's; a replica has the id of its primary ({mine}): \
                  correct its `server-id`"
             )
         }
-        LinkKind::Handover if theirs != 0 && mine != 0 && theirs != mine => format!(
-            "server id {theirs} is not that of this group ({mine}); only instances of one group hand over"
-        ),
+        LinkKind::Handover
+            if theirs != ServerId::NONE && mine != ServerId::NONE && theirs != mine =>
+        {
+            format!(
+                "server id {theirs} is not that of this group ({mine}); only instances of one group hand over"
+            )
+        }
         _ => return Ok(()),
     };
     Err(Refusal::new(RefuseCode::ServerId, text))
 }
 
-fn is_other_group(server_id: u32, local: &Local<'_>) -> bool {
+fn is_other_group(server_id: ServerId, local: &Local<'_>) -> bool {
     local.peers.contains(&server_id) || local.members.contains(&server_id)
 }
 
@@ -165,8 +179,8 @@ fn check_epoch(hello: &Hello, local: &Local<'_>) -> Result<(), Refusal> {
     Ok(())
 }
 
-fn check_lead(claimed: u64, known: u64) -> Result<(), Refusal> {
-    if claimed.saturating_sub(known) <= EPOCH_LEAD_MAX {
+fn check_lead(claimed: Epoch, known: Epoch) -> Result<(), Refusal> {
+    if claimed.0.saturating_sub(known.0) <= EPOCH_LEAD_MAX {
         return Ok(());
     }
     let text = format!(
@@ -176,7 +190,7 @@ fn check_lead(claimed: u64, known: u64) -> Result<(), Refusal> {
     Err(Refusal::new(RefuseCode::Epoch, text))
 }
 
-fn superseded(claimed: u64, seen: u64) -> Refusal {
+fn superseded(claimed: Epoch, seen: Epoch) -> Refusal {
     let text = format!(
         "its claim to be primary (epoch {claimed}) is older than epoch {seen}, which the replica has \
          seen; follow the newer primary, or promote this one with a higher epoch"

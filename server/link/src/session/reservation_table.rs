@@ -23,7 +23,8 @@ use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::{Origins, VersionVector};
 use tandem_proto::status::{LinkKind, ReservationStatus};
-use tandem_store::{Database, Store};
+use tandem_proto::{InstanceId, ServerId};
+use tandem_store::{Database, Lsn, Store};
 
 /// The reservations of one instance.
 #[derive(Debug, Default)]
@@ -52,20 +53,20 @@ struct SavedReservation {
     has_ended: bool,
     away_since_ms: Option<u64>,
     /// LSN from which the reservation needs the log of each database.
-    needed_from: Vec<Option<u64>>,
+    needed_from: Vec<Option<Lsn>>,
 }
 
 /// This instance and its data set, for decisions about reservations.
 #[derive(Debug, Clone, Copy)]
 pub struct Membership<'a> {
     /// Id of this instance.
-    pub instance_id: &'a str,
+    pub instance_id: &'a InstanceId,
     /// Whether it is the primary of its group. A replica follows the decisions of its source.
     pub is_writer: bool,
     /// Server ids of the other groups that write to the data set; `None` if unknown.
-    pub others: Option<&'a [u32]>,
+    pub others: Option<&'a [ServerId]>,
     /// The subset of `others` that replicates from this instance.
-    pub peers: &'a [u32],
+    pub peers: &'a [ServerId],
     /// Limits for absent receivers.
     pub bounds: Bounds,
 }
@@ -92,7 +93,7 @@ impl ReservationTable {
     pub fn load(
         saved: &[u8],
         store: &Store,
-        instance_id: &str,
+        instance_id: &InstanceId,
         now: Now,
     ) -> Result<Self, LoadError> {
         let (head, payload) = saved
@@ -141,7 +142,7 @@ impl ReservationTable {
     }
 
     /// Records what all instances of a receiver's group hold durably.
-    pub fn report(&self, owner: &Owner, instance_id: &str, database: u32, held: Frontier) {
+    pub fn report(&self, owner: &Owner, instance_id: &InstanceId, database: u32, held: Frontier) {
         let mut state = self.state.lock();
         state.all.report(owner, instance_id, database, held);
     }
@@ -179,7 +180,7 @@ impl ReservationTable {
         &self,
         store: &Store,
         membership: &Membership<'_>,
-        linked: &BTreeMap<Owner, BTreeSet<String>>,
+        linked: &BTreeMap<Owner, BTreeSet<InstanceId>>,
         now: Now,
     ) -> Vec<(Owner, End)> {
         let own = own(membership.instance_id);
@@ -200,7 +201,7 @@ impl ReservationTable {
             let mut databases = store.opened();
             databases.try_fold(0, |sum: u64, database| {
                 let from = needed_from(database, one)?;
-                Some(sum + database.log.written().saturating_sub(from))
+                Some(sum + database.log.written().bytes_since(from))
             })
         };
         let ended = state.all.review(&ReviewInput {
@@ -260,7 +261,7 @@ impl ReservationTable {
 
     /// Returns the LSN from which receivers need a database's log, or `None` if no receiver does. A
     /// replica keeps its complete log until its source has announced the reservations.
-    pub fn horizon(&self, database: &Database, is_writer: bool) -> Option<u64> {
+    pub fn horizon(&self, database: &Database, is_writer: bool) -> Option<Lsn> {
         let state = self.state.lock();
         if !is_writer && state.announced.is_none() {
             return Some(0);
@@ -269,7 +270,7 @@ impl ReservationTable {
     }
 
     /// Removes a group from the data set. `frontiers` are the contents of each database at that moment.
-    pub fn remove_member(&self, server_id: u32, frontiers: BTreeMap<u32, Frontier>) {
+    pub fn remove_member(&self, server_id: ServerId, frontiers: BTreeMap<u32, Frontier>) {
         self.state.lock().all.remove_member(server_id, frontiers);
     }
 
@@ -278,7 +279,7 @@ impl ReservationTable {
     /// databases.
     pub fn check_removed<'h>(
         &self,
-        server_id: u32,
+        server_id: ServerId,
         held: impl IntoIterator<Item = (u32, &'h Origins, &'h VersionVector)>,
     ) -> Result<(), Refusal> {
         let state = self.state.lock();
@@ -307,7 +308,7 @@ impl ReservationTable {
 
     /// Ends the reservations of replicas that are not in `instance_ids`, because those no longer
     /// exist.
-    pub fn retain_replicas(&self, instance_ids: &[String]) {
+    pub fn retain_replicas(&self, instance_ids: &[InstanceId]) {
         self.state.lock().all.retain_replicas(instance_ids);
     }
 
@@ -319,7 +320,7 @@ impl ReservationTable {
             for database in store.opened() {
                 match needed_from(database, one) {
                     _ if one.has_ended() => {}
-                    Some(lsn) => log_bytes += database.log.written().saturating_sub(lsn),
+                    Some(lsn) => log_bytes += database.log.written().bytes_since(lsn),
                     None => needs_full_resync = true,
                 }
             }
@@ -350,8 +351,8 @@ fn bases(store: &Store) -> BTreeMap<u32, Frontier> {
 }
 
 /// Returns the owner that represents this instance in the reservations of its group.
-fn own(instance_id: &str) -> Owner {
-    Owner::Replica(instance_id.to_owned())
+fn own(instance_id: &InstanceId) -> Owner {
+    Owner::Replica(instance_id.clone())
 }
 
 /// Returns the data that a receiver reported for a database.
@@ -364,7 +365,7 @@ fn held_by(hello: &Hello, number: u32) -> Frontier {
 
 /// Returns the LSN from which a reservation needs a database's log, or `None` if some of that log
 /// was purged.
-fn needed_from(database: &Database, one: &Reservation) -> Option<u64> {
+fn needed_from(database: &Database, one: &Reservation) -> Option<Lsn> {
     let held = {
         let commit = database.commit();
         one.frontier(database.number)

@@ -118,11 +118,12 @@ impl View {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use tandem_proto::{Epoch, ServerId};
 
     fn origin(server_id: u32) -> Origin {
         Origin {
-            server_id,
-            epoch: 1,
+            server_id: ServerId(server_id),
+            epoch: Epoch(1),
             incarnation: u64::from(server_id),
         }
     }

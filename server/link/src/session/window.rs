@@ -2,6 +2,7 @@
 //! the memory for a slow receiver and keeps a distant one busy.
 
 use std::collections::VecDeque;
+use tandem_store::Lsn;
 
 /// The window of one receiver and database.
 ///
@@ -15,7 +16,7 @@ pub struct Window {
     bytes_max: u64,
     bytes: u64,
     /// Batches in flight in ascending order: LSN after the batch, size in bytes.
-    sent: VecDeque<(u64, u64)>,
+    sent: VecDeque<(Lsn, u64)>,
 }
 
 impl Window {
@@ -34,7 +35,7 @@ impl Window {
     }
 
     /// Notes a batch that ends at `lsn`.
-    pub fn sent(&mut self, lsn: u64, bytes: u64) {
+    pub fn sent(&mut self, lsn: Lsn, bytes: u64) {
         debug_assert!(
             self.is_open(),
             "a batch must not be sent into a full window"
@@ -48,7 +49,7 @@ impl Window {
     }
 
     /// Notes that everything up to `lsn` is applied. Returns whether this has opened the window.
-    pub fn acknowledged(&mut self, lsn: u64) -> bool {
+    pub fn acknowledged(&mut self, lsn: Lsn) -> bool {
         let was_open = self.is_open();
         while let Some((_, bytes)) = self.sent.pop_front_if(|(end, _)| *end <= lsn) {
             self.bytes -= bytes;
@@ -68,30 +69,33 @@ mod tests {
     #[test]
     fn closes_at_its_bound_and_opens_by_acks() {
         let mut window = Window::new(1_000);
-        window.sent(100, 500);
+        window.sent(Lsn(100), 500);
         assert!(window.is_open());
-        window.sent(200, 500);
+        window.sent(Lsn(200), 500);
         assert!(!window.is_open(), "the window is full");
-        assert!(!window.acknowledged(99), "no batch is fully acknowledged");
-        assert!(window.acknowledged(100));
-        window.sent(300, 950);
+        assert!(
+            !window.acknowledged(Lsn(99)),
+            "no batch is fully acknowledged"
+        );
+        assert!(window.acknowledged(Lsn(100)));
+        window.sent(Lsn(300), 950);
         assert!(!window.is_open());
-        assert!(window.acknowledged(300));
+        assert!(window.acknowledged(Lsn(300)));
     }
 
     #[test]
     fn one_batch_fits_however_large() {
         let mut window = Window::new(1);
         assert!(window.is_open());
-        window.sent(5, 100);
+        window.sent(Lsn(5), 100);
         assert!(!window.is_open());
-        assert!(window.acknowledged(u64::MAX));
+        assert!(window.acknowledged(Lsn::MAX));
     }
 
     #[test]
     fn an_ack_of_an_open_window_opens_nothing() {
         let mut window = Window::new(10);
-        window.sent(5, 1);
-        assert!(!window.acknowledged(5));
+        window.sent(Lsn(5), 1);
+        assert!(!window.acknowledged(Lsn(5)));
     }
 }

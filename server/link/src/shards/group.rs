@@ -8,7 +8,8 @@ use std::num::NonZeroU32;
 use std::sync::Arc;
 use tandem_merge::Stamp;
 use tandem_proto::status::LinkKind;
-use tandem_store::{Database, Store, StoreError};
+use tandem_proto::{InstanceId, ServerId};
+use tandem_store::{Database, Lsn, Store, StoreError};
 
 /// The instance that takes a step of a move.
 pub trait Member {
@@ -37,7 +38,7 @@ pub trait Member {
     fn announce(&self);
 
     /// Asks its receivers to sync a database as soon as they have it up to this LSN.
-    fn request_sync(&self, database: u32, lsn: u64);
+    fn request_sync(&self, database: u32, lsn: Lsn);
 
     /// Applies the stored map and marks.
     fn refresh(&self) -> Result<(), StoreError>;
@@ -47,11 +48,11 @@ pub trait Member {
 #[derive(Debug)]
 pub struct Group {
     /// The local server id.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// The server ids of all masters, including the local one.
-    pub masters: BTreeSet<u32>,
+    pub masters: BTreeSet<ServerId>,
     /// The name of each known replica, by instance id.
-    pub replicas: BTreeMap<String, String>,
+    pub replicas: BTreeMap<InstanceId, String>,
     /// The replicas and other masters that have answered lately.
     pub linked: Vec<Arc<Receiver>>,
 }
@@ -76,7 +77,7 @@ impl Group {
         // One that has just attached is not stored as a replica yet.
         let mut all = self.replicas.clone();
         all.extend(linked().map(|it| (it.instance_id.clone(), format!("{}:{}", it.host, it.port))));
-        let is_lacking = |id: &str| !linked().any(|it| it.instance_id == id && holds(it));
+        let is_lacking = |id: &InstanceId| !linked().any(|it| it.instance_id == *id && holds(it));
         all.into_iter()
             .find(|(id, _)| is_lacking(id))
             .map(|(_, name)| format!("the replica {name}"))
@@ -127,7 +128,7 @@ pub(super) fn agrees_on(member: &dyn Member, database: &Database, has_intent: bo
             .filter(|it| agrees(it))
             .collect();
         database.committed() >= end
-            && quorum.has_majority(|id| agreeing.iter().any(|it| it.instance_id == id))
+            && quorum.has_majority(|id| agreeing.iter().any(|it| it.instance_id == *id))
     } else {
         database.committed() >= end && group.lacking_replica(&agrees).is_none()
     }

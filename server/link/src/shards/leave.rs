@@ -10,9 +10,10 @@ use crate::message::WelcomeDatabase;
 use crate::source::{Receiver, answer_database};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tandem_proto::InstanceId;
 use tandem_proto::shards::{Assignment, Move};
 use tandem_store::mark::{Mark, MoveMark, MoveStep};
-use tandem_store::{Database, Place, SYSTEM, Store, StoreError};
+use tandem_store::{Database, Lsn, Place, SYSTEM, Store, StoreError};
 
 /// Returns the layout and the new shard, if this is a master whose map orders the move.
 pub fn ordered(member: &dyn Member, id: &Move) -> Result<(Arc<Layout>, u32), MoveError> {
@@ -41,7 +42,7 @@ pub fn give(
     member: &dyn Member,
     id: &Move,
     receiver: Option<&Receiver>,
-    intent_lsn: &mut Option<u64>,
+    intent_lsn: &mut Option<Lsn>,
     mut confirm: impl FnMut() -> Result<(), MoveError>,
 ) -> Result<(), MoveError> {
     let (layout, to) = ordered(member, id)?;
@@ -100,7 +101,7 @@ fn refuse_for(lacking: Option<String>) -> Result<(), MoveError> {
 fn require_intent_everywhere(
     member: &dyn Member,
     database: &Database,
-    intent_lsn: &mut Option<u64>,
+    intent_lsn: &mut Option<Lsn>,
 ) -> Result<(), MoveError> {
     let group = member.group();
     let lsn = *intent_lsn.get_or_insert_with(|| {
@@ -110,7 +111,7 @@ fn require_intent_everywhere(
     });
     refuse_for(group.find_lacking(|it| it.durable_lsn(database.number) >= lsn))?;
 
-    let is_linked = |id: &str| group.linked.iter().any(|it| it.instance_id == id);
+    let is_linked = |id: &InstanceId| group.linked.iter().any(|it| it.instance_id == *id);
     require(
         member.endpoint().quorum.are_all_voters(is_linked) && database.committed() >= lsn,
         "waiting for all voters",
@@ -245,7 +246,7 @@ fn write_mark(member: &dyn Member, database: &Database, mark: Mark) -> Result<()
 }
 
 /// Hands the mark at this LSN to the links, and updates the place of the partition.
-fn put_into_effect(member: &dyn Member, database: &Database, lsn: u64) -> Result<(), StoreError> {
+fn put_into_effect(member: &dyn Member, database: &Database, lsn: Lsn) -> Result<(), StoreError> {
     assert_ne!(database.number, SYSTEM, "only partitions move");
     database.flush(lsn)?;
     member.announce();

@@ -7,7 +7,7 @@ use super::{MoveError, arrive, discard, leave, require};
 use crate::Rule;
 use std::cmp::Ordering;
 use tandem_proto::shards::{Assignment, Partition, ShardStatus};
-use tandem_store::{SYSTEM, Store};
+use tandem_store::{Lsn, SYSTEM, Store};
 
 /// Returns the reply to `TANDEM SHARDS STATUS`, or `None` while a failover could leave the shard without a map. The
 /// operator would take that for a loss of its data, once it has seen one.
@@ -102,7 +102,7 @@ fn require_successor(
 
 /// Refuses a first map if the databases have been used as ordinary ones. Their keys would be in the wrong partitions.
 fn require_unused(store: &Store) -> Result<(), MoveError> {
-    let is_unused = store.selectable().all(|it| it.last_record() == 0);
+    let is_unused = store.selectable().all(|it| it.last_record() == Lsn::ZERO);
     require(
         is_unused && !store.numberings().current().has_swapped(),
         "this instance has data from before it became a shard; start with empty volumes, and use `tandem copy`",

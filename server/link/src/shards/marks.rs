@@ -1,4 +1,4 @@
-//! The [marks](tandem_store::mark) with which the old shard gives a partition away, and the place that follows from them.
+//! The [marks](tandem_store::mark) with which the old shard gives a partition away, and the resulting place.
 //!
 //! Marks of other clusters, which a restored backup can contain, are ignored.
 
@@ -7,6 +7,7 @@ use sha2::{Digest as _, Sha256};
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use tandem_merge::{Dot, History};
+use tandem_proto::ServerId;
 use tandem_proto::shards::Partition;
 use tandem_store::Place;
 use tandem_store::mark::{Mark, MoveMark, MoveStep};
@@ -27,7 +28,7 @@ pub struct Handoff {
     /// Number of masters in the old shard.
     masters: usize,
     /// Server ids of those that have written their last record.
-    closed: BTreeSet<u32>,
+    closed: BTreeSet<ServerId>,
     /// The records of all marks.
     pub(super) records: Frontier,
 }
@@ -93,7 +94,7 @@ impl Marks {
     }
 
     /// Returns the mark with which a master ends its writes.
-    pub fn closed(self, number: u32, server_id: u32) -> Mark {
+    pub fn closed(self, number: u32, server_id: ServerId) -> Mark {
         self.mark(number, MoveStep::Closed { server_id })
     }
 
@@ -141,7 +142,7 @@ impl Marks {
     }
 
     /// Returns the server ids of the masters that a partition has left. No record of their origins can follow.
-    pub fn former_masters(self, history: &History) -> BTreeSet<u32> {
+    pub fn former_masters(self, history: &History) -> BTreeSet<ServerId> {
         let mut former = BTreeSet::new();
         for (mark, _) in MoveMark::switches_in(history, self.cluster) {
             if let MoveStep::Closed { server_id } = mark.step {
@@ -154,7 +155,12 @@ impl Marks {
 
 /// Returns the state of a partition on an instance of the shard `own`. Marks that are newer than the map take
 /// precedence.
-pub fn place_of(entry: &Partition, handoff: Option<&Handoff>, own: u32, server_id: u32) -> Place {
+pub fn place_of(
+    entry: &Partition,
+    handoff: Option<&Handoff>,
+    own: u32,
+    server_id: ServerId,
+) -> Place {
     let from = entry.shard;
     match handoff.filter(|it| it.number > entry.moves) {
         None if from == own => Place::Here { moves: entry.moves },
@@ -172,6 +178,7 @@ mod tests {
     use super::*;
     use std::sync::Arc;
     use tandem_merge::Origin;
+    use tandem_proto::Epoch;
     use tandem_store::disk::RealDisk;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
@@ -187,8 +194,8 @@ mod tests {
         let options = Options::default();
         let store = Store::open(directory.path(), 1, disk, engine, options, |_, _| {}).unwrap();
         store.begin_origin(Origin {
-            server_id: 1,
-            epoch: 1,
+            server_id: ServerId(1),
+            epoch: Epoch(1),
             incarnation: 1,
         });
         let database = store.open_stored(0).unwrap();
@@ -209,12 +216,12 @@ mod tests {
         let log = [
             marks.intent(1, 7),
             marks.leave(1, 7, ONE),
-            marks.closed(1, 1),
+            marks.closed(1, ServerId(1)),
         ];
         let entry = Partition::new(3, 0, Some(7));
         let place = |history: &History, shard: u32| {
             let handoff = marks.last_intended(history, shard);
-            place_of(&entry, handoff.as_ref(), shard, 1)
+            place_of(&entry, handoff.as_ref(), shard, ServerId(1))
         };
         let intended = history(&log[..1]);
         assert!(marks.has_intent(1, &intended));
@@ -229,14 +236,15 @@ mod tests {
         let marks = Marks::of("cluster");
         let log = [
             marks.leave(1, 7, TWO),
-            marks.closed(1, 1),
-            marks.closed(1, 2),
+            marks.closed(1, ServerId(1)),
+            marks.closed(1, ServerId(2)),
         ];
         let entries = [None, Some(7)].map(|to| Partition::new(3, 0, to));
         for length in 0..=log.len() {
             let handoff = marks.last_handoff(&history(&log[..length]));
             for entry in &entries {
-                let serves = |shard, id| place_of(entry, handoff.as_ref(), shard, id).is_served();
+                let serves =
+                    |shard, id| place_of(entry, handoff.as_ref(), shard, ServerId(id)).is_served();
                 assert_eq!(serves(3, 1), length == 0);
                 assert_eq!(serves(3, 2), length == 0);
                 assert_eq!(serves(7, 9), length == log.len());
@@ -250,13 +258,16 @@ mod tests {
         let others = Marks::of("other");
         let log = [
             marks.leave(1, 7, ONE),
-            marks.closed(1, 1),
+            marks.closed(1, ServerId(1)),
             others.leave(5, 7, ONE),
         ];
         let handoff = marks.last_handoff(&history(&log));
         let entry = Partition::new(3, 2, None);
-        let place = place_of(&entry, handoff.as_ref(), 3, 1);
+        let place = place_of(&entry, handoff.as_ref(), 3, ServerId(1));
         assert_eq!(place, Place::Here { moves: 2 });
-        assert_eq!(marks.former_masters(&history(&log)), BTreeSet::from([1]));
+        assert_eq!(
+            marks.former_masters(&history(&log)),
+            BTreeSet::from([ServerId(1)])
+        );
     }
 }

@@ -9,12 +9,13 @@ use crate::Rule;
 use crate::quorum::Quorum;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tandem_lock::{Mutex, RwLock, order};
 use tandem_merge::{Kind, Origin, Stamp, VersionVector};
+use tandem_proto::ServerId;
 use tandem_proto::shards::{Assignment, Directory, partition_of, slot_of};
-use tandem_store::{Database, Locked, Place, SYSTEM, Store, StoreError};
+use tandem_store::{AtomicLsn, Database, Locked, Lsn, Place, SYSTEM, Store, StoreError};
 
 /// A versioned value that the operator stores in every shard: the map or the directory.
 pub trait Stored: Serialize + DeserializeOwned {
@@ -81,7 +82,7 @@ pub struct Shards {
     /// Held during a refresh.
     last_read: Mutex<LastRead, order::ShardMap>,
     /// End of the system database when a map arrived at an instance without data.
-    first_map_lsn: AtomicU64,
+    first_map_lsn: AtomicLsn,
     /// Whether the last promotion of this process was in Async mode. Such a primary writes before it leaves its quorum.
     is_async: AtomicBool,
     /// Name of the resource that owns the data.
@@ -162,7 +163,7 @@ impl Shards {
     }
 
     /// Returns the LSN up to which the system database has to be committed for the shard to be sure to have a map.
-    pub(super) fn first_map_lsn(&self) -> u64 {
+    pub(super) fn first_map_lsn(&self) -> Lsn {
         self.first_map_lsn.load(Ordering::Acquire)
     }
 
@@ -181,7 +182,7 @@ impl Shards {
         &self,
         store: &Store,
         quorum: &Quorum,
-        server_id: u32,
+        server_id: ServerId,
         now: Stamp,
     ) -> Result<(), StoreError> {
         let Some(system) = store.get(SYSTEM) else {
@@ -190,7 +191,8 @@ impl Shards {
         let mut last_read = self.last_read.lock();
         if system.commit().history.vv != last_read.vv {
             let read = self.read_stored(system, now)?;
-            if last_read.assignment.is_none() && store.selectable().all(|it| it.last_record() == 0)
+            if last_read.assignment.is_none()
+                && store.selectable().all(|it| it.last_record() == Lsn::ZERO)
             {
                 self.first_map_lsn
                     .store(system.last_record(), Ordering::Release);
@@ -242,7 +244,7 @@ impl Shards {
         &self,
         store: &Store,
         quorum: &Quorum,
-        server_id: u32,
+        server_id: ServerId,
         assignment: Arc<Assignment>,
     ) -> Layout {
         let own = assignment.shard;

@@ -8,6 +8,7 @@ use crate::reservations::Frontier;
 use std::collections::BTreeMap;
 use tandem_merge::Origin;
 use tandem_proto::status::duplication::{Direction, Phase, Terms};
+use tandem_proto::{Epoch, ServerId};
 
 /// Returns two connected clusters in which `a` is the writer, and the ids of their duplications.
 fn connected() -> (World, [u64; 2]) {
@@ -40,8 +41,8 @@ fn add(database: u32) -> Command {
 
 fn writes(server_id: u32) -> Frontier {
     let origin = Origin {
-        server_id,
-        epoch: 1,
+        server_id: ServerId(server_id),
+        epoch: Epoch(1),
         incarnation: 1,
     };
     Frontier::up_to(origin, 1)
@@ -68,12 +69,12 @@ fn the_last_writes_need_every_shard_and_the_one_that_has_the_partition_now() {
     };
     let closed_at = |old, new, absence| {
         let sharding = Sharding {
-            reports: BTreeMap::from([(1, old), (3, new)]),
+            reports: BTreeMap::from([(ServerId(1), old), (ServerId(3), new)]),
             absence,
             ..Sharding::default()
         };
         let facts = Facts {
-            groups: [1, 3].into(),
+            groups: [1, 3].map(ServerId).into(),
             sharding: Some(sharding),
             ..Facts::default()
         };

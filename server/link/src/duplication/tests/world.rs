@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use tandem_merge::Origin;
 use tandem_proto::status::duplication::Terms;
+use tandem_proto::{Epoch, ServerId};
 
 pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 
@@ -16,7 +17,7 @@ type Log = BTreeMap<u64, Rc<Vec<(String, Option<Vec<u8>>)>>>;
 #[derive(Default)]
 pub(super) struct Instance {
     pub(super) cluster: usize,
-    pub(super) group: u32,
+    pub(super) group: ServerId,
     /// A group has two primaries while the former one is cut off.
     pub(super) is_master: bool,
     pub(super) catalog: Catalog,
@@ -79,7 +80,7 @@ impl World {
             let (first, mut seen) = (world.instances.len(), BTreeSet::new());
             world.instances.extend(groups.iter().map(|group| Instance {
                 cluster,
-                group: *group,
+                group: ServerId(*group),
                 is_master: seen.insert(*group),
                 ..Instance::default()
             }));
@@ -95,7 +96,7 @@ impl World {
         let at = self.gateway(cluster);
         self.instances[at] = Instance {
             cluster,
-            group,
+            group: ServerId(group),
             is_master: true,
             ..Instance::default()
         };
@@ -183,7 +184,7 @@ impl World {
         let own = &mut self.instances[at];
         let origin = Origin {
             server_id: own.group,
-            epoch: 1,
+            epoch: Epoch(1),
             incarnation: at as u64,
         };
         own.data.join(&Frontier::up_to(origin, self.now));

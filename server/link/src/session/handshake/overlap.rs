@@ -3,6 +3,7 @@
 
 use crate::message::{Refusal, RefuseCode};
 use tandem_merge::{History, Origins, VersionVector};
+use tandem_proto::ServerId;
 
 /// Comparison of the version vectors of two masters, over all databases.
 ///
@@ -11,8 +12,8 @@ use tandem_merge::{History, Origins, VersionVector};
 /// nothing: a master that replaces a lost one does not know the origins of its predecessor.
 #[derive(Debug, Clone)]
 pub struct Overlap {
-    source_id: u32,
-    receiver_id: u32,
+    source_id: ServerId,
+    receiver_id: ServerId,
     /// Whether the sides have an origin in common.
     has_common_origin: bool,
     /// Whether the receiver holds an origin with the source's id that the source does not know.
@@ -23,7 +24,7 @@ pub struct Overlap {
 
 impl Overlap {
     /// Starts a comparison of a source and a receiver with these server ids.
-    pub fn new(source_id: u32, receiver_id: u32) -> Self {
+    pub fn new(source_id: ServerId, receiver_id: ServerId) -> Self {
         Self {
             source_id,
             receiver_id,
@@ -73,6 +74,7 @@ impl Overlap {
 mod tests {
     use super::*;
     use tandem_merge::Origin;
+    use tandem_proto::Epoch;
 
     /// Server id and incarnation of each origin in a data set.
     type Writers = &'static [(u32, u64)];
@@ -81,8 +83,8 @@ mod tests {
         let mut history = History::new();
         for (server_id, incarnation) in writers {
             let index = history.origins.intern(Origin {
-                server_id: *server_id,
-                epoch: 1,
+                server_id: ServerId(*server_id),
+                epoch: Epoch(1),
                 incarnation: *incarnation,
             });
             history.vv.raise(index, 3);
@@ -93,7 +95,7 @@ mod tests {
     /// Compares a source with server id 1 and a receiver with server id 2.
     fn is_refused(source: Writers, receiver: Writers) -> bool {
         let (source, receiver) = (held(source), held(receiver));
-        let mut overlap = Overlap::new(1, 2);
+        let mut overlap = Overlap::new(ServerId(1), ServerId(2));
         overlap.add(&source, &receiver.origins, &receiver.vv);
         overlap.refusal().is_some()
     }
@@ -123,12 +125,12 @@ mod tests {
     fn an_announced_origin_without_records_is_ignored() {
         let mut source = held(&[(1, 10)]);
         source.origins.intern(Origin {
-            server_id: 2,
-            epoch: 1,
+            server_id: ServerId(2),
+            epoch: Epoch(1),
             incarnation: 20,
         });
         let receiver = held(&[(1, 11), (2, 21)]);
-        let mut overlap = Overlap::new(1, 2);
+        let mut overlap = Overlap::new(ServerId(1), ServerId(2));
         overlap.add(&source, &receiver.origins, &receiver.vv);
         assert_eq!(overlap.refusal(), None);
     }

@@ -1,6 +1,7 @@
 use super::*;
 use crate::earlier::Version;
 use crate::message::{FullMode, WelcomeDatabase};
+use std::sync::LazyLock;
 use tandem_merge::{History, Origin, OriginIndex, Origins, Row, VersionVector};
 
 fn hello(kind: LinkKind) -> Hello {
@@ -9,11 +10,11 @@ fn hello(kind: LinkKind) -> Hello {
         kind,
         cluster_id: "bbb".to_owned(),
         cluster_agreed: false,
-        server_id: 2,
-        instance_id: "receiver".to_owned(),
+        server_id: ServerId(2),
+        instance_id: "receiver".into(),
         run: 1,
         own: None,
-        epoch: 5,
+        epoch: Epoch(5),
         by_hand: false,
         merges_lost_place: false,
         host: String::new(),
@@ -25,20 +26,21 @@ fn hello(kind: LinkKind) -> Hello {
 }
 
 fn local() -> Local<'static> {
+    static SOURCE: LazyLock<InstanceId> = LazyLock::new(|| "source".into());
     Local {
         cluster_id: "aaa",
         cluster_agreed: false,
-        server_id: 1,
-        instance_id: "source",
-        epoch: 5,
-        peers: &[2],
+        server_id: ServerId(1),
+        instance_id: &SOURCE,
+        epoch: Epoch(5),
+        peers: &[ServerId(2)],
         members: &[],
     }
 }
 
 fn replica() -> Hello {
     Hello {
-        server_id: 1,
+        server_id: ServerId(1),
         ..hello(LinkKind::Replica)
     }
 }
@@ -64,11 +66,11 @@ fn this_and_the_former_release_are_understood_and_no_other() {
 #[test]
 fn an_epoch_that_no_promotion_could_exceed_is_refused_on_both_sides() {
     let claims = |epoch, by_hand| Hello {
-        epoch,
+        epoch: Epoch(epoch),
         by_hand,
         ..replica()
     };
-    let known = local().epoch;
+    let known = local().epoch.0;
     for by_hand in [false, true] {
         for epoch in [u64::MAX, known + EPOCH_LEAD_MAX + 1] {
             assert_eq!(
@@ -95,7 +97,7 @@ fn an_epoch_that_no_promotion_could_exceed_is_refused_on_both_sides() {
 #[test]
 fn an_instance_does_not_follow_itself() {
     let mut mirror = replica();
-    mirror.instance_id = "source".to_owned();
+    mirror.instance_id = "source".into();
     let refusal = decide(&mirror, &local()).expect_err("refused");
     assert_eq!(refusal.code, RefuseCode::Same);
     assert_eq!(
@@ -107,7 +109,7 @@ fn an_instance_does_not_follow_itself() {
 #[test]
 fn server_ids_fit_the_kind_of_link() {
     let with = |kind, server_id| Hello {
-        server_id,
+        server_id: ServerId(server_id),
         ..hello(kind)
     };
     let alone = Local {
@@ -116,7 +118,7 @@ fn server_ids_fit_the_kind_of_link() {
     };
     let with_members = Local {
         peers: &[],
-        members: &[1, 2, 3],
+        members: &[ServerId(1), ServerId(2), ServerId(3)],
         ..local()
     };
     let table = [
@@ -127,7 +129,7 @@ fn server_ids_fit_the_kind_of_link() {
         (
             with(LinkKind::Peer, 2),
             Local {
-                server_id: 0,
+                server_id: ServerId(0),
                 ..local()
             },
             Some(RefuseCode::ServerId),
@@ -163,7 +165,7 @@ fn server_ids_fit_the_kind_of_link() {
 #[test]
 fn an_old_claim_to_be_primary_is_refused_on_both_sides() {
     let newer = Hello {
-        epoch: 6,
+        epoch: Epoch(6),
         ..replica()
     };
     assert_eq!(code(&newer, &local()), Some(RefuseCode::Superseded));
@@ -196,10 +198,10 @@ fn an_old_claim_to_be_primary_is_refused_on_both_sides() {
 fn welcome(cluster_id: &str, server_id: u32, epoch: u64) -> Welcome {
     Welcome {
         cluster_id: cluster_id.to_owned(),
-        server_id,
-        instance_id: "source".to_owned(),
+        server_id: ServerId(server_id),
+        instance_id: "source".into(),
         run: 1,
-        epoch,
+        epoch: Epoch(epoch),
         port: 7001,
         databases: Vec::<WelcomeDatabase>::new(),
         lead: crate::message::Lead::Unknown,
@@ -261,7 +263,8 @@ fn a_replica_takes_its_primarys_id_and_a_peer_keeps_an_agreed_one() {
         cluster_agreed: true,
         ..hello(LinkKind::Peer)
     };
-    let refusal = check_welcome(&peer, &welcome("aaa", 1, 5), Some(1)).expect_err("refused");
+    let refusal =
+        check_welcome(&peer, &welcome("aaa", 1, 5), Some(ServerId(1))).expect_err("refused");
     assert_eq!(refusal.code, RefuseCode::Cluster);
 }
 
@@ -270,7 +273,7 @@ fn a_handover_never_changes_the_cluster_id_of_the_source() {
     let decided = |theirs, mine| {
         let hello = Hello {
             cluster_agreed: theirs,
-            server_id: 1,
+            server_id: ServerId(1),
             ..hello(LinkKind::Handover)
         };
         let local = Local {
@@ -294,14 +297,18 @@ fn a_handover_never_changes_the_cluster_id_of_the_source() {
 
 #[test]
 fn a_peer_with_an_unexpected_server_id_is_refused() {
-    let refusal = check_welcome(&hello(LinkKind::Peer), &welcome("aaa", 3, 5), Some(1));
+    let refusal = check_welcome(
+        &hello(LinkKind::Peer),
+        &welcome("aaa", 3, 5),
+        Some(ServerId(1)),
+    );
     assert_eq!(refusal.expect_err("refused").code, RefuseCode::ServerId);
 }
 
 fn origin(server_id: u32) -> Origin {
     Origin {
-        server_id,
-        epoch: 1,
+        server_id: ServerId(server_id),
+        epoch: Epoch(1),
         incarnation: u64::from(server_id),
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use tandem_lock::{Mutex, order};
 use tandem_merge::VersionVector;
-use tandem_store::Database;
+use tandem_store::{Database, Lsn};
 
 /// Longest interval between calls of [`Acks::tick`]. It is also called whenever a log has become
 /// durable.
@@ -32,10 +32,10 @@ struct DatabaseAcks {
     announced: usize,
     /// Version vector in the last ack.
     acked: VersionVector,
-    applied_lsn: u64,
-    durable_lsn: u64,
+    applied_lsn: Lsn,
+    durable_lsn: Lsn,
     /// Batches that are not durable yet: local LSN after the batch, the source's LSN after it, and time of arrival.
-    pending: VecDeque<(u64, u64, u64)>,
+    pending: VecDeque<(Lsn, Lsn, u64)>,
     /// Whether a full resync is in progress. Until it switches to the new state, no `Held` report is sent.
     is_filling: bool,
     /// Last report of what the local group holds durably.
@@ -72,8 +72,8 @@ impl Acks {
             database: Arc::clone(database),
             announced,
             acked: VersionVector::new(),
-            applied_lsn: 0,
-            durable_lsn: 0,
+            applied_lsn: Lsn::ZERO,
+            durable_lsn: Lsn::ZERO,
             pending: VecDeque::new(),
             is_filling,
             reported: None,
@@ -82,7 +82,7 @@ impl Acks {
     }
 
     /// Appends an ack after everything up to `source_lsn` was applied.
-    pub(super) fn applied(&self, number: u32, source_lsn: u64, now: Now, out: &mut Vec<u8>) {
+    pub(super) fn applied(&self, number: u32, source_lsn: Lsn, now: Now, out: &mut Vec<u8>) {
         let mut accounts = self.accounts.lock();
         let Some(account) = accounts.get_mut(&number) else {
             return;
@@ -110,7 +110,7 @@ impl Acks {
 
     /// Appends an ack after the new state of a full resync has received everything up to
     /// `source_lsn`.
-    pub(super) fn taken(&self, number: u32, source_lsn: u64, out: &mut Vec<u8>) {
+    pub(super) fn taken(&self, number: u32, source_lsn: Lsn, out: &mut Vec<u8>) {
         if let Some(account) = self.accounts.lock().get_mut(&number)
             && source_lsn > account.applied_lsn
         {
@@ -121,7 +121,7 @@ impl Acks {
 
     /// Reports that the state of a full resync, with everything up to `source_lsn`, is in use and
     /// durable. The message contains the complete version vector.
-    pub(super) fn switched(&self, number: u32, source_lsn: u64, out: &mut Vec<u8>) {
+    pub(super) fn switched(&self, number: u32, source_lsn: Lsn, out: &mut Vec<u8>) {
         let mut accounts = self.accounts.lock();
         let Some(account) = accounts.get_mut(&number) else {
             return;

@@ -25,7 +25,7 @@ use tandem_merge::{History, SparseVector};
 use tandem_proto::status::LinkState;
 use tandem_proto::status::quorum::Term;
 use tandem_store::resync::{Chunk, FullResync, Mode};
-use tandem_store::{Database, StoreError};
+use tandem_store::{Database, Lsn, StoreError};
 
 /// Largest slice that is assembled from parts, in bytes.
 pub(crate) const CHUNK_BYTES_MAX: usize = 1 << 30;
@@ -172,7 +172,7 @@ impl ReceiverSession {
         &mut self,
         host: &dyn Host,
         number: u32,
-        (lsn, packed): (u64, &[u8]),
+        (lsn, packed): (Lsn, &[u8]),
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {

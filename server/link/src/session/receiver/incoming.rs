@@ -10,7 +10,7 @@ use tandem_merge::VersionVector;
 use tandem_proto::status::LinkState;
 use tandem_store::database::OriginMap;
 use tandem_store::resync::FullResync;
-use tandem_store::{Database, StoreError};
+use tandem_store::{Database, Lsn, StoreError};
 
 /// One database that is being received.
 pub(super) struct Incoming {
@@ -68,7 +68,7 @@ pub(super) struct Resync {
     pub(super) goal: Option<VersionVector>,
     pub(super) bytes: u64,
     /// LSN in the source's log after the last received record.
-    pub(super) lsn: u64,
+    pub(super) lsn: Lsn,
     begun: Now,
 }
 
@@ -84,7 +84,7 @@ impl Resync {
             part: Vec::new(),
             goal: None,
             bytes: 0,
-            lsn: 0,
+            lsn: Lsn::ZERO,
             begun: now,
         }
     }

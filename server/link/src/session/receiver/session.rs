@@ -17,12 +17,13 @@ use crate::session::state::{state_of, state_weight};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_store::StoreError;
 use tandem_store::database::{Applied, OriginMap};
 use tandem_store::resync::{Chunk, FullResync};
+use tandem_store::{Lsn, StoreError};
 
 /// Changes since the last call of [`ReceiverSession::take_progress`].
 #[derive(Debug, Default)]
@@ -34,7 +35,7 @@ pub struct Progress {
     /// Database whose log has grown.
     pub appended: Option<u32>,
     /// Database and LSN in the source's log up to which it was received.
-    pub received: Option<(u32, u64)>,
+    pub received: Option<(u32, Lsn)>,
     /// Full resyncs that are complete.
     pub switched: Vec<Switched>,
     /// Whether a commit point has moved.
@@ -49,7 +50,7 @@ pub struct Progress {
 /// complete.
 pub struct ReceiverSession {
     pub(super) endpoint: Arc<Endpoint>,
-    source_id: String,
+    source_id: InstanceId,
     source_run: u64,
     pub(super) databases: BTreeMap<u32, Incoming>,
     refused: BTreeMap<u32, Refusal>,
@@ -319,7 +320,7 @@ impl ReceiverSession {
     }
 
     /// Notes that a database has the source's log up to this LSN, unless its state is being replaced.
-    pub(super) fn note_received(&mut self, number: u32, lsn: u64) {
+    pub(super) fn note_received(&mut self, number: u32, lsn: Lsn) {
         let incoming = self
             .databases
             .get(&number)
@@ -455,7 +456,7 @@ impl ReceiverSession {
         &mut self,
         host: &dyn Host,
         number: u32,
-        (lsn, packed): (u64, &[u8]),
+        (lsn, packed): (Lsn, &[u8]),
         now: Now,
         out: &mut Vec<u8>,
     ) -> Result<(), ReceiveError> {
@@ -473,7 +474,9 @@ impl ReceiverSession {
         }
         let view = &incoming.view;
         let mut records = PackedRecords::new(packed);
-        let (mut applied, mut duplicates, mut end) = (0, 0, 0);
+        let mut applied = 0;
+        let mut duplicates = 0;
+        let mut end = Lsn::ZERO;
         let mut admitted = |dot: Dot| view.lock().raise_index(dot.origin, dot.sequence);
         let outcome = loop {
             let record = match records.next_record() {
@@ -504,7 +507,7 @@ impl ReceiverSession {
     fn head(
         &mut self,
         number: u32,
-        lsn: u64,
+        lsn: Lsn,
         rows: &Rows,
         now: Now,
         out: &mut Vec<u8>,
@@ -522,7 +525,7 @@ impl ReceiverSession {
         Ok(())
     }
 
-    fn acknowledge(&mut self, number: u32, lsn: u64, now: Now, out: &mut Vec<u8>) {
+    fn acknowledge(&mut self, number: u32, lsn: Lsn, now: Now, out: &mut Vec<u8>) {
         self.progress.received = Some((number, lsn));
         self.note_received(number, lsn);
         self.acks.applied(number, lsn, now, out);

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tandem_merge::VersionVector;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::Term;
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Lsn, Store};
 
 /// Largest number of batches that wait for the commit point. Beyond it, the two newest are merged.
 const BATCHES_MAX: usize = 4_096;
@@ -20,8 +20,8 @@ const BATCHES_MAX: usize = 4_096;
 /// The end of a batch of records in the leader's log and in the local one.
 #[derive(Debug)]
 struct BatchEnd {
-    source_lsn: u64,
-    local_lsn: u64,
+    source_lsn: Lsn,
+    local_lsn: Lsn,
 }
 
 /// The state of a link to a leader.
@@ -69,7 +69,7 @@ impl Voting {
 
     /// Maps `source_lsn` in the leader's log to the current end of the local log, for `committed`. Records that were
     /// here before the link or its full resync are covered too: the leader sends no commit point that excludes them.
-    pub(super) fn received(&mut self, database: &Database, source_lsn: u64) {
+    pub(super) fn received(&mut self, database: &Database, source_lsn: Lsn) {
         let batches = self.batches.entry(database.number).or_default();
         let local_lsn = database.last_record();
         if batches
@@ -88,7 +88,7 @@ impl Voting {
     }
 
     /// Translates the leader's commit point to the local log. Returns whether that has moved.
-    pub(super) fn committed(&mut self, database: &Database, source_lsn: u64) -> bool {
+    pub(super) fn committed(&mut self, database: &Database, source_lsn: Lsn) -> bool {
         let batches = self.batches.entry(database.number).or_default();
         let mut reached = None;
         while let Some(batch) = batches.pop_front_if(|batch| batch.source_lsn <= source_lsn) {

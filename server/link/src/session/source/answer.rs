@@ -9,6 +9,7 @@ use crate::session::reservation_table::ReservationTable;
 use crate::session::state::state_of;
 use std::collections::BTreeMap;
 use tandem_merge::{Origin, Origins, VersionVector};
+use tandem_proto::ServerId;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::{Store, StoreError};
 
@@ -139,7 +140,7 @@ fn absent(number: u32, count: u32) -> WelcomeDatabase {
 }
 
 /// Refuses another master if the two data sets use the same server ids for different groups.
-pub fn check_server_ids(store: &Store, server_id: u32, hello: &Hello) -> Result<(), Refusal> {
+pub fn check_server_ids(store: &Store, server_id: ServerId, hello: &Hello) -> Result<(), Refusal> {
     if hello.kind != LinkKind::Peer {
         return Ok(());
     }

@@ -22,7 +22,7 @@ use tandem_proto::status::LinkState;
 use tandem_store::database::Sending;
 use tandem_store::log::{Class, LogReader, ReadError};
 use tandem_store::resync::Source;
-use tandem_store::{Database, StoreError};
+use tandem_store::{Database, Lsn, StoreError};
 
 /// Size limit of records on a link. Only logs of releases without a record limit contain larger ones.
 const LOG_RECORD_MAX: usize = FRAME_BYTES_MAX - (1 << 20);
@@ -102,7 +102,7 @@ pub(super) struct Feed {
     /// Number of origins that were announced to the receiver.
     announced: usize,
     /// LSN in the last `Head` or `Records`.
-    passed_lsn: u64,
+    passed_lsn: Lsn,
     /// Version vector in the last `Head`.
     announced_vv: VersionVector,
     /// Index of the origin under which the receiver writes.
@@ -117,7 +117,7 @@ pub(super) struct Feed {
     sizes: BatchSizes,
     audience: Audience,
     /// End of the log when the link began or the scan ended. It covers all that the receiver got by other means.
-    floor: u64,
+    floor: Lsn,
     /// Registered while the database is sent to another group.
     _sending: Option<Sending>,
     /// The permit of `Endpoint::voter_turn`, held until the voter has completed its full resync of a partition.
@@ -174,12 +174,12 @@ impl Feed {
     }
 
     /// Returns the LSN that is read next.
-    pub(super) fn lsn(&self) -> u64 {
+    pub(super) fn lsn(&self) -> Lsn {
         self.reader.lsn()
     }
 
     /// Returns the LSN up to which the log can be sent.
-    fn limit(&self) -> u64 {
+    fn limit(&self) -> Lsn {
         match self.audience {
             Audience::Follower | Audience::Candidate => self.database.log.written(),
             Audience::Outsider => self.database.committed_log(),
@@ -187,7 +187,7 @@ impl Feed {
     }
 
     /// Returns the commit point, unless it is below `floor` or a full resync runs, and the end of the sent records.
-    pub(super) fn commit_point(&self) -> (Option<u64>, u64) {
+    pub(super) fn commit_point(&self) -> (Option<Lsn>, Lsn) {
         let lsn = self.database.committed();
         let is_usable = matches!(self.stage, Stage::Stream) && lsn >= self.floor;
         (
@@ -502,13 +502,13 @@ fn has_switched(database: u32, receiver: &Receiver) -> bool {
 }
 
 /// Marks the log as unusable from this LSN.
-fn give_up(database: &Database, lsn: u64) -> FeedError {
+fn give_up(database: &Database, lsn: Lsn) -> FeedError {
     database.give_up_log_at(lsn);
     FeedError::LostPlace
 }
 
 /// Returns the LSN from which to read.
-fn start_lsn(database: &Database, view: &View) -> u64 {
+fn start_lsn(database: &Database, view: &View) -> Lsn {
     let lsn = database.log.start_for(|vv| view.reaches(vv));
     lsn.max(database.serve_from())
 }

@@ -15,15 +15,15 @@ use crate::session::view::{SharedView, View};
 use std::sync::Arc;
 use tandem_merge::{Dot, OriginIndex, RecordHeader, VersionVector};
 use tandem_proto::status::LinkKind;
-use tandem_store::Database;
 use tandem_store::log::{Class, LogReader, ReadError};
+use tandem_store::{Database, Lsn};
 
 /// Reads the records that a receiver lacks, up to the first one that it could not apply.
 pub(super) struct Prefix {
     database: Arc<Database>,
     reader: LogReader,
     /// LSN at which reading stops. It is lowered when the hole is found.
-    end: u64,
+    end: Lsn,
     /// The highest sequences that were passed on.
     taken: VersionVector,
     survivors: Option<Survivors>,

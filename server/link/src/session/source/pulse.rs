@@ -5,6 +5,7 @@ use crate::message::Message;
 use crate::quorum::BEACON_PERIOD_MS;
 use std::collections::BTreeMap;
 use tandem_proto::status::quorum::Term;
+use tandem_store::Lsn;
 
 /// Delay of a new commit point, so that it usually travels with the next records.
 const NOTICE_DELAY_MS: u64 = 2;
@@ -15,7 +16,7 @@ pub(super) struct Pulse {
     /// Time of the last beacon.
     beacon_ms: Option<u64>,
     /// The last commit point that was sent for each database.
-    told: BTreeMap<u32, u64>,
+    told: BTreeMap<u32, Lsn>,
     /// Whether records were sent that the replica does not know to be committed.
     has_backlog: bool,
     /// Time of the last batch of records.
@@ -52,7 +53,7 @@ impl Pulse {
     }
 
     /// Appends the commit point of a database if it is new. `sent` is the end of the records that the replica has.
-    pub(super) fn tell(&mut self, database: u32, lsn: Option<u64>, sent: u64, out: &mut Vec<u8>) {
+    pub(super) fn tell(&mut self, database: u32, lsn: Option<Lsn>, sent: Lsn, out: &mut Vec<u8>) {
         self.has_backlog |= lsn.is_none_or(|lsn| lsn < sent);
         if let Some(lsn) = lsn
             && self.told.insert(database, lsn) != Some(lsn)

@@ -19,7 +19,8 @@ use tandem_lock::{Mutex, order};
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, SparseVector, VersionVector};
 use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{LinkKind, LinkState, ReceiverStatus};
-use tandem_store::Database;
+use tandem_proto::{InstanceId, ServerId};
+use tandem_store::{Database, Lsn};
 
 /// Maximum number of head samples that wait for an ack. Further ones are dropped.
 const HEAD_SAMPLES_MAX: usize = 256;
@@ -50,10 +51,10 @@ pub(super) struct DatabaseProgress {
     pub(super) open_outlines: usize,
     /// Origins by the receiver's indexes.
     numbering: Vec<Origin>,
-    applied_lsn: u64,
-    durable_lsn: u64,
+    applied_lsn: Lsn,
+    durable_lsn: Lsn,
     /// Samples of the log's end LSN and their times. An ack that reaches one advances `durable_ms` to its time.
-    head_samples: VecDeque<(u64, u64)>,
+    head_samples: VecDeque<(Lsn, u64)>,
     durable_ms: u64,
     /// The last report of what the receiver's group holds durably.
     held_by_group: Frontier,
@@ -67,7 +68,7 @@ impl DatabaseProgress {
         view: SharedView,
         window: Window,
         numbering: Vec<Origin>,
-        start_lsn: u64,
+        start_lsn: Lsn,
         now: Now,
     ) -> Self {
         Self {
@@ -162,9 +163,9 @@ pub struct Receiver {
     /// Its client port.
     pub port: u16,
     /// Server id of its group.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Id of its data directory.
-    pub instance_id: String,
+    pub instance_id: InstanceId,
     /// Origin under which it writes.
     pub own: Option<Origin>,
     /// Owner of the reservation that its reports advance; `None` if there is none.
@@ -454,7 +455,7 @@ impl Receiver {
     pub fn is_near(&self, database: &Database) -> bool {
         let base = database.commit().history.base.clone();
         let is_near = |progress: &mut DatabaseProgress| {
-            let lag = database.log.written().saturating_sub(progress.applied_lsn);
+            let lag = database.log.written().bytes_since(progress.applied_lsn);
             !progress.is_filling() && lag <= NEAR_BYTES && progress.view.lock().reaches(&base)
         };
         self.progress(database.number, is_near) == Some(true) || self.reaches(database)
@@ -478,9 +479,9 @@ impl Receiver {
     }
 
     /// Returns the LSN in the local log up to which the receiver holds all records durably.
-    pub fn durable_lsn(&self, database: u32) -> u64 {
+    pub fn durable_lsn(&self, database: u32) -> Lsn {
         self.progress(database, |progress| progress.durable_lsn)
-            .unwrap_or(0)
+            .unwrap_or(Lsn::ZERO)
     }
 
     /// Returns the milliseconds since the receiver's last message.
@@ -493,7 +494,7 @@ impl Receiver {
         let all = self.progress.lock();
         let lag = |progress: &DatabaseProgress| {
             let written = progress.database.log.written();
-            written.saturating_sub(progress.applied_lsn)
+            written.bytes_since(progress.applied_lsn)
         };
         let durable_age = |progress: &DatabaseProgress| {
             if progress.durable_lsn >= progress.database.log.written() {

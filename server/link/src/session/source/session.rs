@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_store::database::Sending;
-use tandem_store::{Database, Store};
+use tandem_store::{Database, Lsn, Store};
 
 /// Whether an answer only repeats the receiver's own state, because this instance did not have the partition. If the
 /// partition has returned since, the answer may not match its table of origins.
@@ -305,11 +305,11 @@ impl SourceSession {
     }
 
     /// Whether the database's log below this LSN was sent.
-    pub fn has_sent(&self, database: u32, lsn: u64) -> bool {
+    pub fn has_sent(&self, database: u32, lsn: Lsn) -> bool {
         match self.feeds.get(&database) {
             Some(feed) => feed.lsn() >= lsn,
             // A database that was opened after the handshake begins with the next step.
-            None => lsn == 0 || self.refused.contains(&database),
+            None => lsn == Lsn::ZERO || self.refused.contains(&database),
         }
     }
 

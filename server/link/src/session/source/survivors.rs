@@ -2,11 +2,11 @@
 //! may have destroyed the announcement of their origin, whose index now belongs to another origin.
 
 use tandem_merge::{Dot, VersionVector};
-use tandem_store::Database;
+use tandem_store::{Database, Lsn};
 
 pub(super) struct Survivors {
     /// LSN at the end of the segment.
-    end: u64,
+    end: Lsn,
     /// Version vector at that LSN, which excludes origins that reused an index later.
     at_end: VersionVector,
     /// Current version vector, which has the holes.
@@ -15,7 +15,7 @@ pub(super) struct Survivors {
 
 impl Survivors {
     /// Returns the survivors after `lsn`, or `None` if the database has no holes.
-    pub(super) fn after(database: &Database, lsn: u64) -> Option<Self> {
+    pub(super) fn after(database: &Database, lsn: Lsn) -> Option<Self> {
         let (head, held) = {
             let commit = database.commit();
             (commit.head(), commit.history.vv.clone())
@@ -31,7 +31,7 @@ impl Survivors {
     }
 
     /// Whether the record at this LSN is a survivor, or lies in a later segment.
-    pub(super) fn include(&self, lsn: u64, dot: Dot) -> bool {
+    pub(super) fn include(&self, lsn: Lsn, dot: Dot) -> bool {
         lsn >= self.end || (self.at_end.covers(dot) && self.held.covers(dot))
     }
 }
