@@ -11,6 +11,7 @@ use tandem_proto::shards::{Arrival, ArrivalPhase, Assignment, ShardStatus};
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, ReceiverStatus, Role, VvRow,
 };
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 const PORT: u16 = 6379;
 /// Interval of the heartbeats on an idle link.
@@ -36,14 +37,14 @@ pub enum Answer {
 struct Instance {
     address: IpAddr,
     topology: String,
-    id: String,
-    server_id: u32,
-    epoch: u64,
+    id: InstanceId,
+    server_id: ServerId,
+    epoch: Epoch,
     role: Role,
     incarnation: Option<String>,
     source: Option<IpAddr>,
-    peer: Option<(IpAddr, u32)>,
-    members: Vec<u32>,
+    peer: Option<(IpAddr, ServerId)>,
+    members: Vec<ServerId>,
 }
 
 /// All instances of a run.
@@ -86,9 +87,9 @@ impl Instances {
         let instance = self.by_pod.entry(pod.into()).or_insert_with(|| Instance {
             address,
             topology: topology.into(),
-            id: format!("{number:016x}"),
-            server_id,
-            epoch: 0,
+            id: format!("{number:016x}").into(),
+            server_id: ServerId(server_id),
+            epoch: Epoch::NONE,
             role: Role::Waiting,
             incarnation: None,
             source: None,
@@ -176,7 +177,7 @@ impl Instances {
         Some(Answer::Ok)
     }
 
-    fn promote(&mut self, pod: &str, epoch: u64) -> Option<Answer> {
+    fn promote(&mut self, pod: &str, epoch: Epoch) -> Option<Answer> {
         self.promotions += 1;
         let incarnation = format!("{:016x}", self.promotions);
         let instance = self.by_pod.get_mut(pod)?;
@@ -204,7 +205,7 @@ impl Instances {
         Some(Answer::Text(answer.to_string()))
     }
 
-    fn follow(&mut self, pod: &str, epoch: u64, source: IpAddr) -> Option<Answer> {
+    fn follow(&mut self, pod: &str, epoch: Epoch, source: IpAddr) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.epoch = epoch;
             instance.role = Role::Replica;
@@ -213,7 +214,7 @@ impl Instances {
         })
     }
 
-    fn demote(&mut self, pod: &str, epoch: u64) -> Option<Answer> {
+    fn demote(&mut self, pod: &str, epoch: Epoch) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.epoch = instance.epoch.max(epoch);
             instance.role = Role::Waiting;
@@ -221,7 +222,7 @@ impl Instances {
         })
     }
 
-    fn peer(&mut self, pod: &str, peer: (IpAddr, u32)) -> Option<Answer> {
+    fn peer(&mut self, pod: &str, peer: (IpAddr, ServerId)) -> Option<Answer> {
         self.with(pod, |instance| {
             instance.peer = Some(peer);
             if instance.role == Role::Primary {
@@ -300,8 +301,8 @@ impl Instances {
                 kind,
                 host: address.to_string(),
                 port: PORT,
-                server_id: source.map_or(0, |source| source.server_id),
-                instance_id: source.map_or_else(String::new, |source| source.id.clone()),
+                server_id: source.map_or(ServerId::NONE, |source| source.server_id),
+                instance_id: source.map_or_else(InstanceId::default, |source| source.id.clone()),
                 state: if is_up {
                     LinkState::Streaming
                 } else {

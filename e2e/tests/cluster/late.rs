@@ -6,6 +6,7 @@ use anyhow::Result;
 use tandem_e2e::cluster::Pair;
 use tandem_e2e::story::Instance;
 use tandem_e2e::story::ledger::{Pace, Writers};
+use tandem_proto::Epoch;
 
 use super::support::{SOME, start_load, with_pair};
 
@@ -38,7 +39,8 @@ fn an_isolated_primary_returns_with_all_its_ten_thousand_writes() {
         assert!(alone.acknowledged() >= EXTRA);
         assert!(own.writable, "it goes on: {:?}", own.not_writable_reason);
         assert_eq!(
-            own.epoch, old.epoch,
+            own.epoch,
+            Epoch(old.epoch),
             "the isolated primary must not know of epoch {}",
             new.epoch
         );

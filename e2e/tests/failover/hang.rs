@@ -11,6 +11,7 @@ use tandem_e2e::story::local::{Member, send};
 use tandem_e2e::story::{Instance, Local, Story, Writers};
 use tandem_proto::status::Role;
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, ServerId};
 
 use super::support::{
     TIMEOUT_FACTOR, assert_rw_is_at, new_master, nothing_is_lost, pair, peer_of, target,
@@ -128,15 +129,15 @@ fn wait_until_fenced(endpoint: Instance, epoch: u64) {
         Duration::from_secs(30),
         || {
             let status = endpoint.status()?;
-            Ok((status.role == Role::Replica && status.epoch == epoch).then_some(()))
+            Ok((status.role == Role::Replica && status.epoch == Epoch(epoch)).then_some(()))
         },
     )
     .unwrap();
 }
 
 /// Checks that each epoch of the group has one writer, judging by the origins of an instance's records.
-fn one_owner_each(instance: Instance, server_id: u32, old_epoch: u64, new_epoch: u64) {
-    let mut owners: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
+fn one_owner_each(instance: Instance, server_id: ServerId, old_epoch: u64, new_epoch: u64) {
+    let mut owners: BTreeMap<Epoch, BTreeSet<String>> = BTreeMap::new();
     for row in &instance.status().unwrap().databases[0].version_vector {
         if row.server_id == server_id {
             owners
@@ -153,5 +154,5 @@ fn one_owner_each(instance: Instance, server_id: u32, old_epoch: u64, new_epoch:
             instance.port
         );
     }
-    assert_ne!(owners[&old_epoch], owners[&new_epoch]);
+    assert_ne!(owners[&Epoch(old_epoch)], owners[&Epoch(new_epoch)]);
 }

@@ -94,7 +94,7 @@ impl<R: Runtime> Actor<R> {
             }
             Claimed::Yes => {
                 let epoch = step.claim.epoch;
-                tracing::info!(group = %group.group, epoch, instance = %step.claim.instance, "claimed");
+                tracing::info!(group = %group.group, %epoch, instance = %step.claim.instance, "claimed");
                 if let Some(start) = &group.failover {
                     self.journal.open(start.clone(), before, now_ms);
                 }

@@ -16,6 +16,7 @@ use tandem_proto::shards::{Assignment, Directory, ShardStatus};
 use tandem_proto::status::quorum::Voters;
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 use tokio::time::timeout;
 
 use crate::earlier;
@@ -81,7 +82,7 @@ impl Error {
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 pub struct Promotion {
     /// Epoch of the new primary.
-    pub epoch: u64,
+    pub epoch: Epoch,
     pub incarnation: String,
     /// Number of records that it collected from other instances.
     pub collected_records: u64,
@@ -222,7 +223,7 @@ impl InstanceClient {
     }
 
     /// Sends [`QuorumCommand::Voters`].
-    pub async fn set_voters(&mut self, epoch: u64, voters: &Voters) -> Result<(), Error> {
+    pub async fn set_voters(&mut self, epoch: Epoch, voters: &Voters) -> Result<(), Error> {
         let voters = voters.clone();
         self.run(AdminCommand::Quorum(QuorumCommand::Voters {
             epoch,
@@ -232,13 +233,13 @@ impl InstanceClient {
     }
 
     /// Sends [`AdminCommand::Follow`].
-    pub async fn follow(&mut self, epoch: u64, primary: &Address) -> Result<(), Error> {
+    pub async fn follow(&mut self, epoch: Epoch, primary: &Address) -> Result<(), Error> {
         let primary = primary.clone();
         self.run(AdminCommand::Follow { epoch, primary }).await
     }
 
     /// Sends [`AdminCommand::Demote`].
-    pub async fn demote(&mut self, epoch: u64) -> Result<(), Error> {
+    pub async fn demote(&mut self, epoch: Epoch) -> Result<(), Error> {
         self.run(AdminCommand::Demote { epoch }).await
     }
 
@@ -262,7 +263,7 @@ impl InstanceClient {
     }
 
     /// Replaces the peers.
-    pub async fn set_peers(&mut self, peers: &[(Address, u32)]) -> Result<(), Error> {
+    pub async fn set_peers(&mut self, peers: &[(Address, ServerId)]) -> Result<(), Error> {
         let peer = |(target, server_id)| Peer {
             target,
             server_id,
@@ -273,7 +274,7 @@ impl InstanceClient {
     }
 
     /// Sends [`AdminCommand::Remove`] without `FORCE`.
-    pub async fn remove(&mut self, server_id: u32) -> Result<(), Error> {
+    pub async fn remove(&mut self, server_id: ServerId) -> Result<(), Error> {
         let is_forced = false;
         self.run(AdminCommand::Remove {
             server_id,
@@ -283,12 +284,12 @@ impl InstanceClient {
     }
 
     /// Sends [`AdminCommand::Members`].
-    pub async fn members(&mut self, server_ids: &[u32]) -> Result<(), Error> {
+    pub async fn members(&mut self, server_ids: &[ServerId]) -> Result<(), Error> {
         self.run(AdminCommand::Members(server_ids.to_vec())).await
     }
 
     /// Sends [`AdminCommand::Instances`].
-    pub async fn instances(&mut self, ids: &[String]) -> Result<(), Error> {
+    pub async fn instances(&mut self, ids: &[InstanceId]) -> Result<(), Error> {
         self.run(AdminCommand::Instances(ids.to_vec())).await
     }
 

@@ -8,6 +8,7 @@ use tandem_e2e::cluster::pair::HEAL_LIMIT;
 use tandem_e2e::cluster::{Hub, timeout_factor, wait_until};
 use tandem_e2e::story::Ledger;
 use tandem_e2e::story::load::Load;
+use tandem_proto::ServerId;
 
 use super::with_hub;
 use crate::roll::{replace_all, under_another_name};
@@ -106,7 +107,7 @@ fn wait_until_unlisted(hub: &Hub<'_>, id: u32) {
     for name in ["bj", "tj", "hub"] {
         let endpoint = hub.instance(&hub.master(name).unwrap().name).unwrap();
         let members = endpoint.status().unwrap().members;
-        assert!(!members.contains(&id), "{name} lists {members:?}");
+        assert!(!members.contains(&ServerId(id)), "{name} lists {members:?}");
     }
 }
 

@@ -7,6 +7,7 @@ use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::Report;
 use tandem_e2e::story::{Ledger, Local, Story, Writers, wait_until_equal};
+use tandem_proto::ServerId;
 
 use super::{MEMBERS, cluster, manifest, of_group};
 use crate::support::{HEAL_TIMEOUT, TIMEOUT_FACTOR, nothing_is_lost, set_cut, wait_for_report};
@@ -87,7 +88,10 @@ fn a_removed_member_hands_its_writes_over() {
         // The other instances are told after the master of the hub.
         wait_for("a list without the member", HEAL_TIMEOUT, || {
             let members = instance.status()?.members;
-            ensure!(!members.contains(&id), "{instance} lists {members:?}");
+            ensure!(
+                !members.contains(&ServerId(id)),
+                "{instance} lists {members:?}"
+            );
             Ok(Some(()))
         })
         .unwrap();

@@ -4,6 +4,7 @@
 use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::{Instance, Server, Story};
+use tandem_proto::ServerId;
 use tandem_proto::status::{Role, SERVER_ID_MAX};
 
 use super::standalone::{Hub, lose_disk};
@@ -13,7 +14,8 @@ use crate::stage::{TIMEOUT, replica_of, replica_with_id, wait_for_role, wait_for
 fn wait_for_list(instance: Instance, ids: &[u32]) -> Result<()> {
     wait_for("the list of members", TIMEOUT, || {
         let listed = instance.status()?.members;
-        ensure!(listed == [ids, &[SERVER_ID_MAX]].concat(), "{listed:?}");
+        let expected = ids.iter().copied().chain([SERVER_ID_MAX]).map(ServerId);
+        ensure!(listed.iter().copied().eq(expected), "{listed:?}");
         Ok(Some(()))
     })
 }
@@ -41,7 +43,7 @@ fn commands_without_a_majority_change_nothing() -> Result<()> {
         hub.admin[0].refuses(words, text)?;
         let status = replica.instance().status()?;
         ensure!(
-            (status.role, status.server_id) == (Role::Replica, 1),
+            (status.role, status.server_id) == (Role::Replica, ServerId(1)),
             "{words:?}"
         );
     }
@@ -60,7 +62,7 @@ fn a_stale_node_keeps_a_member_that_it_does_not_know() -> Result<()> {
     hub.nodes[0].start_again()?;
     let third = hub.members.remove(2);
     hub.exchange("stale")?;
-    ensure!(hub.member(0).status()?.members.contains(&3));
+    ensure!(hub.member(0).status()?.members.contains(&ServerId(3)));
     hub.wait_for_info(0, "server_id:3, sync_status:2", 1)?;
     hub.nodes[1].start_again()?;
     hub.members.push(third);
@@ -163,7 +165,7 @@ fn a_copy_whose_configuration_names_the_new_id_gets_it() -> Result<()> {
         hub.admin[0].ask::<String>(&["COPY", "2", "4", "127.0.0.1", &port])?;
         let status = copy.instance().status()?;
         ensure!(
-            (status.server_id, status.writable) == (4, true),
+            (status.server_id, status.writable) == (ServerId(4), true),
             "{status:?}"
         );
     }

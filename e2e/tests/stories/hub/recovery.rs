@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::{Server, Story, ports};
+use tandem_proto::ServerId;
 
 use super::standalone::{Hub, lose_disk};
 use crate::stage::{TIMEOUT, shrink_log, wait_for_value};
@@ -44,7 +45,7 @@ fn a_hub_that_lost_all_disks_is_built_again() -> Result<()> {
     hub.wait_for_info(0, "sync_status:1", 1)?;
     // The member that was not added yet still belongs to the data set.
     hub.wait_for_info(0, "server_id:2, sync_status:2", 1)?;
-    ensure!(hub.member(0).status()?.members.contains(&2));
+    ensure!(hub.member(0).status()?.members.contains(&ServerId(2)));
     hub.admin[1].ask::<String>(&["ADD", "2", "127.0.0.1", &ports[1]])?;
     wait_for_value(hub.member(0), "meanwhile", "1")?;
     hub.exchange("rebuilt")?;

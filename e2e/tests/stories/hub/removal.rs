@@ -4,6 +4,7 @@ use anyhow::{Result, ensure};
 use tandem_e2e::client::wait_for;
 use tandem_e2e::story::Story;
 use tandem_e2e::story::load::Load;
+use tandem_proto::ServerId;
 use tandem_proto::status::Role;
 
 use super::star::{HUB_ID, Star};
@@ -33,7 +34,7 @@ fn a_removed_member_hands_over_and_does_not_come_back_with_its_data() -> Result<
     })?;
     for at in 0..2 {
         star.member(at).ask::<String>(&["TANDEM", "REMOVE", "3"])?;
-        ensure!(star.member(at).status()?.members == [HUB_ID, 1, 2]);
+        ensure!(star.member(at).status()?.members == [HUB_ID, 1, 2].map(ServerId));
     }
     last.check(hub, &[])?;
 

@@ -7,6 +7,7 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::story::load::Load;
 use tandem_e2e::story::local::copy_directory;
 use tandem_e2e::story::{Server, Story, ports, scaled, wait_until_equal};
+use tandem_proto::ServerId;
 
 use super::star::Star;
 use crate::durability::{ballast, fill, flip, on_small_disk};
@@ -35,7 +36,7 @@ fn a_slow_line_of_one_member_slows_no_other() -> Result<()> {
         wait_for_value(star.member(1), "last", &value)?;
         lags.push(begun.elapsed());
         let receivers = star.hub.instance().status()?.receivers;
-        let slow = receivers.iter().find(|one| one.server_id == 4);
+        let slow = receivers.iter().find(|one| one.server_id == ServerId(4));
         behind = behind.max(slow.map_or(0, |one| one.lag_records));
     }
     lags.sort_unstable();

@@ -9,6 +9,7 @@ use tandem_plan::step::QuorumPromotion;
 use tandem_plan::{Address, Claim, Peer, Resync, Step};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::Route;
+use tandem_proto::{Epoch, ServerId};
 
 use super::rw::{self, MoveError};
 use crate::error::{BoxError, chain};
@@ -33,7 +34,7 @@ pub(super) enum StepError {
     Move(#[from] MoveError),
     /// The claim has changed since the step was planned.
     #[error("the claim has changed, epoch {epoch} is no longer current")]
-    ClaimMoved { epoch: u64 },
+    ClaimMoved { epoch: Epoch },
     /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),
@@ -141,7 +142,7 @@ impl<R: Runtime> StepTask<R> {
 
     async fn promote(
         &self,
-        epoch: u64,
+        epoch: Epoch,
         collect_from: &[InstanceName],
         quorum: Option<&QuorumPromotion>,
     ) -> Result<Promotion, StepError> {
@@ -196,7 +197,7 @@ impl<R: Runtime> StepTask<R> {
             let address = self.address(&peer.instance);
             address.map(|address| (address, peer.server_id))
         });
-        let addresses: Vec<(Address, u32)> = addresses.collect::<Result<_, _>>()?;
+        let addresses: Vec<(Address, ServerId)> = addresses.collect::<Result<_, _>>()?;
         let mut client = self.own().await?;
         Ok(client.set_peers(&addresses).await?)
     }
@@ -204,7 +205,7 @@ impl<R: Runtime> StepTask<R> {
     async fn follow(
         &self,
         instance: &InstanceName,
-        epoch: u64,
+        epoch: Epoch,
         primary: &InstanceName,
     ) -> Result<(), StepError> {
         let primary = self.address(primary)?;
@@ -242,7 +243,7 @@ impl<R: Runtime> StepTask<R> {
                 claim.epoch == epoch && claim.instance == *primary
             }
             Step::Withdraw { instance, .. } => {
-                claim.epoch == epoch + 1 && claim.instance != *instance
+                claim.epoch == epoch.next() && claim.instance != *instance
             }
             _ => true,
         };

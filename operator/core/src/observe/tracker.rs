@@ -500,8 +500,8 @@ mod tests {
             ["dm-a-0", "dm-a-1", "dm-b-0", "dm-b-1"].map(|it| InstanceName::parse(it).unwrap());
         for (at, source) in [2, 0, 0, 2].into_iter().enumerate() {
             let mut status = status(1, 10, "streaming");
-            status.instance_id = names[at].to_string();
-            status.links[0].instance_id = names[source].to_string();
+            status.instance_id = names[at].as_str().into();
+            status.links[0].instance_id = names[source].as_str().into();
             if at % 2 == 0 {
                 status.role = tandem_proto::status::Role::DoubleMaster;
             }

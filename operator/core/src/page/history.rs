@@ -6,6 +6,7 @@ use serde::Serialize;
 use tandem_api::FleetStatus;
 use tandem_plan::Observed;
 use tandem_plan::election::records_from;
+use tandem_proto::ServerId;
 use tandem_proto::status::InstanceStatus;
 
 const INTERVAL_MS: u64 = 1000;
@@ -31,7 +32,7 @@ pub(super) struct Sample {
 #[derive(Debug, Default)]
 pub(super) struct Reading {
     /// Number of records by the server id that wrote them.
-    written: BTreeMap<u32, u64>,
+    written: BTreeMap<ServerId, u64>,
     lag: u64,
     memory: u64,
     disk: u64,
@@ -42,7 +43,7 @@ pub(super) struct History {
     coarse: VecDeque<Sample>,
     fine: Vec<Sample>,
     /// Highest counters so far. The observed ones drop while the instance with the newest writes is unreachable.
-    written: BTreeMap<u32, u64>,
+    written: BTreeMap<ServerId, u64>,
 }
 
 impl Reading {
@@ -120,7 +121,7 @@ mod tests {
         let mut history = History::default();
         for second in 1..=7200 {
             history.record(second * 1000, || Reading {
-                written: [(1, 1_000_000 + 50 * second)].into(),
+                written: [(ServerId(1), 1_000_000 + 50 * second)].into(),
                 lag: u64::from(second == 5000) * 900,
                 ..Reading::default()
             });

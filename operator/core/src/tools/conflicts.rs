@@ -10,6 +10,7 @@ use serde::Serialize;
 use tandem_api::condition::rfc3339;
 use tandem_proto::conflict::{COUNT_MAX, Conflict, ConflictId, Page, Rule, Write};
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{Epoch, ServerId};
 
 use crate::error::{BoxError, chain};
 use crate::instance_client::Connection;
@@ -61,8 +62,8 @@ pub struct Entry {
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Side {
-    pub server_id: u32,
-    pub epoch: u64,
+    pub server_id: ServerId,
+    pub epoch: Epoch,
     pub time: String,
     pub is_removal: bool,
     pub value: Option<String>,
@@ -192,8 +193,8 @@ mod tests {
 
     fn conflict(text: &[u8], time_ms: u64) -> Conflict {
         let write = |server_id| Write {
-            server_id,
-            epoch: 1,
+            server_id: ServerId(server_id),
+            epoch: Epoch(1),
             incarnation: 1,
             sequence: time_ms,
             time_ms,

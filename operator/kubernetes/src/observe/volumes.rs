@@ -9,6 +9,7 @@ use tandem_api::instances::Storage;
 use tandem_api::{GroupName, InstanceName, labels};
 use tandem_plan::Obstacle;
 use tandem_plan::observed::VolumeIdentity;
+use tandem_proto::{Epoch, ServerId};
 
 use super::sizes;
 use crate::desired::Desired;
@@ -65,8 +66,8 @@ pub(crate) fn retained(volumes: &Volumes) -> BTreeMap<InstanceName, VolumeIdenti
         let annotations = volume.metadata.annotations.as_ref()?;
         let number = |key: &str| annotations.get(key)?.parse::<u64>().ok();
         let retained = VolumeIdentity {
-            server_id: number(labels::SERVER_ID)? as u32,
-            epoch: number(labels::EPOCH).unwrap_or(0),
+            server_id: ServerId(number(labels::SERVER_ID)? as u32),
+            epoch: number(labels::EPOCH).map_or(Epoch::NONE, Epoch),
         };
         Some((names::instance_of_volume(name)?, retained))
     };

@@ -15,6 +15,7 @@ use tandem_api::{GroupName, InstanceName};
 use tandem_operator_core::runtime::Claimed;
 use tandem_plan::Claim;
 use tandem_plan::outcome::ClaimStep;
+use tandem_proto::Epoch;
 
 use crate::desired::Desired;
 use crate::error::Error;
@@ -30,7 +31,7 @@ pub fn read(lease: &Lease) -> Option<Claim> {
     let instance = InstanceName::parse(spec.holder_identity.as_deref()?).ok()?;
     let epoch = annotation(labels::EPOCH)
         .and_then(|text| text.parse().ok())
-        .or_else(|| spec.lease_transitions.map(|epoch| epoch as u64))?;
+        .or_else(|| spec.lease_transitions.map(|epoch| Epoch(epoch as u64)))?;
     Some(Claim {
         epoch,
         instance,
@@ -89,7 +90,7 @@ fn write(desired: &Desired, mut lease: Lease, step: &ClaimStep) -> Lease {
     }
     let spec = lease.spec.get_or_insert_with(LeaseSpec::default);
     spec.holder_identity = Some(claim.instance.to_string());
-    spec.lease_transitions = Some(i32::try_from(claim.epoch).unwrap_or(i32::MAX));
+    spec.lease_transitions = Some(i32::try_from(claim.epoch.0).unwrap_or(i32::MAX));
     let at = Timestamp::from_millisecond(claim.at_ms as i64).unwrap_or_default();
     spec.renew_time = Some(MicroTime(at));
     lease
@@ -209,14 +210,14 @@ mod tests {
         object.metadata.uid = Some("u".into());
         let desired = Desired::read(&object, "image").unwrap();
         let claim = Claim {
-            epoch: 1 << 40,
+            epoch: Epoch(1 << 40),
             instance: InstanceName::parse("dm-a-1").unwrap(),
             at_ms: 1_795_261_439_123,
             by_silence: true,
             from: Some(InstanceName::parse("dm-a-0").unwrap()),
             passed: vec![FailedPromotion {
                 instance: InstanceName::parse("dm-a-2").unwrap(),
-                epoch: 7,
+                epoch: Epoch(7),
                 at_ms: 1_795_261_439_000,
                 times: 2,
             }],

@@ -10,12 +10,13 @@ use tandem_kubernetes::watch::world::World;
 use tandem_operator_core::runtime::Claimed;
 use tandem_plan::Claim;
 use tandem_plan::outcome::ClaimStep;
+use tandem_proto::Epoch;
 
 use super::desired;
 use super::server::Server;
 
 fn claim(epoch: u64, instance: &str) -> Claim {
-    Claim::new(epoch, InstanceName::parse(instance).unwrap(), epoch)
+    Claim::new(Epoch(epoch), InstanceName::parse(instance).unwrap(), epoch)
 }
 
 async fn swap(server: &Server, expected: Option<Claim>, claim: Claim) -> Claimed {

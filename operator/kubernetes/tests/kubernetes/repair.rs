@@ -17,6 +17,7 @@ use tandem_operator_core::view::Announcer;
 use tandem_plan::ObstacleKind;
 use tandem_plan::outcome::GroupPlan;
 use tandem_plan::state::State;
+use tandem_proto::Epoch;
 use tokio::task::JoinHandle;
 
 use super::server::Server;
@@ -81,7 +82,10 @@ impl Fixture {
         let group = GroupPlan {
             group: GroupName::a(),
             server_id: self.runtime.desired().valid.groups[0].server_id,
-            state: State::Serving { primary, epoch: 1 },
+            state: State::Serving {
+                primary,
+                epoch: Epoch(1),
+            },
             claim: None,
             failover: None,
             steps: Vec::new(),

@@ -89,11 +89,12 @@ fn read(path: &Path) -> Result<Option<Claim>, Error> {
 #[cfg(test)]
 mod tests {
     use tandem_api::InstanceName;
+    use tandem_proto::Epoch;
 
     use super::*;
 
     fn claim(epoch: u64, instance: &str) -> Claim {
-        Claim::new(epoch, InstanceName::parse(instance).unwrap(), epoch)
+        Claim::new(Epoch(epoch), InstanceName::parse(instance).unwrap(), epoch)
     }
 
     #[test]

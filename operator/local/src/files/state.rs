@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::{FleetStatus, GroupName, InstanceName, ResourceName, ServiceName};
 use tandem_operator_core::error::chain;
 use tandem_plan::observed::VolumeIdentity;
+use tandem_proto::{Epoch, ServerId};
 
 use super::atomic::{Durable, write_atomically};
 use super::layout::Layout;
@@ -94,7 +95,7 @@ pub fn retained(
                 None
             });
             let Identity { server_id, epoch } = found?;
-            (server_id != 0).then_some((name, VolumeIdentity { server_id, epoch }))
+            (server_id != ServerId::NONE).then_some((name, VolumeIdentity { server_id, epoch }))
         })
         .collect()
 }
@@ -102,8 +103,8 @@ pub fn retained(
 /// The relevant fields of an instance's identity file.
 #[derive(Deserialize)]
 struct Identity {
-    server_id: u32,
-    epoch: u64,
+    server_id: ServerId,
+    epoch: Epoch,
 }
 
 /// `status.json`.

@@ -88,5 +88,5 @@ async fn is_as_expected(
     let known_id = published
         .and_then(|published| published.status.member(expected.name.as_str()))
         .and_then(|member| member.instance_id.as_ref());
-    status.pid == id.pid && known_id.is_none_or(|known| *known == status.instance_id)
+    status.pid == id.pid && known_id.is_none_or(|known| known == status.instance_id.as_str())
 }

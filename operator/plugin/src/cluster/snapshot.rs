@@ -8,6 +8,7 @@ use tandem_api::condition::rfc3339;
 use tandem_api::instances::FleetStatus;
 use tandem_api::labels;
 use tandem_plan::report::FailoverReport;
+use tandem_proto::Epoch;
 
 use super::api::{Cluster, Resource, last_seen_ms};
 use crate::error::Error;
@@ -22,7 +23,7 @@ pub(crate) struct ClaimSnapshot {
     pub(crate) slot: String,
     /// The holder of the claim.
     pub(crate) instance: String,
-    pub(crate) epoch: u64,
+    pub(crate) epoch: Epoch,
 }
 
 /// An event of the resource.
@@ -101,7 +102,7 @@ impl Snapshot {
                 Some(ClaimSnapshot {
                     slot,
                     instance: spec.holder_identity?,
-                    epoch: noted.unwrap_or(u64::from(transitions.unsigned_abs())),
+                    epoch: noted.unwrap_or(Epoch(u64::from(transitions.unsigned_abs()))),
                 })
             })
             .collect();

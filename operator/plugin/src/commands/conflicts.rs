@@ -132,14 +132,15 @@ fn quote(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use tandem_proto::conflict::{Conflict, Excerpt, Rule, Write};
+    use tandem_proto::{Epoch, ServerId};
 
     use super::*;
 
     #[test]
     fn the_table_escapes_data_and_names_its_gaps() {
         let write = |server_id, value| Write {
-            server_id,
-            epoch: 3,
+            server_id: ServerId(server_id),
+            epoch: Epoch(3),
             incarnation: 1,
             sequence: 1,
             time_ms: 0,

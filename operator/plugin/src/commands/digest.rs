@@ -233,13 +233,15 @@ fn render(samples: &Samples) -> String {
 
 #[cfg(test)]
 mod tests {
+    use tandem_proto::{Epoch, ServerId};
+
     use super::*;
 
     fn sample(high: u64, digest: &str) -> Sample {
         Sample {
             vector: vec![VvRow {
-                server_id: 1,
-                epoch: 1,
+                server_id: ServerId(1),
+                epoch: Epoch(1),
                 incarnation: "i".into(),
                 high,
                 holes: Vec::new(),

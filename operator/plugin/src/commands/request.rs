@@ -17,6 +17,7 @@ use tandem_operator_core::view;
 use tandem_plan::events::Reason;
 use tandem_plan::request::{Request, RequestKind};
 use tandem_plan::suffix::SUFFIX_RW;
+use tandem_proto::Epoch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use crate::args::RoleChange;
@@ -89,7 +90,7 @@ impl Stage {
 /// State of the slot or instance before the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Before {
-    epoch: u64,
+    epoch: Epoch,
     full_resyncs: u64,
 }
 
@@ -312,9 +313,9 @@ fn slot_of(action: &Action) -> Option<&str> {
     }
 }
 
-fn epoch(action: &Action, snapshot: &Snapshot) -> u64 {
+fn epoch(action: &Action, snapshot: &Snapshot) -> Epoch {
     let claim = slot_of(action).and_then(|slot| snapshot.claim(slot));
-    claim.map_or(0, |claim| claim.epoch)
+    claim.map_or(Epoch::NONE, |claim| claim.epoch)
 }
 
 fn links_of<'a>(action: &Action, status: &'a FleetStatus) -> &'a [LinkSummary] {
@@ -356,17 +357,17 @@ fn judge(action: &Action, before: &Before, pending: bool, snapshot: &Snapshot) -
     } else {
         slot
     };
-    let serves =
-        match services.find(|service| service.name == format!("{}-{suffix}", snapshot.name)) {
-            Some(service) => {
-                let writes = member.is_some_and(|member| member.writable);
-                writes && service.targets.first() == Some(&claim.instance)
-            }
-            // A hub takes no clients.
-            None => {
-                member.is_some_and(|member| member.epoch == claim.epoch && member.role != "replica")
-            }
-        };
+    let serves = match services
+        .find(|service| service.name == format!("{}-{suffix}", snapshot.name))
+    {
+        Some(service) => {
+            let writes = member.is_some_and(|member| member.writable);
+            writes && service.targets.first() == Some(&claim.instance)
+        }
+        // A hub takes no clients.
+        None => member
+            .is_some_and(|member| Epoch(member.epoch) == claim.epoch && member.role != "replica"),
+    };
     if claim.epoch <= before.epoch || !serves {
         return unserved;
     }

@@ -68,6 +68,7 @@ fn render(snapshot: &Snapshot) -> String {
 #[cfg(test)]
 mod tests {
     use tandem_api::instances::{FleetStatus, MemberStatus};
+    use tandem_proto::Epoch;
 
     use super::*;
     use crate::cluster::snapshot::ClaimSnapshot;
@@ -94,7 +95,7 @@ mod tests {
             claims: vec![ClaimSnapshot {
                 slot: "a".into(),
                 instance: "demo-a-0".into(),
-                epoch: 2,
+                epoch: Epoch(2),
             }],
             ..Snapshot::default()
         }

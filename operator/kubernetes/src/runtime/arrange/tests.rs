@@ -3,6 +3,7 @@
 use tandem_api::DoubleMaster;
 use tandem_plan::RequestKind;
 use tandem_plan::state::State;
+use tandem_proto::{Epoch, ServerId};
 
 use super::*;
 use crate::decode::from_json;
@@ -25,10 +26,10 @@ fn name(name: &str) -> InstanceName {
 fn group(primary: &str, released: &[&str]) -> GroupPlan {
     GroupPlan {
         group: GroupName::a(),
-        server_id: 1,
+        server_id: ServerId(1),
         state: State::Serving {
             primary: name(primary),
-            epoch: 3,
+            epoch: Epoch(3),
         },
         claim: None,
         failover: None,

@@ -7,6 +7,7 @@ use tandem_plan::detection::{Cause, Testimony, Witness};
 use tandem_plan::election::Candidate;
 use tandem_plan::failover_start::{FailoverKind, FailoverStart, Loss};
 use tandem_plan::report::Phase;
+use tandem_proto::Epoch;
 
 use super::*;
 use crate::cluster::snapshot::ClaimSnapshot;
@@ -60,7 +61,7 @@ fn snapshot() -> Snapshot {
         claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: "demo-a-1".into(),
-            epoch: 3,
+            epoch: Epoch(3),
         }],
         ..Snapshot::default()
     }
@@ -91,9 +92,9 @@ fn report() -> FailoverReport {
         ],
         old: Some(instance("demo-a-0")),
         old_instance_id: None,
-        old_epoch: 2,
+        old_epoch: Epoch(2),
         new: instance("demo-a-1"),
-        epoch: 3,
+        epoch: Epoch(3),
         lost_ms_ago: 812,
         loss: Loss::default(),
     };

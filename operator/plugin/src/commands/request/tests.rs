@@ -114,7 +114,7 @@ fn snapshot(epoch: u64, holder: &str) -> Snapshot {
         claims: vec![ClaimSnapshot {
             slot: "a".into(),
             instance: holder.into(),
-            epoch,
+            epoch: Epoch(epoch),
         }],
         ..Snapshot::default()
     }
@@ -134,7 +134,7 @@ fn ready(snapshot: &mut Snapshot) {
 #[test]
 fn a_switchover_is_served_once_the_new_holder_writes_and_the_slot_points_at_it() {
     let before = Before {
-        epoch: 2,
+        epoch: Epoch(2),
         full_resyncs: 0,
     };
     let action = switchover(None);
@@ -158,7 +158,7 @@ fn a_switchover_is_served_once_the_new_holder_writes_and_the_slot_points_at_it()
 #[test]
 fn a_resync_ends_when_one_more_was_counted_and_the_links_stream() {
     let before = Before {
-        epoch: 0,
+        epoch: Epoch(0),
         full_resyncs: 1,
     };
     let action = Action::Resync("demo-a-1".into());
