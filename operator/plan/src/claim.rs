@@ -11,6 +11,7 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
+use tandem_proto::Epoch;
 
 use crate::electorate::Electorate;
 use crate::timing::Timing;
@@ -21,7 +22,7 @@ use crate::timing::Timing;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// Epoch under which `instance` writes.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// The only instance that may be promoted under this epoch.
     pub instance: InstanceName,
     /// Unix time of the claim in milliseconds, by the clock of the operator that made it.
@@ -47,7 +48,7 @@ pub struct FailedPromotion {
     /// The former holder.
     pub instance: InstanceName,
     /// Highest epoch that was claimed for it.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Unix time at which it lost the claim, in milliseconds.
     pub at_ms: u64,
     /// Number of its consecutive failed promotions.
@@ -80,7 +81,7 @@ pub struct ClaimHistory<'a> {
     /// Whether the holder is known to have been promoted under the current claim.
     pub was_promoted: bool,
     /// Highest epoch of the group in the claim, on a volume or in the status of any instance.
-    pub highest_epoch: u64,
+    pub highest_epoch: Epoch,
     /// The voters of the next claim.
     pub electorate: Option<&'a Electorate>,
 }
@@ -88,7 +89,7 @@ pub struct ClaimHistory<'a> {
 impl ClaimHistory<'_> {
     /// Returns the next claim, with `instance` as its holder.
     pub fn next_claim(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
-        let mut next = Claim::new(self.highest_epoch.saturating_add(1), instance, now_ms);
+        let mut next = Claim::new(self.highest_epoch.next(), instance, now_ms);
         next.electorate = self.electorate.cloned();
         let Some(claim) = self.claim else {
             return next;
@@ -108,7 +109,7 @@ impl ClaimHistory<'_> {
         if claim.instance == next.instance {
             return next;
         }
-        next.epoch += 1;
+        next.epoch = next.epoch.next();
         let earlier = next
             .passed
             .iter()
@@ -126,7 +127,7 @@ impl ClaimHistory<'_> {
 
 impl Claim {
     /// Creates a claim without a predecessor and without voters.
-    pub fn new(epoch: u64, instance: InstanceName, at_ms: u64) -> Self {
+    pub fn new(epoch: Epoch, instance: InstanceName, at_ms: u64) -> Self {
         Self {
             epoch,
             instance,
@@ -176,19 +177,19 @@ mod tests {
         let none = ClaimHistory {
             claim: None,
             was_promoted: false,
-            highest_epoch: 0,
+            highest_epoch: Epoch::NONE,
             electorate: None,
         };
         let first = none.next_claim(name(0), 0, &timing);
         let second = after(&first, true, 1, 10);
-        assert_eq!((second.epoch, second.from.clone()), (2, Some(name(0))));
+        assert_eq!((second.epoch.0, second.from.clone()), (2, Some(name(0))));
         let third = after(&second, false, 2, 20);
-        assert_eq!((third.epoch, third.from.clone()), (4, Some(name(0))));
+        assert_eq!((third.epoch.0, third.from.clone()), (4, Some(name(0))));
         let fourth = after(&third, false, 1, 30);
         let times = fourth
             .passed
             .iter()
-            .map(|p| (p.instance.ordinal(), p.epoch, p.times));
+            .map(|p| (p.instance.ordinal(), p.epoch.0, p.times));
         assert_eq!(times.collect::<Vec<_>>(), [(1, 2, 1), (2, 4, 1)]);
         let fifth = after(&fourth, false, 2, 40);
         assert_eq!(
@@ -197,7 +198,10 @@ mod tests {
         );
         assert!(fifth.promotion_timeout_ms(&timing) > third.promotion_timeout_ms(&timing));
         let promoted = after(&fifth, true, 0, 50);
-        assert_eq!((promoted.epoch, promoted.from.clone()), (9, Some(name(2))));
+        assert_eq!(
+            (promoted.epoch.0, promoted.from.clone()),
+            (9, Some(name(2)))
+        );
         assert_eq!(
             promoted
                 .passed

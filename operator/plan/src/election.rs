@@ -16,6 +16,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, VvRow};
+use tandem_proto::{Epoch, ServerId};
 
 use crate::claim::FailedPromotion;
 use crate::diagnosis::{why_absent, why_silent};
@@ -51,7 +52,7 @@ pub struct Election {
 }
 
 /// Returns the number of records that an instance holds from the group with this server id.
-pub fn records_from(status: &InstanceStatus, server_id: u32) -> u64 {
+pub fn records_from(status: &InstanceStatus, server_id: ServerId) -> u64 {
     let rows = rows(status).filter(|row| row.server_id == server_id);
     rows.map(records_in).sum()
 }
@@ -77,7 +78,7 @@ impl Candidate {
     /// Describes an instance by its last known status. `refused` is empty if it is eligible.
     pub(crate) fn new(
         name: &InstanceName,
-        server_id: u32,
+        server_id: ServerId,
         refused: String,
         observed: &Observed,
     ) -> Self {
@@ -102,7 +103,7 @@ pub struct ElectionInput<'a> {
     /// All instances of the group.
     pub group: &'a [InstanceName],
     /// The group's server id.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// The holder of the claim, which wins ties.
     pub holder: Option<&'a InstanceName>,
     /// Instances whose promotion failed recently. They rank last; the winner collects the writes that only they have.
@@ -200,7 +201,7 @@ pub fn elect(input: ElectionInput<'_>, observed: &Observed, timing: &Timing) -> 
 /// eligible.
 fn known_records(
     group: &[InstanceName],
-    server_id: u32,
+    server_id: ServerId,
     observed: &Observed,
     timing: &Timing,
 ) -> u64 {
@@ -254,7 +255,7 @@ fn check_voters(
 }
 
 /// Returns the most records of this group that any instance has reported holding.
-fn most_records_reported(server_id: u32, observed: &Observed) -> u64 {
+fn most_records_reported(server_id: ServerId, observed: &Observed) -> u64 {
     observed
         .instances
         .values()
@@ -305,7 +306,7 @@ fn eligibility(
         return Err(why.into());
     }
     // The voters prove whether one of them lacks acknowledged writes. The known records may never have been committed.
-    let is_voter = input.electorate.is_some() && status.ballot().synced.epoch > 0;
+    let is_voter = input.electorate.is_some() && status.ballot().synced.epoch > Epoch::NONE;
     if records_from(status, input.server_id) == 0 && known_records > 0 && !is_voter {
         return Err(format!(
             "is empty, while {known_records} records of its slot are known"

@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
+use tandem_proto::InstanceId;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::quorum::{Ballot, Seats, Voters};
 
@@ -23,7 +24,7 @@ pub struct Electorate {
     /// Increases with each change of `seats`.
     pub version: u64,
     /// Id of the data directory of each voter, or [`VACANT`](tandem_proto::status::quorum::VACANT).
-    pub seats: BTreeMap<InstanceName, String>,
+    pub seats: BTreeMap<InstanceName, InstanceId>,
     /// Previous seats.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Seats>,
@@ -41,7 +42,7 @@ impl Electorate {
 
     /// Returns the next version, with these seats.
     #[must_use]
-    pub fn with_seats(&self, seats: BTreeMap<InstanceName, String>) -> Self {
+    pub fn with_seats(&self, seats: BTreeMap<InstanceName, InstanceId>) -> Self {
         let Voters {
             current,
             mut earlier,

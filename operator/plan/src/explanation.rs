@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::Epoch;
 
 use crate::detection::Witness;
 use crate::election::Candidate;
@@ -17,7 +18,7 @@ pub struct Explanation {
     /// The holder of the claim.
     pub holder: Option<InstanceName>,
     /// The claimed epoch.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Votes on a holder that does not answer.
     pub witnesses: Vec<Witness>,
     /// The candidates for a failover, best first. Those that are not eligible have a reason.

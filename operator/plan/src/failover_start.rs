@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::{Epoch, InstanceId};
 
 use crate::detection::{Cause, Witness};
 use crate::election::Candidate;
@@ -50,13 +51,13 @@ pub struct FailoverStart {
     /// Id of the old primary's data directory. If it returns with another id, its volume was lost. Not
     /// set in quorum mode, where no acknowledged write depends on that volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub old_instance_id: Option<String>,
+    pub old_instance_id: Option<InstanceId>,
     /// Epoch of the previous claim.
-    pub old_epoch: u64,
+    pub old_epoch: Epoch,
     /// The new primary.
     pub new: InstanceName,
     /// The claimed epoch.
-    pub epoch: u64,
+    pub epoch: Epoch,
     /// Milliseconds since the last sign of life of the old primary.
     pub lost_ms_ago: u64,
     /// Writes that may be missing.

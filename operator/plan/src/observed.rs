@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
-pub use tandem_proto::Address;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus};
+pub use tandem_proto::{Address, Epoch, InstanceId, ServerId};
 use tandem_proto::{Code, Refusal};
 
 use crate::claim::Claim;
@@ -47,9 +47,9 @@ pub struct Observed {
 #[serde(rename_all = "camelCase")]
 pub struct VolumeIdentity {
     /// Server id of the group that wrote it.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Last epoch of that group that was recorded on the volume.
-    pub epoch: u64,
+    pub epoch: Epoch,
 }
 
 /// The operator's view of one instance.
@@ -141,8 +141,8 @@ impl InstanceObservation {
     }
 
     /// Whether this instance is the other end of a link, by its address or by the id of its data directory.
-    pub(crate) fn is_at(&self, host: &str, port: u16, instance_id: &str) -> bool {
-        let has_id = |status: &InstanceStatus| status.instance_id == instance_id;
+    pub(crate) fn is_at(&self, host: &str, port: u16, instance_id: &InstanceId) -> bool {
+        let has_id = |status: &InstanceStatus| status.instance_id == *instance_id;
         (port == self.address.port && host == self.address.host)
             || (!instance_id.is_empty() && self.last_status().is_some_and(has_id))
     }

@@ -5,6 +5,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{FleetStatus, GroupName, InstanceName, ServiceName};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 use crate::claim::Claim;
 use crate::events::Event;
@@ -53,7 +54,7 @@ pub struct DesiredInstance {
     /// Its group.
     pub group: GroupName,
     /// Server id of the group.
-    pub server_id: u32,
+    pub server_id: ServerId,
 }
 
 /// The plan for one group.
@@ -68,7 +69,7 @@ pub struct GroupPlan {
     /// The group.
     pub group: GroupName,
     /// Its server id.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// The observed state, or the one that `claim` leads to.
     pub state: State,
     /// The claim to make before any step.
@@ -80,7 +81,7 @@ pub struct GroupPlan {
     /// Instances that follow the primary and stream from it.
     pub followers: Vec<InstanceName>,
     /// Followers whose writes from earlier epochs have all reached the primary, with the ids of their data directories.
-    pub merged: BTreeMap<InstanceName, String>,
+    pub merged: BTreeMap<InstanceName, InstanceId>,
     /// Instances that answer but do not stream from the primary yet.
     pub not_following: Vec<InstanceName>,
     /// Whether the primary streams from all its peers.
@@ -99,7 +100,7 @@ impl GroupPlan {
     pub(crate) fn assert_invariants(&self, stored: Option<&Claim>) {
         let group = &self.group;
         let new = self.claim.as_ref().map(|step| &step.claim);
-        let is_claimed = |instance: &InstanceName, epoch: u64| {
+        let is_claimed = |instance: &InstanceName, epoch: Epoch| {
             let claim = new.or(stored);
             claim.is_some_and(|claim| claim.instance == *instance && claim.epoch == epoch)
         };
@@ -155,7 +156,8 @@ impl ClaimStep {
             claim,
         };
         debug_assert!(
-            step.claim.epoch > expected.map_or(0, |claim| claim.epoch) || step.keeps_primary(),
+            step.claim.epoch > expected.map_or(Epoch::NONE, |claim| claim.epoch)
+                || step.keeps_primary(),
             "the epoch of group {group} does not grow with its claim"
         );
         step
@@ -218,7 +220,10 @@ impl fmt::Display for FleetPlan {
         for group in &self.groups {
             writeln!(f, "group {}: {}", group.group, group.state)?;
             if let Some(step) = &group.claim {
-                let expected = step.expected.as_ref().map_or(0, |claim| claim.epoch);
+                let expected = step
+                    .expected
+                    .as_ref()
+                    .map_or(Epoch::NONE, |claim| claim.epoch);
                 let Claim {
                     epoch, instance, ..
                 } = &step.claim;
@@ -278,7 +283,7 @@ mod tests {
     use super::*;
 
     fn claim(instance: &str, epoch: u64) -> Claim {
-        Claim::new(epoch, InstanceName::parse(instance).unwrap(), 0)
+        Claim::new(Epoch(epoch), InstanceName::parse(instance).unwrap(), 0)
     }
 
     /// Returns a plan that promotes the holder of `claim` and makes no claim itself.
@@ -286,7 +291,7 @@ mod tests {
         let (instance, epoch) = (claim.instance, claim.epoch);
         GroupPlan {
             group: GroupName::a(),
-            server_id: 1,
+            server_id: ServerId(1),
             wanted_volume_bytes: None,
             state: State::Opening {
                 primary: instance.clone(),

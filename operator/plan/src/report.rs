@@ -277,7 +277,7 @@ impl FailoverReport {
                 .as_ref()
                 .map_or_else(String::new, InstanceName::to_string),
             to: start.new.to_string(),
-            epoch: start.epoch,
+            epoch: start.epoch.0,
             started_at: self.started_at.clone(),
             rw_switch_ms: self.rw_outage_ms,
             rw_outage_ms: self.rw_outage_ms,

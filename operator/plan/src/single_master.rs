@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use tandem_api::instances::SyncMode;
 use tandem_api::{GroupName, Object as _, SingleMaster};
+use tandem_proto::ServerId;
 
 use crate::fleet::{Fleet, GroupKind, GroupSpec, InvalidSpec, Template, Topology, assign};
 use crate::kind::Kind;
@@ -19,7 +20,7 @@ impl Kind for SingleMaster {
         let spec = &self.spec;
         let mut groups = vec![GroupSpec {
             name: GroupName::a(),
-            server_id: 0,
+            server_id: ServerId::NONE,
             is_id_generated: true,
             replicas: spec.replicas,
             is_quorum: match spec.sync.mode {

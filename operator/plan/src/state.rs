@@ -4,6 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
+use tandem_proto::Epoch;
 
 /// State of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,21 +20,21 @@ pub enum State {
         /// The claimed instance.
         primary: InstanceName,
         /// The claimed epoch.
-        epoch: u64,
+        epoch: Epoch,
     },
     /// The holder of the claim is the primary.
     Serving {
         /// The primary.
         primary: InstanceName,
         /// Its epoch.
-        epoch: u64,
+        epoch: Epoch,
     },
     /// The primary is silent, but its failure is not confirmed.
     Suspect {
         /// The primary.
         primary: InstanceName,
         /// Its epoch.
-        epoch: u64,
+        epoch: Epoch,
         /// The evidence that is still missing.
         missing: String,
     },
@@ -81,7 +82,7 @@ impl State {
     }
 
     /// Returns the epoch of the claim, if its holder is or is becoming the primary.
-    pub fn epoch(&self) -> Option<u64> {
+    pub fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Opening { epoch, .. }
             | Self::Serving { epoch, .. }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::status::Route;
 use tandem_proto::status::quorum::Voters;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
 /// before each disruptive step.
@@ -18,7 +19,7 @@ pub enum Step {
         /// The claimed instance.
         instance: InstanceName,
         /// The claimed epoch.
-        epoch: u64,
+        epoch: Epoch,
         /// Instances from which it fetches missing writes before it accepts clients.
         collect_from: Vec<InstanceName>,
         /// Present in quorum mode. The instances in `collect_from` are then sealed first.
@@ -29,7 +30,7 @@ pub enum Step {
         /// The primary.
         instance: InstanceName,
         /// Its epoch.
-        epoch: u64,
+        epoch: Epoch,
         /// The voters in the stored claim.
         voters: Voters,
     },
@@ -38,7 +39,7 @@ pub enum Step {
         /// The old primary.
         instance: InstanceName,
         /// Epoch of the new primary.
-        epoch: u64,
+        epoch: Epoch,
         /// The primary to follow.
         primary: InstanceName,
     },
@@ -48,14 +49,14 @@ pub enum Step {
         /// The former holder.
         instance: InstanceName,
         /// The epoch of the current claim, minus one.
-        epoch: u64,
+        epoch: Epoch,
     },
     /// Points a replica, or an instance without role, at the primary.
     Follow {
         /// The follower.
         instance: InstanceName,
         /// Epoch of the primary.
-        epoch: u64,
+        epoch: Epoch,
         /// The primary.
         primary: InstanceName,
     },
@@ -71,16 +72,16 @@ pub enum Step {
         /// The instance that receives the command.
         instance: InstanceName,
         /// Server id of the group.
-        server_id: u32,
+        server_id: ServerId,
     },
     /// Sets the list of groups that share the data set.
     Members {
         /// The instance that receives the command.
         instance: InstanceName,
         /// Server ids of all those groups.
-        server_ids: Vec<u32>,
+        server_ids: Vec<ServerId>,
         /// Ids of all instances of its own group, if it still lists others that are gone for good. Empty otherwise.
-        instances: Vec<String>,
+        instances: Vec<InstanceId>,
     },
     /// Asks for a full resync of a link.
     FullResync {
@@ -89,7 +90,7 @@ pub enum Step {
         /// The source of the resync.
         source: InstanceName,
         /// Epoch of the group's claim. Under another epoch, the roles may have changed.
-        epoch: u64,
+        epoch: Epoch,
         /// Why it is needed, and whether it merges or replaces the data.
         mode: Resync,
     },
@@ -204,7 +205,7 @@ pub struct Peer {
     /// The instance.
     pub instance: InstanceName,
     /// Server id of its group.
-    pub server_id: u32,
+    pub server_id: ServerId,
 }
 
 /// Returns the names of peers, separated by commas.
@@ -323,7 +324,7 @@ impl Step {
     }
 
     /// Returns the epoch of the step, if it has one.
-    pub fn epoch(&self) -> Option<u64> {
+    pub fn epoch(&self) -> Option<Epoch> {
         match self {
             Self::Promote { epoch, .. }
             | Self::Fence { epoch, .. }
@@ -340,7 +341,7 @@ impl Step {
         match &mut step {
             Self::Restart { reason, .. } | Self::Replace { reason, .. } => reason.clear(),
             Self::FullResync { epoch, mode, .. } => {
-                *epoch = 0;
+                *epoch = Epoch::NONE;
                 if *mode == Resync::Mend {
                     *mode = Resync::Merge;
                 }
@@ -435,7 +436,7 @@ impl fmt::Display for Step {
                 server_ids,
                 instances,
             } => {
-                let ids: Vec<String> = server_ids.iter().map(u32::to_string).collect();
+                let ids: Vec<String> = server_ids.iter().map(ServerId::to_string).collect();
                 write!(f, "members {instance}: {}", ids.join(" "))?;
                 if !instances.is_empty() {
                     write!(f, ", instances {}", instances.join(" "))?;

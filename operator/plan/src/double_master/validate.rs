@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use tandem_api::instances::SyncMode;
 use tandem_api::{DoubleMaster, GroupName, Object as _};
+use tandem_proto::ServerId;
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
@@ -30,7 +31,7 @@ fn groups(object: &DoubleMaster) -> Result<Vec<GroupSpec>, InvalidSpec> {
     let template = Arc::new(Template::from(object.shared_fields()));
     let group = |name, server_id: Option<u32>| GroupSpec {
         name,
-        server_id: server_id.unwrap_or_default(),
+        server_id: server_id.map_or(ServerId::NONE, ServerId),
         is_id_generated: server_id.is_none(),
         replicas: spec.replicas_per_master,
         is_quorum: spec.sync.mode == Some(SyncMode::Quorum),
@@ -65,6 +66,7 @@ fn groups(object: &DoubleMaster) -> Result<Vec<GroupSpec>, InvalidSpec> {
 #[cfg(test)]
 mod tests {
     use tandem_api::{DoubleMasterSpec, InstanceName};
+    use tandem_proto::Epoch;
 
     use super::*;
     use crate::claim::Claim;
@@ -163,7 +165,7 @@ mod tests {
         let valid = validate(&object(r#"{"replicasPerMaster": 0}"#)).unwrap();
         let group = &valid.groups[0];
         let holder = valid.name.instance(&group.name, 2);
-        let claim = Claim::new(4, holder.clone(), 0);
+        let claim = Claim::new(Epoch(4), holder.clone(), 0);
         let lowest = valid.name.instance(&group.name, 0);
         assert_eq!(
             valid.instances(group, Some(&claim)),
@@ -200,14 +202,14 @@ mod tests {
             .iter()
             .map(|(name, server_id)| {
                 let volume = VolumeIdentity {
-                    server_id: *server_id,
-                    epoch: 1,
+                    server_id: ServerId(*server_id),
+                    epoch: Epoch::FIRST,
                 };
                 (InstanceName::parse(name).unwrap(), volume)
             })
             .collect();
         let valid = valid.with_volume_ids(&retained);
-        [0, 1].map(|at: usize| valid.groups[at].server_id)
+        [0, 1].map(|at: usize| valid.groups[at].server_id.0)
     }
 
     #[test]

@@ -54,9 +54,9 @@ fn group_status(input: &StatusInput<'_>, index: usize) -> Option<GroupStatus> {
     let received = received.filter(|link| link.kind == LinkKind::Peer);
     Some(GroupStatus {
         name: group.spec.name.to_string(),
-        server_id: group.spec.server_id,
+        server_id: group.spec.server_id.0,
         primary: primary.map(InstanceName::to_string),
-        epoch: group.claim.map_or(0, |claim| claim.epoch),
+        epoch: group.claim.map_or(0, |claim| claim.epoch.0),
         state: format!("{sync:?}"),
         reason,
         lag_records: links

@@ -1,5 +1,6 @@
 //! Keeps clients away from a new member of a hub until it has received the data of the others.
 
+use tandem_proto::Epoch;
 use tandem_proto::status::LinkState;
 
 use super::links::link_between;
@@ -47,7 +48,7 @@ fn has_joined(
     }
     let has_data = holds_writes_of_others(fleet, member, observed);
     // So has a member that has had a failover.
-    if has_data && member.claim.is_some_and(|claim| claim.epoch > 1) {
+    if has_data && member.claim.is_some_and(|claim| claim.epoch > Epoch::FIRST) {
         return true;
     }
     match link_between(fleet, member, hub, observed) {

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{InstanceId, ServerId};
 
 use super::specification::Fleet;
 use super::state::GroupState;
@@ -26,7 +27,7 @@ pub(super) fn plan_members(
         let mut listed = status.members.clone();
         listed.sort_unstable();
         // A member that has left stays listed while its last writes are on their way from the hub.
-        let is_awaited = |id: &&u32| hub.is_some_and(|hub| hub.missing_at(status, **id) > 0);
+        let is_awaited = |id: &&ServerId| hub.is_some_and(|hub| hub.missing_at(status, **id) > 0);
         let mut wanted = server_ids.clone();
         let others = listed.iter().filter(|id| !server_ids.contains(id));
         wanted.extend(others.filter(is_awaited));
@@ -49,9 +50,10 @@ pub(super) fn plan_members(
             }
             continue;
         }
-        let is_gone = |id: &String| ids_of_group.as_ref().is_some_and(|ids| !ids.contains(id));
+        let is_gone = |id: &InstanceId| ids_of_group.as_ref().is_some_and(|ids| !ids.contains(id));
         // A replica learns only of its primaries. Once it is promoted, a move has to wait for all the others too.
-        let is_unknown = |id: &String| *id != status.instance_id && !status.siblings.contains(id);
+        let is_unknown =
+            |id: &InstanceId| *id != status.instance_id && !status.siblings.contains(id);
         let lacks_any = fleet.is_shard() && ids_of_group.iter().flatten().any(is_unknown);
         let is_outdated = lacks_any || status.siblings.iter().any(is_gone);
         if listed != wanted || is_outdated {
@@ -69,7 +71,7 @@ pub(super) fn plan_members(
 }
 
 /// Returns the server ids that the master of the hub lists, if it answers and has a list.
-pub(crate) fn hub_members<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o [u32]> {
+pub(crate) fn hub_members<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o [ServerId]> {
     let members = &hub_master(fleet, observed)?.members;
     (!members.is_empty()).then_some(members)
 }
@@ -85,7 +87,7 @@ fn all_instance_ids(
     fleet: &Fleet,
     group: &GroupState<'_>,
     observed: &Observed,
-) -> Option<Vec<String>> {
+) -> Option<Vec<InstanceId>> {
     let volumes = observed.retained.keys().filter(|name| {
         let owner = fleet.group_of(name);
         // A move waits for every listed instance, so a shard does not list one that a scale-down has stopped.

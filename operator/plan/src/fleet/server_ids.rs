@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::ServerId;
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::specification::{Fleet, GroupSpec};
@@ -42,9 +43,13 @@ impl Fleet {
 }
 
 /// Assigns an id to each group without a configured one: the id on its volumes, or a generated one.
-pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<&GroupName, u32>) {
+pub(crate) fn assign(
+    uid: &str,
+    groups: &mut [GroupSpec],
+    on_volumes: &BTreeMap<&GroupName, ServerId>,
+) {
     let configured = groups.iter().filter(|group| !group.is_id_generated);
-    let mut taken: Vec<u32> = configured.map(|group| group.server_id).collect();
+    let mut taken: Vec<ServerId> = configured.map(|group| group.server_id).collect();
     for group in groups.iter_mut().filter(|group| group.is_id_generated) {
         let own = on_volumes.get(&group.name).copied();
         let own = own.filter(|id| !taken.contains(id));
@@ -57,16 +62,16 @@ pub(crate) fn assign(uid: &str, groups: &mut [GroupSpec], on_volumes: &BTreeMap<
 }
 
 /// Generates the id of one group, deterministically and avoiding `taken`.
-fn generate(uid: &str, group: &GroupName, taken: &[u32]) -> u32 {
+fn generate(uid: &str, group: &GroupName, taken: &[ServerId]) -> ServerId {
     let range = u64::from(SERVER_ID_MAX - GENERATED_MIN) + 1;
     let nth = |attempt: u32| {
         let generated = hash(&format!("{uid}/{group}/{attempt}")) % range;
-        GENERATED_MIN + generated as u32
+        ServerId(GENERATED_MIN + generated as u32)
     };
     (0..ATTEMPTS_MAX)
         .map(nth)
         .find(|id| !taken.contains(id))
-        .unwrap_or(GENERATED_MIN)
+        .unwrap_or(ServerId(GENERATED_MIN))
 }
 
 /// FNV-1a with a finalizer, so that every input bit affects every output bit.
@@ -92,7 +97,7 @@ mod tests {
             for group in [GroupName::a(), GroupName::b()] {
                 let id = generate(&uid, &group, &[]);
                 assert_eq!(id, generate(&uid, &group, &[]));
-                assert!((GENERATED_MIN..=SERVER_ID_MAX).contains(&id), "{id}");
+                assert!((GENERATED_MIN..=SERVER_ID_MAX).contains(&id.0), "{id}");
                 seen.insert(id);
             }
         }

@@ -11,6 +11,7 @@ use tandem_api::instances::{
     Service, Storage, Tls, live_key,
 };
 use tandem_api::{GroupName, InstanceName, ResourceName};
+use tandem_proto::ServerId;
 
 use crate::claim::Claim;
 use crate::suffix::{SUFFIX_ARCHIVE, SUFFIX_RO, SUFFIX_RW, SUFFIX_SENTINEL};
@@ -84,7 +85,7 @@ pub struct GroupSpec {
     /// Name, unique within the resource.
     pub name: GroupName,
     /// Server id of all its instances.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// Whether the id was generated. A configured id takes precedence over the id on the volumes.
     pub is_id_generated: bool,
     /// Number of replicas of its primary.
@@ -335,12 +336,12 @@ impl Fleet {
     }
 
     /// Returns the server ids of all groups that belong to the data set, in ascending order.
-    pub fn server_ids(&self) -> Vec<u32> {
+    pub fn server_ids(&self) -> Vec<ServerId> {
         let groups = self
             .groups
             .iter()
             .filter(|group| group.kind != GroupKind::Removed);
-        let mut ids: Vec<u32> = groups.map(|group| group.server_id).collect();
+        let mut ids: Vec<ServerId> = groups.map(|group| group.server_id).collect();
         ids.sort_unstable();
         ids
     }

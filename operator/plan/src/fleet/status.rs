@@ -127,7 +127,7 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
     let mut member = MemberStatus {
         name: name.to_string(),
         slot: state.spec.name.to_string(),
-        server_id: state.spec.server_id,
+        server_id: state.spec.server_id.0,
         role: "absent".into(),
         reason: why_silent(input.observed, name, timing).unwrap_or_default(),
         ..MemberStatus::default()
@@ -189,7 +189,7 @@ fn member(input: &StatusInput<'_>, state: &GroupState<'_>, name: &InstanceName) 
             link.progress = None;
         }
         let claimed = state.claim.filter(|claim| claim.instance == *name);
-        member.epoch = claimed.map_or(member.epoch, |claim| claim.epoch);
+        member.epoch = claimed.map_or(member.epoch, |claim| claim.epoch.0);
     }
     member
 }
@@ -214,10 +214,10 @@ fn why_not_promoted(
 
 fn describe(member: &mut MemberStatus, status: &InstanceStatus, observed: &Observed) {
     member.role = status.role.as_str().into();
-    member.server_id = status.server_id;
-    member.epoch = status.epoch;
+    member.server_id = status.server_id.0;
+    member.epoch = status.epoch.0;
     member.incarnation.clone_from(&status.incarnation);
-    member.instance_id = Some(status.instance_id.clone());
+    member.instance_id = Some(status.instance_id.to_string());
     member.pid = Some(status.pid);
     member.writable = status.writable;
     member.eligible = status.eligible && !status.volume_full;

@@ -3,6 +3,7 @@
 
 use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
+use tandem_proto::{Epoch, ServerId};
 
 use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
@@ -291,9 +292,9 @@ fn stoppable_surplus(
         let electorate = group.claim.and_then(|claim| claim.electorate.as_ref());
         // An instance that has voted has handed over its writes from Async mode, and the voters have all later ones.
         let is_taken = group.decision.followers.contains(name)
-            || seen
-                .fresh_status(timing)
-                .is_none_or(|status| electorate.is_some() && status.ballot().synced.epoch > 0);
+            || seen.fresh_status(timing).is_none_or(|status| {
+                electorate.is_some() && status.ballot().synced.epoch > Epoch::NONE
+            });
         let votes =
             electorate.is_some_and(|it| it.seats.contains_key(name) || !it.earlier.is_empty());
         if votes {
@@ -338,7 +339,7 @@ pub(super) fn foreign_volume(
     group: &GroupState<'_>,
     name: &InstanceName,
     observed: &Observed,
-) -> Option<u32> {
+) -> Option<ServerId> {
     let found = observed.retained.get(name)?.server_id;
     (found != group.spec.server_id).then_some(found)
 }

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 
 use super::health::health_problems;
@@ -176,7 +177,7 @@ fn plan_requested_switchover(
     }
     let age_ms = clock.now_ms.saturating_sub(claim.at_ms);
     let is_lost = matches!(state.decision.state, State::Lost { .. });
-    if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > 1 && !is_lost {
+    if to.is_none() && age_ms < ANSWERED_MS && claim.epoch > Epoch::FIRST && !is_lost {
         return Ok(SwitchoverOutcome::done(format!(
             "{} became the master {age_ms} ms ago (epoch {})",
             claim.instance, claim.epoch

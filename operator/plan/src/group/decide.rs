@@ -1,6 +1,7 @@
 //! Derives the state of a group from its claim and the verdict on the holder.
 
 use tandem_api::InstanceName;
+use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::Role;
 
@@ -173,7 +174,7 @@ fn adopt_newer_primary(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Decision> {
-    let known = claim.map_or(0, |claim| claim.epoch);
+    let known = claim.map_or(Epoch::NONE, |claim| claim.epoch);
     let (name, status) = group
         .instances
         .iter()

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::{InstanceId, ServerId};
 
 use crate::detection::{Cause, Witness};
 use crate::failover_start::FailoverStart;
@@ -17,7 +18,7 @@ pub struct Group<'a> {
     /// Name of the slot.
     pub name: &'a GroupName,
     /// Server id of all its instances.
-    pub server_id: u32,
+    pub server_id: ServerId,
     /// All instances that take part in votes and elections.
     pub instances: &'a [InstanceName],
     /// Those of them that should run.
@@ -46,7 +47,7 @@ pub struct Decision {
     /// Instances that stream from the primary.
     pub followers: Vec<InstanceName>,
     /// Followers whose writes from earlier epochs have all reached the primary, with the ids of their data directories.
-    pub merged: BTreeMap<InstanceName, String>,
+    pub merged: BTreeMap<InstanceName, InstanceId>,
     /// Instances that answer but do not stream from the primary.
     pub not_following: Vec<InstanceName>,
     /// Reasons for waiting.

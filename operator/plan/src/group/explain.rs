@@ -1,6 +1,7 @@
 //! Collects the evidence for the decision about a group.
 
 use tandem_api::InstanceName;
+use tandem_proto::Epoch;
 
 use super::decision::{Clock, Decision, Group};
 use crate::election::{ElectionInput, elect};
@@ -38,7 +39,7 @@ pub(crate) fn explain(
         group: group.name.clone(),
         state: decision.state.to_string(),
         holder: claim.map(|claim| claim.instance.clone()),
-        epoch: claim.map_or(0, |claim| claim.epoch),
+        epoch: claim.map_or(Epoch::NONE, |claim| claim.epoch),
         witnesses: decision.witnesses.clone(),
         candidates: elect(input, observed, clock.timing).candidates,
         blocked: decision

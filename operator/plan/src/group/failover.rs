@@ -1,6 +1,7 @@
 //! Gives a group a new primary: elects it, claims the next epoch, plans the promotion and describes the failover.
 
 use tandem_api::InstanceName;
+use tandem_proto::Epoch;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
 use super::voters::{first_seats, next_electorate};
@@ -62,7 +63,7 @@ pub(super) fn elect_primary(
         .filter(|name| awaited.is_none_or(|awaited| awaited == *name))
         .cloned()
         .collect();
-    let has_history = highest_epoch(group, claim, observed) > 0;
+    let has_history = highest_epoch(group, claim, observed) > Epoch::NONE;
     let electorate = next_electorate(group, claim, has_history, observed, clock);
     let input = ElectionInput {
         candidates: &eligible,
@@ -257,7 +258,7 @@ pub(super) fn failover_start(
             .filter(|_| new.electorate.is_none())
             .and_then(|seen| seen.last_status())
             .map(|status| status.instance_id.clone()),
-        old_epoch: claim.map_or(0, |claim| claim.epoch),
+        old_epoch: claim.map_or(Epoch::NONE, |claim| claim.epoch),
         new: new.instance.clone(),
         epoch: new.epoch,
         lost_ms_ago,
@@ -279,7 +280,7 @@ pub(super) fn claim_history<'a>(
     ClaimHistory {
         claim,
         was_promoted: claim.is_some_and(|claim| was_promoted(group, claim, observed)),
-        highest_epoch: promised.fold(highest_epoch(group, claim, observed), u64::max),
+        highest_epoch: promised.fold(highest_epoch(group, claim, observed), Epoch::max),
         electorate,
     }
 }
@@ -290,7 +291,7 @@ pub(super) fn was_promoted(group: Group<'_>, claim: &Claim, observed: &Observed)
 }
 
 /// Returns the highest epoch of the group that any instance has reported.
-fn highest_epoch(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -> u64 {
+fn highest_epoch(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -> Epoch {
     let of_instances = group
         .instances
         .iter()
@@ -315,7 +316,7 @@ fn highest_epoch(group: Group<'_>, claim: Option<&Claim>, observed: &Observed) -
         .chain(of_volumes)
         .chain(claim.map(|claim| claim.epoch))
         .max()
-        .unwrap_or(0)
+        .unwrap_or(Epoch::NONE)
 }
 
 /// Returns the next step of a promotion. Former holders of the claim are demoted first.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 use super::decision::{Clock, Decision, Group};
 use crate::claim::Claim;
@@ -38,7 +39,7 @@ pub(super) fn merged_followers(
     decision: &Decision,
     observed: &Observed,
     clock: Clock<'_>,
-) -> BTreeMap<InstanceName, String> {
+) -> BTreeMap<InstanceName, InstanceId> {
     let state = &decision.state;
     let primary = state
         .serving()
@@ -61,8 +62,8 @@ pub(super) fn merged_followers(
 pub(crate) fn has_merged(
     primary: &InstanceStatus,
     other: &InstanceStatus,
-    server_id: u32,
-    epoch: u64,
+    server_id: ServerId,
+    epoch: Epoch,
 ) -> bool {
     // Those origins no longer write, so answers of different ages are comparable.
     let rows = other.rows_to_compare(primary);

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{LeaderStatus, VACANT, majority_of};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
@@ -25,8 +26,9 @@ fn statuses<'a>(
 
 /// Returns a seat for each desired instance. It is vacant unless the instance answers.
 pub(super) fn first_seats(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Electorate {
-    let id =
-        |status: Option<&InstanceStatus>| status.map_or(VACANT, |it| &it.instance_id).to_owned();
+    let id = |status: Option<&InstanceStatus>| {
+        status.map_or_else(|| VACANT.into(), |it| it.instance_id.clone())
+    };
     let all = statuses(group.desired, observed, clock);
     Electorate {
         version: 1,
@@ -56,7 +58,7 @@ pub(super) fn next_electorate(
     if has_history {
         // The claim was lost, and with it the voters. Any instance may have the only copy of a write.
         let id = |(name, status): (&InstanceName, Option<&InstanceStatus>)| {
-            vec![status.map_or_else(|| name.to_string(), |it| it.instance_id.clone())]
+            vec![status.map_or_else(|| name.as_str().into(), |it| it.instance_id.clone())]
         };
         electorate.earlier = statuses(group.instances, observed, clock).map(id).collect();
     }
@@ -168,7 +170,7 @@ fn wanted_seats(
     streaming: &[InstanceName],
     observed: &Observed,
     clock: Clock<'_>,
-) -> BTreeMap<InstanceName, String> {
+) -> BTreeMap<InstanceName, InstanceId> {
     let mut seats = electorate.seats.clone();
     for (name, status) in statuses(group.desired, observed, clock) {
         if let Some(status) =

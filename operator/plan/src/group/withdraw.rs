@@ -1,5 +1,7 @@
 //! Demotes former holders of a claim before the new holder accepts writes.
 
+use tandem_proto::Epoch;
+
 use super::decision::{Clock, Group};
 use crate::claim::{Claim, FailedPromotion};
 use crate::observed::Observed;
@@ -27,7 +29,7 @@ pub(super) fn withdrawal(
         .filter(may_complete_late)
         .map(|passed| Step::Withdraw {
             instance: passed.instance.clone(),
-            epoch: claim.epoch - 1,
+            epoch: Epoch(claim.epoch.0 - 1),
         })
         .find(|step| {
             let attempt = observed.attempts.get(&step.key());

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tandem_api::{GroupName, InstanceName};
+use tandem_proto::ServerId;
 
 use super::links::edges;
 use crate::claim::Claim;
@@ -46,7 +47,7 @@ fn leaving(
     let server_id = instances.iter().find_map(on_volume);
     // Instances that never answered have nothing to hand over. No instance lists server id 0.
     let server_id = server_id.or_else(|| instances.iter().find_map(reported));
-    let server_id = server_id.unwrap_or(0);
+    let server_id = server_id.unwrap_or(ServerId::NONE);
     let is_gone = |name: &&InstanceName| {
         let seen = observed.instances.get(*name);
         seen.is_none_or(InstanceObservation::is_gone)

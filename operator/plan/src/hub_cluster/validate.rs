@@ -7,6 +7,7 @@ use tandem_api::duplication::{Dial, DuplicationSpec, Keep, Remote, Source};
 use tandem_api::hub_cluster::{HUB, Hub, Member, OnLostPlace};
 use tandem_api::instances::{Scheduling, Service, SyncMode, bytes};
 use tandem_api::{GroupName, HubCluster, HubClusterSpec, Object as _};
+use tandem_proto::ServerId;
 use tandem_proto::status::SERVER_ID_MAX;
 
 use super::links::edges;
@@ -117,7 +118,7 @@ fn group_of_member(
     }
     Ok(GroupSpec {
         name,
-        server_id: member.server_id.unwrap_or_default(),
+        server_id: member.server_id.map_or(ServerId::NONE, ServerId),
         is_id_generated: member.server_id.is_none(),
         replicas: member.replicas,
         is_quorum: spec.sync.mode == Some(SyncMode::Quorum),
@@ -133,7 +134,7 @@ fn group_of_hub(hub: &Hub, shared: &Template) -> Result<GroupSpec, InvalidSpec> 
     }
     Ok(GroupSpec {
         name: GroupName::parse(HUB).map_err(InvalidSpec::MemberName)?,
-        server_id: 0,
+        server_id: ServerId::NONE,
         is_id_generated: true,
         replicas: hub.instances.saturating_sub(1),
         is_quorum: false,
@@ -174,7 +175,7 @@ fn check_different(spec: &HubClusterSpec, groups: &[GroupSpec]) -> Result<(), In
                 fields: "spec.members[].serverId",
                 one: one.to_string(),
                 other: group.name.to_string(),
-                found: group.server_id,
+                found: group.server_id.0,
             });
         }
     }
@@ -293,7 +294,7 @@ mod tests {
         assert!(fleet.neighbours(hub).eq([0, 1, 2]));
         assert!((0..3).all(|member| fleet.neighbours(member).eq([hub])));
         assert_eq!(fleet.derived_config[LOG_LIMIT_KEY], "2048");
-        let ids: BTreeSet<u32> = fleet.server_ids().into_iter().collect();
+        let ids: BTreeSet<ServerId> = fleet.server_ids().into_iter().collect();
         assert_eq!(ids.len(), 4);
     }
 }

@@ -55,7 +55,7 @@ impl ShardInstances {
                     .as_ref()
                     .filter(|it| is_accepted(&it.host));
 
-                node.instance_id = id;
+                node.instance_id = id.into();
                 node.contacts = Contacts {
                     internal: internal.map(contact),
                     external: member.external_address.as_ref().map(contact),

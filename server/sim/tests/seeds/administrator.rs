@@ -7,6 +7,7 @@ use crate::world::World;
 use tandem_hub::Change;
 use tandem_link::FullMode;
 use tandem_plan::{Request, RequestKind};
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::Crash;
 
 impl World {
@@ -64,7 +65,7 @@ impl World {
             return;
         }
         if let Some(hub) = &mut self.hub {
-            let (id, target) = (group as u32 + 1, address(chosen));
+            let (id, target) = (ServerId(group as u32 + 1), address(chosen));
             let applied = hub.registry.apply(&Change::Transfer { id, target });
             applied.expect("a replica of a member can become its primary");
             hub.masters.insert(group, chosen);
@@ -75,7 +76,7 @@ impl World {
     fn promote_by_hand(&mut self, at: usize) -> bool {
         let mates = self.group(self.instances[at].group);
         let epochs = mates.map(|mate| self.instances[mate].identity.epoch());
-        self.become_writer(at, epochs.max().unwrap_or(0) + 1)
+        self.become_writer(at, epochs.max().unwrap_or(Epoch::NONE).next())
             .is_ok()
     }
 

@@ -5,6 +5,7 @@ use tandem_link::FullMode;
 use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::quorum::{Ballot, Term, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// The operator, as an end of a call or of a cut. All other ends are instances.
 pub(crate) const OPERATOR: usize = usize::MAX;
@@ -19,26 +20,26 @@ pub(crate) enum Command {
     /// `Status` from the operator, with its hang timeout.
     Probe(u64),
     Promote {
-        epoch: u64,
+        epoch: Epoch,
         from: Vec<usize>,
     },
     Lead(Nomination),
     /// Asks for a ballot for the candidate with this id.
-    Seal(Term, String),
+    Seal(Term, InstanceId),
     /// Changes the voters of the leader of this epoch.
-    Voters(u64, Voters),
+    Voters(Epoch, Voters),
     Demote {
-        epoch: u64,
+        epoch: Epoch,
     },
     Follow {
-        epoch: u64,
+        epoch: Epoch,
         primary: usize,
     },
-    Peers(BTreeMap<usize, u32>),
-    Members(Vec<u32>),
-    Instances(Vec<String>),
+    Peers(BTreeMap<usize, ServerId>),
+    Members(Vec<ServerId>),
+    Instances(Vec<InstanceId>),
     Remove {
-        id: u32,
+        id: ServerId,
         is_forced: bool,
     },
     Resync {

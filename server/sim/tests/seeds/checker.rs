@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_merge::record::peek;
 use tandem_merge::{Kind, NEVER, Objects, Origin, Stamp};
+use tandem_proto::InstanceId;
 use tandem_proto::status::LinkState;
 use tandem_sim::disk::Crash;
 use tandem_store::Database;
@@ -78,7 +79,7 @@ impl World {
         if !resource.groups[group].is_quorum {
             return desired().all(|at| !self.instances[at].is_voter());
         }
-        let ids: Vec<String> = desired().map(|at| self.name(at)).collect();
+        let ids: Vec<InstanceId> = desired().map(|at| self.name(at)).collect();
         let leader = desired().find_map(|at| self.status(at).quorum?.leader);
         leader.is_some_and(|it| {
             it.in_sync == ids && it.voters.current == ids && it.voters.earlier.is_empty()

@@ -10,6 +10,7 @@ use std::task::{Poll, ready};
 use tandem_link::routing::DRAIN_MS;
 use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::{LinkState, Route};
+use tandem_proto::{Epoch, ServerId};
 
 /// Time for which a command waits for records, or for a blocked worker.
 pub(crate) const COLLECT_MS: u64 = 1_000;
@@ -196,14 +197,14 @@ impl World {
         }
     }
 
-    fn follow(&mut self, at: usize, epoch: u64, primary: usize) -> Result<(), String> {
+    fn follow(&mut self, at: usize, epoch: Epoch, primary: usize) -> Result<(), String> {
         let instance = &mut self.instances[at];
         let followed = instance.role.follow(&*instance, epoch, |()| {});
         followed.map_err(|error| error.to_string())?;
         instance.identity.primary = primary;
         instance.identity.peers.clear();
         // A former leader is about to discard records, and its process should sometimes die in the middle of that.
-        let has_led = instance.is_voter() && instance.identity.writer_epoch() > 0;
+        let has_led = instance.is_voter() && instance.identity.writer_epoch() > Epoch::NONE;
         if has_led && !self.is_healing && self.random.in_thousand(self.settings.death * 50) {
             instance
                 .disk
@@ -216,7 +217,7 @@ impl World {
     fn promote(
         &mut self,
         at: usize,
-        epoch: u64,
+        epoch: Epoch,
         from: &[usize],
         since_ms: u64,
     ) -> Poll<Result<(), String>> {
@@ -246,7 +247,7 @@ impl World {
     }
 
     /// Makes an instance a writer under an epoch that no other instance has used.
-    pub(crate) fn become_writer(&mut self, at: usize, epoch: u64) -> Result<(), String> {
+    pub(crate) fn become_writer(&mut self, at: usize, epoch: Epoch) -> Result<(), String> {
         self.instances[at].reuses_origin = self.sabotage == Sabotage::SameOrigin;
         let instance = &self.instances[at];
         let before = instance.identity.appointment.get();
@@ -259,7 +260,8 @@ impl World {
         };
         let promoted = instance.role.become_writer(instance, epoch, incarnation);
         if instance.identity.appointment.get() != before {
-            self.report.promotions += u64::from(epoch > 1 && before.writer_epoch != epoch);
+            self.report.promotions +=
+                u64::from(epoch > Epoch::FIRST && before.writer_epoch != epoch);
             if let Some(chronicle) = self.witness.groups.get_mut(&instance.group) {
                 chronicle.reigns.clear();
             }
@@ -284,7 +286,7 @@ impl World {
     fn remove_member(
         &mut self,
         at: usize,
-        id: u32,
+        id: ServerId,
         is_forced: bool,
         since_ms: u64,
     ) -> Poll<Result<(), String>> {
@@ -319,7 +321,7 @@ impl World {
 
 fn refuse_from_now_on(
     instance: &mut Instance,
-    server_id: u32,
+    server_id: ServerId,
     now_ms: u64,
 ) -> Result<(), tandem_store::StoreError> {
     let mut positions = BTreeMap::new();

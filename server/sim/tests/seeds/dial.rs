@@ -1,8 +1,8 @@
 //! Addresses, and the links that an instance is configured to dial.
 
 use tandem_link::FullMode;
-use tandem_proto::Address;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_proto::{Address, InstanceId};
 
 const HOST: &str = "sim";
 const FIRST_PORT: u16 = 7000;
@@ -30,7 +30,7 @@ pub(crate) struct Dial {
     pub(crate) state: LinkState,
     pub(crate) reason: String,
     /// Instance id that the source has named.
-    pub(crate) source_id: String,
+    pub(crate) source_id: InstanceId,
     /// Uptime at the last message of the source.
     pub(crate) heard_ms: Option<u64>,
 }
@@ -43,7 +43,7 @@ impl Dial {
             requested_resync: None,
             state: LinkState::Connecting,
             reason: String::new(),
-            source_id: String::new(),
+            source_id: InstanceId::default(),
             heard_ms,
         }
     }

@@ -5,6 +5,7 @@ use std::cell::RefCell;
 use tandem_link::routing::Routing;
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
+use tandem_proto::InstanceId;
 use tandem_proto::status::Route;
 
 /// A round of status requests by which an instance checks whether it was replaced.
@@ -39,9 +40,9 @@ pub(crate) struct Front {
 }
 
 impl Front {
-    pub(crate) fn new(instance_id: &str, stored: Option<Route>, now_ms: u64) -> Self {
+    pub(crate) fn new(instance_id: &InstanceId, stored: Option<Route>, now_ms: u64) -> Self {
         Self {
-            routing: Routing::resume(instance_id.to_owned(), stored),
+            routing: Routing::resume(instance_id.clone(), stored),
             tenure: RefCell::default(),
             check: None,
             wants_check: false,

@@ -5,9 +5,9 @@ use crate::call::CallId;
 use crate::dial::address;
 use std::collections::BTreeMap;
 use tandem_hub::{Change, HubNode, Member, Order, Registry, Round};
-use tandem_proto::Address;
 use tandem_proto::admin::Peer;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::{Address, Epoch, ServerId};
 
 /// The phase of a node's loop.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) enum Phase {
 pub(crate) struct Node {
     pub(crate) phase: Phase,
     /// The epoch under which it relays, if it does.
-    pub(crate) relays: Option<u64>,
+    pub(crate) relays: Option<Epoch>,
     /// When it last saw another relay, or started.
     pub(crate) relayed_ms: Option<u64>,
     /// When it last sent `TANDEM RESYNC` to each member.
@@ -71,7 +71,11 @@ impl Hub {
         for group in 1..groups.len() {
             let master = groups[..group].iter().sum();
             masters.insert(group, master);
-            let (id, source, member) = (group as u32 + 1, None, Member::new(address(master), None));
+            let (id, source, member) = (
+                ServerId(group as u32 + 1),
+                None,
+                Member::new(address(master), None),
+            );
             let added = registry.apply(&Change::Add { id, source, member });
             added.expect("the member is new");
         }

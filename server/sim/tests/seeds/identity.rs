@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tandem_link::role::{Appointment, StoredRole};
 use tandem_merge::Origin;
 use tandem_proto::status::Route;
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Identity {
@@ -14,29 +15,29 @@ pub(crate) struct Identity {
     /// Index of the instance that it follows as a replica.
     pub(crate) primary: usize,
     /// Server ids of the peers, by instance.
-    pub(crate) peers: BTreeMap<usize, u32>,
-    pub(crate) members: Vec<u32>,
+    pub(crate) peers: BTreeMap<usize, ServerId>,
+    pub(crate) members: Vec<ServerId>,
     /// Ids of the other instances of its group.
-    pub(crate) siblings: BTreeSet<String>,
+    pub(crate) siblings: BTreeSet<InstanceId>,
     pub(crate) route: Option<Route>,
 }
 
 impl Identity {
-    pub(crate) fn new(server_id: u32) -> Self {
+    pub(crate) fn new(server_id: ServerId) -> Self {
         let mut identity = Self::default();
         identity.appointment.get_mut().server_id = server_id;
         identity
     }
 
-    pub(crate) fn server_id(&self) -> u32 {
+    pub(crate) fn server_id(&self) -> ServerId {
         self.appointment.get().server_id
     }
 
-    pub(crate) fn epoch(&self) -> u64 {
+    pub(crate) fn epoch(&self) -> Epoch {
         self.appointment.get().epoch
     }
 
-    pub(crate) fn writer_epoch(&self) -> u64 {
+    pub(crate) fn writer_epoch(&self) -> Epoch {
         self.appointment.get().writer_epoch
     }
 
@@ -60,12 +61,12 @@ impl Identity {
         !self.siblings.is_empty() || !self.peers.is_empty()
     }
 
-    pub(crate) fn peer_ids(&self) -> Vec<u32> {
+    pub(crate) fn peer_ids(&self) -> Vec<ServerId> {
         self.peers.values().copied().collect()
     }
 
     /// Assumes that its peers are the members of the data set, unless the members were configured.
-    pub(crate) fn assume_members(&mut self, other: u32) {
+    pub(crate) fn assume_members(&mut self, other: ServerId) {
         if self.members.is_empty() {
             let ids = self.peer_ids().into_iter().chain([self.server_id(), other]);
             self.members = ids.collect::<BTreeSet<_>>().into_iter().collect();
@@ -74,6 +75,6 @@ impl Identity {
 }
 
 /// Returns the server id of a group. Those of all shards differ.
-pub(crate) fn server_id(shard: Option<u32>, group: usize) -> u32 {
-    10 * shard.unwrap_or(0) + group as u32 + 1
+pub(crate) fn server_id(shard: Option<u32>, group: usize) -> ServerId {
+    ServerId(10 * shard.unwrap_or(0) + group as u32 + 1)
 }

@@ -16,6 +16,7 @@ use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable, Rule};
 use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
+use tandem_proto::InstanceId;
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -75,7 +76,7 @@ pub(crate) struct Layout {
 }
 
 pub(crate) struct Instance {
-    pub(crate) name: String,
+    pub(crate) name: InstanceId,
     pub(crate) group: usize,
     pub(crate) identity: Identity,
     pub(crate) disk: SimDisk,
@@ -103,7 +104,7 @@ pub(crate) struct Instance {
     /// Replicas that were found to be ahead. Their handover begins when no other from them is in progress.
     pub(crate) ahead: BTreeSet<usize>,
     /// Instance id and run of the sources whose handovers have completed.
-    pub(crate) collected: BTreeSet<(String, u64)>,
+    pub(crate) collected: BTreeSet<(InstanceId, u64)>,
     /// Its running promotion in quorum mode.
     pub(crate) candidacy: Option<Promotion>,
     /// Its step-downs, by the time at which they began.
@@ -129,7 +130,7 @@ pub(crate) struct Instance {
     /// When it starts again, if it is down.
     pub(crate) starts_ms: u64,
     /// The highest positions that receivers ever reported. Only `Sabotage::ViewOutlivesRun` uses them.
-    pub(crate) believed: BTreeMap<(String, u32), Frontier>,
+    pub(crate) believed: BTreeMap<(InstanceId, u32), Frontier>,
 }
 
 const ROOT: &str = "data";
@@ -139,7 +140,7 @@ const UNFINISHED: &str = "data/unfinished";
 pub(crate) const QUORUM_TIMEOUT_MS: u64 = 3_000;
 
 impl Instance {
-    pub(crate) fn new(name: String, group: usize, layout: Layout, skew_ms: i64) -> Self {
+    pub(crate) fn new(name: InstanceId, group: usize, layout: Layout, skew_ms: i64) -> Self {
         Self {
             front: Front::new(&name, None, 0),
             role: RoleMachine::new(name.clone(), StoredRole::Waiting, Arc::default()),
@@ -393,8 +394,8 @@ impl Instance {
     }
 
     /// Whether an instance id is that of its volume, or of one that this has replaced.
-    pub(crate) fn has_had(&self, instance_id: &str) -> bool {
-        self.name.starts_with(instance_id)
+    pub(crate) fn has_had(&self, instance_id: &InstanceId) -> bool {
+        self.name.starts_with(instance_id.as_str())
     }
 
     /// Whether it refuses another instance for data from before the removal of its group.

@@ -5,11 +5,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_merge::Origin;
+use tandem_proto::ServerId;
+use tandem_store::Lsn;
 
 /// An element that was added.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
-    lsn: u64,
+    lsn: Lsn,
     life: Origin,
     number: u64,
 }
@@ -29,7 +31,7 @@ pub(crate) struct Ledger {
     /// Elements whose only copy may have been destroyed by damage.
     destroyed: BTreeSet<u64>,
     /// Groups whose writes the administrator has abandoned.
-    excused: BTreeSet<u32>,
+    excused: BTreeSet<ServerId>,
     next: u64,
 }
 
@@ -45,7 +47,7 @@ impl Ledger {
         self.next
     }
 
-    pub(crate) fn tried(&mut self, at: (usize, u32), life: Origin, number: u64, lsn: u64) {
+    pub(crate) fn tried(&mut self, at: (usize, u32), life: Origin, number: u64, lsn: Lsn) {
         self.tried.entry(life).or_default().insert(number);
         let write = Write { lsn, life, number };
         self.waiting.entry(at).or_default().push(write);
@@ -70,7 +72,7 @@ impl Ledger {
     }
 
     /// Acknowledges writes according to the LSNs that the log of a database reports.
-    pub(crate) fn moved(&mut self, at: (usize, u32), written: u64, durable: u64) {
+    pub(crate) fn moved(&mut self, at: (usize, u32), written: Lsn, durable: Lsn) {
         let waiting = self.waiting.entry(at).or_default();
         let whole = self.whole.entry(at).or_default();
         whole.extend(waiting.extract_if(.., |write| write.lsn <= written));
@@ -103,7 +105,7 @@ impl Ledger {
     }
 
     /// Allows the writes of a group to be missing.
-    pub(crate) fn excuse(&mut self, server_id: u32) {
+    pub(crate) fn excuse(&mut self, server_id: ServerId) {
         self.excused.insert(server_id);
     }
 

@@ -20,6 +20,7 @@ use tandem_link::{
     FullMode, Hello, Host, Message, ReceiverSession, Refusal, RefuseCode, SourceSession, Version,
     Welcome,
 };
+use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkState};
 use tandem_sim::random::Random;
 use tandem_sim::scan::scan_inline;
@@ -73,7 +74,7 @@ pub(crate) struct Link {
     pub(crate) state: LinkState,
     hello: Arc<Hello>,
     /// Instance id and run in the welcome.
-    pub(crate) met: Option<(String, u64)>,
+    pub(crate) met: Option<(InstanceId, u64)>,
     to_source: FramePipe,
     to_receiver: FramePipe,
     sending: Option<(Arc<Receiver>, SourceSession)>,

@@ -11,7 +11,7 @@ use tandem_link::{Endpoint, Now};
 use tandem_merge::Stamp;
 use tandem_proto::shards::{Assignment, ShardStatus};
 use tandem_proto::status::LinkKind;
-use tandem_store::{Store, StoreError};
+use tandem_store::{Lsn, Store, StoreError};
 
 /// An instance that runs, and its index.
 pub(crate) struct ShardMember<'w>(pub(crate) &'w World, pub(crate) usize);
@@ -74,7 +74,7 @@ impl Member for ShardMember<'_> {
     fn announce(&self) {}
 
     /// The receivers sync at random times.
-    fn request_sync(&self, _: u32, _: u64) {}
+    fn request_sync(&self, _: u32, _: Lsn) {}
 
     fn refresh(&self) -> Result<(), StoreError> {
         self.instance().refresh()

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::instance::Obstacle;
 use crate::world::World;
 use tandem_link::role::{Role, StoredRole, known_epoch};
+use tandem_proto::Epoch;
 use tandem_sim::disk::Crash;
 
 impl World {
@@ -28,7 +29,7 @@ impl World {
     /// Continues as a writer after a start or a repair, unless a reachable instance knows a higher epoch.
     fn resume(&mut self, at: usize) {
         let identity = &self.instances[at].identity;
-        let epoch = identity.epoch().max(1);
+        let epoch = identity.epoch().max(Epoch::FIRST);
         let asked = self.known_to(at).into_iter();
         let asked = asked.filter(|other| self.can_reach(at, *other));
         let known = asked.map(|other| known_epoch(&self.status(other), identity.server_id()));
@@ -108,7 +109,7 @@ impl World {
         match master {
             None if resumes => {}
             None => instance.boot_as(StoredRole::Waiting),
-            Some(_) if instance.identity.epoch() > 0 => {}
+            Some(_) if instance.identity.epoch() > Epoch::NONE => {}
             Some(master) if master == at => instance.boot_as(StoredRole::Writer),
             Some(master) => {
                 instance.identity.primary = master;

@@ -10,9 +10,9 @@ use std::task::{Poll, ready};
 use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Departure, Event, StepDown};
 use tandem_link::role::{PromotionError, Resumption, Role};
 use tandem_link::routing::Phase;
-use tandem_proto::Refusal;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::quorum::{Ballot, Term};
+use tandem_proto::{InstanceId, Refusal};
 
 /// Pause between two attempts to resume.
 const RESUME_PAUSE_MS: u64 = 200;
@@ -46,7 +46,7 @@ impl World {
         &mut self,
         at: usize,
         term: Term,
-        candidate: &str,
+        candidate: &InstanceId,
         since_ms: u64,
     ) -> Poll<Result<Ballot, PromotionError>> {
         let instance = &self.instances[at];
@@ -129,7 +129,7 @@ impl World {
             }
             match &promotion.done {
                 Some(done) if promotion.ordered_ms.is_none() => {
-                    self.resumed(at, done.as_ref().err())
+                    self.resumed(at, done.as_ref().err());
                 }
                 _ => self.instances[at].candidacy = Some(promotion),
             }

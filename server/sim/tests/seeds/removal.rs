@@ -7,6 +7,7 @@ use crate::instance::{Instance, holds_more};
 use crate::leaver::{Leaver, RemovalStage};
 use crate::world::World;
 use tandem_hub::{Change, Member};
+use tandem_proto::ServerId;
 use tandem_sim::disk::Crash;
 
 impl World {
@@ -77,7 +78,7 @@ impl World {
             resource.leave_out((!is_listed).then_some(group));
         }
         if let Some(hub) = &mut self.hub {
-            let id = group as u32 + 1;
+            let id = ServerId(group as u32 + 1);
             let change = if is_listed {
                 let (source, member) = (None, Member::new(address(hub.masters[&group]), None));
                 Change::Add { id, source, member }
@@ -116,7 +117,7 @@ impl World {
             } else if self.master_of(one.group).is_some_and(|master| master != at) {
                 true
             } else {
-                !members.is_empty() && !members.contains(&(group as u32 + 1))
+                !members.is_empty() && !members.contains(&ServerId(group as u32 + 1))
             }
         };
         self.hub.iter().all(|hub| hub.registry.leaving.is_empty())

@@ -11,6 +11,7 @@ use tandem_api::{InstanceName, ServiceName, SingleMaster, SingleMasterSpec};
 use tandem_plan::fleet::{Edge, Fleet, FleetPlan, GroupKind, GroupSpec};
 use tandem_plan::{Claim, InstanceObservation, Kind as _, Observed, Placement, Process};
 use tandem_plan::{Request, VolumeIdentity};
+use tandem_proto::{Epoch, ServerId};
 use tandem_sim::disk::Crash;
 
 /// Time for which the operator assumes that nodes route clients to a former target.
@@ -31,7 +32,7 @@ enum PodState {
 #[derive(Debug)]
 pub(crate) struct Pod {
     pub(crate) name: InstanceName,
-    server_id: u32,
+    server_id: ServerId,
     state: PodState,
     quick_exits: u32,
     pub(crate) is_outdated: bool,
@@ -224,7 +225,7 @@ impl Resource {
             ..Observed::default()
         };
         for (at, pod) in self.pods.iter().enumerate() {
-            let (server_id, epoch) = (pod.server_id, 0);
+            let (server_id, epoch) = (pod.server_id, Epoch::NONE);
             let volume = VolumeIdentity { server_id, epoch };
             observed.retained.insert(pod.name.clone(), volume);
             let seen = self.observation(at, now_ms);

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use tandem_link::role::{Appointment, RoleError, RoleHost};
 use tandem_link::shards::Shards;
+use tandem_proto::Epoch;
 use tandem_store::disk::Disk;
 use tandem_store::{Store, StoreError};
 
@@ -12,7 +13,7 @@ use tandem_store::{Store, StoreError};
 const IDENTITY: &str = "data/identity";
 
 impl Instance {
-    pub(crate) fn demote(&self, epoch: Option<u64>) {
+    pub(crate) fn demote(&self, epoch: Option<Epoch>) {
         let stored = self.role.demote(self, epoch);
         stored.expect("only a promotion uses the disk");
     }
@@ -98,13 +99,20 @@ mod tests {
     use crate::instance::{Instance, Layout};
     use tandem_link::quorum::Gate;
     use tandem_link::role::{Resumption, Role};
+    use tandem_proto::Epoch;
     use tandem_proto::status::quorum::{Term, Voters};
     use tandem_sim::disk::Crash;
     use tandem_sim::random::Random;
 
     const NOW_MS: u64 = 1_000;
-    const TERM: Term = Term { epoch: 2, round: 0 };
-    const LATER: Term = Term { epoch: 3, round: 0 };
+    const TERM: Term = Term {
+        epoch: Epoch(2),
+        round: 0,
+    };
+    const LATER: Term = Term {
+        epoch: Epoch(3),
+        round: 0,
+    };
 
     fn started() -> Instance {
         let layout = Layout {
@@ -116,7 +124,7 @@ mod tests {
             shard: None,
             omitted: None,
         };
-        let mut instance = Instance::new("a".to_owned(), 0, layout, 0);
+        let mut instance = Instance::new("a".into(), 0, layout, 0);
         assert!(instance.start(NOW_MS, &mut Random::new(1)).is_ok());
         instance
     }
@@ -208,7 +216,7 @@ mod tests {
     /// Runs a command without the step-down that normally precedes it, as in a race. It may be refused.
     fn run_any_command(instance: &Instance, random: &mut Random) {
         let machine = &instance.role;
-        let epoch = instance.identity.epoch().max(2) - 1 + random.below(3) as u64;
+        let epoch = Epoch(instance.identity.epoch().0.max(2) - 1 + random.below(3) as u64);
         let term = instance.quorum().next_term(epoch);
         let incarnation = random.bits();
         match random.below(8) {

@@ -11,6 +11,7 @@ use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
 use tandem_merge::stamp::ms_of;
 use tandem_merge::{EffectWriter, Objects, Origin, Stamp};
+use tandem_proto::InstanceId;
 use tandem_proto::status::LinkKind;
 use tandem_store::Database;
 use tandem_store::database::Garbage;
@@ -110,14 +111,14 @@ impl World {
         silences.max().unwrap_or(0)
     }
 
-    fn linked_replica(&self, at: usize, instance_id: &str) -> Option<&Arc<Receiver>> {
+    fn linked_replica(&self, at: usize, instance_id: &InstanceId) -> Option<&Arc<Receiver>> {
         let served = self.links.iter().filter(|link| link.source == at);
         let mut receivers = served.rev().filter_map(Link::attached);
-        receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == instance_id)
+        receivers.find(|one| one.kind == LinkKind::Replica && one.instance_id == *instance_id)
     }
 
     /// Whether a replica is linked, and is known to hold nothing that its primary lacks.
-    fn holds_all_of(&self, at: usize, instance_id: &str) -> bool {
+    fn holds_all_of(&self, at: usize, instance_id: &InstanceId) -> bool {
         let replica = self.linked_replica(at, instance_id);
         replica.is_some_and(|replica| {
             let mut databases = self.instances[at].databases();

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use tandem_api::InstanceName;
 use tandem_link::FullMode;
 use tandem_plan::{Resync, Step};
+use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
 
 /// Commands for one instance. If the last one returns a status, the step waits until its own instance has the writes
@@ -67,7 +68,7 @@ impl Task {
 
 /// Returns the first commands of a step for its own instance.
 fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<Command>> {
-    let follow = |epoch: &u64, primary| Command::Follow {
+    let follow = |epoch: &Epoch, primary| Command::Follow {
         epoch: *epoch,
         primary: index(primary),
     };

@@ -10,6 +10,7 @@ use tandem_link::Endpoint;
 use tandem_link::shards::{arrive, leave};
 use tandem_proto::shards::Move;
 use tandem_proto::status::{LinkKind, LinkState};
+use tandem_store::Lsn;
 
 pub(crate) struct Tunnel {
     link: Link,
@@ -17,7 +18,7 @@ pub(crate) struct Tunnel {
     source: (usize, Arc<Endpoint>),
     /// When the request for the partition reaches it.
     asked_ms: Option<u64>,
-    intent_lsn: Option<u64>,
+    intent_lsn: Option<Lsn>,
     pub(crate) is_given: bool,
 }
 

@@ -5,6 +5,7 @@ use crate::call::OPERATOR;
 use crate::resource::Resource;
 use crate::world::World;
 use tandem_plan::electorate::Electorate;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{VACANT, majority_of};
 use tandem_sim::disk::Crash;
 
@@ -66,20 +67,20 @@ impl World {
     }
 
     /// Whether the data directory with this id was wiped.
-    fn is_wiped(&self, id: &str) -> bool {
-        id != VACANT && self.instances.iter().all(|one| one.name != id)
+    fn is_wiped(&self, id: &InstanceId) -> bool {
+        id.as_str() != VACANT && self.instances.iter().all(|one| one.name != *id)
     }
 
     /// Whether a data directory may lack writes that it has acknowledged.
-    fn is_impaired(&self, id: &str) -> bool {
+    fn is_impaired(&self, id: &InstanceId) -> bool {
         let mut instances = self.instances.iter();
-        self.is_wiped(id) || instances.any(|one| one.name == id && one.is_impaired())
+        self.is_wiped(id) || instances.any(|one| one.name == *id && one.is_impaired())
     }
 
     /// Whether every majority keeps a complete copy if this instance loses writes.
     fn is_dispensable(&self, at: usize) -> bool {
         let instance = &self.instances[at];
-        let is_lost = |id: &&String| **id == instance.name || self.is_impaired(id);
+        let is_lost = |id: &&InstanceId| **id == instance.name || self.is_impaired(id);
         self.electorate(instance.group).is_some_and(|electorate| {
             let voters = electorate.voters();
             let mut sets = voters.earlier.iter().chain([&voters.current]);
@@ -88,19 +89,13 @@ impl World {
     }
 
     /// Whether a current or earlier voter in the claim of a group has this property.
-    fn has_voter(&self, group: usize, fits: impl Fn(&str) -> bool) -> bool {
+    fn has_voter(&self, group: usize, fits: impl Fn(&InstanceId) -> bool) -> bool {
         let claim = self.operator.as_ref().and_then(|resource| {
             let name = &resource.groups[group].name;
             resource.claims.get(name)
         });
         let voters = claim.and_then(|claim| Some(claim.electorate.as_ref()?.voters()));
-        voters.is_some_and(|it| {
-            it.earlier
-                .iter()
-                .flatten()
-                .chain(&it.current)
-                .any(|id| fits(id))
-        })
+        voters.is_some_and(|it| it.earlier.iter().flatten().chain(&it.current).any(fits))
     }
 
     /// Mitigates a power loss that could destroy the last copy of a write. If the logs can be synced first, the voter
@@ -154,7 +149,7 @@ impl World {
             let mut instances = self.group(group);
             it.earlier.is_empty()
                 && instances.all(|at| {
-                    self.is_desired(at) == self.has_voter(group, |id| id == self.name(at))
+                    self.is_desired(at) == self.has_voter(group, |id| *id == self.name(at))
                 })
         };
         let is_whole = self.electorate(group).is_some_and(is_settled)

@@ -9,6 +9,7 @@ use tandem_link::Owner;
 use tandem_link::quorum::Gate;
 use tandem_link::reservation_table::Membership;
 use tandem_link::role::StoredRole;
+use tandem_proto::InstanceId;
 use tandem_store::Database;
 use tandem_store::database::Retention;
 
@@ -100,7 +101,7 @@ impl World {
 
     /// Ends reservations that exceed a limit, and saves the others. Saving often fails, unless `must_save` is set.
     pub(crate) fn review_reservations(&mut self, at: usize, must_save: bool) {
-        let mut linked: BTreeMap<Owner, BTreeSet<String>> = BTreeMap::new();
+        let mut linked: BTreeMap<Owner, BTreeSet<InstanceId>> = BTreeMap::new();
         for link in self.links.iter().filter(|link| link.source == at) {
             let owner = link.attached().and_then(|receiver| receiver.owner.clone());
             if let Some(owner) = owner {

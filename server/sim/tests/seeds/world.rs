@@ -21,6 +21,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::ops::Range;
 use tandem_link::quorum::Gate;
+use tandem_proto::InstanceId;
 use tandem_sim::random::Random;
 
 /// Time for which an instance gets writes, and then only reads.
@@ -81,7 +82,7 @@ impl World {
                     server_id(settings.shard, group),
                     char::from(b'a' + number as u8)
                 );
-                let instance = Instance::new(name, group, layout, skew_ms);
+                let instance = Instance::new(name.into(), group, layout, skew_ms);
                 instance.disk.lie(sabotage == Sabotage::SyncThatLies);
                 instances.push(instance);
             }
@@ -139,7 +140,7 @@ impl World {
         self.instances[at].clocks(self.now_ms).uptime_ms
     }
 
-    pub(crate) fn name(&self, at: usize) -> String {
+    pub(crate) fn name(&self, at: usize) -> InstanceId {
         self.instances[at].name.clone()
     }
 

@@ -45,7 +45,7 @@ impl World {
                 host: address(name).host,
                 port: address(name).port,
                 server_id: instance.server_id,
-                instance_id: name.to_string(),
+                instance_id: name.as_str().into(),
                 state: link.state,
                 lag_bytes: 0,
                 lag_records: 0,

@@ -6,6 +6,7 @@ use tandem_api::InstanceName;
 use tandem_plan::fleet::FleetPlan;
 use tandem_plan::{Claim, Peer, Resync, Step};
 use tandem_proto::status::{LinkKind, LinkState, Role};
+use tandem_proto::{Epoch, ServerId};
 
 use super::world::{Instance, LatePromotion, Link, Scope, World, merge, write_targets};
 
@@ -43,7 +44,7 @@ impl World {
         Ok(())
     }
 
-    pub(crate) fn claim_is(&self, holder: &InstanceName, epoch: u64) -> bool {
+    pub(crate) fn claim_is(&self, holder: &InstanceName, epoch: Epoch) -> bool {
         self.claims
             .values()
             .any(|claim| claim.instance == *holder && claim.epoch == epoch)
@@ -109,7 +110,8 @@ impl World {
                 Ok(self.follow(instance, *epoch, primary))
             }
             Step::Withdraw { instance, epoch } => {
-                let lost = |claim: &Claim| claim.epoch == epoch + 1 && claim.instance != *instance;
+                let lost =
+                    |claim: &Claim| claim.epoch == epoch.next() && claim.instance != *instance;
                 if !self.claims.values().any(lost) {
                     return Ok(Err("claim moved on".into()));
                 }
@@ -170,7 +172,7 @@ impl World {
         }
     }
 
-    fn start(&mut self, name: &InstanceName, server_id: u32) {
+    fn start(&mut self, name: &InstanceName, server_id: ServerId) {
         let (now, revision) = (self.now, self.revision);
         let instance = self
             .instances
@@ -183,7 +185,7 @@ impl World {
                 hung_until: 0,
                 server_id,
                 role: Role::Waiting,
-                epoch: 0,
+                epoch: Epoch::NONE,
                 incarnation: 0,
                 data: BTreeMap::new(),
                 links: BTreeMap::new(),
@@ -210,7 +212,7 @@ impl World {
     pub(crate) fn promote(
         &mut self,
         name: &InstanceName,
-        epoch: u64,
+        epoch: Epoch,
         collect_from: &[InstanceName],
     ) -> Result<Result<(), String>, String> {
         let instance = &self.instances[name];
@@ -260,7 +262,7 @@ impl World {
     fn follow(
         &mut self,
         name: &InstanceName,
-        epoch: u64,
+        epoch: Epoch,
         primary: &InstanceName,
     ) -> Result<(), String> {
         if !self.is_up(primary) {
@@ -281,7 +283,7 @@ impl World {
     }
 
     /// A hub demotes the primary of the group and merges all its data. Other instances only drop the group.
-    fn remove_group(&mut self, name: &InstanceName, server_id: u32) -> Result<(), String> {
+    fn remove_group(&mut self, name: &InstanceName, server_id: ServerId) -> Result<(), String> {
         let is_master = |link: &Link| link.kind == LinkKind::Peer;
         let links = self.instances[name].links.iter();
         let mut peers = links

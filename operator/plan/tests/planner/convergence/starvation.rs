@@ -73,7 +73,7 @@ impl World {
     }
 
     fn epochs(&self) -> u64 {
-        self.claims.values().map(|claim| claim.epoch).sum()
+        self.claims.values().map(|claim| claim.epoch.0).sum()
     }
 
     /// Returns the milliseconds until the next claim.

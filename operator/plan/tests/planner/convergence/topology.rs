@@ -3,6 +3,7 @@
 use tandem_api::{DoubleMaster, GroupName};
 use tandem_plan::Kind as _;
 use tandem_plan::fleet::{Fleet, GroupKind, GroupSpec};
+use tandem_proto::ServerId;
 
 use super::world::World;
 
@@ -28,7 +29,7 @@ pub(crate) fn star(spec: serde_json::Value) -> Fleet {
 fn group(fleet: &Fleet, name: &str, server_id: u32, kind: GroupKind) -> GroupSpec {
     GroupSpec {
         name: GroupName::parse(name).unwrap(),
-        server_id,
+        server_id: ServerId(server_id),
         is_id_generated: false,
         kind,
         ..fleet.groups[0].clone()

@@ -13,9 +13,10 @@ use tandem_plan::{
 use tandem_proto::status::{
     DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow,
 };
+use tandem_proto::{Epoch, ServerId};
 
 /// (server id, epoch, incarnation).
-pub(crate) type Origin = (u32, u64, u64);
+pub(crate) type Origin = (ServerId, Epoch, u64);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Instance {
@@ -25,13 +26,13 @@ pub(crate) struct Instance {
     /// When it last ran without hanging.
     pub(crate) worked_at: u64,
     pub(crate) hung_until: u64,
-    pub(crate) server_id: u32,
+    pub(crate) server_id: ServerId,
     pub(crate) role: Role,
-    pub(crate) epoch: u64,
+    pub(crate) epoch: Epoch,
     pub(crate) incarnation: u64,
     pub(crate) data: BTreeMap<Origin, u64>,
     pub(crate) links: BTreeMap<InstanceName, Link>,
-    pub(crate) members: Vec<u32>,
+    pub(crate) members: Vec<ServerId>,
     pub(crate) answer: Option<(InstanceStatus, u64)>,
     pub(crate) missed: u32,
     /// Revision of the specification that its pod was created from.
@@ -56,7 +57,7 @@ pub(crate) struct LastAttempt {
 pub(crate) struct LatePromotion {
     pub(crate) at: u64,
     pub(crate) instance: InstanceName,
-    pub(crate) epoch: u64,
+    pub(crate) epoch: Epoch,
 }
 
 #[derive(Debug, Clone)]
@@ -75,7 +76,7 @@ pub(crate) struct World {
     pub(crate) services: BTreeMap<ServiceName, Vec<InstanceName>>,
     pub(crate) attempts: BTreeMap<StepKey, LastAttempt>,
     /// The instance that was promoted under each epoch of a group.
-    pub(crate) owners: BTreeMap<(u32, u64), InstanceName>,
+    pub(crate) owners: BTreeMap<(ServerId, Epoch), InstanceName>,
     pub(crate) incarnations: u64,
     pub(crate) requests: Vec<Request>,
     /// Current revision of the specification. Odd revisions have a broken image.
@@ -320,7 +321,7 @@ impl World {
                 name.clone(),
                 VolumeIdentity {
                     server_id,
-                    epoch: 0,
+                    epoch: Epoch::NONE,
                 },
             )
         };
@@ -454,8 +455,8 @@ impl World {
                 kind: link.kind,
                 host: address(source).host,
                 port: address(source).port,
-                server_id: 0,
-                instance_id: source.to_string(),
+                server_id: ServerId::NONE,
+                instance_id: source.as_str().into(),
                 state: link.state,
                 reason: String::new(),
                 last_contact_ms: link.contact_at.map(|at| self.now - at),
@@ -469,7 +470,7 @@ impl World {
             .collect();
         InstanceStatus {
             format: 1,
-            instance_id: name.to_string(),
+            instance_id: name.as_str().into(),
             cluster_id: "c".into(),
             server_id: instance.server_id,
             epoch: instance.epoch,

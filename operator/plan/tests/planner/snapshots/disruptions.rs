@@ -451,7 +451,7 @@ fn an_epoch_below_that_of_a_volume_is_never_claimed() {
                 requests: [{kind: switchover, text: a}]";
     let plan = world(rest, [HEALTHY; 4]);
     assert_eq!(
-        plan.groups[0].claim.as_ref().map(|step| step.claim.epoch),
+        plan.groups[0].claim.as_ref().map(|step| step.claim.epoch.0),
         Some(41)
     );
 }

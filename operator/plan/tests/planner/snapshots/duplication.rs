@@ -10,10 +10,10 @@ use tandem_plan::duplication::{
 };
 use tandem_plan::fleet::Fleet;
 use tandem_plan::{Kind as _, Observed};
-use tandem_proto::Refusal;
 use tandem_proto::status::duplication::{
     ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
+use tandem_proto::{Refusal, ServerId};
 
 use super::fixture::answering;
 
@@ -73,7 +73,7 @@ impl World {
             masters: vec!["dm-a-0", "dm-b-0"],
             cluster: Some(ClusterStatus {
                 name: "bj".into(),
-                gateway: 1,
+                gateway: ServerId(1),
                 remotes: vec![remote],
                 duplications: vec![duplication],
             }),

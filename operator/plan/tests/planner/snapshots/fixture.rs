@@ -33,6 +33,7 @@ use tandem_proto::status::{
     ReservationStatus, Role, Route, RwStatus, VvRow,
 };
 use tandem_proto::status::{ReceiverStatus, VolumeStatus};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 const NOW_MS: u64 = 1_000_000_000;
 const RUNNING_MS: u64 = 60_000;
@@ -71,7 +72,7 @@ struct Fixture<S> {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ClaimFixture {
-    epoch: u64,
+    epoch: Epoch,
     instance: InstanceName,
     #[serde(default = "minute")]
     age: u64,
@@ -85,7 +86,9 @@ struct ClaimFixture {
 }
 
 fn electorate(voters: &[InstanceName]) -> Electorate {
-    let seats = voters.iter().map(|name| (name.clone(), name.to_string()));
+    let seats = voters
+        .iter()
+        .map(|name| (name.clone(), name.as_str().into()));
     Electorate {
         version: 1,
         seats: seats.collect(),
@@ -127,8 +130,8 @@ struct InstanceFixture {
     /// Whether the state of its process is unknown.
     unknown: bool,
     role: Role,
-    epoch: u64,
-    holds: BTreeMap<u32, u64>,
+    epoch: Epoch,
+    holds: BTreeMap<ServerId, u64>,
     follows: Option<InstanceName>,
     peer: Option<InstanceName>,
     /// The peers of a hub.
@@ -152,17 +155,17 @@ struct InstanceFixture {
     /// Whether it is one of the three voters of a `SingleMaster`.
     votes: bool,
     /// A replica for which its records have been waiting, and for how long.
-    stalled: Option<(String, u64)>,
+    stalled: Option<(InstanceId, u64)>,
     /// The audit of that replica.
     audit: Option<AuditStatus>,
     volume_full: bool,
     /// Id of its data directory, if that was replaced.
-    directory: Option<String>,
+    directory: Option<InstanceId>,
     /// Milliseconds since the last client that wrote was disconnected.
     clients_gone: Option<u64>,
     unsynced: u64,
-    members: Vec<u32>,
-    siblings: Vec<String>,
+    members: Vec<ServerId>,
+    siblings: Vec<InstanceId>,
     reservations: Vec<ReservationStatus>,
     rw: Option<RwStatus>,
     archive: Option<ArchiveStatus>,
@@ -186,7 +189,7 @@ impl Default for InstanceFixture {
             settings: None,
             unknown: false,
             role: Role::Waiting,
-            epoch: 0,
+            epoch: Epoch::NONE,
             holds: BTreeMap::new(),
             follows: None,
             peer: None,
@@ -209,7 +212,7 @@ impl Default for InstanceFixture {
             directory: None,
             clients_gone: None,
             unsynced: 0,
-            members: vec![1, 2],
+            members: vec![ServerId(1), ServerId(2)],
             siblings: Vec::new(),
             reservations: Vec::new(),
             rw: None,
@@ -352,17 +355,17 @@ pub(crate) fn text_of(yaml: &str) -> String {
 fn address(name: &InstanceName) -> Address {
     Address {
         host: "h".into(),
-        port: 7001 + 10 * server_id(name.group()) as u16 + u16::from(name.ordinal()),
+        port: 7001 + 10 * server_id(name.group()).0 as u16 + u16::from(name.ordinal()),
     }
 }
 
-fn server_id(group: &str) -> u32 {
-    match group {
+fn server_id(group: &str) -> ServerId {
+    ServerId(match group {
         "b" => 2,
         "hub" => 3,
         "c" => 4,
         _ => 1,
-    }
+    })
 }
 
 fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObservation {
@@ -407,10 +410,10 @@ fn observation(name: &InstanceName, fixture: InstanceFixture) -> InstanceObserva
     }
 }
 
-fn row((server_id, high): (&u32, &u64)) -> VvRow {
+fn row((server_id, high): (&ServerId, &u64)) -> VvRow {
     VvRow {
         server_id: *server_id,
-        epoch: 1,
+        epoch: Epoch::FIRST,
         incarnation: "0000000000000001".into(),
         high: *high,
         holes: Vec::new(),
@@ -422,8 +425,8 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         kind,
         host: address(source).host,
         port: address(source).port,
-        server_id: 0,
-        instance_id: source.to_string(),
+        server_id: ServerId::NONE,
+        instance_id: source.as_str().into(),
         state: fixture.link,
         reason: String::new(),
         last_contact_ms: Some(fixture.contact),
@@ -450,7 +453,7 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
     let receiver = fixture.stalled.map(|it| receiver(it, fixture.audit));
     InstanceStatus {
         format: 1,
-        instance_id: fixture.directory.unwrap_or_else(|| name.to_string()),
+        instance_id: fixture.directory.unwrap_or_else(|| name.as_str().into()),
         cluster_id: fixture.data_set,
         cluster: None,
         rw: fixture.rw,
@@ -508,10 +511,10 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
     }
 }
 
-fn quorum(role: Role, epoch: u64) -> QuorumStatus {
+fn quorum(role: Role, epoch: Epoch) -> QuorumStatus {
     let (term, ids) = (
         Term { epoch, round: 0 },
-        ["sm-a-0", "sm-a-1", "sm-a-2"].map(String::from),
+        ["sm-a-0", "sm-a-1", "sm-a-2"].map(InstanceId::from),
     );
     let leader = LeaderStatus {
         voters: Voters {
@@ -531,14 +534,14 @@ fn quorum(role: Role, epoch: u64) -> QuorumStatus {
 }
 
 fn receiver(
-    (instance_id, stalled_ms): (String, u64),
+    (instance_id, stalled_ms): (InstanceId, u64),
     audit: Option<AuditStatus>,
 ) -> ReceiverStatus {
     ReceiverStatus {
         kind: LinkKind::Replica,
         host: String::new(),
         port: 0,
-        server_id: 1,
+        server_id: ServerId(1),
         instance_id,
         state: LinkState::Streaming,
         lag_bytes: 1,

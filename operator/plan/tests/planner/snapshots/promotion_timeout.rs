@@ -66,7 +66,7 @@ fn after_a_promotion_timeout_the_claim_goes_to_the_next_best_candidate() {
 fn after_a_promotion_timeout_the_claim_returns_to_a_running_old_primary() {
     let plan = plan_of(&claimed(5200, "", LIVES, ""));
     let claim = &plan.groups[0].claim.as_ref().expect("a claim").claim;
-    assert_eq!((claim.instance.as_str(), claim.epoch), ("dm-a-0", 4));
+    assert_eq!((claim.instance.as_str(), claim.epoch.0), ("dm-a-0", 4));
     let start = plan.groups[0].failover.as_ref().expect("a report");
     assert_eq!(start.kind, FailoverKind::Resume);
     assert_eq!(start.loss.known_missing_records, 0);
