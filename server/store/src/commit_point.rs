@@ -23,7 +23,7 @@ impl CommitPoint {
 
     /// Notes that the state was replaced at this LSN. The new state is not known to be committed.
     pub(crate) fn restart_at(&self, head: Lsn) {
-        self.committed.store(0, Ordering::Release);
+        self.committed.store(Lsn::ZERO, Ordering::Release);
         self.last_record.store(head, Ordering::Release);
     }
 }

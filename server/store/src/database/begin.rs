@@ -84,7 +84,7 @@ pub(super) fn begin(
             }
         },
         Ok(None) if is_fresh(disk, directory, point)? => {
-            let start = empty("tree-1".to_owned(), 0, engine, directory, None)?;
+            let start = empty("tree-1".to_owned(), Lsn::ZERO, engine, directory, None)?;
             // From now on, a missing manifest means that it was lost.
             start.manifest.store(disk, directory)?;
             return Ok(start);

@@ -76,7 +76,7 @@ fn each_mark_keeps_its_encoding() {
     ];
     for (mark, expected) in golden {
         assert_eq!(mark.encode(), expected, "{mark:?}");
-        assert!(expected.server_id > tandem_proto::status::SERVER_ID_MAX);
+        assert!(expected.server_id.0 > tandem_proto::status::SERVER_ID_MAX);
     }
     assert_eq!(
         entry(0x42).fingerprint(),

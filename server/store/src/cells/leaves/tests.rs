@@ -4,6 +4,7 @@ use crate::counts::Counts;
 use crate::database::Database;
 use crate::hash::hash_key;
 use crate::log::LogError;
+use crate::lsn::AtomicLsn;
 use crate::resync::Mode;
 use crate::resync::tests::world::{
     Resync, Site, assert_no_page_is_lost_or_leaked, checkpoint, digest, name, unload_all,
@@ -167,7 +168,7 @@ fn no_page_is_lost_or_leaked_under_random_changes() {
                     let written = cells.ingest_dirty(
                         &cells.tree(),
                         &mut Counts::default(),
-                        &0.into(),
+                        &AtomicLsn::default(),
                         meanwhile,
                     );
                     assert_eq!(written.is_ok(), succeeds);

@@ -3,6 +3,7 @@
 use crate::counts::Counts;
 use crate::database::Database;
 use crate::error::StoreError;
+use crate::lsn::AtomicLsn;
 use crate::resync::tests::world::{
     LATE_MS, Site, assert_no_page_is_lost_or_leaked, checkpoint, copy_of, digest, listed_pages,
     name, open, unload_all,
@@ -11,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tandem_merge::stamp::stamp_of_ms;
 use tandem_merge::{Kind, Number, Side};
+use tandem_proto::ServerId;
 
 const FIELDS: u64 = 2_000;
 
@@ -51,9 +53,12 @@ fn write(
     meanwhile: impl FnOnce() -> Result<(), StoreError>,
 ) -> Result<(), StoreError> {
     let tree = database.cells.tree();
-    let written = database
-        .cells
-        .ingest_dirty(&tree, &mut Counts::default(), &0.into(), meanwhile);
+    let written = database.cells.ingest_dirty(
+        &tree,
+        &mut Counts::default(),
+        &AtomicLsn::default(),
+        meanwhile,
+    );
     database.cells.flushed();
     written
 }
@@ -173,7 +178,7 @@ fn writes_after_a_flush_that_overtakes_a_run_stay_in_memory() {
     let mut grown = Counts::default();
     let written = database
         .cells
-        .ingest_dirty(&tree, &mut grown, &0.into(), || {
+        .ingest_dirty(&tree, &mut grown, &AtomicLsn::default(), || {
             site.flush();
             put(&mut site, 0..FIELDS, "new");
             Ok(())

@@ -117,7 +117,9 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
                     "{text}"
                 );
             }
-            Ok((found, _)) if is_padding(&journal, 0, at) => assert_eq!(found, journal.appended),
+            Ok((found, _)) if is_padding(&journal, Lsn::ZERO, at) => {
+                assert_eq!(found, journal.appended)
+            }
             Ok((found, recovered)) if Lsn(at) < durable => {
                 check_reported(&found, &recovered, &journal, 1, at);
                 assert_eq!(recovered.torn_bytes, 0, "byte {at}");
@@ -268,10 +270,10 @@ fn a_closed_segment_that_ends_early_is_reported() {
         .unwrap()
         .end;
     let disk = journal.disk.copy();
-    disk.put(&segment(1), bytes[..cut as usize].to_vec());
+    disk.put(&segment(1), bytes[..cut.0 as usize].to_vec());
     let (found, recovered) = read_back(&disk, Lsn::ZERO).unwrap();
     assert_eq!(recovered.corruptions.len(), 1);
-    assert_eq!(recovered.corruptions[0].position.offset, cut);
+    assert_eq!(recovered.corruptions[0].position.offset, cut.0);
     assert_eq!(recovered.corruptions[0].bytes, second - cut);
     assert_eq!(recovered.corruptions[0].damage, Damage::Missing);
     assert_eq!(found.len(), journal.appended.len() - 1);
@@ -370,7 +372,7 @@ fn damage_before_the_checkpoint_is_not_a_torn_tail_and_later_appends_are_recover
     }
     // Synced and checkpointed, but no later batch carries a sync point of it.
     let checkpoint = journal.sync();
-    let last = journal.appended[1].end;
+    let last = journal.appended[1].end.0;
     for spoil in [true, false] {
         let disk = journal.disk.copy();
         let mut bytes = disk.bytes(&segment(1)).unwrap();

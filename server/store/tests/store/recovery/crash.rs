@@ -15,8 +15,8 @@ fn a_log_cut_at_every_byte_of_its_last_batches_gives_the_state_before_the_cut() 
     }
     let bytes = site.disk.bytes(&segment(1)).unwrap();
     // The last three batches.
-    let begin = states[states.len() - 4].0 as usize;
-    for length in begin..=bytes.len() {
+    let (Lsn(begin), _) = states[states.len() - 4];
+    for length in begin as usize..=bytes.len() {
         let disk = site.disk.copy();
         disk.put(&segment(1), bytes[..length].to_vec());
         let again = Site::on(disk, u64::MAX);

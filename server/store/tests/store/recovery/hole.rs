@@ -261,7 +261,7 @@ fn damage_before_the_checkpoint_loses_no_write_of_a_later_origin() {
 #[test]
 fn records_of_unknown_origins_are_not_served_to_readers_that_start_after_the_damage() {
     let site = ten(u64::MAX);
-    site.database.give_up_log_at(0);
+    site.database.give_up_log_at(Lsn::ZERO);
     site.database.sync().unwrap();
     let site = with_later_origin(site);
     let (directory, head) = (Path::new(DIRECTORY), site.head());
