@@ -152,7 +152,7 @@ impl Restore {
             return Err(BackupError::InUse(self.database.number));
         }
         let mut ids = saved.rows().map(|(origin, _)| origin.server_id);
-        if let Some(id) = ids.find(|id| *id != 0 && self.groups.contains(id)) {
+        if let Some(id) = ids.find(|id| *id != ServerId::NONE && self.groups.contains(id)) {
             return Err(BackupError::ServerId(id));
         }
         let origins: Vec<Origin> = history.origins.iter().map(|(_, origin)| origin).collect();

@@ -330,7 +330,7 @@ impl Quorum {
             standing.promised = term;
             standing.promised_to.clone_from(candidate);
             // A former leader must not resume once it has promised a term to another instance.
-            if candidate != self.id {
+            if *candidate != self.id {
                 standing.voters = None;
             }
             Ok(())

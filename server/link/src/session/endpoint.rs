@@ -149,13 +149,13 @@ mod tests {
     #[test]
     fn links_of_one_run_share_a_view_and_those_of_the_next_run_have_another() {
         let endpoint = Endpoint::new(1, ReservationTable::default(), 1);
-        let view = endpoint.view("a", 7, 0);
+        let view = endpoint.view(&"a".into(), 7, 0);
         view.lock().raise_index(tandem_merge::OriginIndex(0), 5);
-        assert!(Arc::ptr_eq(&view, &endpoint.view("a", 7, 0)));
-        let next = endpoint.view("a", 8, 0);
+        assert!(Arc::ptr_eq(&view, &endpoint.view(&"a".into(), 7, 0)));
+        let next = endpoint.view(&"a".into(), 8, 0);
         assert_eq!(next.lock().high(tandem_merge::OriginIndex(0)), 0);
         drop((view, next));
-        endpoint.view("b", 1, 0);
+        endpoint.view(&"b".into(), 1, 0);
         assert_eq!(endpoint.views.lock().len(), 1, "no link uses the others");
     }
 

@@ -58,7 +58,7 @@ pub fn decide(hello: &Hello, local: &Local<'_>) -> Result<Decision, Refusal> {
         );
         return Err(Refusal::new(RefuseCode::Format, text));
     }
-    if hello.instance_id == local.instance_id {
+    if hello.instance_id == *local.instance_id {
         let text = "The master ip:port and the slave ip:port are the same";
         return Err(Refusal::new(RefuseCode::Same, text));
     }

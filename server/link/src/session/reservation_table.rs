@@ -264,7 +264,7 @@ impl ReservationTable {
     pub fn horizon(&self, database: &Database, is_writer: bool) -> Option<Lsn> {
         let state = self.state.lock();
         if !is_writer && state.announced.is_none() {
-            return Some(0);
+            return Some(Lsn::ZERO);
         }
         state.all.lowest(|one| needed_from(database, one))
     }

@@ -177,7 +177,7 @@ impl ReceiverSession {
             full_resync,
         };
         self.databases.insert(answer.number, incoming);
-        self.note_received(answer.number, 0);
+        self.note_received(answer.number, Lsn::ZERO);
         Ok(())
     }
 
