@@ -5,7 +5,6 @@
 
 use crate::codec::{DecodeError, Reader, put_varint};
 use std::collections::{BTreeMap, BTreeSet};
-use tandem_proto::{Epoch, ServerId};
 
 pub use tandem_proto::{Epoch, ServerId};
 

@@ -10,6 +10,7 @@ use tandem_link::message::{FRAME_HEAD, Message, RecordsFrame};
 use tandem_merge::codec::{Reader, put_prefixed};
 use tandem_merge::{NEVER, Origin, RecordHeader};
 use tandem_proto::{Epoch, ServerId};
+use tandem_store::Lsn;
 
 pub(super) fn check(input: &[u8]) -> bool {
     // Damaged frames, as a store would return them.
@@ -67,7 +68,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
                 &[&encoded(|out| header.encode(out)), effects].concat(),
             );
         }
-        writer.finish(&mut frame, 0);
+        writer.finish(&mut frame, Lsn::ZERO);
         for frame in [table, frame] {
             put_prefixed(&mut seed, &frame[FRAME_HEAD..]);
         }

@@ -2,8 +2,8 @@
 //! let exactly one of its shards serve each partition.
 
 use tandem_link::shards::place_of;
-use tandem_proto::Address;
 use tandem_proto::shards::{Assignment, Map, Partition, Shard};
+use tandem_proto::{Address, ServerId};
 
 pub(super) fn check(input: &[u8]) -> bool {
     let Ok(assignment) = serde_json::from_slice::<Assignment>(input) else {
@@ -19,7 +19,7 @@ pub(super) fn check(input: &[u8]) -> bool {
         return false;
     }
     for (number, entry) in map.numbered() {
-        let serves = |shard: &&u32| place_of(entry, None, **shard, 1).is_served();
+        let serves = |shard: &&u32| place_of(entry, None, **shard, ServerId(1)).is_served();
         assert!(map.shards.keys().filter(serves).eq([&entry.shard]));
         assert!(map.owned_by(entry.shard).any(|owned| owned == number));
         // A move and the origin of a partition's writes are numbered after the completed moves.

@@ -89,6 +89,6 @@ impl Removals<'_> {
         let all = self.their_vv.rows().map(|(origin, _)| origin);
         all.filter(|origin| self.their_vv.high(*origin) > self.my_vv.high(*origin))
             .map(|origin| origins.named(origin).server_id)
-            .reduce(|one, other| if one == other { one } else { 0 })
+            .reduce(|one, other| if one == other { one } else { ServerId::NONE })
     }
 }
