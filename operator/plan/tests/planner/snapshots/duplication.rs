@@ -106,7 +106,7 @@ impl World {
         let spec = from_value(json!({"members": [{"name": "a"}, {"name": "b"}]})).unwrap();
         world.fleet = HubCluster::new("dm", spec).validate().unwrap();
         world.masters.push("dm-hub-0");
-        world.cluster().gateway = 3;
+        world.cluster().gateway = ServerId(3);
         world.declared.objects.clear();
         world.database().incoming = 100;
         assert_eq!(world.after(0), NOTHING);
@@ -179,7 +179,8 @@ fn the_cluster_is_named_first_and_a_refusal_shows_in_the_status() {
     world.cluster = None;
     world.object().spec.keep.max_bytes = Some("1Ki".into());
     assert_eq!(world.after(1), ["CLUSTER bj"]);
-    (world.cluster().name, world.cluster().gateway) = ("bj".into(), 1);
+    world.cluster().name = "bj".into();
+    world.cluster().gateway = ServerId(1);
     let remote = format!("REMOTE tj KEY {}", "0".repeat(64));
     let add = "ADD 0 tj TARGET 0 DIRECTION both KEEPBYTES 1024 KEEPSECONDS 0 FREEZED";
     assert_eq!(world.after(1), [&remote, add]);
@@ -306,7 +307,7 @@ fn the_gateway_moves_only_if_its_group_stays_without_master_and_confirmed_never_
     world.masters = vec!["dm-b-0"];
     assert_eq!([world.after(1), world.after(4)], [NOTHING; 2]);
     assert_eq!(world.after(1), ["CLUSTER bj"]);
-    world.cluster().gateway = 2;
+    world.cluster().gateway = ServerId(2);
     world.database().confirmed = Some(40);
     world.masters.push("dm-a-1");
     assert_eq!(world.after(60), NOTHING);
