@@ -72,8 +72,8 @@ async fn resume(instance: &Arc<Instance>, is_new: bool) -> anyhow::Result<()> {
     if !is_new && let Some((claimed, by)) = higher {
         let primary = instance.config.read().replicaof.clone();
         tracing::warn!(
-            claimed = claimed.0,
-            epoch = meta.epoch.0,
+            %claimed,
+            epoch = %meta.epoch,
             %by,
             "another instance was promoted meanwhile, giving up the role of primary"
         );

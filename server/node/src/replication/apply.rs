@@ -117,7 +117,7 @@ impl Host for Applier {
             let origin = instance.resume_writer(meta.epoch);
             let epoch = origin.map_err(|error| error.to_string())?.epoch;
             tracing::info!(
-                epoch = epoch.0,
+                %epoch,
                 "local state discarded, writing under a new origin"
             );
         }

@@ -8,8 +8,7 @@ use bytes::Bytes;
 use std::sync::Arc;
 use tandem_link::backup::{Digest, Digesting, Export, Mark, Restore, Restored};
 use tandem_proto::shards::NOT_SERVED;
-use tandem_store::{Database, Lsn};
-use tandem_store::{Lsn, Place};
+use tandem_store::{Database, Lsn, Place};
 
 /// Largest size of a reply.
 const PIECE_BYTES: usize = 1 << 20;

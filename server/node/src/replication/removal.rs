@@ -39,7 +39,7 @@ pub(crate) async fn remove(
     }
     let was_peer = links.remove(server_id).await?;
     tracing::info!(
-        server_id = server_id.0,
+        %server_id,
         was_peer,
         is_forced,
         "group removed"
