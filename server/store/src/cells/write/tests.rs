@@ -284,7 +284,12 @@ fn scans_and_the_cleanup_of_a_counter_leave_the_leaves_on_disk() {
     site.command(|draft| assert!(draft.put(key, Kind::Hash, b"n", b"v")));
     checkpoint(&site.database);
     let (_directory, again) = site.after_crash();
-    assert!(again.drop_dead(key, &[1, 2]).expect("reads").is_left);
+    assert!(
+        again
+            .drop_dead(key, &[1, 2].map(ServerId))
+            .expect("reads")
+            .is_left
+    );
     again.digest(0).expect("digests");
     let locked = again.lock_one(key, 0).expect("locks");
     let sizes = locked.draft(|draft| (draft.shown_bytes(key), draft.memory_bytes(key)));
