@@ -137,7 +137,7 @@ async fn choose_best(server: &Server, deadline: Option<Instant>) -> Result<Chose
                 (replica.instance_id, status)
             });
         }
-        let answers: BTreeMap<String, Option<InstanceStatus>> =
+        let answers: BTreeMap<InstanceId, Option<InstanceStatus>> =
             asked.join_all().await.into_iter().collect();
         // The replicas have caught up while their priorities were requested.
         let best = replicas(server)

@@ -23,6 +23,7 @@ use std::time::{Duration, Instant};
 use tandem_config::{Eviction, EvictionOrder, EvictionPolicy};
 use tandem_link::quorum::Gate;
 use tandem_merge::Stamp;
+use tandem_proto::ServerId;
 use tandem_proto::status::LinkState;
 use tandem_store::usage::{Counting, Coverage, KeyUse, Totals};
 use tandem_store::{Database, StoreError};
@@ -305,7 +306,7 @@ impl<'s> Cache<'s> {
         );
         match masters
             .range(..meta.server_id)
-            .filter(|id| **id != 0)
+            .filter(|id| **id != ServerId::NONE)
             .count() as f64
         {
             0.0 => 1.0,

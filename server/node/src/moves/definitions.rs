@@ -283,7 +283,7 @@ impl Definitions {
         changed
     }
 
-    /// Takes over a value or a removal if its stamp is greater than the local one. Returns whether the value has changed.
+    /// Takes over a value or a removal whose stamp is the greater one. Returns whether the value has changed.
     fn adopt(&mut self, kind: Kind, name: &[u8], stamp: &[u8], value: Option<&Vec<u8>>) -> bool {
         let field = kind.field(name);
         if self

@@ -32,7 +32,7 @@ pub struct SweepResult {
     /// Number of expired keys that were removed.
     pub expired: u64,
     /// Databases in which other members need a heartbeat.
-    pub awaited: BTreeSet<ServerId>,
+    pub awaited: BTreeSet<u32>,
     /// Whether any log was written.
     pub wrote: bool,
     /// Whether the time did not suffice for the keys on disk.
