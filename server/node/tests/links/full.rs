@@ -9,6 +9,7 @@ use crate::support::{Node, Setup, converged, start_diverged, until};
 use std::path::Path;
 use tandem_config::Config;
 use tandem_node::base::writes::Write;
+use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::{FullResync, Streaming};
 use tandem_store::Lsn;
 
@@ -49,7 +50,10 @@ async fn a_new_replica_gets_a_full_resync_when_the_log_is_purged() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let primary = loaded(dirs[0].path(), 1).await;
     let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     let dot = primary.set(0, "later", "v");
     converged(0, &[&primary, &replica]).await;
     assert_eq!(primary.digest(0), replica.digest(0));
@@ -88,7 +92,10 @@ async fn a_replica_that_needs_purged_log_replaces_its_state_automatically() {
     primary.promote();
     let setup = Setup::small(0);
     let replica = Node::start(dirs[1].path(), &setup).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     fill(&primary, 0, 200, "k");
     converged(0, &[&primary, &replica]).await;
     replica.stop();
@@ -122,8 +129,13 @@ async fn chained_replicas_of_a_resynced_replica_are_resynced_too() {
     let setup = Setup::small(0);
     let middle = Node::start(dirs[1].path(), &setup).await;
     let last = Node::start(dirs[2].path(), &Setup::small(0)).await;
-    middle.links.follow(1, primary.target()).expect("follows");
-    last.links.follow(1, middle.target()).expect("follows");
+    middle
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
+    last.links
+        .follow(Epoch(1), middle.target())
+        .expect("follows");
     converged(0, &[&primary, &middle, &last]).await;
     middle.stop();
     fill(&primary, 0, 300, "k");
@@ -143,8 +155,8 @@ async fn the_tail_of_a_replica_is_handed_over_before_its_state_is_replaced() {
     let [a, b] = start_diverged(&dirs, Setup::small).await;
     fill(&a, 0, 100, "k");
     a.lose_log(0);
-    a.instance.become_writer(3).expect("a higher claim");
-    b.links.follow(3, a.target()).expect("follows again");
+    a.instance.become_writer(Epoch(3)).expect("a higher claim");
+    b.links.follow(Epoch(3), a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
     assert_eq!(a.get(0, "alone").as_deref(), Some("2"));
     assert_eq!(b.get(0, "alone").as_deref(), Some("2"));
@@ -156,8 +168,8 @@ async fn a_tail_that_was_purged_from_the_log_is_handed_over_as_a_state() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = start_diverged(&dirs, Setup::small).await;
     b.lose_log(0);
-    a.instance.become_writer(3).expect("a higher claim");
-    b.links.follow(3, a.target()).expect("follows again");
+    a.instance.become_writer(Epoch(3)).expect("a higher claim");
+    b.links.follow(Epoch(3), a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
     assert_eq!(a.get(0, "alone").as_deref(), Some("2"));
     a.set(0, "more", "3");
@@ -176,7 +188,10 @@ async fn replicas_beyond_the_limit_of_concurrent_resyncs_take_turns() {
     let mut replicas = Vec::new();
     for dir in &dirs[1..] {
         let replica = Node::start(dir.path(), &Setup::small(0)).await;
-        replica.links.follow(1, primary.target()).expect("follows");
+        replica
+            .links
+            .follow(Epoch(1), primary.target())
+            .expect("follows");
         replicas.push(replica);
     }
     for replica in &replicas {
@@ -199,7 +214,10 @@ async fn several_databases_and_a_large_value_are_transferred() {
     primary.set(3, "large", &large);
     primary.lose_log(3);
     let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     primary.set(7, "by the log alone", "v");
     for number in [0, 3, 7, 15] {
         converged(number, &[&primary, &replica]).await;
@@ -219,7 +237,10 @@ async fn a_link_shows_the_time_left_until_its_full_resync_ends() {
     let primary = loaded(dirs[0].path(), 1).await;
     let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
     replica.instance.config.write().throttle_bytes_per_second = SLOW / 10;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     replica.wait_for_reason(FullResync, " left").await;
     let transfer = replica.link().transfer.expect("a transfer");
     assert!((1..transfer.total_bytes).contains(&transfer.done_bytes));

@@ -222,7 +222,7 @@ async fn an_old_claim_is_refused_and_learns_of_the_newer_one() {
     old.promote();
     replica
         .links
-        .follow(7, old.target())
+        .follow(Epoch(7), old.target())
         .expect("was told of epoch 7");
     replica.wait_for_reason(Refused, "older than epoch 7").await;
     assert_eq!(old.instance.meta().epoch, Epoch(7));

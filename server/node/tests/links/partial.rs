@@ -3,9 +3,9 @@
 use crate::support::{Node, Setup, converged, start_diverged, start_members, start_pair, until};
 use std::time::Duration;
 use tandem_node::base::writes::Write;
-use tandem_proto::ServerId;
 use tandem_proto::status::LinkKind;
 use tandem_proto::status::LinkState::Streaming;
+use tandem_proto::{Epoch, ServerId};
 
 async fn pair() -> ([tempfile::TempDir; 2], [Node; 2]) {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
@@ -65,7 +65,7 @@ async fn a_replica_forwards_records_to_its_own_replica() {
     converged(3, &[&primary, &middle, &last]).await;
     assert_eq!(
         middle.instance.meta().server_id,
-        1,
+        ServerId(1),
         "a replica has the id of its primary"
     );
     assert_eq!(last.instance.meta().server_id, ServerId(1));
@@ -136,8 +136,12 @@ async fn a_promotion_collects_what_another_replica_alone_holds() {
     for n in 0..50 {
         ahead.set(0, &format!("k{n}"), "only here");
     }
-    next.instance.follow(1, ahead.target()).expect("was told");
-    next.links.follow(1, ahead.target()).expect("follows");
+    next.instance
+        .follow(Epoch(1), ahead.target())
+        .expect("was told");
+    next.links
+        .follow(Epoch(1), ahead.target())
+        .expect("follows");
     let collected = next
         .links
         .collect(vec![ahead.target()], Duration::from_secs(10))
@@ -190,8 +194,8 @@ async fn a_handover_works_before_the_receiver_has_joined_the_data_set() {
 async fn a_primary_pulls_from_a_replica_that_is_ahead_of_it() {
     let dirs = [0, 1].map(|_| tempfile::tempdir().expect("a directory"));
     let [a, b] = start_diverged(&dirs, Setup::new).await;
-    a.instance.become_writer(3).expect("a higher claim");
-    b.links.follow(3, a.target()).expect("follows again");
+    a.instance.become_writer(Epoch(3)).expect("a higher claim");
+    b.links.follow(Epoch(3), a.target()).expect("follows again");
     converged(0, &[&a, &b]).await;
     assert_eq!(a.get(0, "alone").as_deref(), Some("2"));
     b.wait_for(Streaming).await;

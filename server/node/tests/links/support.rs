@@ -15,12 +15,12 @@ use tandem_node::instance::Instance;
 use tandem_node::instance::identity::{Meta, Peer, StoredRole, Target};
 use tandem_node::notify::Frontend;
 use tandem_node::replication::Links;
-use tandem_proto::ServerId;
 use tandem_proto::status::{LinkState, LinkStatus};
+use tandem_proto::{Epoch, ServerId};
 use tandem_store::database::Retention;
 use tandem_store::disk::{Disk, RealDisk};
 use tandem_store::tree::Engine;
-use tandem_store::{Database, Options, Store};
+use tandem_store::{Database, Lsn, Options, Store};
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -258,7 +258,7 @@ impl Node {
                 self.set(number, "filler", &value);
             }
             while !database.checkpoint().expect("checkpoints") {}
-            let (removed, _) = database.purge(u64::MAX, keep).expect("purges");
+            let (removed, _) = database.purge(Lsn::MAX, keep).expect("purges");
             round += 1;
             assert!(round < 1_000, "the log never ends a segment");
             if removed > 0 && round > 1 {
@@ -374,7 +374,7 @@ pub(crate) async fn start_members(dirs: &[TempDir], setup: fn(u32) -> Setup) -> 
         let node = Node::start(dir.path(), &setup(server_id)).await;
         node.promote();
         let join = |meta: &mut Meta| {
-            meta.members = (1..=dirs.len() as u32).collect();
+            meta.members = (1..=dirs.len() as u32).map(ServerId).collect();
             meta.cluster_id = "1".repeat(40);
             meta.cluster_agreed = true;
         };
@@ -390,7 +390,7 @@ pub(crate) async fn start_diverged(dirs: &[TempDir], setup: fn(u32) -> Setup) ->
     let b = Node::start(dirs[1].path(), &setup(1)).await;
     a.promote();
     a.set(0, "shared", "1");
-    b.links.follow(1, a.target()).expect("follows");
+    b.links.follow(Epoch(1), a.target()).expect("follows");
     converged(0, &[&a, &b]).await;
     b.promote();
     b.set(0, "alone", "2");

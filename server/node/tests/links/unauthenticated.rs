@@ -174,7 +174,7 @@ async fn the_former_release_gets_the_password_only_if_allowed_and_never_a_link_s
     let directory = tempfile::tempdir().expect("a directory");
     let node = node(directory.path(), with_password).await;
     let (listener, target) = listen().await;
-    node.links.follow(1, target).expect("follows");
+    node.links.follow(Epoch(1), target).expect("follows");
     let refuse_greeting = async || {
         let (mut socket, _) = listener.accept().await.expect("is dialled");
         read_message(&mut socket).await;

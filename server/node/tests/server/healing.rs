@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::json;
 use tandem_proto::value::Value;
-use tandem_store::checked_json;
 use tandem_store::database::ScrubStage;
+use tandem_store::{Lsn, checked_json};
 
 use crate::quorum::{await_voters, group};
 use crate::support::{Site, converged, forward, primary_with_replica, until};
@@ -111,7 +111,7 @@ fn the_scrub_finds_what_no_client_reads_and_the_last_copy_stays() {
     until("all damage is found", || {
         let is_mended = |at: usize| std::fs::read(&small[at]).unwrap() != damaged[at];
         !site.status().eligible
-            && site.database(0).serve_from() > 0
+            && site.database(0).serve_from() > Lsn::ZERO
             && (0..small.len()).all(is_mended)
     });
 

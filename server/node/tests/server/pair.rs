@@ -24,7 +24,7 @@ fn two_servers_become_a_pair_by_config_set() {
             && two.client().call(&["GET", "a"]) == bulk("1")
     });
     converged(&one, &two);
-    assert_eq!(one.status().members, [1, 2]);
+    assert_eq!(one.status().members, [1, 2].map(ServerId));
 }
 
 /// One master is gone for good; a new replica of the other one becomes its new peer.
@@ -56,7 +56,7 @@ fn a_pair_is_rebuilt_from_a_new_replica_without_a_restart() {
         (status.server_id, status.role),
         (ServerId(3), Role::DoubleMaster)
     );
-    assert_eq!(one.status().members, [1, 3]);
+    assert_eq!(one.status().members, [1, 3].map(ServerId));
 }
 
 #[test]
@@ -72,7 +72,7 @@ fn slaveof_no_one_dissolves_the_pair_and_both_masters_continue() {
     assert_eq!(one.client().call(&["GET", "a"]), bulk("2"));
     assert_eq!(two.client().call(&["GET", "a"]), bulk("3"));
     assert_eq!(state(&one).as_deref(), Some("0"));
-    assert_eq!(one.status().members, [1]);
+    assert_eq!(one.status().members, [1].map(ServerId));
 }
 
 #[test]

@@ -5,6 +5,7 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
+use tandem_store::Lsn;
 use tandem_store::database::{Retention, ScrubStage};
 
 use crate::healing::saved_table;
@@ -29,7 +30,7 @@ fn stopped_pair() -> [(Site, PathBuf); 2] {
         site.database(0).begin_segment();
         site.database(0).sync().expect("syncs");
         let table = saved_table(&site);
-        let purged = site.database(0).purge(u64::MAX, Retention::default());
+        let purged = site.database(0).purge(Lsn::MAX, Retention::default());
         assert!(purged.expect("purges").0 > 0);
         site.end();
         (site, table)
@@ -222,7 +223,7 @@ fn heal_after_damaged_start(sites: &mut [Site]) {
     let tables: Vec<PathBuf> = sites.iter().map(saved_table).collect();
     set_all(sites, &value());
     for ((site, table), percent) in sites.iter_mut().zip(&tables).zip([20, 50, 80]) {
-        let purged = site.database(0).purge(u64::MAX, Retention::default());
+        let purged = site.database(0).purge(Lsn::MAX, Retention::default());
         assert!(purged.expect("purges").0 > 0);
         site.end();
         flip(table, percent);

@@ -309,7 +309,7 @@ fn a_running_group_is_renumbered_and_its_earlier_origins_are_closed() {
     until("the replica has the new number", || {
         replica.status().server_id == ServerId(2_000_000_071)
     });
-    assert_eq!(one.status().members, [2_000_000_071, 2]);
+    assert_eq!(one.status().members, [2_000_000_071, 2].map(ServerId));
     assert_eq!(two.client().integer(&["DEL", "c"]), 1);
     wait_until_forgotten(&[&one, &two, &replica], "c");
     count(&mut one.client(), "c", 1);

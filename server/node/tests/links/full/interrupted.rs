@@ -4,6 +4,7 @@ use super::{SLOW, fill, loaded, slowly, took};
 use crate::support::{Node, Setup, TIMEOUT, converged, listen, until};
 use std::net::Ipv4Addr;
 use tandem_config::LINK_PORT_OFFSET;
+use tandem_proto::Epoch;
 use tandem_proto::status::LinkState::{Connecting, FullResync, LostPlace, Streaming};
 use tandem_store::tree::{Engine, Tree};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, copy};
@@ -26,7 +27,7 @@ async fn a_resync_continues_after_its_source_stops() {
     let slow = Setup::small(0).with(slowly);
     let replica = Node::start(dirs[1].path(), &slow).await;
     let (listener, relayed) = listen().await;
-    replica.links.follow(1, relayed).expect("follows");
+    replica.links.follow(Epoch(1), relayed).expect("follows");
     let port = primary.port;
     cut_in_the_middle(&listener, port, &replica).await;
     primary.stop();
@@ -109,7 +110,10 @@ async fn a_promotion_during_a_resync_keeps_the_old_state() {
     primary.promote();
     let mut setup = Setup::small(0);
     let replica = Node::start(dirs[1].path(), &setup).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     primary.set(0, "old", "v");
     converged(0, &[&primary, &replica]).await;
     replica.stop();
@@ -119,7 +123,7 @@ async fn a_promotion_during_a_resync_keeps_the_old_state() {
     let replica = Node::start(dirs[1].path(), &setup).await;
     begun(&replica).await;
     primary.stop();
-    replica.instance.become_writer(9).expect("writes");
+    replica.instance.become_writer(Epoch(9)).expect("writes");
     replica.set(0, "alive", "v");
     until("the resync is given up", || {
         !replica.database(0).is_resyncing()
@@ -138,9 +142,15 @@ async fn an_instance_without_data_is_not_promoted_during_a_resync() {
     let primary = loaded(dirs[0].path(), 1).await;
     let slow = Setup::small(0).with(slowly);
     let replica = Node::start(dirs[1].path(), &slow).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     begun(&replica).await;
-    let refused = replica.instance.become_writer(9).expect_err("is refused");
+    let refused = replica
+        .instance
+        .become_writer(Epoch(9))
+        .expect_err("is refused");
     assert!(
         refused.to_string().contains("resync is incomplete"),
         "{refused}"
@@ -192,7 +202,10 @@ async fn a_refill_continues_after_its_source_stops() {
     let primary = loaded(dirs[0].path(), 1).await;
     let again = Setup::small(1).on(primary.port);
     let replica = Node::start(dirs[1].path(), &Setup::small(0)).await;
-    replica.links.follow(1, primary.target()).expect("follows");
+    replica
+        .links
+        .follow(Epoch(1), primary.target())
+        .expect("follows");
     converged(0, &[&primary, &replica]).await;
     replica.wait_for(Streaming).await;
     until("the copy is complete", || {

@@ -135,7 +135,7 @@ async fn force_discards_more_databases_than_are_sent_at_a_time() {
     }
     // Only one master has a peer, so the other never receives the writes that will be discarded.
     a.instance
-        .update(|meta| meta.members = vec![1, 2])
+        .update(|meta| meta.members = vec![ServerId(1), ServerId(2)])
         .expect("knows of it");
     b.pair_with(&a);
     b.slaveof_force(&a);

@@ -13,8 +13,8 @@ use tandem_link::{
 use tandem_proto::status::LinkKind;
 use tandem_proto::{Epoch, ServerId};
 use tandem_sim::scan::scan_inline;
-use tandem_store::Store;
 use tandem_store::database::Retention;
+use tandem_store::{Lsn, Store};
 use tempfile::TempDir;
 
 use super::{fill, loaded};
@@ -175,7 +175,7 @@ impl Pair {
             ..Retention::default()
         };
         database.checkpoint().expect("checkpoints");
-        database.purge(0, keep).expect("purges").0
+        database.purge(Lsn::ZERO, keep).expect("purges").0
     }
 }
 

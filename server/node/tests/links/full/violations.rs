@@ -4,6 +4,7 @@ use crate::support::{Node, Setup, TIMEOUT, let_in, listen, read_message, until};
 use tandem_link::message::WelcomeDatabase;
 use tandem_link::{FullMode, Message, Verdict, Welcome};
 use tandem_merge::{History, Origins, SparseVector, VersionVector};
+use tandem_proto::Epoch;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 
@@ -60,7 +61,7 @@ async fn ends_with(messages: Vec<u8>, text: &str) {
     let node = Node::start(directory.path(), &Setup::small(1)).await;
     node.promote();
     node.set(0, "own", "v");
-    node.links.follow(1, target).expect("follows");
+    node.links.follow(Epoch(1), target).expect("follows");
     answer_hello(&listener, FullMode::Replace, messages).await;
     until(text, || node.link().reason.contains(text)).await;
     assert_eq!(

@@ -4,6 +4,7 @@ use super::moves::with_replica;
 use super::{Cluster, key_of, words};
 use crate::support::{Site, until};
 use tandem_proto::shards::{ArrivalPhase, Partition};
+use tandem_store::Lsn;
 
 #[test]
 fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
@@ -13,7 +14,9 @@ fn a_cancelled_move_leaves_no_copy_and_can_be_ordered_again() {
     // The new shard copies the partition, but does not ask for it without its replica.
     replica.end();
     cluster.order(0, 1);
-    until("it has a copy", || new.database(0).last_record() > 0);
+    until("it has a copy", || {
+        new.database(0).last_record() > Lsn::ZERO
+    });
     cluster.map.partitions[0].is_cancelled = true;
     cluster.publish();
     replica.begin();
