@@ -172,7 +172,7 @@ fn replacing_discards_the_old_state_for_that_of_the_source() {
         assert_eq!(a.vector(), b.vector(), "seed {seed}");
         assert_eq!(a.digest(), b.digest(), "seed {seed}");
         let served = b.database.serve_from();
-        assert!(served > 0, "the discarded log is not served");
+        assert!(served > Lsn::ZERO, "the discarded log is not served");
         assert_keys_counted(&b, seed);
         // The receiver can become a writer again, and the source receives its writes.
         b.database.begin_origin(tandem_merge::Origin {

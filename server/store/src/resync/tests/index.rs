@@ -4,7 +4,7 @@ use super::world::{LATE_MS, Link, Resync, Site, unload_all};
 use crate::database::Database;
 use crate::due::{Due, Lane};
 use crate::error::StoreError;
-use crate::lsn::Lsn;
+use crate::lsn::{AtomicLsn, Lsn};
 use crate::resync::Mode;
 use crate::tree::{IndexKey, ReadScope};
 use tandem_merge::stamp::deadline_of_ms;
@@ -49,7 +49,7 @@ fn the_index_follows_random_writes_failed_checkpoints_and_crashes() {
                 site.act_often(30);
                 let counts = &mut database.upkeep.lock().tree_counts;
                 let cells = &database.cells;
-                drop(cells.ingest_dirty(&cells.tree(), counts, &0.into(), || sealed));
+                drop(cells.ingest_dirty(&cells.tree(), counts, &AtomicLsn::default(), || sealed));
             }
             site.act_often(30);
             links[1 - at].apply(&database, site.random.u64(..90));

@@ -118,7 +118,7 @@ fn a_flipped_byte_is_reported_if_it_was_durable_and_truncated_otherwise() {
                 );
             }
             Ok((found, _)) if is_padding(&journal, Lsn::ZERO, at) => {
-                assert_eq!(found, journal.appended)
+                assert_eq!(found, journal.appended);
             }
             Ok((found, recovered)) if Lsn(at) < durable => {
                 check_reported(&found, &recovered, &journal, 1, at);
