@@ -98,7 +98,7 @@ impl World {
         while let Some(reply) = replies.pop_front_if(|it| passage(it) != Passage::Pending) {
             if passage(&reply) == Passage::Void {
                 if self.settings.is_calm && !reply.writes.is_empty() {
-                    return Err(Failure::new("uncertain write", instance.name.clone()));
+                    return Err(Failure::new("uncertain write", instance.name.as_str()));
                 }
                 self.report.uncertain += 1;
                 continue;

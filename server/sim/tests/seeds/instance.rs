@@ -316,7 +316,7 @@ impl Instance {
     /// Replaces the volume with an empty one.
     pub(crate) fn replace_volume(&mut self) {
         let name = format!("{}-", self.name);
-        *self = Self::new(name, self.group, self.layout, self.skew_ms);
+        *self = Self::new(name.into(), self.group, self.layout, self.skew_ms);
     }
 
     /// The databases that are open; none while it is down.

@@ -56,7 +56,7 @@ impl Member for ShardMember<'_> {
             replicas: identity
                 .siblings
                 .iter()
-                .map(|id| (id.clone(), id.clone()))
+                .map(|id| (id.clone(), id.to_string()))
                 .collect(),
             linked: linked.cloned().collect(),
         }

@@ -99,8 +99,8 @@ mod tests {
     use crate::instance::{Instance, Layout};
     use tandem_link::quorum::Gate;
     use tandem_link::role::{Resumption, Role};
-    use tandem_proto::Epoch;
     use tandem_proto::status::quorum::{Term, Voters};
+    use tandem_proto::{Epoch, InstanceId};
     use tandem_sim::disk::Crash;
     use tandem_sim::random::Random;
 
@@ -132,14 +132,16 @@ mod tests {
     fn voters() -> Voters {
         Voters {
             version: 1,
-            current: ["a", "b", "c"].map(str::to_owned).into(),
+            current: ["a", "b", "c"].map(InstanceId::from).into(),
             earlier: Vec::new(),
         }
     }
 
     fn elect(instance: &Instance) {
         let machine = &instance.role;
-        let promise = machine.check_seal(instance, TERM, "a").expect("is new");
+        let promise = machine
+            .check_seal(instance, TERM, &"a".into())
+            .expect("is new");
         machine.seal(instance, promise, NOW_MS).expect("promises");
         let elected = machine.become_leader(instance, TERM, voters(), 7, NOW_MS);
         elected.expect("leads");
@@ -149,11 +151,14 @@ mod tests {
     fn repeated_and_stale_commands_leave_a_writer_alone() {
         let instance = &started();
         let machine = &instance.role;
-        let origin = machine.become_writer(instance, 3, || 7).unwrap();
-        assert_eq!(machine.become_writer(instance, 3, || 8).unwrap(), origin);
-        assert!(machine.become_writer(instance, 2, || 9).is_err());
-        assert!(machine.follow(instance, 2, |()| {}).is_err());
-        assert!(machine.check_seal(instance, TERM, "b").is_err());
+        let origin = machine.become_writer(instance, Epoch(3), || 7).unwrap();
+        assert_eq!(
+            machine.become_writer(instance, Epoch(3), || 8).unwrap(),
+            origin
+        );
+        assert!(machine.become_writer(instance, Epoch(2), || 9).is_err());
+        assert!(machine.follow(instance, Epoch(2), |()| {}).is_err());
+        assert!(machine.check_seal(instance, TERM, &"b".into()).is_err());
         assert_eq!(instance.own(), Some(origin));
     }
 
@@ -185,7 +190,7 @@ mod tests {
     fn a_promise_ends_a_term_that_was_won_after_its_check() {
         let instance = &started();
         let machine = &instance.role;
-        let promise = machine.check_seal(instance, LATER, "b").unwrap();
+        let promise = machine.check_seal(instance, LATER, &"b".into()).unwrap();
         elect(instance);
         machine.seal(instance, promise, NOW_MS).unwrap();
         assert_eq!(machine.role(), Role::Suspended);
@@ -227,7 +232,9 @@ mod tests {
             4 => machine.stop_writing(instance),
             5 => machine.suspend(instance),
             _ => {
-                if let Ok(promise) = machine.check_seal(instance, term, random.pick(&["a", "b"])) {
+                if let Ok(promise) =
+                    machine.check_seal(instance, term, &random.pick(&["a", "b"]).into())
+                {
                     drop(machine.seal(instance, promise, NOW_MS));
                     drop(machine.become_leader(instance, term, voters(), incarnation, NOW_MS));
                 }

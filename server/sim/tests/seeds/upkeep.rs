@@ -10,8 +10,8 @@ use tandem_link::quorum::Gate;
 use tandem_link::reservation_table::Membership;
 use tandem_link::role::StoredRole;
 use tandem_proto::InstanceId;
-use tandem_store::Database;
 use tandem_store::database::Retention;
+use tandem_store::{Database, Lsn};
 
 impl World {
     /// Runs a random selection of the background tasks of an instance.
@@ -147,7 +147,7 @@ impl World {
         for database in self.instances[at].databases() {
             let (mut written, mut durable) = (database.log.written(), database.log.durable());
             match self.sabotage {
-                Sabotage::AnswerBeforeWritten => written = u64::MAX,
+                Sabotage::AnswerBeforeWritten => written = Lsn::MAX,
                 Sabotage::AnswerBeforeDurable => durable = written,
                 _ => {}
             }
