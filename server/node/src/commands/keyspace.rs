@@ -19,7 +19,7 @@ use tandem_merge::Kind;
 use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;
 use tandem_proto::glob;
-use tandem_proto::reply::{Reply, SYNTAX};
+use tandem_proto::reply::Reply;
 use tandem_store::{Database, StoreError};
 
 pub(super) fn run(
@@ -108,7 +108,7 @@ pub(super) fn refuse_flush(server: &Server, args: &[&[u8]], reply: &mut Reply<'_
     let checked = if is_known {
         check_flush(server)
     } else {
-        Err(Refusal::parse(SYNTAX))
+        Err(Refusal::SYNTAX)
     };
     checked
         .inspect_err(|refusal| reply.refusal(refusal))

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use tandem_execute::CopyRequest;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::NOT_INTEGER;
 use tandem_proto::{Code, Refusal};
 use tandem_store::{Database, StoreError};
 
@@ -31,7 +30,7 @@ pub(crate) fn existing(server: &Server, index: i32) -> Option<u32> {
 
 /// Returns the stored database that the argument of `SELECT` names.
 pub(crate) fn select(server: &Server, session: &Session, word: &[u8]) -> Result<u32, Refusal> {
-    let index = parse_i64(word).ok_or_else(|| Refusal::parse(NOT_INTEGER))?;
+    let index = parse_i64(word).ok_or(Refusal::NOT_INTEGER)?;
     let Ok(index) = i32::try_from(index) else {
         return Err(Refusal::err(format_args!(
             "value is out of range, value must between {} and {}",
