@@ -139,8 +139,9 @@ mod tests {
 
     fn elect(instance: &Instance) {
         let machine = &instance.role;
+        let candidate = InstanceId::from("a");
         let promise = machine
-            .check_seal(instance, TERM, &"a".into())
+            .check_seal(instance, TERM, &candidate)
             .expect("is new");
         machine.seal(instance, promise, NOW_MS).expect("promises");
         let elected = machine.become_leader(instance, TERM, voters(), 7, NOW_MS);
@@ -190,7 +191,8 @@ mod tests {
     fn a_promise_ends_a_term_that_was_won_after_its_check() {
         let instance = &started();
         let machine = &instance.role;
-        let promise = machine.check_seal(instance, LATER, &"b".into()).unwrap();
+        let candidate = InstanceId::from("b");
+        let promise = machine.check_seal(instance, LATER, &candidate).unwrap();
         elect(instance);
         machine.seal(instance, promise, NOW_MS).unwrap();
         assert_eq!(machine.role(), Role::Suspended);
