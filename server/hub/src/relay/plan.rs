@@ -23,7 +23,7 @@ use round::{peer_links, source};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_proto::admin::{AdminCommand, Peer};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
-use tandem_proto::{Address, Epoch, ServerId};
+use tandem_proto::{Address, Epoch, InstanceId, ServerId};
 
 /// Plans the next commands. Those for the same instance must be sent in this order.
 pub fn plan(round: &Round) -> Vec<Order> {
@@ -89,7 +89,7 @@ fn siblings(round: &Round) -> Vec<Order> {
     if !round.is_confirmed || round.hub.values().any(Option::is_none) {
         return Vec::new();
     }
-    let ids: BTreeSet<&String> = round
+    let ids: BTreeSet<&InstanceId> = round
         .answering()
         .map(|(_, status)| &status.instance_id)
         .collect();

@@ -4,7 +4,7 @@
 use super::round::{Command, Order, Round, held, is_writer, peer_links};
 use tandem_proto::admin::AdminCommand;
 use tandem_proto::status::{InstanceStatus, Role, VvRow};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// Plans the commands for all members.
 pub(super) fn plan(round: &Round) -> Vec<Order> {
@@ -95,7 +95,7 @@ fn demote_outdated(round: &Round) -> Vec<Order> {
 /// Makes a master forget a replica that has become another member. Otherwise it would wait for the records of that
 /// replica.
 fn forget_copies(round: &Round) -> Vec<Order> {
-    let is_master = |id: &&String| {
+    let is_master = |id: &&InstanceId| {
         let mut members = round.present();
         members.any(|(_, _, other)| other.instance_id == **id && is_writer(other))
     };
