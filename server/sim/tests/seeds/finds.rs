@@ -87,8 +87,8 @@ fn each_fault_of_the_shell_is_found() {
         (Sabotage::AnswerBeforeWritten, 2168),
         (Sabotage::AnswerBeforeDurable, 26),
         (Sabotage::SyncThatLies, 2),
-        (Sabotage::SameOrigin, 56),
-        (Sabotage::ViewOutlivesRun, 449),
+        (Sabotage::SameOrigin, 10),
+        (Sabotage::ViewOutlivesRun, 1180),
         (Sabotage::BlindView, 13),
         (Sabotage::AlwaysPartial, 2),
         (Sabotage::LostRecords, 2),
@@ -101,7 +101,7 @@ fn each_fault_of_the_shell_is_found() {
 fn each_of_these_rules_is_needed() {
     for (rule, known) in [
         (Rule::Idempotence, 10),
-        (Rule::Contexts, 56),
+        (Rule::Contexts, 181),
         (Rule::Watermarks, 429),
     ] {
         println!("without {rule:?}");
