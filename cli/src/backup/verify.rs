@@ -95,7 +95,7 @@ pub(super) async fn run(
         if let Some(id) = listing
             .unreadable
             .iter()
-            .find(|id| last.is_none() || **id > oldest.id)
+            .find(|id| last.is_none() || !is_older(id, &oldest.id))
         {
             bail!("not verified: backup {id} cannot be read; see the warning above");
         }
@@ -352,4 +352,20 @@ fn describe(Compared { equal, left_out }: Compared) -> Result<String> {
         "{equal} keys are equal to the source's{}",
         rest.unwrap_or_default()
     ))
+}
+
+/// Whether the ids alone show that one backup began before another. Within one second, their order is random.
+fn is_older(id: &str, other: &str) -> bool {
+    id.split('-').next() < other.split('-').next()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_older;
+
+    #[test]
+    fn a_backup_of_the_same_second_may_be_the_last() {
+        assert!(!is_older("20270102T030704Z-0", "20270102T030704Z-f"));
+        assert!(is_older("20270102T030703Z-f", "20270102T030704Z-0"));
+    }
 }

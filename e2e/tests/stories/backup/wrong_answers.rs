@@ -199,6 +199,11 @@ fn nothing_is_deleted_or_chosen_while_a_manifest_is_refused() -> Result<()> {
     let setup = Setup::new()?;
     let at = setup.server.instance();
     let oldest = setup.back_up("old")?;
+    // Without its manifest, the time of a backup is known only to the second.
+    let second = Timestamp::now().as_second();
+    wait_for("the next second", TIMEOUT, || {
+        Ok((Timestamp::now().as_second() > second).then_some(()))
+    })?;
     setup.back_up("new")?;
     let before = setup.objects();
     let target = Server::start(&[("server-id", "9")])?;
