@@ -46,13 +46,6 @@ pub enum QuorumError {
     Persist(#[from] io::Error),
 }
 
-impl QuorumError {
-    /// Whether the request names a term or an epoch that is over.
-    pub fn is_stale(&self) -> bool {
-        matches!(self, Self::Stale { .. } | Self::NotLeader(_))
-    }
-}
-
 /// The decision of a primary about a new command that reads or writes data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Gate {
