@@ -214,6 +214,7 @@ fn conflicts_end_as_documented_with_a_hub_between_the_masters() -> Result<()> {
             let is_expected = row[4].split(" or ").any(|answer| answer == found)
                 || row[3].contains("TTL ")
                     && row[4] != "-1"
+                    && found != "-1"
                     && (0..60).contains(&(row[4].parse::<i64>()? - found.parse::<i64>()?));
             ensure!(is_expected, "{row:?} gives `{found}` on {at}");
         }
