@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::flow::Flow;
 use super::long_read::{Attempt, LongRead};
-use super::resolve::database;
+use super::resolve::{database, served_of_key};
 use super::step::Step;
 use crate::report::info;
 use crate::state::read_slots::Extent;
@@ -222,12 +222,10 @@ fn debug(
             reply.ok();
         }
         (b"object", [key]) => {
-            let shards = &server.instance.shards;
-            let number = shards.database_of(key, step.database);
-            if !shards.shows(number) {
+            let Some(number) = served_of_key(&server.instance, key, step.database) else {
                 reply.error("ERR no such key");
                 return Ok(Flow::Next);
-            }
+            };
             let locked = database(server, number)?.lock_one(key, context.turn.now)?;
             locked.read(|view| {
                 let held = tandem_merge::Objects::object(view, key);

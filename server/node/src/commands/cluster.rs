@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::keyspace::FoundKeys;
 use super::long_read::{Attempt, LongRead};
-use super::resolve::NO_MAP;
+use super::resolve::{NO_MAP, served_of_slot};
 use super::step::Step;
 use crate::report::topology::Topology;
 use crate::state::read_slots::Extent;
@@ -104,12 +104,11 @@ fn keys_in_slot(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), Store
     let Ok((slot, wanted)) = parse_slot(args).inspect_err(|refusal| reply.error(refusal)) else {
         return Ok(());
     };
-    let (instance, mut found, mut count) = (&server.instance, FoundKeys::for_reply(reply), 0);
-    // Without shards, that is database 0.
-    let partition = instance.shards.partition_of(slot);
-    let database = instance.store.get(partition);
-    if let Some(database) =
-        database.filter(|_| server.instance.shards.shows(partition) && wanted != Some(0))
+    let mut found = FoundKeys::for_reply(reply);
+    let mut count = 0;
+    if wanted != Some(0)
+        && let Some(stored) = served_of_slot(&server.instance, slot)
+        && let Some(database) = server.instance.store.get(stored)
     {
         database.visit_keys(attempt.now, attempt.goes_on, |key| {
             if slot_of(key) == slot {

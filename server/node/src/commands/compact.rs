@@ -7,6 +7,7 @@ use tandem_proto::reply::Reply;
 use tandem_store::Store;
 
 use super::flow::Flow;
+use super::resolve::{all_opened, stored_of_numbers};
 use crate::state::server::Server;
 
 /// The types that Pika compacts separately. Here they share their files, so each stands for all.
@@ -52,8 +53,8 @@ fn request(server: &Server, databases: &[u32]) {
 /// Returns the stored numbers of the databases to compact.
 fn choose(store: &Store, args: &[&[u8]]) -> Result<Vec<u32>, Refusal> {
     match args {
-        [] => Ok(all(store)),
-        [kind] if is_type(kind) => Ok(all(store)),
+        [] => Ok(all_opened(store)),
+        [kind] if is_type(kind) => Ok(all_opened(store)),
         [names] => named(store, names),
         [names, kind] if is_type(kind) => named(store, names),
         [_, _] => Err(Refusal::err(
@@ -71,28 +72,17 @@ fn is_type(word: &[u8]) -> bool {
         .any(|name| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
-fn all(store: &Store) -> Vec<u32> {
-    store.opened().map(|database| database.number).collect()
+/// Resolves a list such as `db0,db3`.
+fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, Refusal> {
+    parse_numbers(names)
+        .and_then(|numbers| stored_of_numbers(store, &numbers))
+        .ok_or_else(|| Refusal::err("invalid DB; name existing databases, as in COMPACT db0,db1"))
 }
 
-/// Resolves a list such as `db0,db3`. The only database of a shard consists of all its partitions.
-fn named(store: &Store, names: &[u8]) -> Result<Vec<u32>, Refusal> {
-    let is_shard = store.is_partitioned();
-    let count = if is_shard { 1 } else { store.count() };
-    let numbering = store.numberings().current();
-    let mut stored = Vec::new();
-    for name in String::from_utf8_lossy(names)
+fn parse_numbers(names: &[u8]) -> Option<Vec<u32>> {
+    String::from_utf8_lossy(names)
         .to_ascii_lowercase()
         .split(',')
-    {
-        match name.strip_prefix("db").map(str::parse::<u32>) {
-            Some(Ok(number)) if number < count => stored.push(numbering.stored(number)),
-            _ => {
-                return Err(Refusal::err(
-                    "invalid DB; name existing databases, as in COMPACT db0,db1",
-                ));
-            }
-        }
-    }
-    Ok(if is_shard { all(store) } else { stored })
+        .map(|name| name.strip_prefix("db")?.parse::<u32>().ok())
+        .collect()
 }

@@ -6,6 +6,7 @@ use crate::base::inbox::{Inbox, Message};
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
+use crate::commands::resolve::{served_of_key, stored_of_slot};
 use crate::instance::Instance;
 use crate::state::lookup::Lookup;
 use crate::state::server::Server;
@@ -60,7 +61,7 @@ impl Batch {
             let slot = self.commands[..self.count]
                 .iter()
                 .find_map(|it| it.lookup.slot);
-            number = slot.map_or(number, |slot| instance.shards.partition_of(slot));
+            number = slot.map_or(number, |slot| stored_of_slot(instance, slot));
         }
         if let Some(database) = instance.store.get(number) {
             if connection.loaded > 0 {
@@ -220,21 +221,17 @@ impl Batch {
         inbox: &Arc<Inbox>,
     ) -> bool {
         let (mut input, session, _) = connection.parts();
-        let (store, shards) = (&server.instance.store, &server.instance.shards);
+        let instance = &server.instance;
         let mut lists: BTreeMap<u32, Option<ReadAhead<'_>>> = BTreeMap::new();
         for command in &self.commands[..self.count] {
             let args = command.args.view(input);
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
                 for key in spec.keys_in(&words) {
-                    let number = shards.database_of(key, session.database);
-                    let begin = || {
-                        store
-                            .get(number)
-                            .filter(|_| server.instance.shards.shows(number))?
-                            .cells
-                            .read_ahead()
+                    let Some(number) = served_of_key(instance, key, session.database) else {
+                        continue;
                     };
+                    let begin = || instance.store.get(number)?.cells.read_ahead();
                     let Some(ahead) = lists.entry(number).or_insert_with(begin) else {
                         continue;
                     };
@@ -272,7 +269,7 @@ impl Batch {
             if let Some(hash) = command.lookup.hash {
                 keys[count] = (hash, command.lookup.element(command.args.view(input)));
                 if let Some(slot) = command.lookup.slot
-                    && let Some(database) = instance.store.get(shards.partition_of(slot))
+                    && let Some(database) = instance.store.get(stored_of_slot(instance, slot))
                 {
                     cells[count] = &database.cells;
                 }

@@ -8,7 +8,7 @@ use tandem_execute::CopyRequest;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
 use tandem_proto::{Code, Refusal};
-use tandem_store::{Database, StoreError};
+use tandem_store::{Database, Store, StoreError};
 
 pub(crate) const OUT_OF_RANGE: Refusal = Refusal::fixed(Code::Err, "DB index is out of range");
 
@@ -40,6 +40,28 @@ pub(crate) fn select(server: &Server, session: &Session, word: &[u8]) -> Result<
     };
     let number = existing(server, index).ok_or(OUT_OF_RANGE)?;
     Ok(session.stored(number))
+}
+
+/// Returns the stored databases that are open.
+pub(crate) fn all_opened(store: &Store) -> Vec<u32> {
+    store.opened().map(|database| database.number).collect()
+}
+
+/// Returns the stored databases that have these numbers now; `None` if one of them does not exist.
+///
+/// The only database of a shard consists of all that it has open, whether served or not.
+pub(crate) fn stored_of_numbers(store: &Store, numbers: &[u32]) -> Option<Vec<u32>> {
+    let is_shard = store.is_partitioned();
+    let count = if is_shard { 1 } else { store.count() };
+    if numbers.iter().any(|number| *number >= count) {
+        return None;
+    }
+    if is_shard {
+        return Some(all_opened(store));
+    }
+    let numbering = store.numberings().current();
+    let stored = numbers.iter().map(|number| numbering.stored(*number));
+    Some(stored.collect())
 }
 
 /// A `COPY` or `MOVE` into another database.
