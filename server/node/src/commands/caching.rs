@@ -6,9 +6,10 @@ use crate::state::session::Session;
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::sync::Arc;
+use tandem_proto::Refusal;
 use tandem_proto::command::{CommandId, CommandSpec, Flags, Group};
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, Reply, SYNTAX};
+use tandem_proto::reply::Reply;
 
 /// Whether a command reads its keys for a client. Scripts do so through their commands.
 pub(super) fn reads(spec: &CommandSpec) -> bool {
@@ -60,14 +61,14 @@ pub(super) fn set_tracking(
     session: &mut Session,
     switch: &[u8],
     options: &[&[u8]],
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let (mut tracking, prefixes) = parse(server, session, options)?;
     if switch.eq_ignore_ascii_case(b"off") {
         session.set_tracking(server, None);
         return Ok(());
     }
     if !switch.eq_ignore_ascii_case(b"on") {
-        return Err(SYNTAX.to_owned());
+        return Err(Refusal::SYNTAX);
     }
     if let Some(before) = &session.caching.tracking {
         check_switch(before.mode, tracking.mode)?;
@@ -77,7 +78,11 @@ pub(super) fn set_tracking(
         (Mode::Broadcast, true) => tracking.prefixes = BTreeSet::from([Vec::new()]),
         (Mode::Broadcast, false) => add_prefixes(&mut tracking.prefixes, &prefixes)?,
         (_, true) => {}
-        (_, false) => return Err("ERR PREFIX option requires BCAST mode to be enabled".to_owned()),
+        (_, false) => {
+            return Err(Refusal::err(
+                "PREFIX option requires BCAST mode to be enabled",
+            ));
+        }
     }
     server.track_changes();
     session.set_tracking(server, Some(Arc::new(tracking)));
@@ -89,7 +94,7 @@ fn parse<'a>(
     server: &Server,
     session: &Session,
     options: &[&'a [u8]],
-) -> Result<(Tracking, Vec<&'a [u8]>), &'static str> {
+) -> Result<(Tracking, Vec<&'a [u8]>), Refusal> {
     let (mut broadcasts, mut opts_in, mut opts_out) = (false, false, false);
     let (mut skips_own_writes, mut redirect, mut prefixes) = (false, None, Vec::new());
     let mut words = options.iter().copied();
@@ -99,12 +104,16 @@ fn parse<'a>(
             b"optin" => opts_in = true,
             b"optout" => opts_out = true,
             b"noloop" => skips_own_writes = true,
-            b"prefix" => prefixes.push(words.next().ok_or(SYNTAX)?),
+            b"prefix" => prefixes.push(words.next().ok_or(Refusal::SYNTAX)?),
             b"redirect" if redirect.is_some() => {
-                return Err("ERR A client can only redirect to a single other client");
+                return Err(Refusal::err(
+                    "A client can only redirect to a single other client",
+                ));
             }
-            b"redirect" => redirect = Some(find_mailbox(server, words.next().ok_or(SYNTAX)?)?),
-            _ => return Err(SYNTAX),
+            b"redirect" => {
+                redirect = Some(find_mailbox(server, words.next().ok_or(Refusal::SYNTAX)?)?)
+            }
+            _ => return Err(Refusal::SYNTAX),
         }
     }
     let mode = match (broadcasts, opts_in, opts_out) {
@@ -112,8 +121,16 @@ fn parse<'a>(
         (false, true, false) => Mode::OptIn,
         (false, false, true) => Mode::OptOut,
         (true, false, false) => Mode::Broadcast,
-        (true, ..) => return Err("ERR OPTIN and OPTOUT are not compatible with BCAST"),
-        (false, true, true) => return Err("ERR You can't specify both OPTIN mode and OPTOUT mode"),
+        (true, ..) => {
+            return Err(Refusal::err(
+                "OPTIN and OPTOUT are not compatible with BCAST",
+            ));
+        }
+        (false, true, true) => {
+            return Err(Refusal::err(
+                "You can't specify both OPTIN mode and OPTOUT mode",
+            ));
+        }
     };
     let tracking = Tracking {
         mode,
@@ -125,27 +142,29 @@ fn parse<'a>(
     Ok((tracking, prefixes))
 }
 
-fn find_mailbox(server: &Server, id: &[u8]) -> Result<Arc<Mailbox>, &'static str> {
-    let id = parse_i64(id).ok_or(NOT_INTEGER)?;
-    let client = server.clients.get(id as u64);
-    Ok(client
-        .ok_or("ERR The client ID you want redirect to does not exist")?
-        .mailbox)
+fn find_mailbox(server: &Server, id: &[u8]) -> Result<Arc<Mailbox>, Refusal> {
+    let id = parse_i64(id).ok_or(Refusal::NOT_INTEGER)?;
+    match server.clients.get(id as u64) {
+        Some(client) => Ok(client.mailbox),
+        None => Err(Refusal::err(
+            "The client ID you want redirect to does not exist",
+        )),
+    }
 }
 
-fn check_switch(before: Mode, after: Mode) -> Result<(), String> {
+fn check_switch(before: Mode, after: Mode) -> Result<(), Refusal> {
     let what = match (before, after) {
         _ if (before == Mode::Broadcast) != (after == Mode::Broadcast) => "BCAST mode on/off",
         (Mode::OptIn, Mode::OptOut) | (Mode::OptOut, Mode::OptIn) => "OPTIN/OPTOUT mode",
         _ => return Ok(()),
     };
-    Err(format!(
-        "ERR You can't switch {what} before disabling tracking for this client, and then re-enabling \
+    Err(Refusal::err(format_args!(
+        "You can't switch {what} before disabling tracking for this client, and then re-enabling \
          it with a different mode."
-    ))
+    )))
 }
 
-fn add_prefixes(all: &mut BTreeSet<Vec<u8>>, added: &[&[u8]]) -> Result<(), String> {
+fn add_prefixes(all: &mut BTreeSet<Vec<u8>>, added: &[&[u8]]) -> Result<(), Refusal> {
     // Backwards, because Redis names the earlier one of two overlapping arguments first.
     for (at, prefix) in added.iter().enumerate().rev() {
         let prefix = prefix.to_vec();
@@ -156,8 +175,8 @@ fn add_prefixes(all: &mut BTreeSet<Vec<u8>>, added: &[&[u8]]) -> Result<(), Stri
         let shorter = shorter.filter(|one| prefix.starts_with(one));
         if let Some(other) = shorter.or(longer.filter(|one| one.starts_with(&prefix))) {
             let is_added = added[at + 1..].contains(&other.as_slice());
-            return Err(format!(
-                "ERR Prefix '{}' overlaps with {} prefix '{}'. Prefixes for a single client must not \
+            return Err(Refusal::err(format_args!(
+                "Prefix '{}' overlaps with {} prefix '{}'. Prefixes for a single client must not \
                  overlap.",
                 String::from_utf8_lossy(&prefix),
                 if is_added {
@@ -166,7 +185,7 @@ fn add_prefixes(all: &mut BTreeSet<Vec<u8>>, added: &[&[u8]]) -> Result<(), Stri
                     "an existing"
                 },
                 String::from_utf8_lossy(other),
-            ));
+            )));
         }
         all.insert(prefix);
     }
@@ -191,7 +210,7 @@ pub(super) fn opt(session: &mut Session, word: &[u8], reply: &mut Reply<'_>) {
         (b"no", _) => {
             reply.error("ERR CLIENT CACHING NO is only valid when tracking is enabled in OPTOUT mode.");
         }
-        _ => reply.error(SYNTAX),
+        _ => reply.refusal(&Refusal::SYNTAX),
     }
 }
 

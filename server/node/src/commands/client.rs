@@ -159,7 +159,7 @@ fn set_info(server: &Server, session: &Session, what: &[u8], value: &[u8], reply
 fn list(server: &Server, session: &Session, filters: &[&[u8]], reply: &mut Reply<'_>) {
     let clients = match filter::select(server, session, Action::List, filters) {
         Ok(clients) => clients,
-        Err(refusal) => return reply.error(&refusal),
+        Err(refusal) => return reply.refusal(&refusal),
     };
     let text: String = clients
         .iter()
@@ -175,7 +175,7 @@ fn kill(server: &Server, session: &Session, words: &[&[u8]], reply: &mut Reply<'
     let filters = if is_address { &by_address } else { words };
     let clients = match filter::select(server, session, Action::Kill, filters) {
         Ok(clients) => clients,
-        Err(refusal) => return reply.error(&refusal),
+        Err(refusal) => return reply.refusal(&refusal),
     };
     for (id, client) in &clients {
         client.inbox.send(Message::Kill(*id));

@@ -7,17 +7,19 @@ use crate::state::scripts::KnownScript;
 use crate::state::server::Server;
 use crate::state::turn::Turn;
 use std::sync::Arc;
+use tandem_proto::Refusal;
 use tandem_script::Script;
 
 /// Returns the thread's interpreter, creating it on first use.
 ///
 /// # Errors
 /// Returns the error reply if memory is short.
-pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, String> {
+pub(super) fn interpreter(turn: &mut Turn) -> Result<&mut Interpreter, Refusal> {
     let made = match turn.interpreter.take() {
         Some(interpreter) => interpreter,
-        None => Interpreter::new(REDIS_VERSION, random_u64())
-            .map_err(|error| format!("ERR failed to begin a Lua interpreter: {error}"))?,
+        None => Interpreter::new(REDIS_VERSION, random_u64()).map_err(|error| {
+            Refusal::err(format_args!("failed to begin a Lua interpreter: {error}"))
+        })?,
     };
     Ok(turn.interpreter.insert(made))
 }
@@ -31,14 +33,14 @@ pub(super) fn add(
     interpreter: &mut Interpreter,
     body: &[u8],
     is_loaded: bool,
-) -> Result<Arc<KnownScript>, String> {
+) -> Result<Arc<KnownScript>, Refusal> {
     let flushes = server.scripts.flushes();
     if interpreter.flushes != flushes {
         interpreter.machine.forget_scripts();
         interpreter.flushes = flushes;
     }
-    let script = Script::parse(body).map_err(|reason| format!("ERR {reason}"))?;
+    let script = Script::parse(body).map_err(Refusal::err)?;
     let compiled = interpreter.machine.compile(&script);
-    compiled.map_err(|reason| format!("ERR {reason}"))?;
+    compiled.map_err(Refusal::err)?;
     Ok(server.scripts.add(script, is_loaded))
 }

@@ -48,7 +48,7 @@ pub(super) fn run(
             let interpreter = match interpreter(turn) {
                 Ok(_) => turn.interpreter.as_mut(),
                 Err(refusal) => {
-                    reply.error(&refusal);
+                    reply.refusal(&refusal);
                     return Ok(());
                 }
             };
@@ -70,7 +70,6 @@ pub(super) fn run(
             return Ok(());
         }
     };
-    let change = change.map_err(|line| Refusal::parse(&line));
     match change.and_then(|change| server.accepts_writes().map(|()| change)) {
         Ok(change) => {
             session.mark_writer(server);
@@ -99,22 +98,22 @@ enum Change<'a> {
 }
 
 /// Runs the code of a library to discover its functions.
-fn load(code: &[u8], turn: &mut Turn) -> Result<Library, String> {
+fn load(code: &[u8], turn: &mut Turn) -> Result<Library, Refusal> {
     let interpreter = interpreter(turn)?;
     interpreter.set_limit(Limit::At(Instant::now() + LOAD_TIMEOUT));
     let loaded = interpreter.machine.load(code);
-    loaded.map_err(|error| format!("ERR {error}"))
+    loaded.map_err(Refusal::err)
 }
 
 /// `LOAD [REPLACE] code`
-fn parse_load(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, String> {
+fn parse_load(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, Refusal> {
     let (code, options) = words
         .split_last()
-        .ok_or_else(|| "ERR Function code is missing".to_owned())?;
+        .ok_or_else(|| Refusal::err("Function code is missing"))?;
     for option in options {
         if !option.eq_ignore_ascii_case(b"replace") {
             let option = String::from_utf8_lossy(option);
-            return Err(format!("ERR Unknown option given: {option}"));
+            return Err(Refusal::err(format_args!("Unknown option given: {option}")));
         }
     }
     Ok(Change::Load {
@@ -125,11 +124,13 @@ fn parse_load(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, Strin
     })
 }
 
-fn surplus_arguments(name: &str) -> String {
-    format!("ERR unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP.")
+fn surplus_arguments(name: &str) -> Refusal {
+    Refusal::err(format_args!(
+        "unknown subcommand or wrong number of arguments for '{name}'. Try FUNCTION HELP."
+    ))
 }
 
-fn parse_flush(mode: &[&[u8]]) -> Result<Change<'static>, String> {
+fn parse_flush(mode: &[&[u8]]) -> Result<Change<'static>, Refusal> {
     let is_known = match mode {
         [] => true,
         [mode] => matches!(mode.to_ascii_lowercase().as_slice(), b"async" | b"sync"),
@@ -137,23 +138,22 @@ fn parse_flush(mode: &[&[u8]]) -> Result<Change<'static>, String> {
     };
     is_known
         .then_some(Change::Flush)
-        .ok_or_else(|| "ERR FUNCTION FLUSH only supports SYNC|ASYNC option".to_owned())
+        .ok_or_else(|| Refusal::err("FUNCTION FLUSH only supports SYNC|ASYNC option"))
 }
 
 /// `RESTORE dump [FLUSH | APPEND | REPLACE]`
-fn parse_restore(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, String> {
+fn parse_restore(words: &[&[u8]], turn: &mut Turn) -> Result<Change<'static>, Refusal> {
     let policy = match words {
         [_] => b"append".to_vec(),
         [_, policy] => policy.to_ascii_lowercase(),
         _ => return Err(surplus_arguments("restore")),
     };
     if !matches!(policy.as_slice(), b"append" | b"flush" | b"replace") {
-        return Err(
-            "ERR Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE."
-                .to_owned(),
-        );
+        return Err(Refusal::err(
+            "Wrong restore policy given, value should be either FLUSH, APPEND or REPLACE.",
+        ));
     }
-    let codes = read_libraries(words[0]).map_err(|reason| format!("ERR {reason}"))?;
+    let codes = read_libraries(words[0]).map_err(Refusal::err)?;
     let libraries = codes.iter().map(|code| load(code, turn));
     Ok(Change::Load {
         libraries: libraries.collect::<Result<_, _>>()?,
@@ -178,14 +178,14 @@ fn apply(
             server.functions.read(&mut locked, interpreter)?
         }
         Err(refusal) => {
-            reply.error(&refusal);
+            reply.refusal(&refusal);
             return Ok(());
         }
     };
     if let Err(refusal) = check(change, &present)
         && !is_repeated(server, change, &present)
     {
-        reply.error_display(format_args!("ERR {refusal}"));
+        reply.refusal(&refusal);
         return Ok(());
     }
     ((), turn.effects) = locked.draft(|draft| write(change, draft))?;
@@ -222,7 +222,7 @@ fn is_repeated(server: &Server, change: &Change<'_>, present: &Libraries) -> boo
 }
 
 /// Checks a change for conflicts with the loaded libraries. The errors are those of Redis.
-fn check(change: &Change<'_>, present: &Libraries) -> Result<(), String> {
+fn check(change: &Change<'_>, present: &Libraries) -> Result<(), Refusal> {
     match change {
         Change::Flush => Ok(()),
         Change::Delete(name) => {
@@ -230,7 +230,7 @@ fn check(change: &Change<'_>, present: &Libraries) -> Result<(), String> {
             let is_known = present.all.contains_key(&*name);
             is_known
                 .then_some(())
-                .ok_or_else(|| "Library not found".to_owned())
+                .ok_or_else(|| Refusal::err("Library not found"))
         }
         Change::Load {
             libraries,
@@ -247,10 +247,12 @@ fn check(change: &Change<'_>, present: &Libraries) -> Result<(), String> {
                 if !replaces && all.all.contains_key(&library.name) {
                     let quote = if *is_named { "'" } else { "" };
                     let name = &library.name;
-                    return Err(format!("Library {quote}{name}{quote} already exists"));
+                    return Err(Refusal::err(format_args!(
+                        "Library {quote}{name}{quote} already exists"
+                    )));
                 }
                 if let Some(name) = all.taken(library) {
-                    return Err(format!("Function {name} already exists"));
+                    return Err(Refusal::err(format_args!("Function {name} already exists")));
                 }
                 all.add_new(library.clone());
             }

@@ -12,10 +12,11 @@ use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 use tandem_merge::Stamp;
 use tandem_proto::command::CommandId;
+use tandem_proto::{Code, Refusal};
 use tandem_script::{Digest, Function, Script, ScriptFlags, digest};
 
 /// Error of EVALSHA for an unknown script.
-const UNKNOWN: &str = "NOSCRIPT No matching script. Please use EVAL.";
+const UNKNOWN: Refusal = Refusal::fixed(Code::NoScript, "No matching script. Please use EVAL.");
 
 /// The code to run.
 pub(super) enum Body {
@@ -63,21 +64,21 @@ impl Body {
         interpreter: &mut Interpreter,
         step: Step<'_>,
         now: Stamp,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Refusal> {
         match step.spec.id {
             CommandId::FCall | CommandId::FCallRo => {
                 let store = &server.instance.store;
                 let libraries = server.functions.present(store, interpreter, now);
-                let libraries = libraries.map_err(|error| format!("ERR {error}"))?;
+                let libraries = libraries.map_err(Refusal::err)?;
                 let found = libraries.find(step.args[1]);
                 let found = found.map(|(known, function)| Self::Function(known, function));
-                found.ok_or_else(|| "ERR Function not found".to_owned())
+                found.ok_or_else(|| Refusal::err("Function not found"))
             }
             CommandId::Eval | CommandId::EvalRo => match Self::known(server, step) {
                 Some(known) => Ok(known),
                 None => compile::add(server, interpreter, step.args[1], false).map(Self::Script),
             },
-            _ => Self::known(server, step).ok_or_else(|| UNKNOWN.to_owned()),
+            _ => Self::known(server, step).ok_or(UNKNOWN),
         }
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn run(server: &Server, args: &[&[u8]], reply: &mut Reply<'_>, turn: 
             });
             match added {
                 Ok(known) => reply.bulk(&known.script.digest),
-                Err(refusal) => reply.error(&refusal),
+                Err(refusal) => reply.refusal(&refusal),
             }
         }
         (b"show", [named]) => {

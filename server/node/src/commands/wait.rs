@@ -7,9 +7,10 @@ use crate::state::session::Session;
 use smallvec::SmallVec;
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::{NOT_INTEGER, Protocol, Reply, encoded};
+use tandem_proto::reply::{Protocol, Reply, encoded};
 use tokio::time::{self, Instant};
 
 /// Interval at which the connection of the client is checked.
@@ -65,7 +66,7 @@ pub(super) fn run(
     let (request, timeout) = match parse(server, session, id, args) {
         Ok(parsed) => parsed,
         Err(refusal) => {
-            reply.error(&refusal);
+            reply.refusal(&refusal);
             return Flow::Next;
         }
     };
@@ -86,7 +87,7 @@ pub(super) fn count_now(
 ) {
     match parse(server, session, id, args) {
         Ok((request, _)) => answer(request.count(server), &request, reply),
-        Err(refusal) => reply.error(&refusal),
+        Err(refusal) => reply.refusal(&refusal),
     }
 }
 
@@ -104,27 +105,31 @@ fn parse(
     session: &Session,
     id: CommandId,
     args: &[&[u8]],
-) -> Result<(WaitRequest, Option<Duration>), String> {
+) -> Result<(WaitRequest, Option<Duration>), Refusal> {
     let is_aof = id == CommandId::WaitAof;
     let counts = args.len() - 1;
     let local = if is_aof { parse_i64(args[1]) } else { Some(0) };
     // Redis accepts a negative number of replicas for `WAIT`, but not for `WAITAOF`.
     let replicas = parse_i64(args[counts - 1]).filter(|n| *n >= 0 || !is_aof);
     let (Some(local), Some(replicas)) = (local, replicas) else {
-        return Err(NOT_INTEGER.to_owned());
+        return Err(Refusal::NOT_INTEGER);
     };
     if !(0..=1).contains(&local) {
-        return Err("ERR value is out of range, must be between 0 and 1".to_owned());
+        return Err(Refusal::err(
+            "value is out of range, must be between 0 and 1",
+        ));
     }
     let timeout = match parse_i64(args[counts]) {
-        None => return Err("ERR timeout is not an integer or out of range".to_owned()),
-        Some(ms) if ms < 0 => return Err("ERR timeout is negative".to_owned()),
+        None => return Err(Refusal::err("timeout is not an integer or out of range")),
+        Some(ms) if ms < 0 => return Err(Refusal::err("timeout is negative")),
         Some(0) => None,
         Some(ms) => Some(Duration::from_millis(ms as u64)),
     };
     if !server.instance.is_writable() {
         let name = id.spec().name.to_uppercase();
-        return Err(format!("ERR {name} cannot be used with replica instances."));
+        return Err(Refusal::err(format_args!(
+            "{name} cannot be used with replica instances."
+        )));
     }
     let request = WaitRequest {
         writes: session.awaited.writes.last().into(),

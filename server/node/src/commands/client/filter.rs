@@ -6,8 +6,8 @@ use crate::state::session::Session;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
+use tandem_proto::Refusal;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::SYNTAX;
 
 /// The flags that Valkey accepts in a filter. Clients of Tandem have only some of them.
 const FLAGS: &[u8] = b"ABEIMNOPRSTUbcdeirtux";
@@ -28,13 +28,13 @@ pub(super) fn select(
     session: &Session,
     action: Action,
     mut words: &[&[u8]],
-) -> Result<Vec<(u64, Client)>, String> {
+) -> Result<Vec<(u64, Client)>, Refusal> {
     session.show();
     let mut clients = server.clients.list();
     let mut skips_own = action == Action::Kill;
     while !words.is_empty() {
         let [option, value, rest @ ..] = words else {
-            return Err(SYNTAX.to_owned());
+            return Err(Refusal::SYNTAX);
         };
         let option = String::from_utf8_lossy(option).to_ascii_uppercase();
         let name = option.strip_prefix("NOT-").unwrap_or(&option);
@@ -43,7 +43,7 @@ pub(super) fn select(
             skips_own = match value.to_ascii_lowercase().as_slice() {
                 b"yes" => true,
                 b"no" => false,
-                _ => return Err(SYNTAX.to_owned()),
+                _ => return Err(Refusal::SYNTAX),
             };
             words = rest;
         } else if name == "ID" {
@@ -61,16 +61,16 @@ pub(super) fn select(
 }
 
 /// Parses the ids at the start of `words`, and sorts them.
-fn parse_ids(action: Action, words: &[&[u8]]) -> Result<Vec<i64>, &'static str> {
+fn parse_ids(action: Action, words: &[&[u8]]) -> Result<Vec<i64>, Refusal> {
     let mut ids: Vec<i64> = words.iter().map_while(|word| parse_i64(word)).collect();
     ids.sort_unstable();
     match action {
         // A single remaining word cannot be another filter.
         Action::List if ids.is_empty() || words.len() == ids.len() + 1 => {
-            Err("ERR Invalid client ID")
+            Err(Refusal::err("Invalid client ID"))
         }
         Action::Kill if ids.is_empty() || ids.iter().any(|id| *id <= 0) => {
-            Err("ERR client-id should be greater than 0")
+            Err(Refusal::err("client-id should be greater than 0"))
         }
         _ => Ok(ids),
     }
@@ -82,12 +82,14 @@ fn parse_test<'a>(
     option: &str,
     name: &str,
     value: &'a [u8],
-) -> Result<Test<'a>, String> {
+) -> Result<Test<'a>, Refusal> {
     let text = String::from_utf8_lossy(value);
     let is_value = move |address: SocketAddr| address.to_string().as_bytes() == value;
     let unknown = |what: &str| {
         let filter = if option == name { "provided" } else { option };
-        format!("ERR Unknown {what} found in the {filter} filter: {text}")
+        Refusal::err(format_args!(
+            "Unknown {what} found in the {filter} filter: {text}"
+        ))
     };
     Ok(match name {
         "ADDR" => Box::new(move |_, client| is_value(client.address.peer)),
@@ -97,7 +99,7 @@ fn parse_test<'a>(
         "LIB-NAME" => Box::new(move |_, client| is_set_to(&client.library.0, value)),
         "LIB-VER" => Box::new(move |_, client| is_set_to(&client.library.1, value)),
         "USER" if server.frontend.users.find(value).is_none() => {
-            return Err(format!("ERR No such user '{text}'"));
+            return Err(Refusal::err(format_args!("No such user '{text}'")));
         }
         "USER" => Box::new(move |_, client| client.user.as_bytes() == value),
         "TYPE" => match value.to_ascii_lowercase().as_slice() {
@@ -105,7 +107,7 @@ fn parse_test<'a>(
             b"pubsub" => Box::new(|_, client| client.is_listening()),
             // Links have their own port, and are not clients.
             b"master" | b"primary" | b"slave" | b"replica" => Box::new(|_, _| false),
-            _ => return Err(format!("ERR Unknown client type '{text}'")),
+            _ => return Err(Refusal::err(format_args!("Unknown client type '{text}'"))),
         },
         "MAXAGE" if option == name => {
             let age = parse_seconds("maxage", value)?;
@@ -119,9 +121,9 @@ fn parse_test<'a>(
             let (number, count) = (parse_integer(option, value)?, server.instance.store.count());
             if !(0..i64::from(count)).contains(&number) {
                 let last = count - 1;
-                return Err(format!(
-                    "ERR {option} number should be between 0 and {last}"
-                ));
+                return Err(Refusal::err(format_args!(
+                    "{option} number should be between 0 and {last}"
+                )));
             }
             Box::new(move |_, client| i64::from(client.live.database.load(Relaxed)) == number)
         }
@@ -132,7 +134,7 @@ fn parse_test<'a>(
         }),
         "CAPA" if value.iter().any(|letter| *letter != b'r') => return Err(unknown("capa")),
         "CAPA" => Box::new(move |_, client| value.is_empty() || client.follows_redirects),
-        _ => return Err(SYNTAX.to_owned()),
+        _ => return Err(Refusal::SYNTAX),
     })
 }
 
@@ -141,13 +143,16 @@ fn is_set_to(field: &[u8], value: &[u8]) -> bool {
     !field.is_empty() && field == value
 }
 
-fn parse_integer(name: &str, value: &[u8]) -> Result<i64, String> {
-    parse_i64(value).ok_or_else(|| format!("ERR {name} is not an integer or out of range"))
+fn parse_integer(name: &str, value: &[u8]) -> Result<i64, Refusal> {
+    parse_i64(value)
+        .ok_or_else(|| Refusal::err(format_args!("{name} is not an integer or out of range")))
 }
 
-fn parse_seconds(name: &str, value: &[u8]) -> Result<Duration, String> {
+fn parse_seconds(name: &str, value: &[u8]) -> Result<Duration, Refusal> {
     match parse_integer(name, value)? {
         seconds @ 1.. => Ok(Duration::from_secs(seconds.unsigned_abs())),
-        _ => Err(format!("ERR {name} should be greater than 0")),
+        _ => Err(Refusal::err(format_args!(
+            "{name} should be greater than 0"
+        ))),
     }
 }

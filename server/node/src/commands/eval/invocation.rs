@@ -5,9 +5,9 @@ use crate::commands::step::Step;
 use crate::state::interpreter::Interpreter;
 use crate::state::server::Server;
 use tandem_merge::Stamp;
+use tandem_proto::Refusal;
 use tandem_proto::command::CommandId;
 use tandem_proto::number::parse_i64;
-use tandem_proto::reply::NOT_INTEGER;
 
 /// A script or function with its keys and arguments.
 pub(super) struct Invocation<'q> {
@@ -23,7 +23,7 @@ impl<'q> Invocation<'q> {
         interpreter: &mut Interpreter,
         step: Step<'q>,
         now: Stamp,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, Refusal> {
         let is_function = matches!(step.spec.id, CommandId::FCall | CommandId::FCallRo);
         // Redis looks up a function before it checks the arguments, and a script afterwards.
         let function = if is_function {
@@ -31,17 +31,16 @@ impl<'q> Invocation<'q> {
         } else {
             None
         };
-        let refusal = if is_function {
-            "ERR Bad number of keys provided"
-        } else {
-            NOT_INTEGER
+        let count = match parse_i64(step.args[2]) {
+            Some(count) => count,
+            None if is_function => return Err(Refusal::err("Bad number of keys provided")),
+            None => return Err(Refusal::NOT_INTEGER),
         };
-        let count = parse_i64(step.args[2]).ok_or_else(|| refusal.to_owned())?;
-        let count = usize::try_from(count)
-            .map_err(|_| "ERR Number of keys can't be negative".to_owned())?;
+        let count =
+            usize::try_from(count).map_err(|_| Refusal::err("Number of keys can't be negative"))?;
         let (keys, arguments) = step.args[3..]
             .split_at_checked(count)
-            .ok_or_else(|| "ERR Number of keys can't be greater than number of args".to_owned())?;
+            .ok_or_else(|| Refusal::err("Number of keys can't be greater than number of args"))?;
         let body = match function {
             Some(function) => function,
             None => Body::find(server, interpreter, step, now)?,

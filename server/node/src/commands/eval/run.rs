@@ -65,7 +65,7 @@ pub(crate) fn run_script(
         monitors.show(number, running.session.peer, step.args);
     }
     if let Err(refusal) = interpreter(turn) {
-        reply.error(&refusal);
+        reply.refusal(&refusal);
         return Ok(());
     }
     let mut interpreter = running.turn.interpreter.take();
@@ -87,7 +87,7 @@ fn run_in(
     let invocation = match Invocation::read(running.server, interpreter, step, now) {
         Ok(invocation) => invocation,
         Err(refusal) => {
-            reply.error(&refusal);
+            reply.refusal(&refusal);
             return Ok(());
         }
     };
