@@ -111,7 +111,8 @@ fn parse<'a>(
                 ));
             }
             b"redirect" => {
-                redirect = Some(find_mailbox(server, words.next().ok_or(Refusal::SYNTAX)?)?)
+                let id = words.next().ok_or(Refusal::SYNTAX)?;
+                redirect = Some(find_mailbox(server, id)?);
             }
             _ => return Err(Refusal::SYNTAX),
         }
