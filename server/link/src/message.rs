@@ -140,7 +140,8 @@ pub enum Message<'a> {
         /// Time in the `Ping`, [`RECEIVING`], [`SYNC_WANTED`] or [`CONFLICTS_WANTED`].
         asked_ms: u64,
     },
-    /// Asks a receiver that [resumes](Hello::resumes) whether it has begun this full resync on an earlier connection.
+    /// Asks a receiver that [can resume](crate::Version::RESUMPTION) whether it has begun this full resync on an earlier
+    /// connection.
     FullQuery {
         /// Number of the database.
         database: u32,
