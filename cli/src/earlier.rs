@@ -18,7 +18,7 @@ pub(crate) fn server_at(host: Option<&str>, port: Option<u16>) -> Result<Server,
     Server::parse(&address).map_err(|error| Error::raw(ErrorKind::ValueValidation, error))
 }
 
-/// What listings have shown about the single folder in which earlier releases stored all chunks of a log.
+/// The last known state of the single folder in which earlier releases stored all chunks of a log.
 #[derive(Default)]
 pub(crate) struct FlatFolder {
     /// Time from which it has no chunks, once a listing has reached its end.

@@ -43,7 +43,7 @@ impl Creation {
     }
 }
 
-/// What has happened to the TTL of a key since its creation.
+/// A summary of the changes to the TTL of a key since its creation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Lineage {
     pub(crate) creation: Creation,

@@ -1,4 +1,4 @@
-//! What the role machine needs from its instance.
+//! The interface through which the role machine reads and changes its instance.
 
 use super::appointment::Appointment;
 use super::error::RoleError;

@@ -24,7 +24,7 @@ impl Promise<'_> {
     }
 }
 
-/// What an instance in quorum mode does without a command.
+/// The step that an instance in quorum mode takes without a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Resumption {
     /// It keeps its state.

@@ -3,7 +3,7 @@
 use super::appointment::StoredRole;
 use tandem_proto::status::quorum::Term;
 
-/// What a running instance is to its group.
+/// The role of a running instance in its group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Role {
     /// Waits until a role is assigned.

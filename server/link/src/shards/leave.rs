@@ -165,7 +165,7 @@ fn close_if_leaving(
     Ok(())
 }
 
-/// What a master of the old shard tells the operator about cancelled moves.
+/// The report on cancelled moves that a master of the old shard gives the operator.
 #[derive(Debug, Default)]
 pub(super) struct Report {
     /// The partitions whose move is cancelled, and cannot begin any more.

@@ -1,4 +1,4 @@
-//! What a link to an earlier release needs, and when it has to be refused.
+//! Adapts links to earlier releases, and refuses those that cannot work.
 
 use tandem_config::LinkSecrets;
 use tandem_link::message::Lead;

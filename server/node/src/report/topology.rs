@@ -286,7 +286,8 @@ fn instances(
 ) -> Option<Vec<Node>> {
     roster.nodes.first()?.contacts.on(side)?;
     let nodes = roster.nodes.iter().enumerate().filter_map(|(at, node)| {
-        let (is_master, is_myself) = (at == 0, node.instance_id == *own_id);
+        let is_master = at == 0;
+        let is_myself = node.instance_id == *own_id;
         Some(Node {
             id: id(&node.name),
             address: node.contacts.on(side)?.address(is_master),

@@ -65,7 +65,8 @@ impl World {
             return;
         }
         if let Some(hub) = &mut self.hub {
-            let (id, target) = (ServerId(group as u32 + 1), address(chosen));
+            let id = ServerId(group as u32 + 1);
+            let target = address(chosen);
             let applied = hub.registry.apply(&Change::Transfer { id, target });
             applied.expect("a replica of a member can become its primary");
             hub.masters.insert(group, chosen);
@@ -129,7 +130,8 @@ impl World {
                 self.promote_by_hand(at);
             }
         } else if theirs.own().is_some() && !own.identity.follows(master) {
-            let (epoch, primary) = (theirs.identity.epoch(), master);
+            let epoch = theirs.identity.epoch();
+            let primary = master;
             self.call((master, at), vec![Command::Follow { epoch, primary }], 0);
         }
     }

@@ -71,11 +71,9 @@ impl Hub {
         for group in 1..groups.len() {
             let master = groups[..group].iter().sum();
             masters.insert(group, master);
-            let (id, source, member) = (
-                ServerId(group as u32 + 1),
-                None,
-                Member::new(address(master), None),
-            );
+            let id = ServerId(group as u32 + 1);
+            let source = None;
+            let member = Member::new(address(master), None);
             let added = registry.apply(&Change::Add { id, source, member });
             added.expect("the member is new");
         }

@@ -225,7 +225,8 @@ impl Resource {
             ..Observed::default()
         };
         for (at, pod) in self.pods.iter().enumerate() {
-            let (server_id, epoch) = (pod.server_id, Epoch::NONE);
+            let server_id = pod.server_id;
+            let epoch = Epoch::NONE;
             let volume = VolumeIdentity { server_id, epoch };
             observed.retained.insert(pod.name.clone(), volume);
             let seen = self.observation(at, now_ms);

@@ -49,7 +49,8 @@ impl World {
         };
         let (mut due, mut is_awaited) = (Vec::new(), database.take_owed_heartbeat());
         {
-            let (commit, group) = (database.commit(), identity.server_id());
+            let commit = database.commit();
+            let group = identity.server_id();
             let is_alone = |life: Origin| life.server_id == group && identity.siblings.is_empty();
             let members = &identity.members;
             let sweep = Sweep::new(&commit.history, commit.own(), group, members, &is_alone);

@@ -72,7 +72,8 @@ fn a_zipmap_of_redis_2_4_is_restored() {
 
 /// Returns the number of pieces in a file.
 fn read_file(bytes: &[u8]) -> Result<usize, RdbError> {
-    let (mut file, mut pieces) = (RdbFile::open(bytes)?, 0);
+    let mut file = RdbFile::open(bytes)?;
+    let mut pieces = 0;
     while let Some(item) = file.next_item()? {
         if let RdbItem::Key(key) = item {
             file.read_value::<RdbError>(&key, &mut |_| {

@@ -268,7 +268,8 @@ impl ExpiryPass<'_> {
         ended: &Ended,
         swept: &mut SweepResult,
     ) -> bool {
-        let (key, passed_ms) = (ended.expired(), self.passed_ms(ended.end));
+        let key = ended.expired();
+        let passed_ms = self.passed_ms(ended.end);
         if passed_ms > self.absence_ms {
             return true;
         }
