@@ -5,11 +5,11 @@ use tandem_e2e::client::wait_for;
 use tandem_e2e::process::ScratchDirectory;
 use tandem_e2e::story::ledger::Pace;
 use tandem_e2e::story::local::Report;
-use tandem_e2e::story::{Local, Story, Writers};
+use tandem_e2e::story::{Instance, Local, Story, Writers};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, wait_for_report,
-    wait_until_restored, write_manifest,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, nothing_is_lost, set_cut, signal_all,
+    wait_for_report, wait_until_restored, write_manifest,
 };
 
 #[test]
@@ -81,4 +81,45 @@ fn one_instance_grows_to_a_group_and_then_to_two_masters_under_load() {
     at_b.wait_for_more(200).unwrap();
     ledger.merge(at_b.finish().unwrap());
     nothing_is_lost(&story, &local, &ledger);
+}
+
+#[test]
+#[ignore = "long"]
+fn a_key_that_the_successor_renews_survives_its_expiry_on_the_old_primary() {
+    let _story = Story::begin();
+    let directory = ScratchDirectory::new(None).unwrap();
+    let file = write_manifest(&directory, "SingleMaster", "replicas: 1");
+    let local = Local::start_file(&file, TIMEOUT_FACTOR).unwrap();
+    let report = local.report().unwrap();
+    let old = report.master("a").unwrap();
+    let primary = old.instance().unwrap();
+    let replica = report.replica().unwrap().instance().unwrap();
+    let wait_for_keys = |instance: Instance, count: u64| {
+        let has_count = || Ok((instance.ask::<u64>(&["DBSIZE"])? == count).then_some(()));
+        wait_for("the number of keys", HEAL_TIMEOUT, has_count).unwrap();
+    };
+    let wait_for_sweep = || {
+        primary
+            .ask::<()>(&["SET", "brief", "v", "PX", "50"])
+            .unwrap();
+        wait_for_keys(primary, 1);
+    };
+    primary.ask::<()>(&["SET", "k", "v", "EX", "500"]).unwrap();
+    wait_for_keys(replica, 1);
+    wait_for_sweep();
+
+    set_cut(old, true);
+    let is_alone = || Ok(primary.status()?.receivers.is_empty().then_some(()));
+    wait_for("the end of the link", HEAL_TIMEOUT, is_alone).unwrap();
+    primary.ask::<()>(&["PEXPIRE", "k", "10"]).unwrap();
+    wait_for_sweep();
+    primary.ask::<()>(&["SET", "last", "v"]).unwrap();
+    signal_all(&[old], Signal::STOP);
+    let renew = || replica.ask::<bool>(&["EXPIRE", "k", "900"]).map(Some);
+    assert!(wait_for("the failover", HEAL_TIMEOUT, renew).unwrap());
+
+    signal_all(&[old], Signal::KILL);
+    let last = || replica.ask::<Option<String>>(&["GET", "last"]);
+    wait_for("the writes of the old primary", HEAL_TIMEOUT, last).unwrap();
+    assert!(replica.ask::<i64>(&["TTL", "k"]).unwrap() > 500);
 }

@@ -10,9 +10,8 @@ use crate::collection::leaf::Pair;
 use crate::effect::{CellId, Kind};
 use crate::origin::{Dot, OriginIndex, Origins};
 use crate::position::Side;
-use crate::stamp::{NEVER, Stamp};
+use crate::stamp::Stamp;
 use std::borrow::Cow;
-use std::ops::Range;
 
 impl Object {
     /// Returns the visible type, or `None` if the key is not visible.
@@ -68,10 +67,9 @@ impl Object {
         Kind::ALL.iter().any(|kind| self.has_visible(*kind, hide))
     }
 
-    /// Returns the stamps of the key's creation and of the last write of its TTL.
-    pub fn creation_to_ttl(&self) -> Range<Stamp> {
-        let created = self.types().map(|one| one.stamp).min();
-        created.unwrap_or(NEVER)..self.ttl_stamp()
+    /// Returns the records that have created the key.
+    pub fn creations(&self) -> impl Iterator<Item = Dot> + '_ {
+        self.types().map(|one| one.dot)
     }
 
     /// Whether this origin created the key, with a record after `sequence`.

@@ -145,10 +145,10 @@ impl Scheduler<'_> {
             || instance.tenure.has_lapsed(uptime_ms());
         if server.sweeping.load(Ordering::Relaxed) && !is_held {
             let begun = Instant::now();
-            let silence_ms = server.links().map_or(0, |links| links.longest_silence_ms());
+            let links = server.links().map(AsRef::as_ref);
             let notifier = &server.frontend.notifier;
             let budget = period / SWEEP_PART;
-            let swept = self.sweeper.round(instance, notifier, budget, silence_ms);
+            let swept = self.sweeper.round(instance, notifier, budget, links);
             server
                 .latency
                 .note(LatencyEvent::ExpireCycle, begun.elapsed());

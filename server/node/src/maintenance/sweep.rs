@@ -4,18 +4,20 @@
 //! keys but never remove them.
 
 mod pass;
+mod replicas;
 
 use super::upkeep::checkpoint;
 use crate::base::memory;
 use crate::instance::Instance;
 use crate::notify::keyspace_events::Notifier;
+use crate::replication::Links;
 pub use pass::SweepResult;
 use pass::{ExpiryPass, ReplicaSilence};
+use replicas::ReplicaRecords;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_merge::Origin;
-use tandem_merge::stamp::ms_of;
 use tandem_proto::ServerId;
 use tandem_store::Database;
 
@@ -32,8 +34,8 @@ const RETAINED_MAX: usize = 10_000;
 pub struct Sweeper {
     /// Stripe and database at which the next round begins, so that none starves.
     hand: usize,
-    /// Unix millisecond up to which all replicas were heard. It outlasts their links.
-    heard_ms: u64,
+    /// The records of the replicas, by database.
+    replicas: HashMap<u32, ReplicaRecords>,
     /// Earliest and latest time of the next check of remaining keys, by database.
     recalls: HashMap<u32, (Instant, Instant)>,
     /// By database: the origins whose group may still have unreplicated writes, and since when that is known.
@@ -43,21 +45,16 @@ pub struct Sweeper {
 }
 
 impl Sweeper {
-    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk. `silence_ms` is the
-    /// longest time since a message from a replica.
+    /// Runs a round that spends about `budget` on keys in memory, and as much on those on disk.
     pub fn round(
         &mut self,
         instance: &Instance,
         notifier: &Notifier,
         budget: Duration,
-        silence_ms: u64,
+        links: Option<&Links>,
     ) -> SweepResult {
-        if let Some(heard_ms) = ms_of(instance.clock.now()).checked_sub(silence_ms) {
-            self.heard_ms = heard_ms;
-        }
         let silence = ReplicaSilence {
-            heard_ms: self.heard_ms,
-            longest_ms: silence_ms,
+            longest_ms: links.map_or(0, Links::longest_silence_ms),
             is_managed: instance.tenure.is_managed(),
             is_quorum: instance.quorum.is_member(),
         };
@@ -72,6 +69,10 @@ impl Sweeper {
             let config = instance.config.read();
             (config.member_absence_bound, config.hub)
         };
+        let mut successors = Vec::new();
+        if instance.is_writable() && silence.is_managed && !silence.is_quorum {
+            successors.extend(meta.siblings.iter().map(|it| &it.instance_id));
+        }
         let mut swept = SweepResult::default();
         self.hand = self.hand.wrapping_add(1);
         let mut databases: Vec<_> = instance.store.opened().collect();
@@ -82,6 +83,10 @@ impl Sweeper {
             self.recall(database, &members, absence);
             let unsettled = self.unsettled.get(&database.number).into_iter().flatten();
             let overdue = unsettled.filter(|(_, since)| since.elapsed() > absence);
+            let replicas = self.replicas.entry(database.number).or_default();
+            if let Some(links) = links {
+                replicas.update(links, database, &successors);
+            }
             let pass = ExpiryPass {
                 database,
                 notifier,
@@ -94,6 +99,7 @@ impl Sweeper {
                 is_writer: instance.is_writable(),
                 is_replaced: instance.tenure.is_replaced(),
                 silence,
+                replicas,
                 is_passive: is_hub || database.check_open().is_err() || instance.import.is_active(),
             };
             let mut expired = SweepResult::default();

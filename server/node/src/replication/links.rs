@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tandem_link::source::Receiver;
 use tandem_link::{Endpoint, Version};
+use tandem_merge::VersionVector;
 use tandem_proto::InstanceId;
 use tandem_proto::status::{LinkKind, LinkStatus, ReceiverStatus, ReservationStatus};
 use tandem_store::{Database, Lsn};
@@ -224,6 +225,16 @@ impl Links {
             links.map(|it| it.idle_ms(now())).min().unwrap_or(u64::MAX)
         });
         silences.max().unwrap_or(0)
+    }
+
+    /// Returns the records that a replica has acknowledged; `None` unless it follows the log of that database.
+    pub(crate) fn acknowledged_by(
+        &self,
+        id: &InstanceId,
+        database: &Database,
+    ) -> Option<VersionVector> {
+        let receivers = self.shared.receivers.lock();
+        links_of_replica(&receivers, id).find_map(|it| it.acknowledged(database))
     }
 
     /// Evaluates a predicate on a linked replica. Returns false if the replica is not linked.

@@ -431,6 +431,22 @@ impl Receiver {
         .unwrap_or(false)
     }
 
+    /// Returns the records that the receiver has acknowledged; `None` during a full resync.
+    pub fn acknowledged(&self, database: &Database) -> Option<VersionVector> {
+        let held = database.commit().history.vv.clone();
+        self.progress(database.number, |progress| {
+            if progress.is_filling() {
+                return None;
+            }
+            let view = progress.view.lock();
+            let mut acknowledged = VersionVector::new();
+            for (origin, _) in held.rows() {
+                acknowledged.raise(origin, view.high(origin));
+            }
+            Some(acknowledged)
+        })?
+    }
+
     /// Whether the receiver has acknowledged everything that this instance holds of a database.
     pub fn reaches(&self, database: &Database) -> bool {
         let vv = database.commit().history.vv.clone();

@@ -2,10 +2,10 @@
 
 mod fields;
 
+use super::replicas::ReplicaRecords;
 use crate::instance::identity::Meta;
 use crate::notify::keyspace_events::{Event, KeyEvent, Notifier};
 use std::collections::BTreeSet;
-use std::ops::Range;
 use std::time::Instant;
 use tandem_merge::draft::direct;
 use tandem_merge::history::Sweep;
@@ -23,8 +23,6 @@ const BATCH_KEYS: usize = 64;
 const GRACE_MS: u64 = 5_000;
 /// Time after the expiry at which a key that an absent member may need is moved to disk.
 const AWAY_MS: u64 = 10_000;
-/// Time after its last known message in which a replica may still have received writes.
-const UNREPORTED_MS: u64 = 2_000;
 
 /// Result of a round.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -44,8 +42,6 @@ pub struct SweepResult {
 /// The silence of this writer's replicas, one of which may have been promoted meanwhile.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ReplicaSilence {
-    /// Unix millisecond at which the silence began, or 0 if a replica was never heard.
-    pub(super) heard_ms: u64,
     /// The longest time since a message from a replica.
     pub(super) longest_ms: u64,
     /// Whether an operator probes this writer.
@@ -57,15 +53,6 @@ impl ReplicaSilence {
     /// Whether a key that expired `passed_ms` ago has to wait. An operator's probes show that no replica was promoted.
     fn holds_key(self, passed_ms: u64) -> bool {
         !self.is_managed && passed_ms < self.longest_ms
-    }
-
-    /// Whether a replica may have a key but not its last TTL, and so could renew it after a later failover.
-    fn may_miss_ttl(self, creation_to_ttl: &Range<Stamp>) -> bool {
-        let can_fail_over = self.is_managed && !self.is_quorum && self.longest_ms > 0;
-        let created_ms = ms_of(creation_to_ttl.start);
-        let changed_ms = ms_of(creation_to_ttl.end);
-        let may_have_key = created_ms <= self.heard_ms + UNREPORTED_MS;
-        can_fail_over && may_have_key && changed_ms > created_ms && changed_ms >= self.heard_ms
     }
 
     /// Whether a field has to wait. An Async replica may not know its expiry, and extend it after a later promotion.
@@ -90,6 +77,7 @@ pub(super) struct ExpiryPass<'a> {
     /// Whether this writer knows of a newer primary in its group.
     pub(super) is_replaced: bool,
     pub(super) silence: ReplicaSilence,
+    pub(super) replicas: &'a ReplicaRecords,
     /// A hub and a closed database do not remove keys, but write heartbeats for the members. During an import, Redis
     /// removes them.
     pub(super) is_passive: bool,
@@ -348,8 +336,7 @@ impl ExpiryPass<'_> {
     }
 
     fn awaits_replica_for(&self, expired: &Object) -> bool {
-        self.silence.may_miss_ttl(&expired.creation_to_ttl())
-            && self.passed_ms(expired.deadline()) <= self.absence_ms
+        self.replicas.may_miss_ttl(expired) && self.passed_ms(expired.deadline()) <= self.absence_ms
     }
 
     /// Counts a record that has removed these keys, and publishes their events.
@@ -375,23 +362,6 @@ mod tests {
     use tandem_merge::stamp::stamp_of_ms;
     use tandem_store::tree::Engine;
     use tandem_store::{Options, Store};
-
-    #[test]
-    fn a_silent_replica_holds_only_keys_that_it_knows_with_another_ttl() {
-        let silence = ReplicaSilence {
-            heard_ms: 10_000,
-            longest_ms: u64::MAX,
-            is_managed: true,
-            is_quorum: false,
-        };
-        let holds = |created_ms, changed_ms| {
-            silence.may_miss_ttl(&(stamp_of_ms(created_ms)..stamp_of_ms(changed_ms)))
-        };
-        assert!(holds(5_000, 11_000));
-        assert!(!holds(5_000, 9_000), "it has the TTL");
-        assert!(!holds(11_000, 11_000), "the TTL came with the key");
-        assert!(!holds(20_000, 21_000), "it lacks the key");
-    }
 
     #[test]
     fn a_member_that_may_have_a_successor_keeps_expired_keys_until_the_absence_bound() {
@@ -427,11 +397,11 @@ mod tests {
                 is_writer: true,
                 is_replaced,
                 silence: ReplicaSilence {
-                    heard_ms: 0,
                     longest_ms,
                     is_managed: false,
                     is_quorum: false,
                 },
+                replicas: &ReplicaRecords::default(),
                 is_passive: false,
             };
             let commit = database.commit();
