@@ -42,7 +42,7 @@ mod migrate;
 mod pubsub;
 mod quorum;
 mod replication;
-pub(crate) mod resolve;
+mod resolve;
 mod rw;
 mod saving;
 mod script_body;

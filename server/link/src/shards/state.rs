@@ -147,6 +147,13 @@ impl Shards {
         }
     }
 
+    /// Like [`database_of`](Self::database_of), but `None` if the key's partition is not served here.
+    #[inline]
+    pub fn served_database_of(&self, key: &[u8], selected: u32) -> Option<u32> {
+        let stored = self.database_of(key, selected);
+        self.shows(stored).then_some(stored)
+    }
+
     /// Returns the run of a partition that is served here by the writer `own`. Unlike the run of the endpoint, it lasts
     /// while other partitions are discarded.
     pub fn run_of(&self, store: &Store, partition: u32, own: Option<Origin>) -> Option<u64> {

@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::flow::Flow;
 use super::long_read::{Attempt, LongRead};
-use super::resolve::{database, served_of_key};
+use super::resolve::database;
 use super::step::Step;
 use crate::report::info;
 use crate::state::read_slots::Extent;
@@ -222,7 +222,11 @@ fn debug(
             reply.ok();
         }
         (b"object", [key]) => {
-            let Some(number) = served_of_key(&server.instance, key, step.database) else {
+            let Some(number) = server
+                .instance
+                .shards
+                .served_database_of(key, step.database)
+            else {
                 reply.error("ERR no such key");
                 return Ok(Flow::Next);
             };

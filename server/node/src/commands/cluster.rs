@@ -3,7 +3,7 @@
 use super::context::Context;
 use super::keyspace::FoundKeys;
 use super::long_read::{Attempt, LongRead};
-use super::resolve::{NO_MAP, served_of_slot};
+use super::resolve::NO_MAP;
 use super::step::Step;
 use crate::report::topology::Topology;
 use crate::state::read_slots::Extent;
@@ -107,7 +107,8 @@ fn keys_in_slot(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), Store
     let mut found = FoundKeys::for_reply(reply);
     let mut count = 0;
     if wanted != Some(0)
-        && let Some(stored) = served_of_slot(&server.instance, slot)
+        && let stored = server.instance.shards.partition_of(slot)
+        && server.instance.shards.shows(stored)
         && let Some(database) = server.instance.store.get(stored)
     {
         database.visit_keys(attempt.now, attempt.goes_on, |key| {

@@ -95,7 +95,7 @@ pub(crate) fn end_departed_subscriptions(
     let shards = &server.instance.shards;
     let subscriptions = session.subscriptions.iter();
     let names = subscriptions.flat_map(|all| all.of(Topic::ShardChannel));
-    let departed = names.filter(|name| !shards.serves(shards.database_of(name, 0)));
+    let departed = names.filter(|name| shards.served_database_of(name, 0).is_none());
     for name in departed.cloned().collect::<Vec<_>>() {
         let mut reply = Reply::new(output, session.protocol);
         let args = [&b"sunsubscribe"[..], &name];

@@ -23,7 +23,6 @@ pub(super) use slots::{Detour, refuse_or_redirect};
 use super::context::Context;
 use super::hand_over;
 use super::step::Request;
-use crate::instance::Instance;
 use crate::state::server::Server;
 use tandem_proto::Refusal;
 use tandem_proto::command::Rules;
@@ -54,26 +53,6 @@ pub(super) fn route_in_script(
     }
     slots::route_in_script(context.server, context.session, request)?;
     Ok(context.session.database)
-}
-
-/// Returns the stored database of a slot, whether or not it is served here. Without shards, that is database 0.
-#[inline]
-pub(crate) fn stored_of_slot(instance: &Instance, slot: u16) -> u32 {
-    instance.shards.partition_of(slot)
-}
-
-/// Returns the stored database of a slot; `None` if its partition is not served here.
-pub(super) fn served_of_slot(instance: &Instance, slot: u16) -> Option<u32> {
-    let stored = stored_of_slot(instance, slot);
-    instance.shards.shows(stored).then_some(stored)
-}
-
-/// Returns the stored database of a key that has not been routed, for a client that has selected the stored database
-/// `selected`; `None` if its partition is not served here.
-#[inline]
-pub(crate) fn served_of_key(instance: &Instance, key: &[u8], selected: u32) -> Option<u32> {
-    let stored = instance.shards.database_of(key, selected);
-    instance.shards.shows(stored).then_some(stored)
 }
 
 /// Whether the database of the current command is still unknown. In a shard, a script that declares no key gets the

@@ -6,7 +6,6 @@ use crate::base::inbox::{Inbox, Message};
 use crate::base::log_limiter::LogLimiter;
 use crate::commands;
 use crate::commands::Flow;
-use crate::commands::resolve::{served_of_key, stored_of_slot};
 use crate::instance::Instance;
 use crate::state::lookup::Lookup;
 use crate::state::server::Server;
@@ -61,7 +60,7 @@ impl Batch {
             let slot = self.commands[..self.count]
                 .iter()
                 .find_map(|it| it.lookup.slot);
-            number = slot.map_or(number, |slot| stored_of_slot(instance, slot));
+            number = slot.map_or(number, |slot| instance.shards.partition_of(slot));
         }
         if let Some(database) = instance.store.get(number) {
             if connection.loaded > 0 {
@@ -228,7 +227,8 @@ impl Batch {
             if let Some(spec) = command.lookup.spec.filter(|_| !args.is_empty()) {
                 let words: SmallVec<[&[u8]; 8]> = args.iter().collect();
                 for key in spec.keys_in(&words) {
-                    let Some(number) = served_of_key(instance, key, session.database) else {
+                    let Some(number) = instance.shards.served_database_of(key, session.database)
+                    else {
                         continue;
                     };
                     let begin = || instance.store.get(number)?.cells.read_ahead();
@@ -269,7 +269,7 @@ impl Batch {
             if let Some(hash) = command.lookup.hash {
                 keys[count] = (hash, command.lookup.element(command.args.view(input)));
                 if let Some(slot) = command.lookup.slot
-                    && let Some(database) = instance.store.get(stored_of_slot(instance, slot))
+                    && let Some(database) = instance.store.get(instance.shards.partition_of(slot))
                 {
                     cells[count] = &database.cells;
                 }

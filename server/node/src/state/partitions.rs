@@ -86,7 +86,7 @@ struct ServedChanges(Weak<Instance>, Arc<Tracker>);
 
 impl Listener for ServedChanges {
     fn changed(&self, hash: u64, key: &[u8]) {
-        let serves = |it: Arc<Instance>| it.shards.shows(it.shards.database_of(key, 0));
+        let serves = |it: Arc<Instance>| it.shards.served_database_of(key, 0).is_some();
         if self.1.has_clients() && self.0.upgrade().is_some_and(serves) {
             self.1.changed(hash, key);
         }

@@ -3,7 +3,6 @@
 
 use super::scanning::{FoundKeys, ScanRequest, scan_step};
 use crate::commands::long_read::Attempt;
-use crate::commands::resolve::stored_of_slot;
 use tandem_proto::number::{parse_cursor, parse_i64};
 use tandem_proto::reply::Reply;
 use tandem_proto::shards::{SLOTS, slot_of, slots_of, tag_for, tag_of};
@@ -79,7 +78,7 @@ pub(super) fn run(attempt: Attempt<'_>, reply: &mut Reply<'_>) -> Result<(), Sto
     let next = match tag {
         None => first_of(slot.unwrap_or(0)).into_bytes(),
         Some(tag) => {
-            let partition = stored_of_slot(&server.instance, slot_of(tag));
+            let partition = server.instance.shards.partition_of(slot_of(tag));
             let (database, stay) = (store.open_stored(partition)?, server.stay_of(partition));
             let mut rest = 0;
             // Passing over an empty partition takes thousands of lookups.
