@@ -6,6 +6,9 @@
 //! fails if the search times out, writes do not resume, or the instances end with different data. It then prints where
 //! its history, drawing and logs are.
 //!
+//! In two rounds of three, the operator is frozen or absent. Clients then connect to any voter, and the operator returns
+//! only after they have found the new primary, unless the fault needs a process to be started.
+//!
 //! Each sequence runs once, unless `TANDEM_HISTORY_ROUNDS` sets the number of rounds. `TANDEM_HISTORY_FAULT=Wipe`
 //! selects sequences by prefix. `TANDEM_HISTORY_SEED` repeats a run's faults and requests, but not their timing.
 //! `TANDEM_WITHOUT_RULE` removes a rule from a debug build: `commit`, `lease`, `seal` or `discard`. Each local run has
@@ -50,4 +53,4 @@ pub use local::OnProcesses;
 pub use resharding::Resharding;
 pub use rounds::Rounds;
 pub use routed::tag_of;
-pub use runtime::{Direction, Runtime};
+pub use runtime::{Absence, Direction, Runtime};

@@ -31,6 +31,13 @@ fault_pid() {
 
 fault_kill() { signal_container KILL "$1" "${2:-tandem}"; }
 
+fault_sandbox_kill() {
+    local sandbox
+    sandbox=$(pod_sandbox "$1") || fail "no pod $1 runs on any node"
+    fault_kill "$1"
+    kill -KILL "${sandbox##* }"
+}
+
 fault_stop() {
     note "stop-${1//\//-}-${2:-tandem}" fault_cont "$1" "${2:-tandem}"
     signal_container STOP "$1" "${2:-tandem}"

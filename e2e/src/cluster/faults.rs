@@ -19,6 +19,11 @@ impl Stage {
         self.fault(&["kill", &self.path(pod)])
     }
 
+    /// Kills a pod's container and its sandbox, so that the pod starts again with a new address.
+    pub fn kill_sandbox(&self, pod: &str) -> Result<()> {
+        self.fault(&["sandbox-kill", &self.path(pod)])
+    }
+
     /// Kills the process of the named container.
     pub fn kill_container(&self, pod: &str, container: &str) -> Result<()> {
         self.fault(&["kill", &self.path(pod), container])

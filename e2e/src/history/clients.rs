@@ -20,6 +20,7 @@ use anyhow::{Result, anyhow, ensure};
 use fastrand::Rng;
 
 use super::record::{Call, History, Outcome, reply_text};
+use super::runtime::Group;
 use super::workload::{Object, Request};
 use crate::client::{Client, wait_for};
 
@@ -48,6 +49,9 @@ struct Shared {
     history: History,
     round: u64,
     is_over: AtomicBool,
+    /// Whether the clients of the Service connect to any voter instead.
+    bypasses_service: AtomicBool,
+    rw_ports: Vec<SocketAddr>,
     writers_wait: AtomicBool,
     pinned_writers_wait: AtomicBool,
     /// Number of writers that have a connection.
@@ -73,12 +77,13 @@ impl Clients {
     pub(super) fn start(
         round: u64,
         service: SocketAddr,
-        pinned: SocketAddr,
+        group: &Group,
         limit: Duration,
         random: &mut Rng,
     ) -> Self {
         let shared = Arc::new(Shared {
             round,
+            rw_ports: group.rw_ports.iter().map(|it| it.address()).collect(),
             ..Shared::default()
         });
         let roles = [Role::Writer; 4]
@@ -86,7 +91,11 @@ impl Clients {
             .chain([Role::Reader, Role::PinnedReader, Role::PinnedReader])
             .chain(Object::ALL.map(Role::PinnedWriter));
         let start = |(number, role): (usize, Role)| {
-            let address = if role.is_pinned() { pinned } else { service };
+            let address = if role.is_pinned() {
+                group.rw_port
+            } else {
+                service
+            };
             let worker = Worker::new(&shared, number, role, random.fork());
             std::thread::spawn(move || worker.run(address))
         };
@@ -124,6 +133,15 @@ impl Clients {
         wait_for("the end of all writes", self.limit, || {
             Ok((self.shared.writers_connected.load(SeqCst) == 0).then_some(()))
         })
+    }
+
+    /// Sends the new connections of the Service's clients to random voters, or to the Service again.
+    pub(super) fn bypass_service(&self, bypasses: bool) {
+        self.shared.bypasses_service.store(bypasses, SeqCst);
+    }
+
+    pub(super) fn bypasses_service(&self) -> bool {
+        self.shared.bypasses_service.load(SeqCst)
     }
 
     /// Lets the clients of the Service write again.
@@ -226,7 +244,11 @@ impl Worker {
         }
     }
 
-    fn connect(&mut self, address: SocketAddr) -> Result<Client> {
+    fn connect(&mut self, mut address: SocketAddr) -> Result<Client> {
+        if !self.role.is_pinned() && self.shared.bypasses_service.load(SeqCst) {
+            let ports = &self.shared.rw_ports;
+            address = ports[self.random.usize(..ports.len())];
+        }
         let connection = Client::connect(address)?;
         let timeout = if self.role.is_pinned() {
             REPEAT_INTERVAL

@@ -9,7 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt as _;
 use serde_json::json;
 
-use super::runtime::{Direction, Peer, REPLICAS, Runtime};
+use super::runtime::{Absence, Direction, Peer, REPLICAS, Runtime};
 use crate::cluster::deployed::{HEAL_LIMIT, usual_spec};
 use crate::cluster::single::GROUP;
 use crate::cluster::{Operator, Single, Stage, timeout_factor};
@@ -47,7 +47,13 @@ impl<'a> OnCluster<'a> {
     fn pods_of(&self, peer: Peer) -> Result<Vec<String>> {
         match peer {
             Peer::Replica(name) => Ok(vec![name.to_owned()]),
-            Peer::Operator => self.operators.iter().map(Operator::leader).collect(),
+            Peer::Operator => {
+                let mut names = Vec::new();
+                for operator in &self.operators {
+                    names.extend(operator.pods()?.iter().map(Pod::name_any));
+                }
+                Ok(names)
+            }
         }
     }
 }
@@ -111,6 +117,20 @@ impl Runtime for OnCluster<'_> {
         // It resumes with steps that the other one has already taken.
         let [operator, _] = &self.operators;
         operator.hang(&operator.leader()?)
+    }
+
+    fn remove_operator(&mut self, absence: Absence) -> Result<()> {
+        self.operators.iter().try_for_each(|it| match absence {
+            Absence::Frozen => it.hang(&it.leader()?),
+            Absence::Killed => it.scale(0),
+        })
+    }
+
+    fn restore_operator(&mut self, absence: Absence) -> Result<()> {
+        self.operators.iter().try_for_each(|it| match absence {
+            Absence::Frozen => it.resume(&it.leader()?),
+            Absence::Killed => it.scale(1).and_then(|()| it.wait_until_led().map(drop)),
+        })
     }
 
     fn heal(&mut self) -> Result<()> {

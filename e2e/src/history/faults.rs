@@ -7,7 +7,7 @@ use anyhow::Result;
 use fastrand::Rng;
 
 use super::clients::Clients;
-use super::runtime::{Direction, Group, Peer, REPLICAS, Runtime};
+use super::runtime::{Absence, Direction, Group, Peer, REPLICAS, Runtime};
 use crate::client::wait_for;
 
 const POLL_PAUSE: Duration = Duration::from_millis(20);
@@ -65,6 +65,18 @@ impl Fault {
         Self::Switchover,
         Self::InterruptOperator,
     ];
+
+    /// Whether the group cannot get over it alone, because a process has to be started or a request carried out.
+    fn needs_operator(self) -> bool {
+        matches!(
+            self,
+            Self::KillMajority
+                | Self::WipeReplica
+                | Self::Scale
+                | Self::Switchover
+                | Self::InterruptOperator
+        )
+    }
 }
 
 /// The parts of a round that a fault acts on.
@@ -73,6 +85,7 @@ pub(super) struct Scene<'a> {
     pub(super) group: &'a Group,
     pub(super) clients: &'a Clients,
     pub(super) random: &'a mut Rng,
+    pub(super) absence: Option<Absence>,
 }
 
 /// Calls a method of the runtime, and notes that in the history.
@@ -87,8 +100,37 @@ macro_rules! inject {
 impl Scene<'_> {
     /// Injects the faults and heals them. The group may still have to recover.
     pub(super) fn play(&mut self, fault: Fault) -> Result<()> {
-        let played = self.break_group(fault);
+        let played = if fault.needs_operator() {
+            self.break_group(fault)
+        } else {
+            if self.absence.is_some() {
+                let service = self.runtime.service();
+                service.wait_until_electing(self.runtime.recovery_limit())?;
+            }
+            self.unattended(|scene| scene.break_group(fault))
+        };
         played.and(inject!(self.heal()))
+    }
+
+    /// Plays a part of the round without the operator, if the round has an absence.
+    fn unattended(&mut self, part: impl FnOnce(&mut Self) -> Result<()>) -> Result<()> {
+        let Some(absence) = self.absence else {
+            return part(self);
+        };
+        self.clients.bypass_service(true);
+        inject!(self.remove_operator(absence))?;
+        let played = part(self);
+        inject!(self.restore_operator(absence))?;
+        self.clients.bypass_service(false);
+        played
+    }
+
+    /// Takes the operator away in the middle of its work, for about as long as an election takes.
+    fn distract_operator(&mut self) -> Result<()> {
+        self.unattended(|scene| {
+            scene.wait_a_moment();
+            Ok(())
+        })
     }
 
     fn break_group(&mut self, fault: Fault) -> Result<()> {
@@ -144,7 +186,7 @@ impl Scene<'_> {
                 self.clients.hold_writes()?;
                 let peers = [Peer::Replica(one), Peer::Operator];
                 inject!(self.cut(primary, &peers, Direction::Both))?;
-                // Whether the operator replaces such a primary is its own choice.
+                // Such a primary normally stays, but a busy machine may cause an election.
                 if self
                     .wait_for_successor(2 * self.runtime.failover_time())
                     .is_err()
@@ -162,6 +204,10 @@ impl Scene<'_> {
                 self.wait_a_moment();
                 inject!(self.interrupt_operator())?;
             }
+        }
+        if fault.needs_operator() {
+            self.wait_a_moment();
+            self.distract_operator()?;
         }
         self.wait_for_successor(self.runtime.recovery_limit())?;
         self.clients.resume_writes();
@@ -182,6 +228,7 @@ impl Scene<'_> {
             sleep(self.runtime.failover_time().mul_f64(self.random.f64()));
             let victim = staying[self.random.usize(..staying.len())];
             inject!(self.kill(victim))?;
+            self.distract_operator()?;
             Group::recovered(self.runtime, replicas)?;
             self.clients.wait_for_progress()?;
         }
@@ -197,8 +244,12 @@ impl Scene<'_> {
     fn wait_for_successor(&self, limit: Duration) -> Result<()> {
         wait_for("a new primary behind -rw", limit, || {
             sleep(POLL_PAUSE);
-            let service = self.runtime.service();
-            Ok(self.group.has_successor(service).then_some(()))
+            let mut entrances = vec![self.runtime.service()];
+            if self.clients.bypasses_service() {
+                entrances.clone_from(&self.group.rw_ports);
+            }
+            let is_found = entrances.into_iter().any(|it| self.group.has_successor(it));
+            Ok(is_found.then_some(()))
         })?;
         self.clients.history().note("-rw leads to a new primary");
         Ok(())

@@ -12,7 +12,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use super::network::{Network, Rule};
-use super::runtime::{Direction, Peer, REPLICAS, Runtime};
+use super::runtime::{Absence, Direction, Peer, REPLICAS, Runtime};
 use crate::client::wait_for;
 use crate::process::{ScratchDirectory, empty_directory};
 use crate::story::local::send;
@@ -162,6 +162,10 @@ impl Runtime for OnProcesses {
                 self.rules
                     .extend(rules(Rule::Packets, link_port, Some(end)));
             }
+            for end in Network::ports_connected(process, port + LINK_OFFSET)? {
+                let calls = rules(Rule::Packets, end, Some(port + LINK_OFFSET));
+                self.rules.extend(calls);
+            }
             // The other replicas keep their links, but none can make a new one.
             self.rules.extend(rules(Rule::Handshakes, link_port, None));
             // A handshake needs both directions. Otherwise the primary would ask, and learn that it was replaced.
@@ -184,6 +188,21 @@ impl Runtime for OnProcesses {
     fn interrupt_operator(&mut self) -> Result<()> {
         self.local.kill_runtime();
         self.local.start_runtime(false)
+    }
+
+    fn remove_operator(&mut self, absence: Absence) -> Result<()> {
+        match absence {
+            Absence::Frozen => self.local.freeze_operator()?,
+            Absence::Killed => self.local.kill_runtime(),
+        }
+        Ok(())
+    }
+
+    fn restore_operator(&mut self, absence: Absence) -> Result<()> {
+        match absence {
+            Absence::Frozen => self.local.thaw_operator(),
+            Absence::Killed => self.local.start_runtime(false),
+        }
     }
 
     fn heal(&mut self) -> Result<()> {

@@ -11,7 +11,7 @@ use super::checker::{Checker, Verdict};
 use super::clients::Clients;
 use super::faults::{Fault, Scene};
 use super::record::Outcome;
-use super::runtime::{Group, REPLICAS, Runtime};
+use super::runtime::{Absence, Group, REPLICAS, Runtime};
 use crate::process::ScratchDirectory;
 use crate::story::local::copy_directory;
 use crate::story::wait_until_equal;
@@ -77,7 +77,9 @@ impl<'a> Rounds<'a> {
             if at == 0 {
                 self.random.shuffle(&mut faults);
             }
-            let round = self.play(faults[at])?;
+            let absences = [None, Some(Absence::Frozen), Some(Absence::Killed)];
+            let absence = self.random.choice(absences).flatten();
+            let round = self.play(faults[at], absence)?;
             let checked = match round.verdict {
                 Verdict::Linearizable => round.group.and_then(|group| {
                     let instances: Vec<_> = group.instances.into_values().collect();
@@ -94,7 +96,7 @@ impl<'a> Rounds<'a> {
     /// Plays one fault until Porcupine rejects a history.
     pub fn expect_rejection(mut self, fault: Fault) -> Result<()> {
         loop {
-            let round = self.play(fault)?;
+            let round = self.play(fault, None)?;
             if matches!(round.verdict, Verdict::Illegal(_)) {
                 return Ok(());
             }
@@ -106,25 +108,21 @@ impl<'a> Rounds<'a> {
         }
     }
 
-    fn play(&mut self, fault: Fault) -> Result<Round> {
+    fn play(&mut self, fault: Fault, absence: Option<Absence>) -> Result<Round> {
         self.played += 1;
         let (begun, directory) = (Instant::now(), ScratchDirectory::new(None)?);
         let group = Group::recovered(self.runtime, REPLICAS)
             .with_context(|| self.keep(fault, &directory))?;
         let mut random = self.random.fork();
         let (service, limit) = (self.runtime.service(), self.runtime.recovery_limit());
-        let mut clients = Clients::start(
-            self.played,
-            service.address(),
-            group.rw_port,
-            limit,
-            &mut random,
-        );
+        let mut clients =
+            Clients::start(self.played, service.address(), &group, limit, &mut random);
         let mut scene = Scene {
             runtime: self.runtime,
             group: &group,
             clients: &clients,
             random: &mut random,
+            absence,
         };
         let recovered = break_and_recover(&mut scene, fault);
         let stopped = clients.stop();
@@ -136,7 +134,7 @@ impl<'a> Rounds<'a> {
         let verdict = self.checker.check(&file);
         let verdict = verdict.with_context(|| self.keep(fault, &directory))?;
         (self.say)(&format!(
-            "round {}, {fault:?}: {verdict:?}; {} operations acknowledged, {} refused, {} unknown; {:.1} s",
+            "round {}, {fault:?}, {absence:?}: {verdict:?}; {} operations acknowledged, {} refused, {} unknown; {:.1} s",
             self.played,
             history.count(Outcome::Acknowledged),
             history.count(Outcome::Refused),

@@ -48,6 +48,15 @@ pub enum Peer<'a> {
     Operator,
 }
 
+/// The way in which the operator is away.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Absence {
+    /// It resumes with the observations and the steps from before.
+    Frozen,
+    /// It starts afresh.
+    Killed,
+}
+
 /// A running `SingleMaster` that can be broken. Instances are identified by their names.
 pub trait Runtime {
     /// Returns the time in which a failover usually completes. A fault that should cause none lasts this long.
@@ -83,6 +92,12 @@ pub trait Runtime {
     /// Stops an operator wherever it is, so that another one has to continue.
     fn interrupt_operator(&mut self) -> Result<()>;
 
+    /// Takes all operators away.
+    fn remove_operator(&mut self, absence: Absence) -> Result<()>;
+
+    /// Brings them back.
+    fn restore_operator(&mut self, absence: Absence) -> Result<()>;
+
     /// Ends all pauses and cuts.
     fn heal(&mut self) -> Result<()>;
 
@@ -98,6 +113,8 @@ pub(super) struct Group {
     pub(super) instances: BTreeMap<String, Instance>,
     /// The port of the primary to which `-rw` leads.
     pub(super) rw_port: SocketAddr,
+    /// The same port of every instance.
+    pub(super) rw_ports: Vec<Instance>,
     status: InstanceStatus,
 }
 
@@ -116,8 +133,11 @@ impl Group {
         let seats = status.leader().map(|leader| leader.voters.current.len());
         ensure!(seats.is_none_or(|it| it == members.len()), "{status:?}");
         let (mut primary, mut replicas) = (None, Vec::new());
+        let mut rw_ports = Vec::new();
         for (name, instance) in &members {
             let own = status_of(*instance)?;
+            let rw = own.rw.as_ref().context("there is no rw-port")?;
+            rw_ports.push(Instance::on(instance.address().ip(), rw.port));
             ensure!(votes(&status, &own), "{name} does not vote: {own:?}");
             if own.instance_id == status.instance_id {
                 primary = Some((name.clone(), instance.address().ip()));
@@ -141,6 +161,7 @@ impl Group {
             replicas,
             instances: members,
             rw_port: SocketAddr::new(host, port),
+            rw_ports,
             status,
         })
     }

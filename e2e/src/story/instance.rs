@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use redis::{Connection, FromRedisValue, IntoConnectionInfo, RedisConnectionInfo};
+use tandem_proto::status::quorum::ElectionMode;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use crate::client::wait_for;
@@ -100,6 +101,18 @@ impl Instance {
         command(words).query(&mut self.connect()?).with_context(|| {
             let line: String = words.join(" ").chars().take(60).collect();
             format!("failed to run `{line}` on {self}")
+        })
+    }
+
+    /// Waits until this primary of a quorum has voters that would replace it by themselves.
+    pub fn wait_until_electing(self, limit: Duration) -> Result<()> {
+        wait_for("automatic elections", limit, || {
+            let status = self.status()?;
+            let leader = status.leader().context("it leads no quorum")?;
+            let mode = status.charter().map(|it| it.mode);
+            let is_ready = leader.is_settled && mode == Some(ElectionMode::Automatic);
+            ensure!(is_ready, "{:?}", status.quorum);
+            Ok(Some(()))
         })
     }
 

@@ -421,6 +421,21 @@ impl Local {
         send(pid, signal)
     }
 
+    /// Suspends the runtime, and with it the operator and the Services. The instances keep running.
+    pub fn freeze_operator(&self) -> Result<()> {
+        self.signal_runtime(Signal::STOP)
+    }
+
+    /// Resumes the runtime.
+    pub fn thaw_operator(&self) -> Result<()> {
+        self.signal_runtime(Signal::CONT)
+    }
+
+    fn signal_runtime(&self, signal: Signal) -> Result<()> {
+        let runtime = self.runtime.as_ref().context("the runtime does not run")?;
+        send(runtime.id(), signal)
+    }
+
     /// Kills the runtime with SIGKILL. The instances keep running.
     pub fn kill_runtime(&mut self) {
         if let Some(mut runtime) = self.runtime.take() {

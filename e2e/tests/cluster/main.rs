@@ -48,4 +48,5 @@ mod sharded;
 mod smoke;
 mod starved;
 mod support;
+mod unattended;
 mod upgrade;

@@ -21,10 +21,10 @@ use super::sharded::{password, resize, service, template};
 use super::support::{Outage, SOME, survive, survive_kill, survive_node_loss, with_pair};
 
 /// How often each fault is repeated.
-const COUNT_VARIABLE: &str = "TANDEM_MEASURE";
+pub(crate) const COUNT_VARIABLE: &str = "TANDEM_MEASURE";
 /// The one fault that is measured.
 const KIND_VARIABLE: &str = "TANDEM_MEASURE_KIND";
-const PORT_SENTINEL: u16 = 26379;
+pub(crate) const PORT_SENTINEL: u16 = 26379;
 
 /// Injects a fault, and returns the outages of two kinds of clients.
 type Measurement<'a> = &'a dyn Fn() -> [Duration; 2];

@@ -98,6 +98,14 @@ impl Fault {
             .filter(|it| it.slot == member.slot && it.name != member.name);
         let kill_others = || others.clone().try_for_each(|it| Victim::of(it)?.kill());
         match self {
+            Self::Kill | Self::Hang if has_quorum && random.bool() => {
+                let signal = if self == Self::Kill {
+                    Signal::KILL
+                } else {
+                    Signal::STOP
+                };
+                survive_unattended(world, &unit, &victim, signal)?;
+            }
             Self::Kill => {
                 victim.kill()?;
                 match random.u8(..3) {
@@ -155,6 +163,28 @@ impl Fault {
         }
         Ok(())
     }
+}
+
+/// Signals a voter while the operator is frozen, and waits until one of the others is the primary.
+fn survive_unattended(
+    world: &mut World,
+    unit: &Unit,
+    victim: &Victim<'_>,
+    signal: Signal,
+) -> Result<()> {
+    unit.entrances()?[0].wait_until_electing(REPORT_LIMIT)?;
+    let lost = victim.member.instance()?;
+    let mut others = unit.report.instances()?;
+    others.retain(|it| *it != lost);
+    world.local().freeze_operator()?;
+    send(victim.pid, signal)?;
+    let elected = wait_for("a primary without the operator", REPORT_LIMIT, || {
+        let mut statuses = others.iter().filter_map(|it| it.status().ok());
+        Ok(statuses.any(|it| it.writable).then_some(()))
+    });
+    send(victim.pid, Signal::CONT).ok();
+    world.local().thaw_operator()?;
+    elected
 }
 
 /// Waits until `-rw` accepts writes although the fault lasts.
