@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::address::Address;
 use crate::ids::{Epoch, InstanceId, ServerId};
 use crate::secret::Secret;
-use crate::shards::{Assignment, Directory, Move};
+use crate::shards::{Announcement, Assignment, Directory, Move};
 use crate::status::Route;
-use crate::status::quorum::{Term, Voters};
+use crate::status::quorum::{Preferences, Stamp, Term, Voters};
 
 /// A subcommand of `TANDEM`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,6 +52,9 @@ pub enum AdminCommand {
     Resync { server_id: Option<ServerId> },
     /// `INSTANCES [instance-id]...`: sets the instances of the group. All others count as removed.
     Instances(Vec<InstanceId>),
+    /// `MEET [host port]...`: calls these addresses in the background, and remembers the instances of the data set that
+    /// answer.
+    Meet(Vec<Address>),
     /// `DISCONNECT`: closes the connections of the clients that have written, each between two commands.
     Disconnect,
     /// `RW ...`: moves the `rw-port` between masters.
@@ -108,6 +111,9 @@ pub enum ShardsCommand {
     Set(Assignment),
     /// `DIRECTORY directory`: stores the instances of all shards, which are given as JSON, unless newer ones are stored.
     Directory(Directory),
+    /// `ANNOUNCE instance-id announcement`: tells the instance with this id which one takes the writes of a shard.
+    /// Returns its own announcement, or `null`. Both are JSON.
+    Announce(InstanceId, Box<Announcement>),
     /// `SIZE move`: returns an estimate of the bytes that the partition needs on disk; null once it is given away.
     Size(Move),
     /// `DEFINITIONS move`: returns the function libraries, the stored users, the scripts, the settings and the times of
@@ -157,15 +163,16 @@ pub enum RwCommand {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum QuorumCommand {
-    /// `LEAD epoch voters timeout-ms [FIRST host:port] [host:port]...`: seals the instances in `from`, collects their
-    /// records for at most `timeout`, and becomes the primary. `first` is a running primary, which is sealed before the
-    /// others so that its last writes commit.
+    /// `LEAD epoch voters timeout-ms [FIRST host:port] [host:port]... [FORCE]`: seals the instances in `from`, collects
+    /// their records for at most `timeout`, and becomes the primary. `first` is a running primary, which is sealed before
+    /// the others so that its last writes commit. A binding charter replaces `voters`, unless `FORCE` ends it.
     Lead {
         epoch: Epoch,
         voters: Voters,
         timeout: Duration,
         first: Option<Address>,
         from: Vec<Address>,
+        is_forced: bool,
     },
     /// `SEAL epoch round instance-id server-id`: refuses all earlier terms from now on, and returns a
     /// [ballot](crate::status::quorum::Ballot) for the candidate with these ids.
@@ -176,6 +183,13 @@ pub enum QuorumCommand {
     },
     /// `VOTERS epoch voters`: changes the voters of the primary of this epoch.
     Voters { epoch: Epoch, voters: Voters },
+    /// `PREFER epoch stamp preferences`: asks the primary of this epoch to move its charter towards the preferences,
+    /// which are given as JSON. It refuses unless its charter has the stamp `seen`, written as `epoch.round.version`.
+    Prefer {
+        epoch: Epoch,
+        seen: Stamp,
+        preferences: Preferences,
+    },
 }
 
 /// A subcommand of `TANDEM IMPORT`.

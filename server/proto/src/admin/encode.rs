@@ -26,6 +26,7 @@ impl AdminCommand {
             Self::Remove { .. } => "REMOVE",
             Self::Resync { .. } => "RESYNC",
             Self::Instances(_) => "INSTANCES",
+            Self::Meet(_) => "MEET",
             Self::Disconnect => "DISCONNECT",
             Self::Rw(_) => "RW",
             Self::Quorum(_) => "QUORUM",
@@ -85,6 +86,7 @@ impl AdminCommand {
             } => out.arg(server_id).flag("FORCE", *is_forced),
             Self::Resync { server_id } => out.args(server_id),
             Self::Instances(instance_ids) => out.args(instance_ids),
+            Self::Meet(addresses) => addresses.iter().fold(out, |out, it| out.address(it)),
             Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
             Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),
             Self::Rw(RwCommand::Open { revision }) => out.arg("OPEN").arg(revision),
@@ -163,6 +165,10 @@ impl Encoder {
                 let json = serde_json::to_vec(directory).unwrap_or_default();
                 self.arg("DIRECTORY").bytes(json)
             }
+            ShardsCommand::Announce(recipient, announcement) => {
+                let json = serde_json::to_vec(announcement).unwrap_or_default();
+                self.arg("ANNOUNCE").arg(recipient).bytes(json)
+            }
             ShardsCommand::Size(id) => self.arg("SIZE").move_id(id),
             ShardsCommand::Definitions(id) => self.arg("DEFINITIONS").move_id(id),
             ShardsCommand::Pull(id, bytes) => self.arg("PULL").move_id(id).bytes(bytes.clone()),
@@ -230,10 +236,12 @@ impl Encoder {
                 timeout,
                 first,
                 from,
+                is_forced,
             } => {
                 self.arg("LEAD").arg(epoch).voters(voters);
                 self.arg(timeout.as_millis());
-                self.option("FIRST", first.as_ref()).args(from)
+                self.option("FIRST", first.as_ref()).args(from);
+                self.flag("FORCE", *is_forced)
             }
             QuorumCommand::Seal {
                 term,
@@ -244,6 +252,14 @@ impl Encoder {
                 self.arg(candidate).arg(server_id)
             }
             QuorumCommand::Voters { epoch, voters } => self.arg("VOTERS").arg(epoch).voters(voters),
+            QuorumCommand::Prefer {
+                epoch,
+                seen,
+                preferences,
+            } => {
+                let json = serde_json::to_vec(preferences).unwrap_or_default();
+                self.arg("PREFER").arg(epoch).arg(seen).bytes(json)
+            }
         }
     }
 
@@ -251,6 +267,10 @@ impl Encoder {
         let address = route.address.clone().unwrap_or_default();
         self.arg(route.revision)
             .arg(&route.holder)
-            .address(&address)
+            .address(&address);
+        if route.is_inherited() {
+            self.arg(route.epoch);
+        }
+        self
     }
 }

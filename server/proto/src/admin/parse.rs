@@ -13,7 +13,7 @@ use crate::number::parse_i64;
 use crate::refusal::Refusal;
 use crate::secret::Secret;
 use crate::shards::Move;
-use crate::status::quorum::{Term, Voters};
+use crate::status::quorum::{Stamp, Term, Voters};
 use crate::status::{DIGEST_SLICES, Route, SERVER_ID_MAX};
 
 /// Properties of the receiving instance that some arguments are checked against.
@@ -31,7 +31,7 @@ pub struct Context {
 pub enum ParseError {
     #[error(
         "ERR unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-         RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+         RESYNC, INSTANCES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
          BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS"
     )]
     Unknown,
@@ -51,8 +51,8 @@ pub enum ParseError {
     )]
     RwUsage,
     #[error(
-        "ERR use TANDEM QUORUM LEAD epoch version voters timeout-ms [FIRST host:port] [host:port]..., VOTERS epoch \
-         version voters, or SEAL epoch round instance-id server-id"
+        "ERR use TANDEM QUORUM LEAD epoch version voters timeout-ms [FIRST host:port] [host:port]... [FORCE], VOTERS \
+         epoch version voters, PREFER epoch stamp json, or SEAL epoch round instance-id server-id"
     )]
     QuorumUsage,
     #[error(
@@ -139,6 +139,7 @@ impl AdminCommand {
                 server_id: args.first().map(|id| server_id(id)).transpose()?,
             },
             (b"instances", ids) => Self::Instances(ids.iter().map(|id| text(id).into()).collect()),
+            (b"meet", _) => Self::Meet(address_pairs(args)?),
             (b"disconnect", []) => Self::Disconnect,
             (b"handover", words) => hand_over(words)?,
             (b"rw", _) => Self::Rw(rw(args).ok_or(ParseError::RwUsage)?),
@@ -212,9 +213,14 @@ fn rw(args: &[&[u8]]) -> Option<RwCommand> {
         [verb, revision] if is(verb, "open") => Some(RwCommand::Open {
             revision: from_str(revision)?,
         }),
-        [verb, revision, holder, host, port] => {
+        [verb, revision, holder, host, port, rest @ ..] => {
             let route = Route {
                 revision: from_str(revision)?,
+                epoch: match rest {
+                    [] => Epoch::NONE,
+                    [epoch] => from_str(epoch)?,
+                    _ => return None,
+                },
                 holder: str::from_utf8(holder).ok()?.into(),
                 address: Some(Address {
                     host: Some(text(host)).filter(|host| is_host(host))?,
@@ -235,6 +241,8 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
     let (verb, args) = args.split_first()?;
     Some(match (verb.to_ascii_lowercase().as_slice(), args) {
         (b"lead", [epoch, version, sets, timeout, rest @ ..]) => {
+            let is_forced = rest.last().is_some_and(|last| is(last, "force"));
+            let rest = &rest[..rest.len() - usize::from(is_forced)];
             let (first, from) = match rest {
                 [option, first, from @ ..] if is(option, "first") => {
                     (Some(joined_address(first)?), from)
@@ -248,6 +256,7 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
                 timeout: Duration::from_millis(integer::<u32>(timeout)?.into()),
                 first,
                 from: from.collect::<Option<_>>()?,
+                is_forced,
             }
         }
         (b"seal", [epoch, round, candidate, server_id]) => QuorumCommand::Seal {
@@ -258,12 +267,27 @@ fn quorum(args: &[&[u8]]) -> Option<QuorumCommand> {
             candidate: str::from_utf8(candidate).ok()?.into(),
             server_id: integer(server_id).map(ServerId)?,
         },
+        (b"prefer", [epoch, seen, json]) => QuorumCommand::Prefer {
+            epoch: integer(epoch).map(Epoch)?,
+            seen: stamp(seen)?,
+            preferences: serde_json::from_slice(json).ok()?,
+        },
         (b"voters", [epoch, version, sets]) => QuorumCommand::Voters {
             epoch: integer(epoch).map(Epoch)?,
             voters: voters(version, sets)?,
         },
         _ => return None,
     })
+}
+
+fn stamp(text: &[u8]) -> Option<Stamp> {
+    let mut parts = text.splitn(3, |byte| *byte == b'.');
+    let term = Term {
+        epoch: integer(parts.next()?).map(Epoch)?,
+        round: integer(parts.next()?)?,
+    };
+    let version = integer(parts.next()?)?;
+    Some(Stamp { term, version })
 }
 
 fn voters(version: &[u8], sets: &[u8]) -> Option<Voters> {
@@ -396,6 +420,9 @@ fn shards(args: &[&[u8]]) -> Option<ShardsCommand> {
         [verb, json] if is(verb, "directory") => {
             ShardsCommand::Directory(serde_json::from_slice(json).ok()?)
         }
+        [verb, recipient, json] if is(verb, "announce") => {
+            ShardsCommand::Announce(text(recipient).into(), serde_json::from_slice(json).ok()?)
+        }
         [verb, cluster, partition, number] if is(verb, "size") => {
             ShardsCommand::Size(id(cluster, partition, number)?)
         }
@@ -453,6 +480,14 @@ fn address(host: &[u8], port: &[u8]) -> Result<Address, ParseError> {
         host: host.ok_or(ParseError::InvalidHost)?,
         port: port.ok_or(ParseError::InvalidPort)?,
     })
+}
+
+fn address_pairs(args: &[&[u8]]) -> Result<Vec<Address>, ParseError> {
+    let parse = |pair: &[&[u8]]| match pair {
+        [host, port] => address(host, port),
+        _ => Err(ParseError::InvalidPort),
+    };
+    args.chunks(2).map(parse).collect()
 }
 
 fn server_id(arg: &[u8]) -> Result<ServerId, ParseError> {

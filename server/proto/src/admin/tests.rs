@@ -8,8 +8,13 @@ use proptest::prelude::*;
 use super::*;
 use crate::ids::{Epoch, ServerId};
 use crate::status::Route;
-use crate::status::quorum::{Term, Voters};
+use crate::status::quorum::{Preferences, Stamp, Term, Voters};
 use crate::{Address, Secret};
+
+const PREFER: &str = concat!(
+    r#"QUORUM PREFER 7 7.1.3 {"voters":[],"mode":"appointed","priorities":{},"#,
+    r#""timing":{"election_timeout_ms":600,"disk_timeout_ms":10000,"cooldown_ms":3000}}"#,
+);
 
 const CONTEXT: Context = Context {
     server_id: ServerId(9),
@@ -42,7 +47,7 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         Resync, Rw, Status,
     };
     let peer = |host, id, password| Peer { target: at(host, 1), server_id: ServerId(id), password: Secret::new(password) };
-    let route = || Route { revision: 4, holder: "00ff".into(), address: Some(at("a", 6380)) };
+    let route = || Route { revision: 4, epoch: Epoch::NONE, holder: "00ff".into(), address: Some(at("a", 6380)) };
     let url = Secret::new("redis://r").unwrap();
     let import = |replaces, is_encrypted, credentials: &[&str]| {
         let credentials = credentials.iter().copied().filter_map(Secret::new).collect();
@@ -51,10 +56,12 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
     let (from, timeout) = (vec![at("a", 1), at("::1", 2)], Some(Duration::from_millis(250)));
     let seats = |ids: &str| ids.chars().map(|id| id.to_string().into()).collect();
     let voters = || Voters { version: 2, current: seats("ab-"), earlier: vec![seats("abc")] };
-    let lead = |first, from| {
-        Quorum(QuorumCommand::Lead { epoch: Epoch(7), voters: voters(), timeout: Duration::from_millis(250), first, from })
+    let lead = |first, from, is_forced| {
+        let timeout = Duration::from_millis(250);
+        Quorum(QuorumCommand::Lead { epoch: Epoch(7), voters: voters(), timeout, first, from, is_forced })
     };
     let term = Term { epoch: Epoch(7), round: 1 };
+    let seen = Stamp { term, version: 3 };
     let size = |cancelled| {
         let id = crate::shards::Move { cluster: "c".into(), partition: 1, number: 2, cancelled };
         AdminCommand::Shards(ShardsCommand::Size(id))
@@ -76,12 +83,16 @@ fn golden() -> Vec<(&'static str, AdminCommand)> {
         ("RESYNC", Resync { server_id: None }),
         ("RESYNC 2", Resync { server_id: Some(ServerId(2)) }),
         ("INSTANCES 0a 0b", Instances(vec!["0a".into(), "0b".into()])),
+        ("MEET a 1", AdminCommand::Meet(vec![Address { host: "a".into(), port: 1 }])),
         ("DISCONNECT", Disconnect),
         ("RW SET 4 00ff a 6380", Rw(RwCommand::Set(route()))),
         ("RW RELEASE 4 00ff a 6380", Rw(RwCommand::Release(route()))),
+        ("RW SET 4 00ff a 6380 7", Rw(RwCommand::Set(Route { epoch: Epoch(7), ..route() }))),
         ("RW OPEN 4", Rw(RwCommand::Open { revision: 4 })),
-        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250", lead(None, Vec::new())),
-        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 FIRST a:1 ::1:2", lead(Some(at("a", 1)), vec![at("::1", 2)])),
+        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250", lead(None, Vec::new(), false)),
+        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 a:1 FORCE", lead(None, vec![at("a", 1)], true)),
+        (PREFER, Quorum(QuorumCommand::Prefer { epoch: Epoch(7), seen, preferences: Preferences::default() })),
+        ("QUORUM LEAD 7 2 a,b,-/a,b,c 250 FIRST a:1 ::1:2", lead(Some(at("a", 1)), vec![at("::1", 2)], false)),
         ("QUORUM SEAL 7 1 0a 3", Quorum(QuorumCommand::Seal { term, candidate: "0a".into(), server_id: ServerId(3) })),
         ("QUORUM VOTERS 7 2 a,b,-/a,b,c", Quorum(QuorumCommand::Voters { epoch: Epoch(7), voters: voters() })),
         ("IMPORT r 1", import(false, false, &[])),
@@ -157,7 +168,7 @@ fn invalid_arguments_have_their_golden_replies() {
                 "DISCONNECT x",
             ],
             "unknown TANDEM subcommand; there are STATUS, PROMOTE, DEMOTE, FOLLOW, PEER, PEERS, MEMBERS, REMOVE, \
-             RESYNC, INSTANCES, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
+             RESYNC, INSTANCES, MEET, DISCONNECT, RW, QUORUM, DIGEST, SLICEDIGESTS, KEYDIGESTS, BACKUP, \
              BACKUPDIGEST, RESTORE, IMPORT, ARCHIVE, SHARDS, HANDOVER, CONFLICTS",
         ),
         (
