@@ -1,6 +1,6 @@
 //! Quorum mode: a reply waits until a majority of the group has the data that it shows.
 //!
-//! This is primary-backup replication. The operator's claim, or an administrator, chooses the primary; here it is
+//! This is primary-backup replication. An election, the operator or an administrator chooses the primary; here it is
 //! called the *leader*. docs/internals/quorum.md has the rules and the argument for their safety.
 //!
 //! ```text
@@ -16,19 +16,24 @@
 //! leader ─ StepDown: close the clients, stop writing, wait for the commit, answer ─▶ Quorum::resign
 //! ```
 //!
-//! An instance has two kinds of state. Its *standing* is durable: the terms that it has promised and caught up with. Its
-//! *leadership* ends with the process: the term that it leads, the tally and the [`Lease`].
+//! An instance has two kinds of state. Its *standing* is durable: the terms that it has promised and caught up with, and
+//! its charter. Its *leadership* ends with the process: the term that it leads, the tally, the preferences and
+//! the [`Lease`].
 //!
 //! All times are milliseconds of a monotonic clock that also runs while the machine is suspended.
 
 mod barrier;
 mod campaign;
 mod candidacy;
+mod charter;
 mod leader;
 mod leadership;
 mod lease;
+#[cfg(test)]
+mod model;
 mod standing;
 mod state;
+mod steering;
 mod step_down;
 mod tally;
 

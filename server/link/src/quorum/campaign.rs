@@ -1,43 +1,44 @@
 //! The count of ballots during a promotion.
 
-use super::state::Quorum;
 use crate::Rule;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{Ballot, Voters};
+use tandem_proto::status::quorum::{Authority, Ballot, ElectionMode, Mandate, Voters};
 
 /// The ballots that a candidate has received. `A` is the address of a voter.
 #[derive(Debug)]
 pub(super) struct Campaign<A> {
-    voters: Voters,
+    authority: Authority,
+    /// The voters in the nomination.
+    named: Voters,
     own: Ballot,
     others: Vec<(A, Ballot)>,
     /// For each ballot: the leader to which the voter has granted a lease, and when that lease ends.
     leases: Vec<(InstanceId, u64)>,
     /// Ids of all instances that have answered. A former leader among them has resigned, so its lease is void.
     sealed: Vec<InstanceId>,
-    skips_voters: bool,
+    omitted: Option<Rule>,
 }
 
 impl<A: PartialEq> Campaign<A> {
     /// Begins with the candidate's own ballot.
-    pub(super) fn new(quorum: &Quorum, voters: Voters, own: Ballot, now_ms: u64) -> Self {
+    pub(super) fn new(authority: Authority, named: Voters, own: Ballot, omitted: Option<Rule>, now_ms: u64) -> Self {
         Self {
-            voters,
+            authority,
+            named,
             leases: vec![(own.lease_holder.clone(), now_ms + own.lease_left_ms)],
             sealed: vec![own.id.clone()],
             own,
             others: Vec::new(),
-            skips_voters: quorum.omits(Rule::Seal),
+            omitted,
         }
     }
 
-    /// Adds a ballot that has just arrived, if it [counts](Ballot::counted_for).
+    /// Adds a ballot that has just arrived. Its promise and its charter matter even if its records do not
+    /// [count](Ballot::counted_for).
     pub(super) fn add(&mut self, address: A, ballot: Ballot, now_ms: u64) {
         self.sealed.push(ballot.id.clone());
-        if let Some(ballot) = ballot.counted_for(self.own.synced)
-            && ballot.id != self.own.id
-        {
-            let end_ms = now_ms + ballot.lease_left_ms;
+        if ballot.id != self.own.id {
+            let end_ms = now_ms.saturating_add(ballot.lease_left_ms);
             self.leases.push((ballot.lease_holder.clone(), end_ms));
             self.others.push((address, ballot));
         }
@@ -48,11 +49,42 @@ impl<A: PartialEq> Campaign<A> {
         self.others.retain(|(known, _)| known != address);
     }
 
-    /// Whether the ballots suffice.
-    pub(super) fn is_won(&self) -> bool {
+    fn ballots(&self) -> Vec<Ballot> {
         let others = self.others.iter().map(|(_, ballot)| ballot);
-        let ballots: Vec<Ballot> = others.chain([&self.own]).cloned().collect();
-        self.skips_voters || self.voters.are_covered_by(&ballots)
+        others.chain([&self.own]).cloned().collect()
+    }
+
+    fn mandate(&self, ballots: &[Ballot]) -> Mandate {
+        let mut mandate = match self.omitted {
+            Some(Rule::LatestCharter) => Mandate::new(self.authority, &self.named, std::slice::from_ref(&self.own)),
+            _ => Mandate::new(self.authority, &self.named, ballots),
+        };
+        if self.omitted == Some(Rule::Pause)
+            && let Some(charter) = &mut mandate.charter
+            && charter.mode == ElectionMode::Paused
+        {
+            charter.leader.clone_from(&self.own.id);
+        }
+        mandate
+    }
+
+    /// Returns the mandate of the candidate, if the ballots suffice.
+    pub(super) fn victory(&self) -> Option<Mandate> {
+        let mut ballots = self.ballots();
+        let mandate = self.mandate(&ballots);
+        let is_won = match self.omitted {
+            Some(Rule::Seal) => true,
+            Some(Rule::Majority) => {
+                ballots.retain(|it| it.synced <= self.own.synced);
+                mandate.voters.are_covered_by(&ballots)
+            }
+            _ => mandate.is_granted(&self.own, &ballots),
+        };
+        is_won.then_some(mandate)
+    }
+
+    pub(super) fn is_won(&self) -> bool {
+        self.victory().is_some()
     }
 
     /// Returns the voters whose records the candidate needs. Those of an earlier term have no committed record that it
@@ -78,10 +110,15 @@ impl<A: PartialEq> Campaign<A> {
 
     /// Explains why the ballots do not suffice.
     pub(super) fn shortfall(&self) -> String {
-        let seats = &self.voters.current;
+        let mut ballots = self.ballots();
+        let mandate = self.mandate(&ballots);
+        if !mandate.admits(&self.own.id) {
+            return "the elections of this group are paused or have ended".to_owned();
+        }
+        ballots.retain(|it| it.synced <= self.own.synced);
+        let seats = &mandate.voters.current;
         let answered = seats.iter().filter(|id| self.sealed.contains(id)).count();
-        let ballots = self.others.iter().map(|(_, it)| it).chain([&self.own]);
-        let usable = ballots.filter(|it| seats.contains(&it.id)).count();
+        let usable = ballots.iter().filter(|it| seats.contains(&it.id)).count();
         let seats = seats.len();
         format!(
             "{answered} of {seats} voters have answered, and {usable} can vouch for this instance, which is not enough \
@@ -112,8 +149,7 @@ mod tests {
             current: ["a", "b", "c"].map(InstanceId::from).into(),
             ..Voters::default()
         };
-        let quorum = Quorum::default();
-        let mut campaign = Campaign::new(&quorum, voters, ballot("a", own_epoch), 0);
+        let mut campaign = Campaign::new(Authority::Appointment, voters, ballot("a", own_epoch), None, 0);
         campaign.add("b", ballot("b", voter_epoch), 0);
         assert!(campaign.sources().next().is_none());
         campaign.is_won()

@@ -10,7 +10,7 @@
 use super::campaign::Campaign;
 use super::state::{Quorum, QuorumError};
 use crate::Rule;
-use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::status::quorum::{Authority, Ballot, Mandate, Term, Voters};
 use tandem_proto::{Code, Epoch, InstanceId, Refusal};
 
 /// Timeout for the ballot of another instance.
@@ -21,12 +21,14 @@ pub const BALLOT_TIMEOUT_MS: u64 = 1_000;
 pub struct Nomination<A> {
     /// The epoch to lead.
     pub epoch: Epoch,
-    /// The voters of that epoch.
+    /// The voters of that epoch, unless a ballot has a binding charter.
     pub voters: Voters,
     /// A primary that still runs. It is sealed first, so that its last writes reach a majority.
     pub first: Option<A>,
     /// The other instances to ask.
     pub from: Vec<A>,
+    /// The grounds on which the instance stands.
+    pub authority: Authority,
 }
 
 /// The answer to a request for a ballot.
@@ -73,8 +75,8 @@ pub enum Action<A> {
     Seal,
     /// Fetch the records of these voters, each by a new handover. An older one may end before the voter's ballot.
     Collect(Vec<A>),
-    /// Become the leader of these voters. This ends the promotion.
-    Lead(Voters),
+    /// Become the leader. This ends the promotion.
+    Lead(Mandate),
 }
 
 /// Reason why a promotion has failed. The text is the complete error reply.
@@ -99,7 +101,7 @@ enum Phase<A> {
     /// Waits for the records of the campaign's sources.
     Collecting(Box<Campaign<A>>),
     /// Waits for the leases of earlier leaders to end.
-    Won { at_ms: u64 },
+    Won { at_ms: u64, mandate: Mandate },
     /// Has ended with [`Action::Lead`] or a [`Defeat`].
     Ended,
 }
@@ -173,7 +175,7 @@ impl<A: Clone + PartialEq> Candidacy<A> {
             (Phase::Collecting(campaign), Event::Collected(runs)) => {
                 Ok(self.confirm(campaign, &runs, now_ms))
             }
-            (Phase::Won { at_ms }, Event::Answers(_)) => Ok(self.await_leases(at_ms, now_ms)),
+            (Phase::Won { at_ms, mandate }, Event::Answers(_)) => Ok(self.await_leases(mandate, at_ms, now_ms)),
             _ => unreachable!("an event is the outcome of the last action"),
         }
     }
@@ -206,7 +208,8 @@ impl<A: Clone + PartialEq> Candidacy<A> {
     fn ask_others(&mut self, quorum: &Quorum, own: Ballot, now_ms: u64) -> Action<A> {
         assert_eq!(self.awaited, 0, "the old primary is sealed first");
         assert!(own.synced <= self.term, "a ballot promises the term");
-        let campaign = Campaign::new(quorum, self.nomination.voters.clone(), own, now_ms);
+        let named = self.nomination.voters.clone();
+let campaign = Campaign::new(self.nomination.authority, named, own, quorum.omitted, now_ms);
         self.phase = Phase::Counting(Box::new(campaign));
         self.awaited = self.nomination.from.len();
         Action::Ask(self.nomination.from.clone())
@@ -258,21 +261,21 @@ impl<A: Clone + PartialEq> Candidacy<A> {
                 campaign.remove(&voter);
             }
         }
-        if !campaign.is_won() {
+        let Some(mandate) = campaign.victory() else {
             self.phase = Phase::Counting(campaign);
             return Action::Wait(Some(now_ms));
-        }
+        };
         let at_ms = campaign.leases_end_ms();
-        self.phase = Phase::Won { at_ms };
+        self.phase = Phase::Won { at_ms, mandate };
         Action::Wait(Some(at_ms))
     }
 
-    fn await_leases(&mut self, at_ms: u64, now_ms: u64) -> Action<A> {
+    fn await_leases(&mut self, mandate: Mandate, at_ms: u64, now_ms: u64) -> Action<A> {
         if now_ms < at_ms {
-            self.phase = Phase::Won { at_ms };
+            self.phase = Phase::Won { at_ms, mandate };
             return Action::Wait(Some(at_ms));
         }
-        Action::Lead(self.nomination.voters.clone())
+        Action::Lead(mandate)
     }
 }
 
@@ -313,6 +316,7 @@ mod tests {
             },
             first: None,
             from: vec!["b", "c"],
+authority: Authority::Appointment,
         };
         let (mut candidacy, mut action) =
             Candidacy::begin(&quorum, &"a".into(), nomination).unwrap();

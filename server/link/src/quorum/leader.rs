@@ -3,10 +3,11 @@
 use super::lease::Lease;
 use super::standing::Standing;
 use super::state::{Quorum, QuorumError, stale, sync_logs};
+use super::steering::Steering;
 use super::tally::{Tally, VOTERS_MIN, Vote};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::SeqCst;
-use tandem_proto::status::quorum::{Term, VACANT, Voters};
+use tandem_proto::status::quorum::{Mandate, Term, VACANT, Voters};
 use tandem_proto::{Epoch, InstanceId};
 use tandem_store::{Database, Lsn, Store};
 
@@ -47,16 +48,17 @@ impl Quorum {
         &self,
         store: &Store,
         term: Term,
-        voters: Voters,
+        mandate: Mandate,
         now_ms: u64,
     ) -> Result<(), QuorumError> {
-        check_seats(&voters)?;
+        check_seats(&mandate.voters)?;
+        let steering = Steering::new(term, self.id.clone(), mandate, self.omitted);
         let _fence = self.fence.write();
         // A synced term vouches for the collected records, so they reach the disk before it does.
         sync_logs(store)?;
         let is_durable = self.is_durable.load(SeqCst);
         self.change(|standing| {
-            self.check_lead(standing, term, &voters)?;
+            self.check_lead(standing, &steering)?;
             if !standing.is_member {
                 standing.is_founding = true;
             }
@@ -64,11 +66,17 @@ impl Quorum {
             standing.is_member = true;
             standing.is_doubtful = false;
             standing.unsynced_boot = (!is_durable).then(|| self.boot_id.clone());
-            standing.voters = Some(voters.clone());
+            standing.voters = Some(steering.voters().clone());
+            if let Some(charter) = steering.charter() {
+                let is_issued = standing.issue(charter);
+                if !is_issued && charter.is_in_force() {
+                    return Err(QuorumError::OtherCharter(standing.stamp()));
+                }
+            }
             Ok(())
         })?;
-        let mut tally = Tally::new(term, self.id.clone(), is_durable);
-        tally.set_voters(voters, store);
+        let mut tally = Tally::new(steering, is_durable);
+        tally.seat(store);
         self.set_member(store, true);
         self.heard_ms.store(now_ms, SeqCst);
         self.leadership.begin(tally);
@@ -78,9 +86,10 @@ impl Quorum {
     fn check_lead(
         &self,
         standing: &Standing,
-        term: Term,
-        voters: &Voters,
+        steering: &Steering,
     ) -> Result<(), QuorumError> {
+        let term = steering.term();
+        let voters = steering.voters();
         // A later candidate may have sealed this instance during its own candidacy.
         if standing.promised != term || standing.promised_to != self.id {
             return Err(stale(standing, term));
@@ -91,6 +100,7 @@ impl Quorum {
         }
         // A command that was delayed across a restart may name voters that were replaced since.
         if standing.synced.epoch == term.epoch
+&& !steering.is_bound()
             && let Some(stored) = &standing.voters
             && stored.version > voters.version
         {
@@ -104,7 +114,14 @@ impl Quorum {
         self.leadership.end();
     }
 
-    /// Changes the voters of the leader of `epoch`. An earlier version is ignored.
+    /// Returns the term in which this instance leads an epoch.
+    pub(super) fn term_of(&self, epoch: Epoch) -> Result<Term, QuorumError> {
+        let term = self.leading().filter(|term| term.epoch == epoch);
+        term.ok_or(QuorumError::NotLeader(epoch))
+    }
+
+    /// Changes the voters of the leader of `epoch`. An earlier version is ignored. Under a binding charter, the leader
+    /// [steers](Self::steer) towards them instead.
     ///
     /// The voters are stored before they count, so that a leader that restarts seals every instance that may have
     /// helped it to commit.
@@ -116,39 +133,46 @@ impl Quorum {
     ) -> Result<(), QuorumError> {
         check_seats(&voters)?;
         let _fence = self.fence.write();
-        let Some(term) = self.leading().filter(|term| term.epoch == epoch) else {
-            return Err(QuorumError::NotLeader(epoch));
-        };
+        let term = self.term_of(epoch)?;
         // The fence prevents a new term, but the leader can resign at any point.
-        let version = self.leadership.with_tally(|tally| tally.voters().version);
-        if version.ok_or(QuorumError::NotLeader(epoch))? >= voters.version {
+        let before = self.leadership.with_tally(|tally| tally.steering().clone());
+        let before = before.ok_or(QuorumError::NotLeader(epoch))?;
+        if before.voters().version >= voters.version {
             return Ok(());
         }
-        self.change(|standing| {
-            standing.assert_leads(term, &self.id);
-            standing.voters = Some(voters.clone());
-            Ok(())
-        })?;
+        if !before.is_bound() {
+            self.change(|standing| {
+                standing.assert_leads(term, &self.id);
+                standing.voters = Some(voters.clone());
+                Ok(())
+            })?;
+        }
         self.leadership.with_tally(|tally| {
             assert_eq!(tally.term, term, "no term begins under the fence");
-            tally.set_voters(voters, store);
+            tally.reseat(store, |steering| steering.appoint(voters));
             // The votes of removed voters no longer count.
             self.leadership.set_lease(self.earned_lease(tally));
         });
         Ok(())
     }
 
-    /// Removes `Voters::earlier` from `quorum.json` once the tally no longer needs it. To be called regularly.
-    pub fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
-        let Some(current) = self.leadership.with_tally(|tally| tally.voters().clone()) else {
+    /// Removes `Voters::earlier` from `quorum.json` once the tally no longer needs it.
+    pub(super) fn forget_earlier_voters(&self) -> Result<(), QuorumError> {
+        let led = self.leadership.with_tally(|tally| (tally.term, tally.voters().clone()));
+        let Some((term, voters)) = led else {
             return Ok(());
         };
+        let is_due = |standing: &Standing| {
+            let is_longer = |it: &Voters| it.version == voters.version && !it.earlier.is_empty();
+            standing.synced == term && voters.earlier.is_empty() && standing.voters.as_ref().is_some_and(is_longer)
+        };
+        if !is_due(&self.standing.lock()) {
+            return Ok(());
+        }
         self.change(|standing| {
             // This runs without the fence, so the voters may have changed meanwhile.
-            if let Some(stored) = &mut standing.voters
-                && stored.version == current.version
-            {
-                *stored = current;
+            if is_due(standing) {
+                standing.voters = Some(voters.clone());
             }
             Ok(())
         })
@@ -192,7 +216,7 @@ impl Quorum {
     /// Whether this instance leads, and forms a majority with the voters whose ids satisfy a condition.
     pub(crate) fn has_majority(&self, agrees: impl Fn(&InstanceId) -> bool) -> bool {
         self.leadership
-            .with_tally(|tally| tally.has_majority(agrees))
+            .with_tally(|tally| tally.steering().has_majorities(agrees))
             .unwrap_or(false)
     }
 
@@ -200,14 +224,14 @@ impl Quorum {
     pub(crate) fn are_all_voters(&self, fits: impl Fn(&InstanceId) -> bool) -> bool {
         let is_fine = |id: &InstanceId| *id == self.id || id.as_str() == VACANT || fits(id);
         self.leadership
-            .with_tally(|tally| tally.voters().current.iter().all(is_fine))
+            .with_tally(|tally| tally.steering().counted_sets().flatten().all(is_fine))
             .unwrap_or(false)
     }
 
     /// Returns the duties of the replica with this id, or `None` if the term is over.
     pub(crate) fn duties_of(&self, term: Term, id: &InstanceId) -> Option<Duties> {
         self.leadership.in_term(term, |tally| Duties {
-            is_voter: tally.is_seated(id),
+            is_voter: tally.steering().involved().any(|it| it == id),
             must_sync: tally.is_durable,
         })
     }
@@ -297,7 +321,7 @@ impl Quorum {
     ///
     /// A founding leader gets no lease, and so does not write. Its successor merges all of its records, which must not
     /// include an uncommitted one.
-    fn earned_lease(&self, tally: &Tally) -> Lease {
+    pub(super) fn earned_lease(&self, tally: &Tally) -> Lease {
         let Some(majority) = tally.majority_vote() else {
             return Lease::Awaited;
         };

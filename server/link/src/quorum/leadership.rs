@@ -92,7 +92,9 @@ impl Leadership {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::quorum::steering::Steering;
     use tandem_proto::Epoch;
+use tandem_proto::status::quorum::Voters;
 
     const TERM: Term = Term {
         epoch: Epoch(1),
@@ -100,7 +102,8 @@ mod tests {
     };
 
     fn tally() -> Tally {
-        Tally::new(TERM, "a".into(), false)
+        let steering = Steering::new(TERM, "a".into(), Voters::default().into(), None);
+Tally::new(steering, false)
     }
 
     fn leader() -> Leadership {

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{Term, Voters};
+use tandem_proto::status::quorum::{Charter, ELECTORS_MIN, Stamp, Term, Voters};
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
@@ -16,7 +16,7 @@ use tandem_store::disk::Disk;
 /// # Invariants
 ///
 /// `synced ≤ promised`, and neither decreases until the instance leaves quorum mode.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub(super) struct Standing {
     pub(super) promised: Term,
     /// Instance id of the candidate or leader of `promised`.
@@ -35,12 +35,59 @@ pub(super) struct Standing {
     pub(super) unsynced_boot: Option<String>,
     /// On the leader: its voters, with which it resumes after a restart.
     pub(super) voters: Option<Voters>,
+    /// The latest charter that the instance knows. Earlier releases drop it when they write the file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) charter: Option<Charter>,
 }
 
 impl Standing {
+    pub(super) fn stamp(&self) -> Stamp {
+        Stamp::of(self.charter.as_ref())
+    }
+
+    /// Whether the instance would store this charter of its group.
+    ///
+    /// An instance without a charter refuses one from before its synced term. It may have dropped a later one during a
+    /// rollback, and a voter that was absent then must not bring the old voters back.
+    pub(super) fn accepts(&self, charter: &Charter) -> bool {
+        let is_current = self.charter.is_some() || charter.stamp.term >= self.synced;
+        let has_voters = charter.voters.sets().all(|it| it.len() >= ELECTORS_MIN);
+        let may_bind = self.is_member && is_current && has_voters;
+        charter.stamp > self.stamp() && (may_bind || !charter.is_in_force())
+    }
+
+    /// Takes a charter if it [accepts](Self::accepts) it. Returns whether it did.
+    pub(super) fn adopt(&mut self, charter: &Charter) -> bool {
+        let is_accepted = self.accepts(charter);
+        if is_accepted {
+            self.charter = Some(charter.clone());
+        }
+        is_accepted
+    }
+
+    /// Takes a charter of its own, unless it knows a later one. Returns whether it did.
+    pub(super) fn issue(&mut self, charter: &Charter) -> bool {
+        if charter.stamp < self.stamp() {
+            return false;
+        }
+        if charter.is_binding() {
+            self.voters = Some(charter.voters.clone());
+        }
+        self.charter = Some(charter.clone());
+        true
+    }
+
+    /// Returns the standing outside of quorum mode. Only a charter that has ended the elections remains.
+    pub(super) fn after_leaving(&self) -> Self {
+        Self {
+            charter: self.charter.clone().filter(|it| !it.is_in_force()),
+            ..Self::default()
+        }
+    }
+
     /// Asserts that this standing may replace `before`.
     pub(super) fn assert_follows(&self, before: &Self) {
-        let has_left_quorum_mode = *self == Self::default();
+        let has_left_quorum_mode = *self == self.after_leaving();
         if has_left_quorum_mode {
             return;
         }

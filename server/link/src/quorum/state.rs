@@ -8,7 +8,7 @@ use crate::message::{Lead, Welcome};
 use std::io;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use tandem_lock::{Mutex, RwLock, RwLockReadGuard, order};
-use tandem_proto::status::quorum::{Ballot, QuorumStatus, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, QuorumStatus, Stamp, Term, Voters};
 use tandem_proto::{Epoch, InstanceId};
 use tandem_store::{Lsn, Store};
 
@@ -16,8 +16,6 @@ use tandem_store::{Lsn, Store};
 pub const BEACON_PERIOD_MS: u64 = 50;
 /// Length of the lease that a vote grants. A new leader waits for its end.
 pub const LEASE_MS: u64 = 300;
-/// Time after its last vote for which a voter is reported as in sync.
-const IN_SYNC_MS: u64 = 1_000;
 
 /// Reason why a promise or a change was refused. The text is the complete error reply.
 #[derive(Debug, thiserror::Error)]
@@ -41,6 +39,12 @@ pub enum QuorumError {
     /// With fewer than two voters, the leader would commit on its own.
     #[error("ERR a quorum needs at least two voters")]
     TooFewVoters,
+    /// The instance has another charter than the request expects.
+    #[error("STALE the charter of this instance has the stamp {0}; read its status again")]
+    OtherCharter(Stamp),
+    /// The preferences do not allow elections.
+    #[error("ERR elections need 3 to 64 different voters, no vacant seat, and a timeout above 0")]
+    InvalidPreferences,
     /// The state could not be stored.
     #[error("ERR failed to store quorum.json: {0}")]
     Persist(#[from] io::Error),
@@ -73,14 +77,15 @@ pub struct Quorum {
     pub(super) id: InstanceId,
     pub(super) boot_id: String,
     file: Option<StandingFile>,
-    standing: Mutex<Standing, order::Innermost>,
+    pub(super) standing: Mutex<Standing, order::Innermost>,
     /// Held while the file is written, so that `standing` stays readable.
     storing: Mutex<(), order::Standing>,
     /// Links of the group apply each message under the read lock, and a promise takes the write lock. So a ballot
     /// covers every record that its voter has acknowledged or will acknowledge in an earlier term.
     pub(super) fence: RwLock<(), order::Fence>,
     granted: Mutex<Grant>,
-    /// Ids of the voters whose records this candidate fetches. Every change of `standing` clears it.
+    /// Ids of the voters whose records this candidate fetches. A change of `standing` clears it, unless it only
+    /// brings a charter.
     sources: Mutex<Vec<InstanceId>>,
     pub(super) leadership: Leadership,
     /// A copy of `standing.is_member`, which workers read without a lock.
@@ -91,7 +96,7 @@ pub struct Quorum {
     pub(super) heard_ms: AtomicU64,
     /// When a majority last made progress with the leader's records, even if it could not vote meanwhile.
     pub(super) progress_ms: AtomicU64,
-    omitted: Option<Rule>,
+    pub(super) omitted: Option<Rule>,
 }
 
 impl Quorum {
@@ -132,7 +137,11 @@ impl Quorum {
     /// Disables a safety rule, so that a test can show that it is needed. Has no effect without debug assertions.
     #[must_use]
     pub fn without(self, omitted: Option<Rule>) -> Self {
-        Self { omitted, ..self }
+        if cfg!(debug_assertions) {
+            Self { omitted, ..self }
+        } else {
+            self
+        }
     }
 
     /// Whether a test has disabled this rule.
@@ -150,6 +159,20 @@ impl Quorum {
     /// Whether the instance entered quorum mode as the leader, and no majority has voted for it yet.
     pub(crate) fn is_founding(&self) -> bool {
         self.standing.lock().is_founding
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        self.standing.lock().clone()
+    }
+
+    /// Returns when a majority last voted for this leader, or when the instance began to wait for one.
+    pub fn heard_ms(&self) -> u64 {
+        self.heard_ms.load(SeqCst)
+    }
+
+    /// Returns the id of this instance.
+    pub fn id(&self) -> &InstanceId {
+        &self.id
     }
 
     /// Returns the latest promised term; the default if there is none.
@@ -238,7 +261,7 @@ impl Quorum {
     /// Writes the files again if they are damaged or missing.
     pub fn mend(&self) -> io::Result<()> {
         let _storing = self.storing.lock();
-        let standing = self.standing.lock().clone();
+        let standing = self.standing();
         match &self.file {
             Some(file) if standing != Standing::default() => file.mend(&standing),
             _ => Ok(()),
@@ -248,16 +271,20 @@ impl Quorum {
     /// Describes the instance.
     pub fn status(&self, now_ms: u64, timeout_ms: u64) -> QuorumStatus {
         let is_shut = self.gate(true, now_ms, timeout_ms) == Gate::Shut;
-        let since_ms = now_ms.saturating_sub(IN_SYNC_MS);
+        let stored = self.standing();
         let leader = self
             .leadership
-            .with_tally(|tally| tally.status(since_ms, is_shut));
-        let standing = self.standing.lock();
+            .with_tally(|tally| tally.status(stored.stamp(), now_ms, is_shut));
+        let voted_ms = self.granted.lock().until_ms.saturating_sub(LEASE_MS);
         QuorumStatus {
-            promised: standing.promised,
-            synced: standing.synced,
-            is_doubtful: standing.is_doubtful,
+            promised: stored.promised,
+            promised_to: stored.promised_to,
+            synced: stored.synced,
+            is_doubtful: stored.is_doubtful,
             leader,
+            charter: stored.charter.map(Box::new),
+            unheard_ms: now_ms.saturating_sub(self.heard_ms().max(voted_ms)),
+            ..QuorumStatus::default()
         }
     }
 
@@ -267,7 +294,7 @@ impl Quorum {
         change: impl FnOnce(&mut Standing) -> Result<(), QuorumError>,
     ) -> Result<(), QuorumError> {
         let _storing = self.storing.lock();
-        let before = self.standing.lock().clone();
+        let before = self.standing();
         let mut next = before.clone();
         change(&mut next)?;
         if next != before {
@@ -275,7 +302,9 @@ impl Quorum {
             if let Some(file) = &self.file {
                 file.store(&next)?;
             }
-            self.sources.lock().clear();
+            if next.charter == before.charter || next.synced != before.synced {
+                self.sources.lock().clear();
+            }
             *self.standing.lock() = next;
         }
         Ok(())
@@ -328,7 +357,7 @@ impl Quorum {
             }
             Ok(())
         })?;
-        let standing = self.standing.lock().clone();
+        let standing = self.standing();
         match self.leading() {
             Some(led) if led < term => self.leadership.end(),
             // The request repeats the one with which this leader began.
@@ -345,6 +374,7 @@ impl Quorum {
             lease_holder: granted.holder,
             run: 0,
             lease_left_ms: granted.until_ms.saturating_sub(now_ms).min(LEASE_MS),
+charter: standing.charter.map(Box::new),
         })
     }
 
@@ -356,7 +386,7 @@ impl Quorum {
         let _fence = self.fence.write();
         self.leadership.end();
         self.change(|standing| {
-            *standing = Standing::default();
+            *standing = standing.after_leaving();
             Ok(())
         })?;
         // From now on every record counts as committed, also one that a resync will still discard.

@@ -1,13 +1,16 @@
 //! The leader's count of votes and acknowledgements.
 
+use super::steering::Steering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
+use tandem_proto::status::quorum::{Charter, LeaderStatus, Preferences, Seats, Stamp, Term, Voters, majority_of};
 use tandem_store::{Database, Lsn, Store};
 
 /// Smallest number of voters. With fewer, the leader would commit on its own.
 pub(super) const VOTERS_MIN: usize = 2;
+/// Time after its last vote for which a voter counts as in sync.
+const IN_SYNC_MS: u64 = 1_000;
 
 /// The latest vote of a voter.
 #[derive(Debug, Clone, Copy, Default)]
@@ -33,54 +36,89 @@ impl Voter {
     }
 }
 
+/// A set of voters, prepared for counting.
+#[derive(Debug)]
+struct CountedSet {
+    ids: BTreeSet<InstanceId>,
+    majority: usize,
+}
+
 #[derive(Debug)]
 pub(super) struct Tally {
     pub(super) term: Term,
-    own_id: InstanceId,
-    voters: Voters,
-    /// The ids in `voters.current`, each once.
-    seated: BTreeSet<InstanceId>,
+    steering: Steering,
+    /// A copy of [`Steering::counted_sets`].
+    sets: Vec<CountedSet>,
     by_id: BTreeMap<InstanceId, Voter>,
-    /// The end of each log when `set_voters` ran. `voters.earlier` is kept until a current majority has reached them.
+    /// The end of each log when the sets last changed, until their majorities have reached them.
     inherited: Vec<(Arc<Database>, Lsn)>,
     /// Whether the leader's own records count only once they are synced.
     pub(super) is_durable: bool,
 }
 
 impl Tally {
-    pub(super) fn new(term: Term, own_id: InstanceId, is_durable: bool) -> Self {
+    /// Returns a tally that counts nothing until it is [seated](Self::seat).
+    pub(super) fn new(steering: Steering, is_durable: bool) -> Self {
         Self {
-            term,
-            own_id,
-            voters: Voters::default(),
-            seated: BTreeSet::new(),
+            term: steering.term(),
+            steering,
+            sets: Vec::new(),
             by_id: BTreeMap::new(),
             inherited: Vec::new(),
             is_durable,
         }
     }
 
-    pub(super) fn voters(&self) -> &Voters {
-        &self.voters
+    pub(super) fn steering(&self) -> &Steering {
+        &self.steering
     }
 
-    pub(super) fn set_voters(&mut self, voters: Voters, store: &Store) {
+    pub(super) fn voters(&self) -> &Voters {
+        self.steering.voters()
+    }
+
+    /// Begins to count the present sets, which inherit all records so far.
+    pub(super) fn seat(&mut self, store: &Store) {
         assert!(
-            voters.current.len() >= VOTERS_MIN,
+            self.voters().current.len() >= VOTERS_MIN,
             "a leader is no majority on its own"
         );
-        assert!(
-            voters.version >= self.voters.version,
-            "replaced voters do not return"
-        );
-        self.seated = voters.current.iter().cloned().collect();
-        self.voters = voters;
-        let so_far = |database: &Arc<Database>| (Arc::clone(database), database.last_record());
-        self.inherited = store.opened().map(so_far).collect();
+        let prepare = |seats: &Seats| CountedSet {
+            ids: seats.iter().cloned().collect(),
+            majority: majority_of(seats.len()),
+        };
+        self.sets = self.steering.counted_sets().map(prepare).collect();
+        if !self.steering.has_inherited() {
+            let so_far = |database: &Arc<Database>| (Arc::clone(database), database.last_record());
+            self.inherited = store.opened().map(so_far).collect();
+        }
     }
 
-    pub(super) fn is_seated(&self, id: &InstanceId) -> bool {
-        self.seated.contains(id)
+    /// Makes a change that may affect the sets.
+    pub(super) fn reseat(&mut self, store: &Store, change: impl FnOnce(&mut Steering)) {
+        let voters = self.voters().clone();
+        let stamp = Stamp::of(self.steering.charter());
+        change(&mut self.steering);
+        if voters != *self.voters() || stamp != Stamp::of(self.steering.charter()) {
+            self.seat(store);
+        }
+    }
+
+    pub(super) fn prefer(&mut self, preferences: Preferences) {
+        self.steering.prefer(preferences);
+    }
+
+    pub(super) fn note_stored(&mut self, id: &InstanceId, promised: Term, stamp: Stamp) {
+        self.steering.note_stored(id, promised, stamp);
+    }
+
+    pub(super) fn next_charter(&self, now_ms: u64) -> Option<Charter> {
+        self.steering.next(|id| self.is_in_sync(id, now_ms))
+    }
+
+    fn is_in_sync(&self, id: &InstanceId, now_ms: u64) -> bool {
+        let is_heard = |voter: &Voter| voter.alive_ms() >= now_ms.saturating_sub(IN_SYNC_MS);
+        id == self.steering.own_id() || self.by_id.get(id).is_some_and(is_heard)
     }
 
     pub(super) fn voted(&mut self, id: &InstanceId, vote: Vote) {
@@ -89,7 +127,7 @@ impl Tally {
         let known = &mut self.by_id.entry(id.clone()).or_default().vote;
         known.asked_ms = known.asked_ms.max(vote.asked_ms);
         known.heard_ms = known.heard_ms.max(vote.heard_ms);
-        self.release_earlier_voters();
+        self.check_inherited();
     }
 
     /// Notes the progress of an instance that has voted. Returns whether the commit point has moved.
@@ -127,35 +165,26 @@ impl Tally {
         Some(Vote { asked_ms, heard_ms })
     }
 
-    /// Describes the leader. A voter is in sync if it was heard at `since_ms` or later.
-    pub(super) fn status(&self, since_ms: u64, has_lost_majority: bool) -> LeaderStatus {
-        let is_heard = |voter: &Voter| voter.alive_ms() >= since_ms;
-        let is_in_sync =
-            |id: &&InstanceId| **id == self.own_id || self.by_id.get(*id).is_some_and(is_heard);
+    /// Describes the leader. `stored` is the stamp of the charter that the status shows beside it.
+    pub(super) fn status(&self, stored: Stamp, now_ms: u64, has_lost_majority: bool) -> LeaderStatus {
+        let seated: BTreeSet<&InstanceId> = self.voters().current.iter().collect();
+        let in_sync = seated.into_iter().filter(|id| self.is_in_sync(id, now_ms));
         LeaderStatus {
-            voters: self.voters.clone(),
-            in_sync: self.seated.iter().filter(is_in_sync).cloned().collect(),
+            voters: self.voters().clone(),
+            in_sync: in_sync.cloned().collect(),
             has_lost_majority,
+            is_settled: Stamp::of(self.steering.charter()) == stored
+                && self.steering.is_settled()
+                && self.next_charter(now_ms).is_none(),
+            pending: self.steering.pending().cloned().map(Box::new),
         }
     }
 
-    /// Whether the leader forms a majority with the voters whose ids satisfy a condition.
-    pub(super) fn has_majority(&self, agrees: impl Fn(&InstanceId) -> bool) -> bool {
-        let agreeing = self
-            .seated
-            .iter()
-            .filter(|id| **id == self.own_id || agrees(id));
-        agreeing.count() >= majority_of(self.voters.current.len())
-    }
-
-    /// Forgets the earlier voters once a majority of the current ones has every record from before the change.
-    ///
-    /// Until then, a committed record may exist only on earlier voters, and a promotion has to seal those too.
-    fn release_earlier_voters(&mut self) {
+    fn check_inherited(&mut self) {
         let is_held =
             |(database, lsn): &(Arc<Database>, Lsn)| self.held_by_majority(database) >= *lsn;
         if self.majority_vote().is_some() && self.inherited.iter().all(is_held) {
-            self.voters.earlier.clear();
+            self.steering.note_inherited();
             self.inherited.clear();
         }
     }
@@ -177,19 +206,21 @@ impl Tally {
         self.reached_by_majority(own, held)
     }
 
-    /// Returns the largest value that a majority of `voters.current` has reached. `own` is the leader's value.
+    /// Returns the largest value that a majority of every set has reached. `own` is the leader's value.
     fn reached_by_majority<T: Copy + Default + Ord>(
         &self,
         own: T,
         value: impl Fn(&Voter) -> T,
     ) -> T {
         let value_of = |id: &InstanceId| match self.by_id.get(id) {
-            _ if *id == self.own_id => own,
+            _ if id == self.steering.own_id() => own,
             voter => voter.map_or_else(T::default, &value),
         };
-        let mut values: Vec<T> = self.seated.iter().map(value_of).collect();
-        values.sort_unstable_by(|a, b| b.cmp(a));
-        let last = majority_of(self.voters.current.len()) - 1;
-        values.get(last).copied().unwrap_or_default()
+        let reached = |set: &CountedSet| {
+            let mut values: Vec<T> = set.ids.iter().map(&value_of).collect();
+            values.sort_unstable_by(|a, b| b.cmp(a));
+            values.get(set.majority - 1).copied().unwrap_or_default()
+        };
+        self.sets.iter().map(reached).min().unwrap_or_default()
     }
 }

@@ -6,7 +6,7 @@ use super::host::RoleHost;
 use super::machine::{RoleMachine, prepare_data};
 use super::state::Role;
 use crate::quorum::{Action, Candidacy, Gate, Nomination};
-use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, Mandate, Term, Voters};
 use tandem_proto::{Epoch, InstanceId};
 
 /// A term that this instance is about to promise to a candidate.
@@ -128,14 +128,14 @@ impl RoleMachine {
         &self,
         host: &impl RoleHost,
         term: Term,
-        voters: Voters,
+        mandate: Mandate,
         incarnation: u64,
         now_ms: u64,
     ) -> Result<(), RoleError> {
         host.shards().set_async(false);
         prepare_data(host)?;
         host.appointment().check_epoch(term.epoch)?;
-        self.quorum.lead(host.data(), term, voters, now_ms)?;
+        self.quorum.lead(host.data(), term, mandate, now_ms)?;
 
         let transition = self.transition(host);
         let stored = host.store_promotion(|stored| stored.promoted(term.epoch, || incarnation));
@@ -189,6 +189,10 @@ impl RoleMachine {
         let quorum = &self.quorum;
         let is_listed = host.lists_voters();
         if !is_listed && !quorum.has_promised() {
+            return Resumption::Stay;
+        }
+        // Under a binding charter, the elector decides.
+        if quorum.is_bound() {
             return Resumption::Stay;
         }
         let is_newcomer = is_listed && !quorum.is_member();

@@ -128,14 +128,9 @@ impl RoleMachine {
         }
     }
 
-    /// Becomes a primary in Async mode, with the given epoch and a new, random `incarnation`. Has no effect if the
-    /// instance already writes with this epoch.
-    pub fn become_writer(
-        &self,
-        host: &impl RoleHost,
-        epoch: Epoch,
-        incarnation: impl FnOnce() -> u64,
-    ) -> Result<Origin, RoleError> {
+    /// [Ends the elections](Quorum::dissolve) of the group, unless this instance cannot become its primary in Async mode.
+    /// Returns whether the other voters have to be told, which should happen before a leader steps down.
+    pub fn dissolve(&self, host: &impl RoleHost, epoch: Epoch) -> Result<bool, RoleError> {
         // Voters leave quorum mode only for an epoch above their promise.
         let seen = self.quorum.promised().epoch;
         if seen > Epoch::NONE && epoch <= seen {
@@ -145,6 +140,25 @@ impl RoleMachine {
             let reason = "with sync-voters, only REPLICAOF NO ONE makes this instance a primary";
             return Err(RoleError::NotEligible(reason.to_owned()));
         }
+        if !self.quorum.has_promised() {
+            return Ok(false);
+        }
+        if let Some(reason) = host.missing_data() {
+            return Err(RoleError::NotEligible(reason));
+        }
+        host.appointment().check_epoch(epoch)?;
+        Ok(self.quorum.dissolve(epoch)?)
+    }
+
+    /// Becomes a primary in Async mode, with the given epoch and a new, random `incarnation`. Has no effect if the
+    /// instance already writes with this epoch.
+    pub fn become_writer(
+        &self,
+        host: &impl RoleHost,
+        epoch: Epoch,
+        incarnation: impl FnOnce() -> u64,
+    ) -> Result<Origin, RoleError> {
+        self.dissolve(host, epoch)?;
         host.shards().set_async(true);
         prepare_data(host)?;
 
