@@ -30,6 +30,7 @@
 
 pub mod arrive;
 pub mod discard;
+pub mod entrances;
 mod group;
 mod layout;
 pub mod leave;

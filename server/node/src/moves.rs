@@ -6,8 +6,9 @@
 //!                                                           discard, once the map says that the move is complete
 //! ```
 //!
-//! The new shard calls the address at which clients write to the old one, so a move follows a failover on either side.
+//! The new shard calls the entrance that the old one has announced, so a move follows a failover on either side.
 
+pub(crate) mod announce;
 mod arrive;
 mod definitions;
 mod earlier;
@@ -112,6 +113,7 @@ pub(crate) fn start(server: &Arc<Server>, shared: &Arc<Shared>) {
         let on_change = &server.instance.shards.on_change;
         on_change.get_or_init(|| OnChange(Box::new(tell_clients)));
         server.spawn(supervise(Arc::clone(server), Arc::clone(shared)));
+        server.spawn(announce::run(Arc::clone(server), Arc::clone(shared)));
         server.spawn(sharing::run(Arc::clone(server)));
         server.spawn(remove_leftovers(Arc::clone(server), Arc::clone(shared)));
     }
@@ -154,8 +156,8 @@ fn wanted_pulls(shared: &Shared, layout: &Layout) -> Vec<(Move, Address, Origin)
     }
     let mut pulls = Vec::new();
     for (id, from) in shards::arrive::wanted(layout) {
-        if let Some(source) = layout.shard(from) {
-            pulls.push((id, source.primary.clone(), origin));
+        if let Some(source) = shared.instance.entrance_of(from) {
+            pulls.push((id, source, origin));
         }
     }
     pulls
@@ -216,5 +218,13 @@ pub(crate) async fn status(server: &Server, shared: &Shared) -> Option<ShardStat
         }
     }
     status.loads = block_in_place(|| server.loads.report(&server.instance, Instant::now()));
+    status.entrance_port = announce::own(shared).map(|it| it.port);
+    if server.instance.quorum.is_member() {
+        for (shard, nodes) in server.instance.node_addresses() {
+            status
+                .nodes
+                .insert(shard, nodes.into_values().flatten().collect());
+        }
+    }
     Some(status)
 }

@@ -14,7 +14,8 @@ use crc::{CRC_16_XMODEM, Crc, Table};
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts, is_host};
-use crate::ids::InstanceId;
+use crate::ids::{Epoch, InstanceId};
+use crate::status::Route;
 use crate::status::transfer::TransferStatus;
 
 /// Number of hash slots, as in Redis Cluster.
@@ -211,6 +212,34 @@ pub struct Roster {
     pub nodes: Vec<Node>,
 }
 
+impl Roster {
+    /// Makes an instance the working master, if it is listed.
+    pub fn promote(&mut self, id: &InstanceId) {
+        if let Some(at) = self.nodes.iter().position(|it| it.instance_id == *id) {
+            self.nodes.swap(0, at);
+            self.nodes[0].health = Health::Online;
+            self.is_down = false;
+        }
+    }
+}
+
+/// The message with which an instance tells the cluster that it takes the writes of its shard.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Announcement {
+    /// Id of the cluster.
+    pub cluster: String,
+    /// Number of the shard.
+    pub shard: u32,
+    /// The epoch in which the instance is the primary.
+    pub epoch: Epoch,
+    /// The route of the `rw-port`, which names the instance. If it has no address, the recipient uses the sender's.
+    pub route: Route,
+    /// The `rw-port`.
+    pub port: u16,
+    /// The instances of its group that do not follow it.
+    pub absent: Vec<InstanceId>,
+}
+
 /// An instance of a shard.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Node {
@@ -222,6 +251,12 @@ pub struct Node {
     pub contacts: Contacts,
     /// Whether clients should use it.
     pub health: Health,
+    /// The IP address and client port at which the operator last saw it. Earlier operators leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<Address>,
+    /// The highest epoch that it had seen then.
+    #[serde(default)]
+    pub epoch: Epoch,
 }
 
 /// The state of a node, as in `CLUSTER SHARDS`.
@@ -276,6 +311,12 @@ pub struct ShardStatus {
     pub departures: BTreeMap<u32, u32>,
     /// The partitions that it serves.
     pub loads: BTreeMap<u32, Load>,
+    /// This instance's `rw-port`, if it takes the writes of its shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub entrance_port: Option<u16>,
+    /// In quorum mode, the addresses of the instances of each shard, at which tools look for an elected primary.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub nodes: BTreeMap<u32, Vec<Address>>,
 }
 
 /// The size and the use of a partition.

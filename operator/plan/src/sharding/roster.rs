@@ -3,7 +3,7 @@
 use tandem_api::instances::{InstanceAddress, MemberStatus, ServiceStatus};
 use tandem_proto::shards::{Health, Node, Roster};
 use tandem_proto::status::{LinkState, Role};
-use tandem_proto::{Code, Contact, Contacts, Refusal};
+use tandem_proto::{Address, Code, Contact, Contacts, Epoch, Refusal};
 
 use crate::contact::to_contact;
 use crate::reach::ROLE_UNREACHABLE;
@@ -56,6 +56,8 @@ impl ShardInstances {
                     .filter(|it| is_accepted(&it.host));
 
                 node.instance_id = id.into();
+                node.address = last_address(member);
+                node.epoch = Epoch(member.epoch);
                 node.contacts = Contacts {
                     internal: internal.map(contact),
                     external: member.external_address.as_ref().map(contact),
@@ -101,4 +103,12 @@ impl ShardInstances {
 /// Returns the role of an instance that answers.
 fn role(member: &MemberStatus) -> Option<Role> {
     Role::ALL.into_iter().find(|it| it.as_str() == member.role)
+}
+
+fn last_address(member: &MemberStatus) -> Option<Address> {
+    let (host, port) = member.address.rsplit_once(':')?;
+    Some(Address {
+        host: host.to_owned(),
+        port: port.parse().ok()?,
+    })
 }

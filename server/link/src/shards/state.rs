@@ -3,6 +3,7 @@
 //!
 //! Each version has its own field, so that a late write of an older one cannot replace a newer one.
 
+use super::entrances::Entrances;
 use super::layout::Layout;
 use super::marks::{Marks, place_of};
 use crate::Rule;
@@ -79,6 +80,8 @@ pub struct Shards {
     is_served: Box<[AtomicBool]>,
     layout: RwLock<Option<Arc<Layout>>>,
     directory: RwLock<Option<Arc<Directory>>>,
+    /// The announcements that correct the directory.
+    pub entrances: RwLock<Entrances>,
     /// Held during a refresh.
     last_read: Mutex<LastRead, order::ShardMap>,
     /// End of the system database when a map arrived at an instance without data.

@@ -4,12 +4,13 @@ use super::flow::{Flow, Successor};
 use super::pubsub::publish_in_group;
 use crate::base::publication::Topic;
 use crate::duplication;
-use crate::moves::{self, leave, sharing};
+use crate::moves::{self, announce, leave, sharing};
 use crate::replication::backup::Transfer;
 use crate::replication::shared::Shared;
 use crate::state::server::Server;
 use crate::state::session::Session;
 use anyhow::{Result, bail, ensure};
+use std::net::IpAddr;
 use std::sync::Arc;
 use tandem_link::shards::map;
 use tandem_lock::{Mutex, order};
@@ -36,10 +37,11 @@ pub(super) fn run(
     }
     let (server, shared) = (Arc::clone(server), Arc::clone(shared));
     let transfer = Arc::clone(session.transfer.get_or_insert_default());
+    let sender = session.peer.ip();
     Flow::Spawn(Box::pin(async move {
         let mut bytes = Vec::new();
         let mut reply = Reply::new(&mut bytes, Protocol::Resp2);
-        if let Err(error) = answer(&server, &shared, &transfer, command, &mut reply).await {
+        if let Err(error) = answer(&server, &shared, &transfer, sender, command, &mut reply).await {
             reply.rewind(0);
             reply.error_display(format_args!("ERR {error:#}"));
         }
@@ -51,6 +53,7 @@ async fn answer(
     server: &Server,
     shared: &Arc<Shared>,
     transfer: &Mutex<Transfer, order::Transfer>,
+    sender: IpAddr,
     command: ShardsCommand,
     reply: &mut Reply<'_>,
 ) -> Result<()> {
@@ -69,6 +72,14 @@ async fn answer(
         }
         ShardsCommand::Directory(new) => {
             block_in_place(|| map::keep(&**shared, &new))?;
+            reply.ok();
+        }
+        ShardsCommand::Announce(recipient, announcement) => {
+            ensure!(
+                recipient == server.instance.meta().instance_id,
+                "this is not the instance {recipient}; its address has changed"
+            );
+            announce::receive(server, *announcement, sender);
             reply.ok();
         }
         ShardsCommand::Size(id) => match block_in_place(|| leave::size(shared, &id))? {

@@ -11,7 +11,7 @@ use crate::replication::shared::Shared;
 use crate::replication::single::Tunnel;
 use crate::state::server::Server;
 use crate::state::sharing::{Applied, Fields, SHARED_SETTINGS};
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -63,10 +63,10 @@ pub(super) async fn run(server: Arc<Server>) {
     tokio::join!(storing, exchanging);
 }
 
-/// Returns the address of the first shard, unless that is this one, or its address is unknown.
-fn first_shard(layout: &Layout) -> Option<&Address> {
+/// Returns the number of the first shard, unless that is this one, or its address is unknown.
+fn first_shard(layout: &Layout) -> Option<u32> {
     let (number, shard) = layout.assignment.map.shards.first_key_value()?;
-    (*number != layout.assignment.shard && shard.is_known()).then_some(&shard.primary)
+    (*number != layout.assignment.shard && shard.is_known()).then_some(*number)
 }
 
 /// Merges with the first shard, if this instance takes the writes of another one.
@@ -80,9 +80,12 @@ async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Resu
     if !instance.is_writable() || !instance.is_entrance() {
         return Ok(());
     }
-    let Some(address) = first_shard(&layout) else {
+    let Some(first) = first_shard(&layout) else {
         return Ok(());
     };
+    let address = &instance
+        .entrance_of(first)
+        .context("the shard was removed")?;
     let cluster = &layout.assignment.map.id;
     let mut caller = match previous.filter(|(called, _)| called == address) {
         Some((_, caller)) => caller,
@@ -91,7 +94,10 @@ async fn exchange(server: &Server, line: &mut Option<(Address, Caller)>) -> Resu
     let mut share = async |digest: String, own: Vec<u8>| {
         let args =
             AdminCommand::Shards(ShardsCommand::Share(cluster.clone(), digest, own)).to_args();
-        caller.call(instance, &args, CALL_TIMEOUT).await
+        tokio::select! {
+            reply = caller.call(instance, &args, CALL_TIMEOUT) => reply.map_err(anyhow::Error::from),
+            () = instance.entrance_left(first, address) => Err(anyhow!("the first shard has another master")),
+        }
     };
     let digest = server.sharing.applied.lock().digest.clone();
     let reply = share(digest, Vec::new()).await?;

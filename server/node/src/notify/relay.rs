@@ -10,7 +10,7 @@ use crate::base::log_limiter::LogLimiter;
 use crate::base::machine::uptime_ms;
 use crate::base::tasks::boxed;
 use crate::instance::Instance;
-use crate::instance::caller::Caller;
+use crate::instance::caller::{CallError, Caller};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,9 +51,9 @@ struct Queue {
     room: Arc<Semaphore>,
 }
 
-/// The queues by the address of their shard.
+/// The queues by the number of their shard.
 #[derive(Debug, Default)]
-pub(crate) struct Relay(Mutex<BTreeMap<Address, Queue>>);
+pub(crate) struct Relay(Mutex<BTreeMap<u32, Queue>>);
 
 impl Relay {
     /// Queues a message for all other shards, and with `includes_own` also for the primary of this one.
@@ -83,30 +83,27 @@ impl Relay {
         let barrier = (quorum.is_member() && !includes_own).then(begin);
         let mut queues = self.0.lock();
         if queues.len() > map.shards.len() {
-            queues.retain(|address, _| map.shards.values().any(|it| it.primary == *address));
+            queues.retain(|shard, _| map.shards.contains_key(shard));
         }
-        for (_, shard) in map.shards.iter().filter(|it| includes_own || *it.0 != own) {
-            let queue = queues
-                .entry(shard.primary.clone())
-                .or_insert_with_key(|to| {
-                    let (sender, receiver) = unbounded_channel();
-                    let (cluster, address) = (map.id.clone(), to.clone());
-                    runtime.spawn(boxed(deliver(
-                        Arc::clone(instance),
-                        cluster,
-                        address,
-                        receiver,
-                    )));
-                    let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
-                    Queue { sender, room }
-                });
+        for &shard in map.shards.keys().filter(|it| includes_own || **it != own) {
+            let queue = queues.entry(shard).or_insert_with(|| {
+                let (sender, receiver) = unbounded_channel();
+                runtime.spawn(boxed(deliver(
+                    Arc::clone(instance),
+                    map.id.clone(),
+                    shard,
+                    receiver,
+                )));
+                let room = Arc::new(Semaphore::new(WAITING_BYTES_MAX));
+                Queue { sender, room }
+            });
             match Arc::clone(&queue.room).try_acquire_many_owned(bytes) {
                 Ok(share) => drop(queue.sender.send(Waiting {
                     message: Arc::clone(&message),
                     barrier: barrier.clone(),
                     share,
                 })),
-                Err(_) => report_loss(&shard.primary, "its queue is full"),
+                Err(_) => report_loss(shard, "its queue is full"),
             }
         }
     }
@@ -116,9 +113,10 @@ impl Relay {
 async fn deliver(
     instance: Arc<Instance>,
     cluster: String,
-    address: Address,
+    shard: u32,
     mut queue: UnboundedReceiver<Waiting>,
 ) {
+    let mut address = instance.entrance_of(shard).unwrap_or_default();
     let mut caller = Caller::new(address.clone(), None);
     loop {
         let mut next = tokio::select! {
@@ -148,16 +146,48 @@ async fn deliver(
         }
         let args =
             AdminCommand::Shards(ShardsCommand::Publish(cluster.clone(), messages)).to_args();
-        let mut sent = caller.call(&instance, &args, CALL_TIMEOUT).await;
-        if sent.as_ref().is_err_and(|error| error.refusal().is_some()) {
+        let mut sent = send(&instance, shard, &mut address, &mut caller, &args).await;
+        if matches!(&sent, Err(Loss::Call(error)) if error.refusal().is_some()) {
             // Nothing was delivered. After a failover, a new connection leads to the new primary.
             caller = Caller::new(address.clone(), None);
-            sent = caller.call(&instance, &args, CALL_TIMEOUT).await;
+            sent = send(&instance, shard, &mut address, &mut caller, &args).await;
         }
         if let Err(error) = sent {
-            report_loss(&address, &error.to_string());
+            report_loss(shard, &error.to_string());
+            caller = Caller::new(address.clone(), None);
             tokio::time::sleep(RETRY_DELAY).await;
         }
+    }
+}
+
+/// The reason why messages may not have arrived.
+#[derive(Debug, thiserror::Error)]
+enum Loss {
+    #[error(transparent)]
+    Call(CallError),
+    #[error("its master was replaced, and has not answered")]
+    Replaced,
+    #[error("it was removed")]
+    Removed,
+}
+
+/// Sends a command to the entrance of a shard. `address` is that of `caller`, and both follow the entrance.
+async fn send(
+    instance: &Instance,
+    shard: u32,
+    address: &mut Address,
+    caller: &mut Caller,
+    args: &[Vec<u8>],
+) -> Result<(), Loss> {
+    let entrance = instance.entrance_of(shard).ok_or(Loss::Removed)?;
+    if entrance != *address {
+        address.clone_from(&entrance);
+        *caller = Caller::new(entrance, None);
+    }
+    tokio::select! {
+        biased;
+        reply = caller.call(instance, args, CALL_TIMEOUT) => reply.map(drop).map_err(Loss::Call),
+        () = instance.entrance_left(shard, address) => Err(Loss::Replaced),
     }
 }
 
@@ -179,8 +209,13 @@ async fn passes(instance: &Instance, barrier: Option<&Barrier>) -> bool {
     passage() == Passage::Open
 }
 
-fn report_loss(shard: &Address, reason: &str) {
+fn report_loss(shard: u32, reason: &str) {
     if let Some(omitted) = DROPPED.admit() {
-        tracing::warn!(%shard, reason, omitted, "published messages for another shard dropped");
+        tracing::warn!(
+            shard,
+            reason,
+            omitted,
+            "published messages for another shard dropped"
+        );
     }
 }

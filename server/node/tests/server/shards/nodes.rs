@@ -1,11 +1,12 @@
 //! The instances that the operator lists are the nodes that clients see.
 
 use super::commands::{replica_of, two_shards};
-use super::{Cluster, key_of, words};
+use super::{Cluster, address, key_of, words};
 use crate::rw::{open, route, rw_port};
 use crate::support::{Client, Site, until};
+use std::net::TcpListener;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
-use tandem_proto::shards::{Directory, Health, Node, Roster, slot_of};
+use tandem_proto::shards::{Announcement, Assignment, Directory, Health, Node, Roster, slot_of};
 use tandem_proto::{Contact, Contacts};
 use tandem_support::ports;
 
@@ -25,6 +26,7 @@ fn node(name: &str, site: Option<&Site>, health: Health) -> Node {
             external: Some(contact("external")),
         },
         health,
+        ..Node::default()
     }
 }
 
@@ -232,5 +234,69 @@ fn external_clients_get_external_addresses_also_through_another_instance() {
         outside
             .text(&["CLUSTER", "INFO"])
             .contains("cluster_state:fail")
+    );
+}
+
+/// Returns a node with the addresses of a site.
+fn reachable(name: &str, site: &Site) -> Node {
+    let internal = Contact {
+        host: address(site.port).host,
+        port: site.port,
+        rw_port: rw_port(site),
+        sentinel_port: 0,
+    };
+    Node {
+        contacts: Contacts {
+            internal: Some(internal),
+            external: None,
+        },
+        address: Some(address(site.port)),
+        ..node(name, Some(site), Health::Online)
+    }
+}
+
+#[test]
+fn redirections_and_moves_follow_an_announcement_instead_of_the_directory_and_the_map() {
+    let sites =
+        ["1", "2"].map(|id| Site::start(&[&words(id)[..], &["--rw-port", "auto"]].concat()));
+    let [one, two] = &sites;
+    let mut map = Cluster::new(&[one, two]).map;
+    let outdated = || {
+        let former = node("former", None, Health::Online);
+        [vec![reachable("a", one)], vec![former, reachable("b", two)]]
+    };
+    for site in &sites {
+        list(&mut site.client(), 1, outdated());
+        open(site, 1);
+    }
+    let (command, redirection) = moved(1, &address(rw_port(two)).to_string());
+    let mut client = one.client();
+    until("the other shard has announced its master", || {
+        client.line(&command) == redirection
+    });
+    list(&mut client, 2, outdated());
+    client.expect(&[(&command, &redirection)]);
+
+    two.client().expect(&[(&command, "OK")]);
+    let silent = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    for shard in map.shards.values_mut() {
+        shard.primary.port = silent.local_addr().expect("an address").port();
+    }
+    map.epoch += 1;
+    map.partitions[1].to = Some(0);
+    for (shard, site) in (0..).zip(&sites) {
+        let map = map.clone();
+        let set = ShardsCommand::Set(Assignment { shard, map });
+        site.client().ok(&AdminCommand::Shards(set).to_args());
+    }
+    until("the partition has moved", || {
+        client.line(&format!("GET {}", key_of(1))) == "1"
+    });
+
+    let astray = ShardsCommand::Announce(two.status().instance_id, Box::<Announcement>::default());
+    let reply = client.call(&AdminCommand::Shards(astray).to_args());
+    assert!(
+        reply.as_error().is_some(),
+        "it is meant for another instance"
     );
 }
