@@ -7,12 +7,13 @@
 //!     └─▶ group: the report of the local group
 //! ```
 //!
-//! One side opens all connections, so the other needs no route to it.
+//! One side opens all connections, so the other needs no route to it. The replicas of a quorum `forward` them.
 
 mod connect;
 mod control;
 mod data;
 mod facts;
+mod forward;
 mod gateway;
 mod group;
 mod relay;

@@ -117,6 +117,10 @@ pub(super) fn policy(desired: &Desired) -> NetworkPolicy {
             .as_ref()
             .map(|_| PORT_RW + EXTERNAL_OFFSET),
     );
+    // The replicas of a quorum forward other clusters to their primary.
+    if desired.valid.groups.iter().any(|group| group.is_quorum) {
+        internal.push(PORT_DUPLICATION);
+    }
     let mut types = vec!["Ingress".to_string()];
     types.extend(allowed.map(|_| "Egress".into()));
     let sidecars = desired.valid.extras.sidecars.iter();

@@ -155,7 +155,7 @@ impl Repairer {
         }
         let mut undecided = None;
         match self.runtime.ingress() {
-            Ingress::Open(_) => all.extend(for_remotes(desired)),
+            Ingress::Open(_) | Ingress::Group(_) => all.extend(for_remotes(desired)),
             Ingress::Unknown => undecided = Some(desired.valid.name.service(SUFFIX_DUPLICATION)),
             Ingress::Closed => {}
         }

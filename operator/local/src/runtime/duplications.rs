@@ -73,7 +73,13 @@ impl Remotes {
         if ingress == Ingress::Closed {
             *proxy = None;
         }
-        let Ingress::Open(Some(instance)) = ingress else {
+        let gateway = match ingress {
+            Ingress::Open(gateway) => gateway,
+            // The proxy ends with the operator, so further targets would gain nothing.
+            Ingress::Group(instances) => instances.into_iter().next(),
+            Ingress::Unknown | Ingress::Closed => None,
+        };
+        let Some(instance) = gateway else {
             return Ok(());
         };
         let Address { host, port } = ports.instance(&instance);

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use tandem_api::InstanceName;
 use tandem_api::duplication::Dial;
 use tandem_api::instances::{GatewayStatus, RemoteSummary};
+use tandem_proto::status::quorum::ElectionMode;
 use tandem_proto::{Code, Refusal};
 
 use super::declared::Declared;
@@ -29,6 +30,9 @@ pub enum Ingress {
     Closed,
     /// The Service routes to this instance. With `None`, it keeps its target.
     Open(Option<InstanceName>),
+    /// The Service routes to all instances of a group that elects its primary. The gateway comes first, and the others
+    /// forward to it.
+    Group(Vec<InstanceName>),
 }
 
 /// Everything to do for the duplications of a resource.
@@ -95,7 +99,7 @@ impl Planner {
         let (wanted, name) = collect(fleet, declared, in_use.map(|cluster| &*cluster.name));
         let mut plan = DuplicationPlan {
             gateway: gateway.map(|gateway| gateway.instance.clone()),
-            ingress: ingress(&wanted, gateway, declared),
+            ingress: ingress(&wanted, gateway, declared, fleet, observed),
             ..DuplicationPlan::default()
         };
         let is_named = cluster.map(|cluster| &*cluster.name) == name;
@@ -262,15 +266,49 @@ impl Planner {
     }
 }
 
-fn ingress(wanted: &[Wanted<'_>], gateway: Option<Gateway<'_>>, declared: &Declared) -> Ingress {
+fn ingress(
+    wanted: &[Wanted<'_>],
+    gateway: Option<Gateway<'_>>,
+    declared: &Declared,
+    fleet: &Fleet,
+    observed: &Observed,
+) -> Ingress {
     let mut known = gateway.into_iter().flat_map(Gateway::remotes);
     if wanted.iter().any(|one| one.spec.remote.dial == Dial::In)
         || known.any(|remote| remote.addresses.is_empty())
     {
-        Ingress::Open(gateway.map(|gateway| gateway.instance.clone()))
+        match gateway.and_then(|it| electing_group(it, fleet, observed)) {
+            Some(instances) => Ingress::Group(instances),
+            None => Ingress::Open(gateway.map(|gateway| gateway.instance.clone())),
+        }
     } else if declared.is_complete && gateway.is_some() {
         Ingress::Closed
     } else {
         Ingress::Unknown
     }
+}
+
+/// Returns the gateway and its replicas, if they elect their primary. All have to follow it, because a Service would
+/// also send connections to one that cannot forward them.
+fn electing_group(
+    gateway: Gateway<'_>,
+    fleet: &Fleet,
+    observed: &Observed,
+) -> Option<Vec<InstanceName>> {
+    if gateway.status.charter()?.mode == ElectionMode::Appointed {
+        return None;
+    }
+    let in_sync = &gateway.status.leader()?.in_sync;
+    let mut instances = vec![gateway.instance.clone()];
+    for (name, seen) in &observed.instances {
+        if name == gateway.instance || name.group() != gateway.instance.group() {
+            continue;
+        }
+        let status = seen.fresh_status(&fleet.timing)?;
+        if !status.can_elect || !in_sync.contains(&status.instance_id) {
+            return None;
+        }
+        instances.push(name.clone());
+    }
+    Some(instances)
 }

@@ -3,7 +3,7 @@
 
 use super::gateway::{Gateway, Plan};
 use super::tunnel::{Line, OPEN_TIMEOUT};
-use super::{control, data, tls, tunnel};
+use super::{control, data, forward, tls, tunnel};
 use crate::auth::unauthenticated::{ConnectionLimiter, Permit};
 use crate::base::random::random_u64;
 use crate::base::tasks::{Tasks, boxed};
@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tandem_link::Backoff;
 use tandem_link::duplication::{Flow, Key};
+use tandem_proto::Address;
 use tandem_proto::status::duplication::DUPLICATION_PORT_OFFSET;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -187,12 +188,17 @@ async fn open((host, port): &(String, u16), ends: &Ends, purpose: &Purpose) -> R
         .context("no answer; check the address and the network")?
 }
 
-/// Accepts other clusters until the task is dropped.
-pub(super) async fn listen(gateway: Arc<Gateway>) {
+/// Accepts other clusters until the task is dropped. A replica forwards them to its `primary`.
+pub(super) async fn listen(gateway: Arc<Gateway>, primary: Option<Address>) {
     repeat(|| async {
-        let Err(error) = accept_all(&gateway).await else {
+        let Err(error) = accept_all(&gateway, primary.as_ref()).await else {
             return;
         };
+        if primary.is_some()
+            && let Some(omitted) = gateway.shared.refusals.admit()
+        {
+            tracing::warn!(%error, omitted, "other clusters are not forwarded to the primary");
+        }
         for (name, remote) in &gateway.plan.borrow().remotes {
             if remote.addresses.is_empty() {
                 gateway.note_failure(name, &error);
@@ -202,7 +208,7 @@ pub(super) async fn listen(gateway: Arc<Gateway>) {
     .await;
 }
 
-async fn accept_all(gateway: &Arc<Gateway>) -> Result<()> {
+async fn accept_all(gateway: &Arc<Gateway>, primary: Option<&Address>) -> Result<()> {
     let config = gateway.shared.instance.config.read().clone();
     let port = match config.duplication_port {
         0 => config.client_port().checked_add(DUPLICATION_PORT_OFFSET),
@@ -215,7 +221,13 @@ async fn accept_all(gateway: &Arc<Gateway>) -> Result<()> {
         match crate::base::listener::bind_among((bind.ip, port).into(), all)
             .and_then(TcpListener::from_std)
         {
-            Ok(listener) => drop(listeners.spawn(boxed(accept(Arc::clone(gateway), listener)))),
+            Ok(listener) => {
+                let gateway = Arc::clone(gateway);
+                listeners.spawn(match primary {
+                    Some(primary) => boxed(forward::accept(gateway, listener, primary.clone())),
+                    None => boxed(accept(gateway, listener)),
+                });
+            }
             Err(_) if bind.is_optional => {}
             Err(error) => bail!("failed to listen on port {port}: {error}; set `duplication-port`"),
         }

@@ -35,9 +35,17 @@ pub(super) async fn run(gateway: &Gateway, flow: &Flow, line: Line) -> Result<()
             Some(Site::Local(_)) => run_locally(gateway, flow, line).await,
             Some(Site::Shard(shard)) => {
                 let errand = Errand::Session(flow.clone());
+                let instance = &gateway.shared.instance;
+                let entrance = instance
+                    .entrance_of(*shard)
+                    .context("the shard was removed")?;
                 let far = relay::open(gateway, *shard, &errand).await?;
                 gateway.with_sessions(flow.id, |all| all.failure.clear());
-                relay::pass_on(line, far, gateway.shared.settings().timeout).await;
+                let limit = gateway.shared.settings().timeout;
+                tokio::select! {
+                    () = relay::pass_on(line, far, limit) => {}
+                    () = instance.entrance_left(*shard, &entrance) => {}
+                }
                 Ok(())
             }
         }

@@ -28,9 +28,11 @@ pub(super) enum Errand {
 pub(super) async fn open(gateway: &Gateway, shard: u32, errand: &Errand) -> Result<Line> {
     let instance = &gateway.shared.instance;
     let layout = instance.shards.layout().context("there is no map")?;
-    let addresses = layout.shard(shard).context("the shard was removed")?;
+    let entrance = instance
+        .entrance_of(shard)
+        .context("the shard was removed")?;
     let relay = ShardsCommand::Relay(layout.assignment.map.id.clone(), shard);
-    let mut caller = Caller::new(addresses.primary.clone(), None);
+    let mut caller = Caller::new(entrance, None);
     let args = AdminCommand::Shards(relay).to_args();
     caller.call(instance, &args, OPEN_TIMEOUT).await?;
     let mut line = caller.into_stream()?;

@@ -1,7 +1,7 @@
 //! The loop that keeps the catalog current and starts the connections that it calls for.
 
 use super::gateway::{Gateway, Plan};
-use super::{connect, group, shards};
+use super::{connect, forward, group, shards};
 use crate::base::machine::uptime_ms;
 use crate::base::tasks::{Tasks, boxed};
 use crate::replication::Links;
@@ -32,6 +32,7 @@ pub(crate) fn start(links: &Links) -> Arc<Gateway> {
 async fn supervise(gateway: Arc<Gateway>) {
     let (shared, catalog) = (&gateway.shared, &gateway.shared.instance.catalog);
     let (mut listeners, mut diallers, mut briefers) = (Tasks::new(), Tasks::new(), Tasks::new());
+    let mut forwarders = Tasks::new();
     let mut confirmed = Instant::now();
     loop {
         let begun = Instant::now();
@@ -50,9 +51,13 @@ async fn supervise(gateway: Arc<Gateway>) {
         briefers.follow(others, |(shard, _)| {
             shards::keep_briefing(Arc::clone(&gateway), shard)
         });
+        forwarders.follow(forward::destination(&gateway), |primary| {
+            tracing::info!(%primary, "forwarding other clusters to the primary");
+            connect::listen(Arc::clone(&gateway), Some(primary))
+        });
         let is_dialled = remotes.values().any(|remote| remote.addresses.is_empty());
         listeners.follow(origin.filter(|_| is_dialled), |_| {
-            connect::listen(Arc::clone(&gateway))
+            connect::listen(Arc::clone(&gateway), None)
         });
         let dialled = remotes
             .into_iter()
@@ -109,7 +114,9 @@ fn round(gateway: &Gateway, confirmed: &mut Instant) -> Result<Plan, StoreError>
     let is_gateway = leads(&catalog);
     if let Some((layout, sharding)) = layout.zip(facts.sharding.as_ref()).filter(|_| is_gateway) {
         let others = layout.assignment.map.shards.range(1..);
-        plan.shards = others.map(|(at, it)| (*at, it.primary.clone())).collect();
+        plan.shards = others
+            .filter_map(|(at, _)| Some((*at, instance.entrance_of(*at)?)))
+            .collect();
         plan.relays.clone_from(&sharding.owners);
         plan.relays.retain(|_, shard| *shard != 0);
     }
