@@ -3,6 +3,7 @@
 //! The map only says where to look. A server refuses to read or restore a partition that it does not serve, so an
 //! outdated map costs another attempt, and never data.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
@@ -10,13 +11,14 @@ use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::join_all;
 use tandem_operator_core::instance_client::{BULK_TIMEOUT, Connection, Endpoint, Failure};
 use tandem_operator_core::view;
-use tandem_proto::Code;
 use tandem_proto::admin::{AdminCommand, ShardsCommand};
 use tandem_proto::shards::{ArrivalPhase, Assignment, Map, ShardStatus};
 use tandem_proto::value::Value;
+use tandem_proto::{Address, Code};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::exchange::field;
+use crate::search::{first_found, redirected};
 
 /// Time for which a tool waits for a failover, a move or the first map.
 const PATIENCE: Duration = Duration::from_mins(2);
@@ -56,6 +58,10 @@ pub(crate) struct Cluster {
     given: Endpoint,
     /// Whether that shard is called at the user's address, because the one in the map is not open yet.
     keeps_address: bool,
+    /// In quorum mode, the addresses of the instances of each shard.
+    nodes: BTreeMap<u32, Vec<Address>>,
+    /// The address at which each shard has last answered.
+    reached: BTreeMap<u32, Endpoint>,
     password_variable: &'static str,
 }
 
@@ -114,6 +120,8 @@ impl Cluster {
             given_shard: shard,
             given: given.clone(),
             keeps_address: false,
+            nodes: status.nodes,
+            reached: BTreeMap::new(),
             password_variable,
         }))
     }
@@ -178,24 +186,51 @@ impl Cluster {
     }
 
     async fn open(&mut self, shard: u32) -> Result<(Visit, ShardStatus)> {
-        let endpoint = self.endpoint(shard);
-        let endpoint = endpoint
-            .with_context(|| format!("shard {shard} has been removed; repeat the command"))?;
-        let (server, status) = self.ask(&endpoint).await?;
-        let found = status.assignment.as_ref();
-        let Some(found) = found.filter(|it| (&it.map.id, it.shard) == (&self.map.id, shard)) else {
-            let address = endpoint.server;
-            bail!(Unavailable(format!(
-                "{address} does not have the map of shard {shard}"
-            )));
-        };
-        self.learn(&found.map);
-        let visit = Visit {
-            shard,
-            server,
-            endpoint: Box::new(endpoint),
-        };
+        let (visit, status) = Box::pin(self.reach(shard)).await?;
+        self.learn(&visit, &status);
         Ok((visit, status))
+    }
+
+    /// Connects to the master of a shard. The address in the map does not follow an election without the operator, so
+    /// the instances of a quorum are asked as well.
+    async fn reach(&self, shard: u32) -> Result<(Visit, ShardStatus)> {
+        let listed = self.endpoint(shard);
+        let listed = listed
+            .with_context(|| format!("shard {shard} has been removed; repeat the command"))?;
+        if !self.keeps_address
+            && let Some(nodes) = self.nodes.get(&shard)
+        {
+            let last = self.reached.get(&shard).unwrap_or(&listed).clone();
+            if let Some(found) = first_found(vec![self.ask_master(shard, last)]).await {
+                return Ok(found);
+            }
+            let mut attempts = Vec::new();
+            for address in nodes {
+                attempts.push(self.enter_at(shard, address));
+            }
+            if let Some(found) = first_found(attempts).await {
+                return Ok(found);
+            }
+        }
+        self.ask(shard, listed).await
+    }
+
+    /// Connects to the `rw-port` of the instance with this client port, if it takes the writes of the shard.
+    async fn enter_at(&self, shard: u32, node: &Address) -> Option<(Visit, ShardStatus)> {
+        let (_, status) = self
+            .ask_master(shard, redirected(&self.given, node))
+            .await?;
+        let entrance = Address {
+            host: node.host.clone(),
+            port: status.entrance_port?,
+        };
+        self.ask_master(shard, redirected(&self.given, &entrance))
+            .await
+    }
+
+    async fn ask_master(&self, shard: u32, endpoint: Endpoint) -> Option<(Visit, ShardStatus)> {
+        let (visit, status) = self.ask(shard, endpoint).await.ok()?;
+        status.entrance_port.is_some().then_some((visit, status))
     }
 
     /// Iterates over the shards that the tool may call.
@@ -225,31 +260,52 @@ impl Cluster {
         Some(endpoint)
     }
 
-    async fn ask(&self, endpoint: &Endpoint) -> Result<(Connection, ShardStatus)> {
-        let asking = async {
+    /// Connects to an address, and checks that it leads to the shard.
+    async fn ask(&self, shard: u32, endpoint: Endpoint) -> Result<(Visit, ShardStatus)> {
+        let asking = Box::pin(async {
             let mut server = endpoint.connect(self.password_variable).await?;
             let status = shard_status(&mut server).await?;
-            Ok((server, status.unwrap_or_default()))
+            anyhow::Ok((server, status.unwrap_or_default()))
+        });
+        let address = &endpoint.server;
+        let Ok(answer) = timeout(STATUS_TIMEOUT, asking).await else {
+            bail!(Unavailable(format!("{address} does not answer")));
         };
-        let silence = || Unavailable(format!("{} does not answer", endpoint.server));
-        let answer = timeout(STATUS_TIMEOUT, asking).await;
-        answer.unwrap_or_else(|_| Err(silence().into()))
+        let (server, status) = answer?;
+        let found = status.assignment.as_ref();
+        ensure!(
+            found.is_some_and(|it| it.map.id == self.map.id && it.shard == shard),
+            Unavailable(format!("{address} does not have the map of shard {shard}"))
+        );
+        let visit = Visit {
+            shard,
+            server,
+            endpoint: Box::new(endpoint),
+        };
+        Ok((visit, status))
     }
 
     /// Reads the map of every shard that answers.
     pub(crate) async fn refresh(&mut self) {
-        let shards = self.map.shards.keys();
-        let endpoints: Vec<_> = shards.filter_map(|it| self.endpoint(*it)).collect();
-        let answers = join_all(endpoints.iter().map(|it| self.ask(it))).await;
-        for found in answers.into_iter().filter_map(|it| it.ok()?.1.assignment) {
-            self.learn(&found.map);
+        let mut attempts = Vec::new();
+        for shard in self.map.shards.keys() {
+            attempts.push(self.reach(*shard));
+        }
+        let answers = join_all(attempts).await;
+        for (visit, status) in answers.into_iter().flatten() {
+            self.learn(&visit, &status);
         }
     }
 
-    fn learn(&mut self, map: &Map) {
-        if map.id == self.map.id && map.epoch > self.map.epoch {
+    fn learn(&mut self, visit: &Visit, status: &ShardStatus) {
+        if let Some(Assignment { map, .. }) = &status.assignment
+            && map.epoch > self.map.epoch
+        {
             self.map = map.clone();
         }
+        self.nodes.extend(status.nodes.clone());
+        self.reached
+            .insert(visit.shard, Endpoint::clone(&visit.endpoint));
     }
 }
 
@@ -261,7 +317,8 @@ fn has_received(status: &ShardStatus, partition: u32) -> bool {
         || matches!(phase, Some(ArrivalPhase::Serving | ArrivalPhase::Complete))
 }
 
-fn is_transient(error: &anyhow::Error) -> bool {
+/// Whether a failover or a move can have caused an error.
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     match error.downcast_ref() {
         Some(Failure::Refused(refusal)) => refusal.is_transient(),
         Some(failure) => matches!(failure, Failure::Io(_) | Failure::Timeout(_)),

@@ -18,6 +18,7 @@ mod export;
 mod import;
 mod keyspace;
 mod name_service;
+mod search;
 mod telemetry;
 
 use std::path::PathBuf;

@@ -16,7 +16,7 @@ use super::archive::{Archive, Manifest};
 use super::chunks::{Header, Log};
 use super::create::SaveOptions;
 use super::masters::Masters;
-use super::source::{Read, Source};
+use super::source::{Read, Source, Whereabouts};
 use super::upkeep::{Upkeep, bases};
 use crate::telemetry;
 
@@ -36,7 +36,7 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
     options.store.create()?;
     let archive = options.store.open()?;
     let archiver = Archiver {
-        endpoint: options.endpoint.clone().into(),
+        endpoint: &options.endpoint,
         archive: &archive,
         upkeep: Upkeep::new(&archive, &options),
         last: RefCell::default(),
@@ -49,7 +49,7 @@ pub(crate) async fn run(options: SaveOptions) -> Result<()> {
 }
 
 struct Archiver<'a> {
-    endpoint: RefCell<Endpoint>,
+    endpoint: &'a Endpoint,
     archive: &'a Archive,
     upkeep: Upkeep<'a>,
     /// The data set and the header of the last chunk that this process has written.
@@ -59,9 +59,10 @@ struct Archiver<'a> {
 impl Archiver<'_> {
     async fn repeat(&self) -> Infallible {
         let mut known = String::new();
+        let mut whereabouts = Whereabouts::default();
         loop {
             let begun = Instant::now();
-            let Err(error) = self.session().await;
+            let Err(error) = self.session(&mut whereabouts).await;
             let error = format!("{error:#}");
             if error != known || begun.elapsed() > CHUNK_INTERVAL {
                 tracing::warn!(error, "archiving is interrupted, retrying");
@@ -72,11 +73,17 @@ impl Archiver<'_> {
     }
 
     /// Archives until a connection fails.
-    async fn session(&self) -> Result<Infallible> {
-        let endpoint = self.endpoint.borrow().clone();
-        let mut server = Source::connect(&endpoint).await?;
-        self.endpoint
-            .replace(server.first_shard().unwrap_or_else(|| endpoint.clone()));
+    async fn session(&self, whereabouts: &mut Whereabouts) -> Result<Infallible> {
+        let endpoint = Box::pin(whereabouts.locate(self.endpoint)).await;
+        let mut server = Box::pin(Source::connect(&endpoint)).await?;
+        self.upkeep.endpoint.replace(endpoint.clone());
+        let ended = Box::pin(self.resume(&mut server, &endpoint)).await;
+        *whereabouts = server.into_whereabouts();
+        ended
+    }
+
+    /// Finds the place at which the server's log continues the archive, and writes from there.
+    async fn resume(&self, server: &mut Source, endpoint: &Endpoint) -> Result<Infallible> {
         let (data_set, now_ms) = (server.data_set.clone(), server.now_ms);
         let last = server.keep_alive(self.last_chunk(&data_set)).await?;
         let listing = server.keep_alive(self.upkeep.list(&data_set)).await?;
@@ -139,7 +146,7 @@ impl Archiver<'_> {
             .await?;
         tokio::select! {
             biased;
-            failed = self.write(&mut server, &data_set, &id, header.clone(), first) => failed,
+            failed = self.write(server, &data_set, &id, header.clone(), first) => failed,
             never = self.upkeep.run(&data_set, &id, &header) => match never {},
         }
     }
@@ -289,6 +296,7 @@ impl Archiver<'_> {
             },
         };
         server.report(&progress).await?;
+        server.check_primaries().await?;
         Ok(progress.period)
     }
 }

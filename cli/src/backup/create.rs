@@ -5,8 +5,8 @@ use std::num::NonZeroUsize;
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_config::deployment::PASSWORD_VARIABLE;
-use tandem_operator_core::instance_client::{Connection, Endpoint, full_status};
-use tandem_operator_core::view::Progress;
+use tandem_operator_core::instance_client::{Connection, Endpoint};
+use tandem_operator_core::view::{self, Progress};
 use tandem_proto::status::{Role, SYSTEM_DATABASE};
 
 use super::archive::{Archive, Base, Manifest};
@@ -16,7 +16,10 @@ use super::location::Location;
 use super::save::save;
 use super::sharded;
 use super::transfer::{head, libraries, save_functions};
-use crate::cluster::Cluster;
+use crate::cluster::{Cluster, is_transient};
+
+/// Number of elections after which a backup begins again.
+const RESTARTS_MAX: u32 = 3;
 
 /// A server, and the store to which it is saved.
 #[derive(Debug, clap::Args)]
@@ -54,9 +57,27 @@ pub(super) async fn take(
         return sharded::take(&mut cluster, archive).await;
     }
     let mut download = Download::open(server, endpoint.clone()).await?;
-    let saved = Box::pin(save_all(&mut download, archive)).await;
-    download.close().await;
-    let backup = saved?;
+    let mut restarts = 0;
+    let backup = loop {
+        let saved = Box::pin(save_all(&mut download, archive)).await;
+        let successor = match &saved {
+            Err(error) if restarts < RESTARTS_MAX && is_transient(error) => {
+                download.successor().await
+            }
+            _ => None,
+        };
+        download.close().await;
+        let Some(successor) = successor else {
+            break saved?;
+        };
+        view::complain(&format!(
+            "warning: the primary was replaced, beginning again at {}\n",
+            successor.server
+        ));
+        restarts += 1;
+        let server = Box::pin(successor.connect(PASSWORD_VARIABLE)).await?;
+        download = Download::open(server, successor).await?;
+    };
     archive.complete(&backup).await?;
     Ok(backup)
 }
@@ -64,7 +85,7 @@ pub(super) async fn take(
 /// Stores everything but the manifest.
 async fn save_all(download: &mut Download, archive: &Archive) -> Result<Manifest> {
     let begun = download.call(head).await?;
-    let status = download.call(full_status).await?;
+    let status = download.status().await?;
     let mut backup = Manifest::new(&status.cluster_id, Timestamp::now())?;
     let mut databases = status.databases;
     databases.retain(|one| one.database != SYSTEM_DATABASE && !one.version_vector.is_empty());

@@ -10,16 +10,18 @@ use futures::future::try_join;
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::{Content, Digest, Request, WINDOW_PIECES};
 use tandem_operator_core::instance_client::{
-    BULK_TIMEOUT, Connection, Endpoint, Failure, Pipeline, call_for_bytes,
+    BULK_TIMEOUT, Connection, Endpoint, Failure, Pipeline, call_for_bytes, full_status,
 };
 use tandem_operator_core::view;
 use tandem_proto::admin::{AdminCommand, BulkCommand};
+use tandem_proto::status::InstanceStatus;
 use tokio::sync::mpsc::{Sender, channel};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::transfer::{self, PING_INTERVAL};
 use super::window::{Stop, Window};
 use crate::cluster::Unavailable;
+use crate::search::KnownGroup;
 
 /// Silence after which a connection is replaced. With `PATIENCE`, it is less than the two minutes that a server waits.
 const SILENCE_MAX: Duration = Duration::from_secs(30);
@@ -38,6 +40,8 @@ pub(super) struct Download {
     id: Option<u64>,
     /// Number of broken connections since the last progress.
     breaks: u32,
+    /// The group of the server, as of [`Self::status`].
+    group: KnownGroup,
 }
 
 impl Download {
@@ -53,7 +57,20 @@ impl Download {
             server: Some(server),
             id,
             breaks: 0,
+            group: KnownGroup::default(),
         })
+    }
+
+    /// Returns the full status of the server.
+    pub(super) async fn status(&mut self) -> Result<InstanceStatus> {
+        let status = self.call(full_status).await?;
+        self.group.learn(&status);
+        Ok(status)
+    }
+
+    /// Returns the primary that a quorum has elected in place of the server.
+    pub(super) async fn successor(&self) -> Option<Endpoint> {
+        Box::pin(self.group.successor(&self.endpoint)).await
     }
 
     /// Releases what the server keeps. If that fails, it expires there.
@@ -200,8 +217,9 @@ impl Download {
                 error.downcast_ref(),
                 Some(Failure::Refused(_) | Failure::WrongPassword(_))
             );
+            let may_return = !is_refused && self.successor().await.is_none();
             ensure!(
-                !is_refused && begun.elapsed() < PATIENCE,
+                may_return && begun.elapsed() < PATIENCE,
                 Unavailable(format!("failed to resume the backup: {error:#}"))
             );
             sleep(RECONNECT_INTERVAL).await;

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use anyhow::{Context as _, Result, ensure};
 use jiff::Timestamp;
 use tandem_link::backup::Head;
-use tandem_operator_core::instance_client::{Connection, call_for_bytes, full_status};
+use tandem_operator_core::instance_client::{Connection, call_for_bytes};
 use tandem_operator_core::view::{self, Progress};
 use tandem_proto::admin::{AdminCommand, BulkCommand};
 use tandem_proto::shards::{Map, Partition};
@@ -101,7 +101,7 @@ async fn save_partition(
     number: u32,
     progress: &Progress,
 ) -> Result<()> {
-    let status = download.call(full_status).await?;
+    let status = download.status().await?;
     ensure!(
         matches!(status.role, Role::Primary | Role::DoubleMaster),
         Unavailable("the address of its shard does not lead to a master".to_owned())

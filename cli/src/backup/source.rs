@@ -21,6 +21,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::sharded;
 use super::transfer::{self, keep_all_alive};
 use crate::cluster::{Cluster, Goal};
+use crate::search::{KnownGroup, is_working, short_status};
 
 /// Time after which a silent server is given up, because its address may lead to a new primary by then.
 const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -34,7 +35,29 @@ pub(super) struct Read(pub(super) Batch, pub(super) Vec<u8>, pub(super) Vec<u8>)
 /// A batch, or the reason why the log does not continue the archive.
 type Continued = Result<Read, String>;
 
+/// The addresses that one session leaves to the next.
+#[derive(Default)]
+pub(super) struct Whereabouts {
+    cluster: Option<Cluster>,
+    group: KnownGroup,
+}
+
+impl Whereabouts {
+    /// Returns the address of the primary. In a cluster, it is that of the first shard, which is never removed.
+    pub(super) async fn locate(&mut self, given: &Endpoint) -> Endpoint {
+        let Some(cluster) = &mut self.cluster else {
+            return self.group.primary(given).await;
+        };
+        match cluster.visit(Goal::Shard(0)).await {
+            Ok(visit) => *visit.endpoint,
+            Err(_) => cluster.endpoint(0).unwrap_or_else(|| given.clone()),
+        }
+    }
+}
+
 pub(super) struct Source {
+    /// The group of a single server.
+    group: KnownGroup,
     /// By number of the shard.
     servers: BTreeMap<u32, Connection>,
     cluster: Option<Cluster>,
@@ -60,7 +83,10 @@ impl Source {
             writer_of(&status),
             cluster.as_ref().map(|it| it.given_shard),
         );
+        let mut group = KnownGroup::default();
+        group.learn(&status);
         let mut source = Self {
+            group,
             servers: [(shard.unwrap_or(0), server)].into(),
             data_set: cluster
                 .as_ref()
@@ -106,9 +132,27 @@ impl Source {
         Ok(has_all)
     }
 
-    /// Returns the address of the shard that is never removed.
-    pub(super) fn first_shard(&self) -> Option<Endpoint> {
-        self.cluster.as_ref()?.endpoint(0)
+    /// Closes the connections.
+    pub(super) fn into_whereabouts(self) -> Whereabouts {
+        Whereabouts {
+            cluster: self.cluster,
+            group: self.group,
+        }
+    }
+
+    /// Notes the current replicas. Fails if a primary has lost its majority, which may have elected another.
+    pub(super) async fn check_primaries(&mut self) -> Result<()> {
+        for server in self.servers.values_mut() {
+            let status = in_time(short_status(server)).await?;
+            ensure!(
+                is_working(&status),
+                "the primary was replaced, or has lost its majority"
+            );
+            if self.cluster.is_none() {
+                self.group.learn(&status);
+            }
+        }
+        Ok(())
     }
 
     /// Awaits a request to the store.
@@ -116,7 +160,7 @@ impl Source {
         &mut self,
         request: impl Future<Output = Result<T>>,
     ) -> Result<T> {
-        keep_all_alive(self.servers.values_mut().collect(), request).await
+        keep_all_alive(self.servers.values_mut().collect(), SERVER_TIMEOUT, request).await
     }
 
     /// Returns the end of the logs.

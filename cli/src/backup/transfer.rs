@@ -57,12 +57,13 @@ pub(super) async fn keep_alive<T>(
     server: &mut Connection,
     request: impl Future<Output = Result<T>>,
 ) -> Result<T> {
-    keep_all_alive(vec![server], request).await
+    keep_all_alive(vec![server], BULK_TIMEOUT, request).await
 }
 
-/// Like [`keep_alive`], for several servers.
+/// Like [`keep_alive`], for several servers, each of which has to answer within `limit`.
 pub(super) async fn keep_all_alive<T>(
     mut servers: Vec<&mut Connection>,
+    limit: Duration,
     request: impl Future<Output = Result<T>>,
 ) -> Result<T> {
     let mut request = Box::pin(request);
@@ -71,7 +72,7 @@ pub(super) async fn keep_all_alive<T>(
             return result;
         }
         for server in &mut servers {
-            match server.call(&["PING"], BULK_TIMEOUT).await {
+            match server.call(&["PING"], limit).await {
                 Ok(_) | Err(Failure::Refused(_)) => {}
                 Err(error) => return Err(error).context("lost the connection to the server"),
             }

@@ -13,6 +13,7 @@ use anyhow::{Context as _, Result};
 use futures::{TryStreamExt as _, future};
 use tandem_config::deployment::PASSWORD_VARIABLE;
 use tandem_link::backup::Position;
+use tandem_operator_core::instance_client::Endpoint;
 use tandem_operator_core::system::clock::unix_ms;
 use tokio::time::{Instant, sleep_until, timeout};
 
@@ -52,6 +53,8 @@ struct Inspection {
 pub(super) struct Upkeep<'a> {
     archive: &'a Archive,
     options: &'a SaveOptions,
+    /// The address at which the archiver has found the primary.
+    pub(super) endpoint: RefCell<Endpoint>,
     /// End of the oldest backup that the log continues; 0 if there is none.
     pub(super) earliest_ms: Cell<u64>,
     /// As in [`Header`].
@@ -67,6 +70,7 @@ impl<'a> Upkeep<'a> {
         Self {
             archive,
             options,
+            endpoint: options.endpoint.clone().into(),
             earliest_ms: Cell::default(),
             broken_ms: Cell::default(),
             known: RefCell::default(),
@@ -182,8 +186,9 @@ impl<'a> Upkeep<'a> {
         } = inspection.context(UNKNOWN)?;
 
         if !has_base {
-            let server = self.options.endpoint.connect(PASSWORD_VARIABLE).await?;
-            let backup = take(server, &self.options.endpoint, self.archive).await?;
+            let endpoint = self.endpoint.borrow().clone();
+            let server = endpoint.connect(PASSWORD_VARIABLE).await?;
+            let backup = take(server, &endpoint, self.archive).await?;
             tracing::info!(backup = backup.id, keys = backup.keys, "backup taken");
             self.known.borrow_mut().push(backup);
             listing = self.list_all(data_set).await?;
