@@ -24,3 +24,4 @@ mod single;
 mod stalls;
 mod status;
 mod support;
+mod unattended;

@@ -1,0 +1,7 @@
+//! Elections while `tandem local` is frozen, and with it the operator and every Service.
+
+mod backup;
+mod duplication;
+mod masters;
+mod quorum;
+mod sharded;
