@@ -13,6 +13,7 @@ use tandem_plan::{Kind as _, Observed};
 use tandem_proto::status::duplication::{
     ClusterStatus, DuplicationStatus, Phase, RemoteStatus, Terms,
 };
+use tandem_proto::status::quorum::ElectionMode;
 use tandem_proto::{Refusal, ServerId};
 
 use super::fixture::answering;
@@ -297,6 +298,38 @@ fn an_outdated_object_does_not_choose_the_writer_of_a_new_database() {
     assert_eq!([world.after(1), world.after(1)], [NOTHING; 2]);
     world.object().spec.writer = "tj".into();
     assert_eq!(world.after(1), ["WRITER 1 tj"]);
+}
+
+#[test]
+fn other_clusters_reach_all_voters_only_while_those_elect_and_are_in_sync() {
+    let names = ["dm-a-0", "dm-a-1", "dm-a-2"].map(|it| InstanceName::parse(it).unwrap());
+    let ingress = |mode, in_sync: usize| {
+        let mut world = World::streaming();
+        let mut observed = Observed::default();
+        for name in &names {
+            let mut seen = answering(name);
+            let status = &mut seen.answer.as_mut().unwrap().status;
+            status.instance_id = name.as_str().into();
+            status.can_elect = true;
+            status.cluster = world.cluster.clone().map(Box::new);
+            let quorum = status.quorum.get_or_insert_default();
+            quorum.charter.get_or_insert_default().mode = mode;
+            let ids = names[..in_sync].iter().map(|it| it.as_str().into());
+            quorum.leader.get_or_insert_default().in_sync = ids.collect();
+            observed.instances.insert(name.clone(), seen);
+        }
+        let plan = world
+            .planner
+            .plan(&world.fleet, &world.declared, &[&names[0]], &observed, 0);
+        plan.ingress
+    };
+    let gateway = Ingress::Open(Some(names[0].clone()));
+    assert_eq!(
+        ingress(ElectionMode::Automatic, 3),
+        Ingress::Group(names.to_vec())
+    );
+    assert_eq!(ingress(ElectionMode::Automatic, 2), gateway);
+    assert_eq!(ingress(ElectionMode::Appointed, 3), gateway);
 }
 
 #[test]
