@@ -288,6 +288,8 @@ impl Instances {
             contacts: Box::default(),
             conflicts: None,
             can_vote: true,
+            neighbours: None,
+            can_elect: false,
             quorum: None,
             archive: None,
         })

@@ -40,6 +40,7 @@
 //! session/        handshake, source and receiver of one link
 //! quorum/         promises, votes and the commit point of quorum mode
 //! message/        the wire format
+//! neighbours/     the addresses of the other instances
 //! reservations/   how much log each receiver still needs
 //! ```
 
@@ -47,6 +48,7 @@ pub mod backup;
 pub mod clock;
 pub mod duplication;
 pub mod message;
+pub mod neighbours;
 pub mod proof;
 pub mod quorum;
 pub mod reservations;

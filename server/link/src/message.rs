@@ -7,6 +7,7 @@
 //! Each side has its own origin indexes for each database. It announces its table in the handshake, and each addition
 //! by [`Message::Origins`] before it uses the new index.
 
+mod call;
 mod codec;
 mod frame;
 mod hello;
@@ -20,6 +21,7 @@ mod text;
 #[cfg(test)]
 mod tests;
 
+pub use call::{CALL_BYTES_MAX, Call};
 pub use frame::{FRAME_BYTES_MAX, FRAME_HEAD, FrameError, check_frame, frame_length, put_frame};
 pub use hello::{
     FullMode, Hello, HelloDatabase, Lead, Refusal, RefuseCode, Verdict, Welcome, WelcomeDatabase,
@@ -290,4 +292,7 @@ pub enum MessageError {
     /// This release does not know the type.
     #[error("unknown message type {0}; releases of the two sides may differ by at most one")]
     Type(u8),
+    /// The body of a call is not valid.
+    #[error("invalid call: {0}")]
+    Call(String),
 }

@@ -9,11 +9,13 @@ mod folded;
 pub mod quorum;
 pub mod transfer;
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 use crate::address::{Address, Contacts};
 use crate::ids::{Epoch, InstanceId, ServerId};
-use quorum::{Ballot, LeaderStatus, Term};
+use quorum::{Ballot, Charter, LeaderStatus, Term};
 use transfer::TransferStatus;
 
 /// Largest server id. Every id fits into a signed 32-bit integer.
@@ -100,6 +102,9 @@ pub struct InstanceStatus {
     /// records might need.
     #[serde(default)]
     pub siblings: Vec<InstanceId>,
+    /// Stored addresses of the other instances of its group and of its peers' groups. Absent in older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub neighbours: Option<BTreeMap<InstanceId, Address>>,
     /// Whether it belongs to a hub. The primary of a hub refuses the writes of clients even though `writable` is true.
     #[serde(default)]
     pub hub: bool,
@@ -118,6 +123,9 @@ pub struct InstanceStatus {
     /// Whether its release has quorum mode.
     #[serde(default)]
     pub can_vote: bool,
+    /// Whether its release stores charters and takes part in elections.
+    #[serde(default)]
+    pub can_elect: bool,
     /// Absent unless the instance is in quorum mode.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<quorum::QuorumStatus>,
@@ -175,6 +183,7 @@ impl InstanceStatus {
             is_doubtful: quorum.is_some_and(|it| it.is_doubtful),
             is_complete: self.is_complete(),
             has_records: databases.any(|it| !it.version_vector.is_empty()),
+            charter: quorum.and_then(|it| it.charter.clone()),
             ..Ballot::default()
         }
     }
@@ -182,6 +191,11 @@ impl InstanceStatus {
     /// Whether it has all the records that it claims to have, even if some data cannot be read.
     pub fn is_complete(&self) -> bool {
         self.eligible || self.damage.is_some()
+    }
+
+    /// Returns the latest charter that the instance knows.
+    pub fn charter(&self) -> Option<&Charter> {
+        self.quorum.as_ref()?.charter.as_deref()
     }
 
     /// Returns the state of the instance as the primary of a quorum.
@@ -206,14 +220,20 @@ pub struct RwStatus {
     pub route: Option<Route>,
     /// Whether this instance is the holder and has opened the port.
     pub is_open: bool,
+    /// Number of connections that this voter has forwarded for more than two seconds. `TANDEM RW RELEASE` ends them.
+    #[serde(default)]
+    pub lingering: usize,
 }
 
 /// Names the one master that serves the clients of `-rw`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Route {
-    /// Increases with each change of the holder.
+    /// Increases whenever the operator names a holder.
     #[serde(rename = "term")]
     pub revision: u64,
+    /// Epoch in which the holder has inherited this revision from another voter; 0 if the operator has named it.
+    #[serde(default)]
+    pub epoch: Epoch,
     /// Instance id of the holder.
     pub holder: InstanceId,
     /// Host and `rw-port` of the holder; unknown after a restart.
@@ -222,8 +242,13 @@ pub struct Route {
 
 impl Route {
     /// Returns the sort key of the route. The holder breaks the tie if two operators have chosen the same revision.
-    pub fn rank(&self) -> (u64, &InstanceId) {
-        (self.revision, &self.holder)
+    pub fn rank(&self) -> (u64, Epoch, &InstanceId) {
+        (self.revision, self.epoch, &self.holder)
+    }
+
+    /// Whether the holder has the route by an election.
+    pub fn is_inherited(&self) -> bool {
+        self.epoch > Epoch::NONE
     }
 }
 

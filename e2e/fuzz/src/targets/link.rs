@@ -4,9 +4,10 @@
 
 use crate::keyspace::{Keyspace, encoded};
 use tandem_link::message::{
-    FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Opening, PackedRecords, Verdict, WelcomeDatabase,
-    check_frame, frame_length, put_frame,
+    CALL_BYTES_MAX, Call, FORMAT, FRAME_BYTES_MAX, FRAME_HEAD, Opening, PackedRecords, Verdict,
+    WelcomeDatabase, check_frame, frame_length, put_frame,
 };
+use tandem_link::neighbours::{Card, Neighbour, Neighbours, Search};
 use tandem_link::proof::Challenge;
 use tandem_link::reservations::Start;
 use tandem_link::{
@@ -16,7 +17,7 @@ use tandem_link::{
 use tandem_merge::codec::Reader;
 use tandem_merge::{History, OriginIndex, Row, VersionVector};
 use tandem_proto::status::LinkKind;
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Address, Epoch, ServerId};
 use tandem_store::Lsn;
 
 pub(super) fn check(input: &[u8]) -> bool {
@@ -24,6 +25,10 @@ pub(super) fn check(input: &[u8]) -> bool {
         return false;
     }
     assert_eq!(payload(&encoded(|out| put_frame(out, input))), input);
+    if let Ok(Some(call)) = Call::decode(input) {
+        check_call(&call);
+        return true;
+    }
     let opening = Opening::decode(input);
     let Ok(message) = Message::decode(input) else {
         return opening.is_ok();
@@ -50,6 +55,44 @@ fn payload(frame: &[u8]) -> &[u8] {
     assert_eq!(frame_length(*head, FRAME_BYTES_MAX), Ok(payload.len()));
     check_frame(*head, payload).unwrap();
     payload
+}
+
+fn check_call(call: &Call) {
+    let frame = encoded(|out| call.encode(out));
+    // Fields that the input has left out make the frame longer.
+    if frame.len() <= CALL_BYTES_MAX {
+        assert_eq!(Call::decode(payload(&frame)).unwrap().as_ref(), Some(call));
+    }
+    let mut neighbours = Neighbours::default();
+    neighbours.called(&call.card, "h");
+    for address in neighbours.due(&Search::default(), 0) {
+        neighbours.answered(&address, &call.card, 0, 0);
+    }
+    assert_eq!(neighbours.address_of(&neighbours.card().instance_id), None);
+}
+
+fn sample_call() -> Call {
+    let other = Neighbour {
+        instance_id: "j".into(),
+        server_id: ServerId(2),
+        address: Address {
+            host: "h".to_owned(),
+            port: 6379,
+        },
+        name: "j.svc".to_owned(),
+    };
+    let card = Card {
+        instance_id: "i".into(),
+        primary_of: Some(Epoch(9)),
+        is_writing: true,
+        group: vec![other],
+        ..Card::default()
+    };
+    Call {
+        card,
+        to: Some("j".into()),
+        body: Some("{}".to_owned()),
+    }
 }
 
 fn check_history(bytes: &[u8]) {
@@ -167,5 +210,6 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
     let body = |message: &Message<'_>| encoded(|out| message.encode(out)).split_off(FRAME_HEAD);
     let mut seeds: Vec<_> = handshake().iter().map(body).collect();
     seeds.extend(messages.iter().map(body));
+    seeds.push(encoded(|out| sample_call().encode(out)).split_off(FRAME_HEAD));
     seeds
 }

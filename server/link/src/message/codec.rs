@@ -49,6 +49,7 @@ pub(super) mod kind {
     pub(in crate::message) const CONFLICTS: u8 = 32;
     pub(in crate::message) const RANGE_REQUEST: u8 = 40;
     pub(in crate::message) const RANGE_ANSWER: u8 = 41;
+    pub(in crate::message) const CALL: u8 = 42;
 }
 
 impl Message<'_> {
