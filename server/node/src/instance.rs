@@ -16,6 +16,7 @@ pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;
 mod lost;
+pub(crate) mod neighbours;
 pub mod patience;
 mod quorum;
 mod role;

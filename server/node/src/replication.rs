@@ -3,6 +3,7 @@
 //! ```text
 //! dialer ─▶ receive ─▶ apply    `ReceiverSession`: this instance pulls
 //! accept ─▶ send                `SourceSession`: others pull from here
+//! search ─▶ call_transport      `Neighbours`: where the other instances run
 //! ```
 //!
 //! The crate `tandem_link` contains the protocol. This module contains sockets, timers and
@@ -15,6 +16,9 @@ mod audit;
 mod audit_progress;
 mod authenticate;
 pub(crate) mod backup;
+mod call_state;
+mod call_transport;
+pub(crate) mod calls;
 mod clones;
 pub mod commands;
 mod conflicts;
@@ -39,6 +43,7 @@ mod repair;
 mod repair_state;
 mod reservations;
 mod scan;
+mod search;
 mod seen_messages;
 pub(crate) mod send;
 pub(crate) mod shared;

@@ -124,6 +124,10 @@ fn administer(
             reply.ok_or_error(links.resync(server_id));
         }
         (Ok(Command::Instances(ids)), Some(links)) => stored(links.set_siblings(&ids), reply),
+        (Ok(Command::Meet(addresses)), _) => {
+            server.instance.neighbours.meet(addresses);
+            reply.ok();
+        }
         (Ok(Command::Disconnect), _) => {
             server.send_all(&|| Message::Disconnect);
             reply.ok();

@@ -69,6 +69,8 @@ fn forget_addresses(meta: &mut Meta) {
     meta.role = StoredRole::Waiting;
     meta.follow = None;
     meta.peers.clear();
+    meta.group_peers.clear();
+    meta.neighbours.clear();
     for sibling in &mut meta.siblings {
         sibling.target = None;
     }

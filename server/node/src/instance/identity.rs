@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_link::neighbours::Neighbour;
 use tandem_link::role::Appointment;
 use tandem_merge::Origin;
 use tandem_proto::status::{Role, Route};
@@ -102,6 +103,12 @@ pub struct Meta {
     /// Other instances of the local group.
     #[serde(default)]
     pub siblings: Vec<Sibling>,
+    /// Addresses of the instances of this group and of its peers' groups. Unlike a sibling, a neighbour is never waited for.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub neighbours: Vec<Neighbour>,
+    /// Peers of the group's primary, which this instance takes over if it is elected.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub group_peers: Vec<Peer>,
     /// Saved state of the clock.
     #[serde(default)]
     pub clock: Option<StoredClock>,
@@ -196,6 +203,31 @@ impl Meta {
     pub(crate) fn other_addresses(&self) -> impl Iterator<Item = Target> {
         let siblings = self.siblings.iter().filter_map(|one| one.target.clone());
         siblings.chain(self.peers.iter().map(|peer| peer.target.clone()))
+    }
+
+    /// Sets the neighbours. A sibling takes the address of its neighbour if that has changed, or if it has none.
+    pub(crate) fn set_neighbours(&mut self, neighbours: Vec<Neighbour>) {
+        for sibling in &mut self.siblings {
+            let found = neighbours
+                .iter()
+                .find(|it| it.instance_id == sibling.instance_id);
+            if let Some(found) = found
+                && (sibling.target.is_none() || !self.neighbours.contains(found))
+            {
+                sibling.target = Some(found.address.clone());
+            }
+        }
+        self.neighbours = neighbours;
+    }
+
+    /// Takes over the peers of the former primary, except those that have been removed since.
+    pub(super) fn inherit_peers(&mut self) {
+        if self.peers.is_empty() {
+            self.peers.clone_from(&self.group_peers);
+            let members = &self.members;
+            self.peers
+                .retain(|peer| members.is_empty() || members.contains(&peer.server_id));
+        }
     }
 
     /// Derives the members from the peers, unless they were set explicitly.

@@ -211,6 +211,11 @@ impl RoleHost for Instance {
             .retain(|origin| self.is_open(&Origin::from(*origin)));
         next.appoint(appointment);
         next.follow = None;
+        // In Async mode, peers are set by the operator or the administrator who promotes the instance.
+        if self.quorum.is_member() {
+            next.inherit_peers();
+        }
+        next.group_peers.clear();
         next.clock = Some(self.clock.stored());
         next.assert_valid_after(&meta);
         self.file.store(&next).map_err(RoleError::Persist)?;

@@ -5,6 +5,7 @@ use super::clock::InstanceClock;
 use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
+use super::neighbours::SharedNeighbours;
 use super::routing::SharedRouting;
 use super::succession::Succession;
 use super::syncer::Syncer;
@@ -62,6 +63,8 @@ pub struct Instance {
     pub tenure: SharedTenure,
     /// State of the `rw-port`.
     pub(crate) routing: SharedRouting,
+    /// Addresses and cards of the other instances.
+    pub(crate) neighbours: SharedNeighbours,
     /// State of quorum mode.
     pub quorum: Arc<Quorum>,
     /// Held during a promotion in quorum mode.
@@ -158,6 +161,7 @@ impl Instance {
             swapping: Mutex::default(),
             has_members: AtomicBool::default(),
             writer_tag: AtomicU32::default(),
+            neighbours: SharedNeighbours::new(meta.neighbours.clone()),
             meta: RwLock::new(meta),
             reserve: OnceLock::new(),
             file,
@@ -458,6 +462,8 @@ fn new_identity(store: &Store, server_id: ServerId) -> Meta {
         peers: Vec::new(),
         members: Vec::new(),
         siblings: Vec::new(),
+        neighbours: Vec::new(),
+        group_peers: Vec::new(),
         clock: None,
         databases: Vec::new(),
         lost_databases: std::collections::BTreeSet::new(),

@@ -6,7 +6,7 @@ use super::handshake::{local, remember_as_source, welcome};
 use super::send::send_frames;
 use super::shared::{Settings, Shared};
 use super::wire::{WireError, read_frame, write_message};
-use super::{audit, conflicts, handover, overruled, repair, swaps};
+use super::{audit, call_transport, conflicts, handover, overruled, repair, swaps};
 use crate::auth::unauthenticated::{Bounds, ConnectionLimiter, Permit};
 use crate::base::machine::now;
 use crate::base::tasks::boxed;
@@ -90,6 +90,10 @@ async fn serve(
         Err(HandshakeError::Wire(error)) => return Err(error),
         Err(HandshakeError::Refused(refusal)) => Err(refusal),
         Ok(Purpose::Repair(request)) => return repair::serve(shared, &request, &mut socket).await,
+        Ok(Purpose::Calls(first)) => {
+            drop(permit);
+            return Box::pin(call_transport::serve(shared, first, &mut socket, address)).await;
+        }
         Ok(Purpose::Link(hello)) => {
             tokio::task::block_in_place(|| answer(shared, &settings, &hello))
                 .map(|answer| (*hello, answer))

@@ -9,7 +9,7 @@ use crate::instance::socket::Socket;
 use std::net::SocketAddr;
 use std::time::Duration;
 use tandem_link::message::{
-    FORMAT, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
+    Call, FORMAT, FRAME_BYTES_MAX, OPENING_BYTES_MAX, Opening, RangeRequest, agreed_format,
 };
 use tandem_link::proof::{Challenge, Greeting, Nonce, PROOFS_MAX, Proof, Side, Transcript};
 use tandem_link::{Hello, Message, Refusal, RefuseCode, Version};
@@ -46,6 +46,7 @@ enum Introduction {
 pub(super) enum Purpose {
     Link(Box<Hello>),
     Repair(RangeRequest),
+    Calls(Box<Call>),
 }
 
 /// The source's side: authenticates the receiver, then reads its hello or request.
@@ -91,6 +92,9 @@ pub(super) async fn accept_hello(
     };
     let read = permit.hold(within(HELLO_TIMEOUT, reading)).await;
     read.ok_or_else(replaced)???;
+    if let Some(call) = Call::decode(&buffer).map_err(WireError::from)? {
+        return Ok(Purpose::Calls(Box::new(call)));
+    }
     if let Some(request) = RangeRequest::decode(&buffer).map_err(WireError::from)? {
         return Ok(Purpose::Repair(request));
     }

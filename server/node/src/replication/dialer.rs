@@ -140,7 +140,8 @@ async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64)
             _ if was_steady => Duration::ZERO,
             _ => Duration::from_millis(backoff.next_ms(random_u64())),
         };
+        let retry_wanted = Arc::clone(&upstream.retry_wanted);
         drop(upstream);
-        tokio::time::sleep(wait).await;
+        _ = tokio::time::timeout(wait, retry_wanted.notified()).await;
     }
 }

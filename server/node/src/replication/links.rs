@@ -4,10 +4,11 @@ use super::downstream::Downstream;
 use super::handover::{self, Collected};
 use super::shared::Shared;
 use super::upstream::Upstream;
-use super::{accept, dialer, publish, repair, wire};
+use super::{accept, dialer, publish, repair, search, wire};
 use crate::base::live::LiveSet;
 use crate::base::machine::{now, uptime_ms};
 use crate::base::publication::Topic;
+use crate::base::random::random_u64;
 use crate::base::tasks::boxed;
 use crate::base::writes::Write;
 use crate::instance::Instance;
@@ -58,6 +59,8 @@ impl Links {
         addresses: &[(SocketAddr, bool)],
     ) -> io::Result<Arc<Self>> {
         let shared = Arc::new(Shared::new(instance, frontend));
+        let run = random_u64();
+        search::update_card(&shared, run);
         let mut tasks = Vec::new();
         for (address, is_optional) in addresses {
             let all = addresses.iter().map(|(one, _)| one.ip());
@@ -79,6 +82,10 @@ impl Links {
         tasks.push(shared.runtime.spawn(boxed(supervise)).abort_handle());
         let review = dialer::review_paused(Arc::clone(&shared));
         tasks.push(shared.runtime.spawn(boxed(review)).abort_handle());
+        let calls = search::supervise(Arc::clone(&shared), run);
+        tasks.push(shared.runtime.spawn(boxed(calls)).abort_handle());
+        let store = search::keep_stored(Arc::clone(&shared.instance));
+        tasks.push(shared.runtime.spawn(boxed(store)).abort_handle());
         Ok(Arc::new(Self { shared, tasks }))
     }
 
@@ -296,6 +303,10 @@ impl Links {
     pub fn set_siblings(&self, ids: &[InstanceId]) -> io::Result<()> {
         self.shared.instance.set_siblings(ids)?;
         self.shared.endpoint.reservations.retain_replicas(ids);
+        self.shared.instance.neighbours.with(|neighbours| {
+            let own_group = neighbours.card().server_id;
+            neighbours.retain(|it| it.server_id != own_group || ids.contains(&it.instance_id));
+        });
         Ok(())
     }
 

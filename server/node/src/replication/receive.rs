@@ -7,6 +7,7 @@
 use super::apply::{Applier, ApplyError, withheld_by};
 use super::audit::answer_questions;
 use super::authenticate::{HandshakeError, SourceInfo, introduce};
+use super::call_transport::{card_only, connect_and_send};
 use super::conflicts;
 use super::handshake::{Adoption, Agreed, hello};
 use super::overruled::{self, Exchange};
@@ -151,15 +152,14 @@ async fn session(
     upstream: &Arc<Upstream>,
     contact: &mut HandshakeState,
 ) -> Result<(), Failure> {
-    let mut settings = shared.settings();
-    if let Some(password) = shared.instance.peer_password(&upstream.wanted.target) {
-        settings.secrets.given.insert(0, password);
-    }
+    let settings = shared.settings_for(&upstream.wanted.target);
     let mut socket = connect(shared, &upstream.wanted.target).await?;
     let source = introduce(&settings, &mut socket).await?;
     if source.version < Version::PROOFS {
         // The source has refused the greeting and closed the connection.
         socket = connect(shared, &upstream.wanted.target).await?;
+    } else if shared.seeks_neighbours() && !upstream.is_newly_requested() {
+        within(CONNECT_TIMEOUT, Box::pin(check_source(shared, upstream))).await??;
     }
     contact.is_trusted = source.is_trusted;
     // Continues a full resync that was interrupted by a crash, with one source only, because the
@@ -183,6 +183,32 @@ async fn session(
         conflicts::end_others(shared, &agreed.welcome, &upstream.wanted.target.to_string());
     }
     pull(shared, upstream, &settings, agreed, socket).await
+}
+
+/// Fails if a stranger has taken the address of the source.
+///
+/// This precedes the hello, from which the stranger would take an epoch and a replica. It follows the connection of the
+/// link, which breaks if the address changes hands afterwards. An earlier release has no card, and passes.
+async fn check_source(shared: &Shared, upstream: &Upstream) -> Result<(), Failure> {
+    let target = &upstream.wanted.target;
+    let Some(reply) = connect_and_send(shared, target, &card_only(shared)).await? else {
+        return Ok(());
+    };
+    let neighbours = &shared.instance.neighbours;
+    let is_stranger =
+        neighbours.with(|it| it.is_stranger(upstream.wanted.kind, target, &reply.card));
+    // An administrator may have chosen this source.
+    let was_source = upstream.source().0 == reply.card.instance_id
+        && reply.card.cluster_id == shared.instance.meta().cluster_id;
+    if is_stranger && !was_source {
+        return Err(Failure::Connect {
+            target: target.to_string(),
+            reason: "an instance of another data set has taken this address".to_owned(),
+            is_gone: true,
+        });
+    }
+    neighbours.learn(|it| it.called(&reply.card, &target.host));
+    Ok(())
 }
 
 /// Receives and applies the source's messages after the handshake, until the connection ends.

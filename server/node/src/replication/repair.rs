@@ -164,10 +164,7 @@ async fn fetch(
     request: &RangeRequest,
 ) -> Result<Vec<u8>, Failure> {
     shared.check_not_cut()?;
-    let mut settings = shared.settings();
-    if let Some(password) = shared.instance.peer_password(source) {
-        settings.secrets.given.insert(0, password);
-    }
+    let settings = shared.settings_for(source);
     let mut socket = connect(shared, source).await?;
     let version = introduce(&settings, &mut socket).await?.version;
     earlier::links::check_repairs(version)?;

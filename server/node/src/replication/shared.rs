@@ -1,6 +1,7 @@
 //! State that all links of an instance share.
 
 use super::audit_progress::Audits;
+use super::call_state::CallState;
 use super::clones::Runs;
 use super::downstream::Downstream;
 use super::outbox::Waiting;
@@ -63,6 +64,7 @@ pub(crate) struct Shared {
     /// Number of links that began a full resync of a database that had keys.
     pub(crate) refills: AtomicU64,
     pub(super) repair: RepairState,
+    pub(super) calls: CallState,
     /// Size of the copies that have restored damaged ranges.
     pub(crate) repaired_bytes: AtomicU64,
     /// Uptime in milliseconds at which `DEBUG CUT-LINKS` ends; 0 if it was never used.
@@ -128,6 +130,7 @@ impl Shared {
             duplicates: AtomicU64::new(0),
             refills: AtomicU64::default(),
             repair: RepairState::default(),
+            calls: CallState::new(),
             repaired_bytes: AtomicU64::default(),
             cut_until_ms: AtomicU64::new(0),
             refusals: LogLimiter::new(),
@@ -162,6 +165,27 @@ impl Shared {
             sync_always: config.appendfsync == AppendFsync::Always,
             merges_lost_place: config.on_lost_place == OnLostPlace::Merge,
         }
+    }
+
+    /// Returns the settings for dialling an address, with the password of the peer there.
+    pub(super) fn settings_for(&self, target: &Target) -> Settings {
+        let mut settings = self.settings();
+        if let Some(password) = self.instance.peer_password(target) {
+            settings.secrets.given.insert(0, password);
+        }
+        settings
+    }
+
+    /// Whether this instance calls others. Without an operator, only voters and the masters that they have called do.
+    /// The relay of `tandem hub` finds its members by itself.
+    pub(super) fn seeks_neighbours(&self) -> bool {
+        let instance = &self.instance;
+        if instance.config.read().hub {
+            return tandem_config::deployment::name().is_some();
+        }
+        instance.is_managed()
+            || instance.has_listed_voters()
+            || (instance.is_shared() && !instance.neighbours.all().is_empty())
     }
 
     /// Updates and stores the reservations. After an error, the next call tries to store them

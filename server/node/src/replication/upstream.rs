@@ -13,6 +13,7 @@ use tandem_proto::status::transfer::TransferStatus;
 use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 use tandem_store::Lsn;
+use tokio::sync::Notify;
 
 /// Age from which an estimate of the time left is not shown, because the transfer has stalled.
 const ESTIMATE_AGE_MS_MAX: u64 = 30_000;
@@ -68,6 +69,8 @@ pub(crate) struct Upstream {
     pub(super) refill: Mutex<Option<Refill>, order::Refill>,
     /// Whether an administrator requested the link.
     pub(crate) by_hand: AtomicBool,
+    /// Ends the pause before the next attempt.
+    pub(super) retry_wanted: Arc<Notify>,
     shown: Mutex<ReportedState>,
     pub(crate) counts: Arc<LinkCounts>,
     /// Uptime in milliseconds at the last message of the source; 0 for none.
@@ -134,6 +137,7 @@ impl Upstream {
             requested_resync: Mutex::new(None),
             refill: Mutex::new(None),
             by_hand: AtomicBool::new(false),
+            retry_wanted: Arc::default(),
             shown: Mutex::new(ReportedState {
                 state: LinkState::Connecting,
                 reason: Reason::Text(String::new()),
@@ -216,6 +220,16 @@ impl Upstream {
     pub(crate) fn source(&self) -> (InstanceId, u64) {
         let shown = self.shown.lock();
         (shown.instance_id.clone(), shown.run)
+    }
+
+    /// Returns the epoch that the source had at the last handshake.
+    pub(super) fn source_epoch(&self) -> Epoch {
+        self.shown.lock().epoch
+    }
+
+    /// Whether an administrator has asked for whichever server has this address, and none has answered yet.
+    pub(super) fn is_newly_requested(&self) -> bool {
+        self.by_hand.load(Ordering::Relaxed) && self.shown.lock().instance_id.is_empty()
     }
 
     /// Returns the run id of the source if it is this instance.

@@ -3,12 +3,14 @@
 use crate::base::machine::wall_ms;
 use crate::replication::Links;
 use crate::state::server::Server;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
+use tandem_link::neighbours::Neighbour;
 use tandem_link::quorum::Gate;
 use tandem_merge::{History, OriginIndex};
 use tandem_proto::status::VolumeStatus;
 use tandem_proto::status::{DatabaseStatus, InstanceStatus, VvRow};
+use tandem_proto::{Address, InstanceId};
 use tandem_store::Database;
 use tandem_store::Numbering;
 use tandem_store::disk::Space;
@@ -99,6 +101,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
             .into_iter()
             .map(|sibling| sibling.instance_id)
             .collect(),
+        neighbours: Some(addresses_by_id(meta.neighbours)),
         hub: is_hub,
         memory_bytes: server.stats.memory_bytes.load(Ordering::Relaxed),
         disk_bytes: server.stats.disk_bytes.load(Ordering::Relaxed),
@@ -110,6 +113,11 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         contacts: Box::new(instance.contacts()),
         conflicts: Some(instance.store.conflicts().status()),
     }
+}
+
+fn addresses_by_id(neighbours: Vec<Neighbour>) -> BTreeMap<InstanceId, Address> {
+    let all = neighbours.into_iter();
+    all.map(|it| (it.instance_id, it.address)).collect()
 }
 
 /// Returns the error that a write would get. A relaying hub refuses all writes by design, which is not reported.

@@ -4,6 +4,7 @@
 
 mod acknowledged;
 mod acl;
+mod addresses;
 mod admission;
 mod against_redis;
 mod audit;
