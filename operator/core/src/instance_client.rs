@@ -13,7 +13,7 @@ use tandem_proto::admin::{
     AdminCommand, ArchiveCommand, BulkCommand, Peer, QuorumCommand, RwCommand, ShardsCommand,
 };
 use tandem_proto::shards::{Assignment, Directory, ShardStatus};
-use tandem_proto::status::quorum::Voters;
+use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::value::Value;
 use tandem_proto::{Epoch, InstanceId, ServerId};
@@ -232,6 +232,21 @@ impl InstanceClient {
         .await
     }
 
+    /// Sends [`QuorumCommand::Prefer`].
+    pub async fn prefer(
+        &mut self,
+        epoch: Epoch,
+        seen: Stamp,
+        preferences: &Preferences,
+    ) -> Result<(), Error> {
+        let command = QuorumCommand::Prefer {
+            epoch,
+            seen,
+            preferences: preferences.clone(),
+        };
+        self.run(AdminCommand::Quorum(command)).await
+    }
+
     /// Sends [`AdminCommand::Follow`].
     pub async fn follow(&mut self, epoch: Epoch, primary: &Address) -> Result<(), Error> {
         let primary = primary.clone();
@@ -286,6 +301,11 @@ impl InstanceClient {
     /// Sends [`AdminCommand::Members`].
     pub async fn members(&mut self, server_ids: &[ServerId]) -> Result<(), Error> {
         self.run(AdminCommand::Members(server_ids.to_vec())).await
+    }
+
+    /// Sends [`AdminCommand::Meet`].
+    pub async fn meet(&mut self, addresses: Vec<Address>) -> Result<(), Error> {
+        self.run(AdminCommand::Meet(addresses)).await
     }
 
     /// Sends [`AdminCommand::Instances`].

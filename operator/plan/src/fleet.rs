@@ -1,5 +1,6 @@
 //! Plans for a *fleet*: all groups of one resource, their links and their Services. Start reading at `plan`.
 
+mod addresses;
 mod archive;
 mod bounds;
 mod conditions;

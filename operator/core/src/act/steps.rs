@@ -3,12 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join_all;
 use tandem_api::InstanceName;
 use tandem_plan::outcome::DesiredInstance;
 use tandem_plan::step::QuorumPromotion;
 use tandem_plan::{Address, Claim, Peer, Resync, Step};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
-use tandem_proto::status::Route;
+use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, ServerId};
 
 use super::rw::{self, MoveError};
@@ -21,6 +22,9 @@ const PROMOTION_MARGIN: Duration = Duration::from_secs(4);
 
 /// Longer than other commands, because the instance may have to hand over its writes first.
 const FOLLOW_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Time that a voter has to report an election, before it is stopped or refilled. It may hang.
+const ELECTION_CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Failure of a step.
 #[derive(Debug, thiserror::Error)]
@@ -35,6 +39,9 @@ pub(super) enum StepError {
     /// The claim has changed since the step was planned.
     #[error("the claim has changed, epoch {epoch} is no longer current")]
     ClaimMoved { epoch: Epoch },
+    /// The instance has promised a later term since the step was planned.
+    #[error("an election has begun since the step was planned")]
+    Election,
     /// The runtime does not know an instance of the step, or its address.
     #[error("instance {0} is not known")]
     Unknown(InstanceName),
@@ -56,6 +63,8 @@ pub(super) struct Done {
 pub(super) struct StepTask<R> {
     pub(super) runtime: Arc<R>,
     pub(super) step: Step,
+    /// The status of its instance in the plan, if an election can outdate the step.
+    pub(super) planned: Option<Box<InstanceStatus>>,
     pub(super) desired: Option<DesiredInstance>,
     pub(super) collect_ms: u64,
 }
@@ -64,6 +73,11 @@ impl<R: Runtime> StepTask<R> {
     /// Runs the step. Every command has a timeout.
     pub(super) async fn run(&self) -> Result<Done, StepError> {
         self.check_claim().await?;
+        self.check_elections().await?;
+        self.execute().await
+    }
+
+    async fn execute(&self) -> Result<Done, StepError> {
         let mut done = Done::default();
         match &self.step {
             Step::Promote {
@@ -88,9 +102,16 @@ impl<R: Runtime> StepTask<R> {
                 epoch,
                 primary,
             } => self.follow(instance, *epoch, primary).await?,
+            Step::Prefer {
+                epoch,
+                seen,
+                preferences,
+                ..
+            } => self.own().await?.prefer(*epoch, *seen, preferences).await?,
             Step::Withdraw { epoch, .. } => {
                 self.own().await?.demote(*epoch).await?;
             }
+            Step::Meet { others, .. } => self.meet(others).await?,
             Step::Peer { peers, .. } => self.set_peers(peers).await?,
             Step::Remove { server_id, .. } => {
                 self.own().await?.remove(*server_id).await?;
@@ -128,9 +149,11 @@ impl<R: Runtime> StepTask<R> {
             Step::TakeRw {
                 route,
                 from,
+                voters,
                 is_planned,
                 ..
-            } => self.take_rw(route, from, *is_planned).await?,
+            } => self.take_rw(route, from, voters, *is_planned).await?,
+            Step::ReleaseRw { route, .. } => self.own().await?.release_rw(route).await?,
             Step::ForwardRw { route, .. } => self.own().await?.set_route(route).await?,
             Step::Configure { settings, .. } => {
                 self.own().await?.configure(settings).await?;
@@ -155,6 +178,7 @@ impl<R: Runtime> StepTask<R> {
             Some(quorum) => AdminCommand::Quorum(QuorumCommand::Lead {
                 epoch,
                 voters: quorum.voters.clone(),
+                is_forced: quorum.is_forced,
                 timeout,
                 first: quorum
                     .first
@@ -178,6 +202,7 @@ impl<R: Runtime> StepTask<R> {
         &self,
         route: &Route,
         from: &[InstanceName],
+        voters: &[InstanceName],
         is_planned: bool,
     ) -> Result<(), StepError> {
         let mut former = Vec::new();
@@ -189,7 +214,33 @@ impl<R: Runtime> StepTask<R> {
                 Err(_) => {}
             }
         }
-        Ok(rw::take(&mut self.own().await?, &mut former, route, is_planned).await?)
+        let mut holder = self.own().await?;
+        rw::begin(&mut holder, &mut former, route, is_planned).await?;
+        rw::release(&mut holder, &mut former, route, is_planned).await?;
+
+        let mut notices = Vec::new();
+        for name in voters {
+            let notice = self.tell_voter(name, route);
+            notices.push(tokio::time::timeout(rw::VOTER_TIMEOUT, notice));
+        }
+        let answers = join_all(notices).await;
+        let mut heirs: Vec<InstanceClient> = answers.into_iter().flatten().flatten().collect();
+        rw::release(&mut holder, &mut heirs, route, is_planned).await?;
+        Ok(holder.open_rw(route.revision).await?)
+    }
+
+    /// Sends a route to a voter. Returns its client if it was elected meanwhile, and so may have served `-rw`.
+    async fn tell_voter(&self, name: &InstanceName, route: &Route) -> Option<InstanceClient> {
+        let mut client = self.client(name, COMMAND_TIMEOUT).await.ok()?;
+        client.set_route(route).await.ok()?;
+        let status = client.status().await.ok()?;
+        status.writable.then_some(client)
+    }
+
+    async fn meet(&self, others: &[InstanceName]) -> Result<(), StepError> {
+        let known = others.iter().filter_map(|name| self.address(name).ok());
+        let addresses: Vec<Address> = known.collect();
+        Ok(self.own().await?.meet(addresses).await?)
     }
 
     async fn set_peers(&self, peers: &[Peer]) -> Result<(), StepError> {
@@ -218,6 +269,17 @@ impl<R: Runtime> StepTask<R> {
             tracing::debug!(%instance, error = %chain(&error), "failed to disconnect the clients");
         }
         Ok(())
+    }
+
+    async fn check_elections(&self) -> Result<(), StepError> {
+        let Some(planned) = &self.planned else {
+            return Ok(());
+        };
+        let ask = async { self.own().await.ok()?.status().await.ok() };
+        match tokio::time::timeout(ELECTION_CHECK_TIMEOUT, Box::pin(ask)).await {
+            Ok(Some(now)) if self.step.is_outdated(planned, &now) => Err(StepError::Election),
+            _ => Ok(()),
+        }
     }
 
     async fn check_claim(&self) -> Result<(), StepError> {

@@ -1,7 +1,7 @@
 //! Replication links between the primaries of different groups.
 
 use tandem_api::InstanceName;
-use tandem_proto::status::{LinkKind, LinkState, LinkStatus};
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, LinkStatus};
 
 use super::phrases::other;
 use super::specification::{Fleet, ON_LOST_PLACE_KEY};
@@ -39,7 +39,7 @@ pub(super) fn link_between<'o>(
 ) -> Option<&'o LinkStatus> {
     let status = observed.fresh_status(receiver.decision.state.serving()?, &fleet.timing)?;
     let peer = observed.instances.get(source.decision.state.serving()?)?;
-    link_to(status, LinkKind::Peer, &peer.address)
+    link_to(status, LinkKind::Peer, peer)
 }
 
 /// Plans the link over which the primary of `receiver` gets the writes of `source`.
@@ -122,7 +122,7 @@ pub(super) fn plan_peers(
     let links = status.links.iter();
     let links = links.filter(|link| link.kind == LinkKind::Peer);
     let present: Vec<&InstanceName> = links
-        .filter_map(|link| observed.name_at(&link.host, link.port))
+        .filter_map(|link| source_of(status, link, observed))
         .collect();
     let mut peers = Vec::new();
     for source in fleet.sources(index).filter_map(|at| groups.get(at)) {
@@ -130,7 +130,15 @@ pub(super) fn plan_peers(
         let serving = serving.filter(|_| receiver.may_exchange && source.may_exchange);
         // Until the group has another primary, the link to the old one stays.
         let mut linked = present.iter().copied();
-        let peer = serving.or_else(|| linked.find(|name| source.participants.contains(name)));
+        let linked = linked.find(|name| source.participants.contains(name));
+        // The instance may have followed an election that the operator has not seen yet.
+        let is_silent =
+            serving.is_some_and(|name| observed.fresh_status(name, &fleet.timing).is_none());
+        let peer = if is_silent && status.neighbours.is_some() {
+            linked.or(serving)
+        } else {
+            serving.or(linked)
+        };
         peers.extend(peer.map(|peer| Peer {
             instance: peer.clone(),
             server_id: source.spec.server_id,
@@ -144,6 +152,23 @@ pub(super) fn plan_peers(
         instance: writer.clone(),
         peers,
     })
+}
+
+/// Returns the instance at the other end of a link.
+fn source_of<'o>(
+    status: &InstanceStatus,
+    link: &LinkStatus,
+    observed: &'o Observed,
+) -> Option<&'o InstanceName> {
+    let mut all = observed.instances.iter();
+    let by_id = all.find(|(_, seen)| {
+        seen.last_status()
+            .is_some_and(|it| it.instance_id == link.instance_id)
+            && link_to(status, link.kind, seen) == Some(link)
+    });
+    by_id
+        .map(|(name, _)| name)
+        .or_else(|| observed.name_at(&link.host, link.port))
 }
 
 /// Whether the primary of `receiver` streams from that of `source`.

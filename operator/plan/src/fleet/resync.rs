@@ -61,7 +61,7 @@ pub(super) fn resync(
     let link = observed
         .instances
         .get(source)
-        .and_then(|seen| link_to(status, kind, &seen.address));
+        .and_then(|seen| link_to(status, kind, seen));
     let Some(link) = link else {
         return refuse(format!(
             "{name} is not connected to {source} yet; try again"

@@ -5,6 +5,7 @@ use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 use tandem_proto::{Epoch, ServerId};
 
+use super::addresses::plan_meetings;
 use super::links::{plan_link, plan_peers};
 use super::maintenance::plan_stops;
 use super::members::plan_members;
@@ -13,6 +14,7 @@ use super::reservations::lost_reservations;
 use super::specification::{DUPLICATION_KEY, EXTERNAL_ADDRESS_KEY, Fleet, GroupKind};
 use super::state::GroupState;
 use crate::events::{Event, Reason};
+use crate::group::Elections;
 use crate::lifecycle;
 use crate::observed::Observed;
 use crate::outcome::Waiting;
@@ -145,6 +147,11 @@ pub(super) fn plan_group(
     steps.waits_for.extend(lost_reservations);
 
     select_steps(group, disruptive, non_disruptive, observed, &mut steps);
+    // Instances normally find each other, so this must not hold up another step.
+    if steps.steps.is_empty() {
+        let meetings = plan_meetings(&group.participants, observed, timing);
+        select_steps(group, Vec::new(), meetings, observed, &mut steps);
+    }
     steps
 }
 
@@ -230,6 +237,10 @@ fn plan_removals(
         let why = match (state.serving(), missing) {
             (None, _) => state.sentence(),
             (_, Some(name)) => format!("its master has not merged the writes of {name} yet"),
+            // They would replace the master that the hub demotes.
+            _ if matches!(group.elections, Some(Elections::Ending(_))) => {
+                "its voters end their elections first".into()
+            }
             (Some(_), None) => {
                 steps.push(Step::Remove {
                     instance: hub.clone(),
@@ -381,9 +392,12 @@ fn event(step: &Step, observed: &Observed) -> Option<Event> {
     match step {
         Step::Promote { .. }
         | Step::SetVoters { .. }
+        | Step::Prefer { .. }
         | Step::Withdraw { .. }
         | Step::Members { .. }
+        | Step::Meet { .. }
         | Step::TakeRw { .. }
+        | Step::ReleaseRw { .. }
         | Step::ForwardRw { .. }
         | Step::EndArchive { .. }
         | Step::Disconnect { .. } => None,

@@ -5,6 +5,7 @@
     reason = "expect-test writes them when it updates"
 )]
 
+mod addresses;
 mod archive;
 mod blind;
 mod bootstrap;
