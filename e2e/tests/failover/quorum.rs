@@ -7,8 +7,8 @@ use tandem_e2e::story::local::{Member, Report, send};
 use tandem_e2e::story::{Instance, Local, Server, Story};
 
 use super::support::{
-    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, status_json, tandem,
-    wait_for_report, wait_until_restored, write_manifest,
+    HEAL_TIMEOUT, TIMEOUT_FACTOR, light_load, lose_disk, nothing_is_lost, set_cut, signal_all,
+    status_json, tandem, wait_for_report, wait_until_restored, write_manifest,
 };
 
 /// A resource whose manifest a test changes.
@@ -45,7 +45,17 @@ impl Resource {
         };
         wait_for_report(&self.local, mode, is_done);
         // That report was taken before the mode was checked.
+        self.wait_for_elections((mode == "Quorum").then_some("Automatic"));
         self.local.wait_until_ready().unwrap()
+    }
+
+    fn wait_for_elections(&self, state: Option<&str>) {
+        let has_state = |_: &Report| {
+            let status = status_json(&self.local);
+            let mut groups = status["groups"].as_array().unwrap().iter();
+            groups.all(|it| it["elections"].as_str() == state)
+        };
+        wait_for_report(&self.local, "the state of the elections", has_state);
     }
 }
 
@@ -107,6 +117,65 @@ fn with_most_volumes_lost_the_failover_waits_until_the_user_accepts_the_loss() {
     single.change("", "Async");
     single.change("", "Quorum");
     assert_eq!(rw.ask::<u32>(&["INCR", "k"]).unwrap(), 2);
+}
+
+#[test]
+fn an_isolation_is_reported_as_a_failover_and_a_leader_outlives_the_volumes_of_its_voters() {
+    let _story = Story::begin();
+    let single = Resource::start("SingleMaster", "replicas: 2");
+    let local = &single.local;
+    let old = single.change("", "Quorum").primary("a").unwrap().clone();
+    set_cut(&old, true);
+    let is_reported = |_: &Report| status_json(local)["lastFailure"]["from"] == old.name;
+    wait_for_report(local, "the report of the election", is_reported);
+    let failure = &status_json(local)["lastFailure"];
+    assert!(failure["outageMs"].as_u64() > Some(0), "{failure}");
+    set_cut(&old, false);
+
+    let report = wait_until_restored(local, "a", old.epoch);
+    let leader = report.primary("a").unwrap();
+    let primary = leader.instance().unwrap();
+    primary.ask::<()>(&["SET", "k", "1"]).unwrap();
+    let others: Vec<&Member> = report
+        .members
+        .iter()
+        .filter(|it| it.name != leader.name)
+        .collect();
+    signal_all(&others, Signal::STOP);
+    for other in others {
+        lose_disk(local, other);
+    }
+    wait_until_restored(local, "a", leader.epoch);
+    single.wait_for_elections(Some("Automatic"));
+    assert_eq!(primary.ask::<u32>(&["INCR", "k"]).unwrap(), 2);
+}
+
+#[test]
+#[ignore = "long"]
+fn elections_return_after_a_pause_a_hibernation_and_a_time_with_two_voters() {
+    let story = Story::begin();
+    let single = Resource::start("SingleMaster", "replicas: 2");
+    let local = &single.local;
+    let edit = |spec: &str| write_manifest(&single.directory, single.kind, spec);
+    let old = single.change("", "Quorum").primary("a").unwrap().clone();
+    let writers = light_load(local, &["rw"]);
+    edit("maintenance: {pauseFailover: true}");
+    single.wait_for_elections(Some("Paused"));
+    local.signal(&old.name, Signal::KILL).unwrap();
+    let report = wait_until_restored(local, "a", old.epoch);
+    assert_eq!(report.primary("a").unwrap().name, old.name);
+    single.change("", "Quorum");
+
+    for (spec, count) in [
+        ("maintenance: {hibernate: true}", 0),
+        ("replicas: 1, sync: {mode: Quorum}", 2),
+    ] {
+        edit(spec);
+        wait_for_report(local, spec, |_| local.server_processes().len() == count);
+        single.change("", "Quorum");
+        writers.wait_for_more(200).unwrap();
+    }
+    nothing_is_lost(&story, local, &writers.finish().unwrap());
 }
 
 #[test]

@@ -118,7 +118,10 @@ pub(crate) fn wait_until_restored(local: &Local, slot: &str, epoch: u64) -> Repo
     let what = format!("a restored failover of slot {slot} beyond epoch {epoch}");
     let restored = |report: &Report| {
         report.last_failover_report.as_ref().is_some_and(|last| {
-            last["group"] == slot && last["epoch"].as_u64() > Some(epoch) && last["closed"] == true
+            // Voters may elect a restarted primary again, in its own epoch.
+            let has_resumed = last["oldEpoch"] == epoch && last["epoch"] == epoch;
+            let is_later = last["epoch"].as_u64() > Some(epoch) || has_resumed;
+            last["group"] == slot && is_later && last["closed"] == true
         })
     };
     wait_for_report(local, &what, restored);

@@ -9,8 +9,8 @@ mod steps;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use tandem_plan::Step;
 use tandem_plan::outcome::{DesiredInstance, FleetPlan, GroupPlan};
+use tandem_plan::{Observed, Step};
 
 use crate::error::chain;
 use crate::journal::Journal;
@@ -47,13 +47,20 @@ impl<R: Runtime> Actor<R> {
     ///
     /// # Errors
     /// Returns the first failure, after everything has been attempted.
-    pub async fn act(&self, plan: &FleetPlan, now_ms: u64, span: &Span) -> Result<(), R::Error> {
+    pub async fn act(
+        &self,
+        plan: &FleetPlan,
+        observed: &Observed,
+        now_ms: u64,
+        span: &Span,
+    ) -> Result<(), R::Error> {
         let before = self.runtime.services();
         let switched = self.runtime.switch(&plan.services, &plan.rw_ports).await;
         let groups = plan.groups.iter().map(|group| async {
             if self.claim(group, &before, now_ms, span).await? {
                 for step in &group.steps {
-                    self.begin(step, &plan.instances, span.child("step", step.purpose()));
+                    let span = span.child("step", step.purpose());
+                    self.begin(step, &plan.instances, observed, span);
                 }
             }
             Ok(())
@@ -95,7 +102,7 @@ impl<R: Runtime> Actor<R> {
             Claimed::Yes => {
                 let epoch = step.claim.epoch;
                 tracing::info!(group = %group.group, %epoch, instance = %step.claim.instance, "claimed");
-                if let Some(start) = &group.failover {
+                for start in group.earlier_failovers.iter().chain(&group.failover) {
                     self.journal.open(start.clone(), before, now_ms);
                 }
                 Ok(true)
@@ -103,11 +110,16 @@ impl<R: Runtime> Actor<R> {
         }
     }
 
-    fn begin(&self, step: &Step, instances: &[DesiredInstance], span: Span) {
+    fn begin(&self, step: &Step, instances: &[DesiredInstance], observed: &Observed, span: Span) {
+        let status = observed.last_status(step.instance());
         self.tracker.begin(step);
         let task = steps::StepTask {
             runtime: Arc::clone(&self.runtime),
             step: step.clone(),
+            planned: status
+                .filter(|it| step.races_with_elections(it))
+                .cloned()
+                .map(Box::new),
             desired: instances
                 .iter()
                 .find(|instance| instance.name == *step.instance())

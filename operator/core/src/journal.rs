@@ -49,9 +49,33 @@ struct Reports {
     open: Vec<Entry>,
     /// In the order of their last change.
     recent: Recent,
+    /// The last target of `-rw`.
+    rw_target: Option<InstanceName>,
+    /// The target before it, and the Unix time in milliseconds at which `-rw` left that.
+    rw_left: Option<(InstanceName, u64)>,
 }
 
 impl Reports {
+    fn note_rw_target(&mut self, target: &InstanceName, now_ms: u64) {
+        if self.rw_target.as_ref() != Some(target) {
+            let former = self.rw_target.replace(target.clone());
+            self.rw_left = former.map(|name| (name, now_ms));
+        }
+    }
+
+    /// Completes the report of an election, which is opened after `-rw` may have moved to `target`.
+    fn add_rw_switch(&self, report: &mut FailoverReport, target: &InstanceName) {
+        if target.group() == report.start.group.as_str() {
+            report.rw_affected = true;
+        } else if let Some((former, at_ms)) = &self.rw_left
+            && report.start.old.as_ref() == Some(former)
+            && *at_ms >= report.lost_at_ms
+        {
+            report.rw_affected = true;
+            report.mark(Phase::RwSwitched, *at_ms);
+        }
+    }
+
     fn remember(&mut self, report: FailoverReport, name: String) {
         self.recent.retain(|(_, known)| *known != name);
         self.recent.push((report, name));
@@ -76,8 +100,8 @@ impl Journal {
     ) -> Arc<Self> {
         let inner = Reports {
             number: recent.last().map_or(0, |(_, name)| number_of(name)),
-            open: Vec::new(),
             recent,
+            ..Reports::default()
         };
         Arc::new(Self {
             resource,
@@ -99,6 +123,11 @@ impl Journal {
         let mut report = FailoverReport::open(start, rw_affected, now_ms);
         report.mark(Phase::Claimed, unix_ms());
         let mut inner = self.inner.lock();
+        if let Some(target) = rw
+            && report.start.outage_ms.is_some()
+        {
+            inner.add_rw_switch(&mut report, target);
+        }
         inner.number += 1;
         let name = format!(
             "{:04}-{}-epoch-{}.json",
@@ -133,6 +162,10 @@ impl Journal {
     pub fn advance(&self, groups: &[GroupPlan], services: &Services) {
         let now_ms = unix_ms();
         let resource = self.resource.clone();
+        let rw = services.get(&resource.service(SUFFIX_RW));
+        if let Some(target) = rw.and_then(|targets| targets.first()) {
+            self.inner.lock().note_rw_target(target, now_ms);
+        }
         self.update(|report| {
             let holds = completed_phases(&report.start, groups, &resource, services);
             report.is_single = groups.len() == 1;

@@ -180,7 +180,7 @@ impl<R: Runtime, P: Publish> Controller<R, P> {
             fleet.timing.collect_ms,
         );
         let span = Span::reconcile(&self.panel.id, now_ms, &plan);
-        let acted = actor.act(&plan, now_ms, &span).await;
+        let acted = actor.act(&plan, &observed, now_ms, &span).await;
         span.end(&acted);
         let (runtime, tracker, announcer) = (&self.runtime, &self.tracker, &self.announcer);
         let summary = self

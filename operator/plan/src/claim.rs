@@ -1,7 +1,7 @@
 //! The claim: the record of which instance may be the primary of a group, and under which epoch.
 //!
 //! Each group has one claim. The operator updates it by compare-and-swap, always before the promotion that it permits.
-//! Its epoch only grows.
+//! Its epoch only grows, except in a group that elects: there the claim also records the leader that the voters follow.
 //!
 //! ```text
 //! promoted             ──▶ next claim: epoch + 1
@@ -12,13 +12,14 @@
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::Epoch;
+use tandem_proto::status::quorum::Term;
 
 use crate::electorate::Electorate;
 use crate::timing::Timing;
 
 /// The claim of one group, like `targetPrimary` in `CloudNativePG`. Its instance is called the *holder*.
 ///
-/// Invariant: `epoch` exceeds that of the previous claim, unless only `electorate` differs.
+/// Invariant: `epoch` exceeds that of the previous claim, unless only `electorate` differs or it records a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Claim {
     /// Epoch under which `instance` writes.
@@ -90,7 +91,10 @@ impl ClaimHistory<'_> {
     /// Returns the next claim, with `instance` as its holder.
     pub fn next_claim(&self, instance: InstanceName, now_ms: u64, timing: &Timing) -> Claim {
         let mut next = Claim::new(self.highest_epoch.next(), instance, now_ms);
-        next.electorate = self.electorate.cloned();
+        next.electorate = self.electorate.map(|it| Electorate {
+            round: 0,
+            ..it.clone()
+        });
         let Some(claim) = self.claim else {
             return next;
         };
@@ -110,17 +114,7 @@ impl ClaimHistory<'_> {
             return next;
         }
         next.epoch = next.epoch.next();
-        let earlier = next
-            .passed
-            .iter()
-            .position(|passed| passed.instance == claim.instance)
-            .map(|index| next.passed.remove(index));
-        next.passed.push(FailedPromotion {
-            instance: claim.instance.clone(),
-            epoch: claim.epoch,
-            at_ms: now_ms,
-            times: earlier.map_or(0, |passed| passed.times) + 1,
-        });
+        next.pass_over(claim);
         next
     }
 }
@@ -137,6 +131,50 @@ impl Claim {
             passed: Vec::new(),
             electorate: None,
         }
+    }
+
+    /// Whether `winner` has won `term` after this claim, or in place of its holder.
+    pub(crate) fn is_superseded_by(&self, winner: &InstanceName, term: Term) -> bool {
+        let round = self.electorate.as_ref().map_or(0, |it| it.round);
+        term.epoch > self.epoch
+            || (term.epoch == self.epoch && (term.round > round || *winner != self.instance))
+    }
+
+    /// Returns the claim that records the leader of a term. If that is in an earlier epoch, the holder was not promoted.
+    pub(crate) fn recording(
+        &self,
+        leader: &InstanceName,
+        term: Term,
+        now_ms: u64,
+        timing: &Timing,
+    ) -> Self {
+        let mut next = Self::new(term.epoch, leader.clone(), now_ms);
+        next.from.clone_from(&self.from);
+        next.electorate = self.electorate.clone().map(|it| Electorate {
+            round: term.round,
+            ..it
+        });
+        next.passed = self.recent_failed_promotions(now_ms, timing);
+        next.passed.retain(|passed| passed.instance != *leader);
+        if term.epoch < self.epoch {
+            next.pass_over(self);
+        }
+        next
+    }
+
+    /// Notes that the holder of the previous claim was not promoted.
+    fn pass_over(&mut self, previous: &Self) {
+        let earlier = self
+            .passed
+            .iter()
+            .position(|passed| passed.instance == previous.instance)
+            .map(|index| self.passed.remove(index));
+        self.passed.push(FailedPromotion {
+            instance: previous.instance.clone(),
+            epoch: previous.epoch,
+            at_ms: self.at_ms,
+            times: earlier.map_or(0, |passed| passed.times) + 1,
+        });
     }
 
     /// Returns the failed promotions that are still remembered.

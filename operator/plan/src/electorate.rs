@@ -6,6 +6,9 @@
 //! ```
 //!
 //! A promotion in between needs enough voters of both, so every change is safe whenever it is interrupted.
+//!
+//! Voters that elect change their seats themselves, after `Prefer` instead of `SetVoters`. The claim takes the same steps,
+//! so that it is valid whenever the operator has to promote again, also one of an earlier release.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
 use tandem_proto::InstanceId;
 use tandem_proto::status::InstanceStatus;
-use tandem_proto::status::quorum::{Ballot, Seats, Voters};
+use tandem_proto::status::quorum::{Authority, Ballot, Mandate, Seats, Voters, are_same_seats};
 
 /// The voters in a claim.
 ///
@@ -28,6 +31,9 @@ pub struct Electorate {
     /// Previous seats.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Seats>,
+    /// Last round of the claim's epoch whose election was recorded.
+    #[serde(default)]
+    pub round: u64,
 }
 
 impl Electorate {
@@ -55,19 +61,42 @@ impl Electorate {
             version: self.version + 1,
             seats,
             earlier,
+            round: self.round,
         }
     }
 
+    /// Returns these voters with the sets and the version that a leader has reached by itself, if any is missing.
+    pub(crate) fn including(&self, led: &Voters) -> Option<Self> {
+        let own = self.voters();
+        let is_missing = |seats: &&Seats| !own.sets().any(|it| are_same_seats(it, seats));
+        let differs = !are_same_seats(&own.current, &led.current);
+        let mut next = self.clone();
+        next.earlier.extend(led.sets().filter(is_missing).cloned());
+        next.version = next.version.max(led.version + u64::from(differs));
+        (next != *self).then_some(next)
+    }
+
+    /// Returns the instance whose seat has this id.
+    pub(crate) fn name_of(&self, id: &InstanceId) -> Option<&InstanceName> {
+        let found = self.seats.iter().find(|(_, seated)| *seated == id);
+        found.map(|(name, _)| name)
+    }
+
     /// Whether the promotion of `candidate` can succeed with these instances, as the server will judge it.
+    ///
+    /// A charter is no obstacle if all instances answer. Either it has its majorities then, or the promotion is forced.
     pub fn admits<'a>(
         &self,
         candidate: &InstanceStatus,
         answering: impl Iterator<Item = &'a InstanceStatus>,
     ) -> bool {
-        let synced = candidate.ballot().synced;
-        let ballots = answering.map(InstanceStatus::ballot);
-        let ballots: Vec<Ballot> = ballots.filter_map(|it| it.counted_for(synced)).collect();
-        self.voters().are_covered_by(&ballots)
+        let own = candidate.ballot();
+        let ballots: Vec<Ballot> = answering.map(InstanceStatus::ballot).collect();
+        let voters = self.voters();
+        let wins =
+            |authority| Mandate::new(authority, &voters, &ballots).is_granted(&own, &ballots);
+        wins(Authority::Force)
+            && (ballots.len() >= self.seats.len() || wins(Authority::Appointment))
     }
 
     /// Whether an instance has a seat with this data directory.

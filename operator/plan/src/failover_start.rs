@@ -58,8 +58,11 @@ pub struct FailoverStart {
     pub new: InstanceName,
     /// The claimed epoch.
     pub epoch: Epoch,
-    /// Milliseconds since the last sign of life of the old primary.
+    /// Milliseconds since the last sign of life of the old primary, or since it lost its majority.
     pub lost_ms_ago: u64,
+    /// After an election: milliseconds in which the group accepted no writes, as its voters have measured them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage_ms: Option<u64>,
     /// Writes that may be missing.
     pub loss: Loss,
 }

@@ -19,6 +19,9 @@
 //! 4. `replicas` points the other instances at the new primary, and fences the old one when it returns.
 //! 5. `merged` reports when the new primary has the last writes of the old one.
 //!
+//! A quorum of three or more voters elects its primary instead. `preferences` tells it how, `elected` follows it, and
+//! `record` writes each election into the claim.
+//!
 //! Invariants:
 //! - A promotion needs a claim with exactly its instance and epoch, either stored or made by the same plan. So neither
 //!   two operators nor a crash can produce two primaries of one epoch.
@@ -31,18 +34,24 @@
 
 mod decide;
 mod decision;
+mod elected;
 mod explain;
 mod failover;
 mod merged;
+mod preferences;
 mod promotion_timeout;
+mod record;
 mod replicas;
+mod roll;
 mod switchover;
 mod voters;
 mod withdraw;
 
 pub use decide::decide;
 pub use decision::{Blocked, Clock, Decision, Group};
+pub(crate) use elected::NO_ELECTION;
 pub(crate) use explain::explain;
 pub(crate) use failover::rehearse_failover;
 pub(crate) use merged::{decide_demoted, has_merged};
+pub(crate) use preferences::{Elections, pause_elections};
 pub use switchover::{Switchover, switch_over};

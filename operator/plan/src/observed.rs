@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::{GroupName, InstanceName, ServiceName};
+use tandem_proto::status::quorum::Term;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkStatus};
 pub use tandem_proto::{Address, Epoch, InstanceId, ServerId};
 use tandem_proto::{Code, Refusal};
@@ -216,6 +217,11 @@ impl Observed {
         self.instances.get(name)?.fresh_status(timing)
     }
 
+    /// Returns the last known status of an instance, however old.
+    pub fn last_status(&self, name: &InstanceName) -> Option<&InstanceStatus> {
+        self.instances.get(name)?.last_status()
+    }
+
     /// Returns the statuses of those of `names` that have answered recently.
     pub fn fresh_statuses(
         &self,
@@ -242,6 +248,22 @@ impl Observed {
     }
 }
 
+/// Returns the latest term that an instance has promised; the default in Async mode.
+pub fn promised(status: &InstanceStatus) -> Term {
+    status
+        .quorum
+        .as_ref()
+        .map_or_else(Term::default, |it| it.promised)
+}
+
+/// Returns the latest term in which an instance has voted; the default in Async mode.
+pub(crate) fn synced(status: &InstanceStatus) -> Term {
+    status
+        .quorum
+        .as_ref()
+        .map_or_else(Term::default, |it| it.synced)
+}
+
 /// Whether a write would succeed. A master with too few replicas for `durableAcks` still reports `writable`.
 pub(crate) fn accepts_writes(status: &InstanceStatus) -> bool {
     let refusal = status.not_writable_reason.as_deref().map(Refusal::parse);
@@ -254,14 +276,22 @@ pub(crate) fn defect(status: &InstanceStatus) -> Option<&'static str> {
     damaged.or(status.volume_full.then_some("has a full volume"))
 }
 
-/// Returns the link of this kind whose source is `address`.
+/// Silence after which a link has missed a ping, and no longer shows where its source runs.
+const LINK_HEARD_MS: u64 = 1_500;
+
+/// Returns the link of this kind to `source`. An instance may find a new address before the operator does, so a link
+/// that works is also recognised by the id of its source.
 pub fn link_to<'a>(
     status: &'a InstanceStatus,
     kind: LinkKind,
-    address: &Address,
+    source: &InstanceObservation,
 ) -> Option<&'a LinkStatus> {
-    status
-        .links
-        .iter()
-        .find(|link| link.kind == kind && link.port == address.port && link.host == address.host)
+    let mut links = status.links.iter().filter(|link| link.kind == kind);
+    links.find(|link| {
+        let is_heard = link.last_contact_ms.is_some_and(|ms| ms < LINK_HEARD_MS);
+        if status.neighbours.is_some() && link.state.is_up() && is_heard {
+            return source.is_at(&link.host, link.port, &link.instance_id);
+        }
+        link.port == source.address.port && link.host == source.address.host
+    })
 }

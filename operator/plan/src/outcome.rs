@@ -62,7 +62,7 @@ pub struct DesiredInstance {
 /// Invariants:
 /// - At most one step is disruptive, and that step comes first.
 /// - At most one instance is promoted: the holder of the new claim or, without one, of the stored claim.
-/// - A new claim expects the stored one, and has a higher epoch.
+/// - A new claim expects the stored one, and has a higher epoch unless it records a leader or its voters.
 /// - `failover` describes the new claim.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPlan {
@@ -76,6 +76,8 @@ pub struct GroupPlan {
     pub claim: Option<ClaimStep>,
     /// Why that claim is made.
     pub failover: Option<FailoverStart>,
+    /// Elections since the stored claim that preceded `failover`, oldest first.
+    pub earlier_failovers: Vec<FailoverStart>,
     /// Commands to its instances, in order.
     pub steps: Vec<Step>,
     /// Instances that follow the primary and stream from it.
@@ -136,7 +138,7 @@ impl GroupPlan {
 
 /// A compare-and-swap of a group's claim.
 ///
-/// Invariant: `expected.epoch` < `claim.epoch`, unless only the voters change.
+/// Invariant: `expected.epoch` < `claim.epoch`, unless only the voters change or the claim records a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClaimStep {
     /// The group.
@@ -299,6 +301,7 @@ mod tests {
             },
             claim: None,
             failover: None,
+            earlier_failovers: Vec::new(),
             steps: vec![Step::Promote {
                 instance,
                 epoch,

@@ -112,7 +112,11 @@ impl FailoverReport {
             is_single: false,
             closed: false,
         };
-        report.mark(Phase::Detected, now_ms);
+        match report.start.outage_ms {
+            // The voters have detected the failure, and were done before the operator looked.
+            Some(outage_ms) => report.mark(Phase::Promoted, lost_at_ms.saturating_add(outage_ms)),
+            None => report.mark(Phase::Detected, now_ms),
+        };
         report
     }
 
@@ -220,6 +224,9 @@ impl FailoverReport {
                 format!("{new} is the master of slot {slot} again, epoch {epoch}. Cause: {why}.")
             }
         };
+        if let Some(ms) = start.outage_ms {
+            let _ = write!(text, " The voters elected it after {ms} ms without writes.");
+        }
         if let Some(ms) = self.rw_outage_ms {
             let _ = write!(
                 text,
@@ -279,6 +286,7 @@ impl FailoverReport {
             to: start.new.to_string(),
             epoch: start.epoch.0,
             started_at: self.started_at.clone(),
+            outage_ms: start.outage_ms,
             rw_switch_ms: self.rw_outage_ms,
             rw_outage_ms: self.rw_outage_ms,
             total_ms: self.closed.then(|| {

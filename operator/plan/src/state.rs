@@ -15,7 +15,7 @@ pub enum State {
         /// The instances that are still starting.
         waiting_for: Vec<InstanceName>,
     },
-    /// An instance holds the claim and is being promoted.
+    /// An instance is being promoted, under its claim or by an election.
     Opening {
         /// The claimed instance.
         primary: InstanceName,
@@ -38,6 +38,13 @@ pub enum State {
         /// The evidence that is still missing.
         missing: String,
     },
+    /// The voters are expected to elect a primary, and no candidate is known yet.
+    Electing {
+        /// The former primary.
+        primary: InstanceName,
+        /// Its epoch.
+        epoch: Epoch,
+    },
     /// No primary, and no eligible candidate.
     Lost {
         /// Why no instance can be promoted.
@@ -46,10 +53,12 @@ pub enum State {
 }
 
 impl State {
-    /// Returns the primary, even if it is suspected.
+    /// Returns the primary, even if it is suspected or its successor is being elected.
     pub fn primary(&self) -> Option<&InstanceName> {
         match self {
-            Self::Serving { primary, .. } | Self::Suspect { primary, .. } => Some(primary),
+            Self::Serving { primary, .. }
+            | Self::Suspect { primary, .. }
+            | Self::Electing { primary, .. } => Some(primary),
             Self::Assembling { .. } | Self::Opening { .. } | Self::Lost { .. } => None,
         }
     }
@@ -77,6 +86,9 @@ impl State {
             Self::Suspect { primary, .. } => {
                 format!("{primary} does not answer, and too few others confirm that it is lost")
             }
+            Self::Electing { primary, .. } => {
+                format!("The voters are electing a successor of {primary}")
+            }
             Self::Lost { why } => why.clone(),
         }
     }
@@ -86,6 +98,7 @@ impl State {
         match self {
             Self::Opening { epoch, .. }
             | Self::Serving { epoch, .. }
+            | Self::Electing { epoch, .. }
             | Self::Suspect { epoch, .. } => Some(*epoch),
             Self::Assembling { .. } | Self::Lost { .. } => None,
         }
@@ -107,6 +120,9 @@ impl fmt::Display for State {
                 missing,
             } => {
                 write!(f, "suspect {primary} epoch {epoch}: {missing}")
+            }
+            Self::Electing { primary, epoch } => {
+                write!(f, "electing after {primary} epoch {epoch}")
             }
             Self::Lost { why } => write!(f, "lost: {why}"),
         }

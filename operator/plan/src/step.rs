@@ -5,8 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use tandem_api::InstanceName;
-use tandem_proto::status::Route;
-use tandem_proto::status::quorum::Voters;
+use tandem_proto::status::quorum::{Preferences, Stamp, Voters};
+use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// An action on one instance. The epoch in a step is that of the claim it was planned under; the claim is read again
@@ -33,6 +33,17 @@ pub enum Step {
         epoch: Epoch,
         /// The voters in the stored claim.
         voters: Voters,
+    },
+    /// Tells the leader of a quorum which charter the group should have.
+    Prefer {
+        /// The leader.
+        instance: InstanceName,
+        /// Its epoch.
+        epoch: Epoch,
+        /// Stamp of its charter. It refuses the step if that has changed.
+        seen: Stamp,
+        /// The wanted charter.
+        preferences: Preferences,
     },
     /// Demotes a primary of an older epoch to a replica. The new primary first fetches the writes that only it has.
     Fence {
@@ -136,6 +147,13 @@ pub enum Step {
         /// The primary that is being drained.
         instance: InstanceName,
     },
+    /// Gives an instance the addresses of others in its group.
+    Meet {
+        /// The instance that lacks them.
+        instance: InstanceName,
+        /// The instances that it should call.
+        others: Vec<InstanceName>,
+    },
     /// Ends an archive that is no longer specified, so that no instance keeps log for it.
     EndArchive {
         /// The primary that was archived.
@@ -149,8 +167,17 @@ pub enum Step {
         route: Route,
         /// Instances that may serve those clients now. They stop first, and the new holder waits for their writes.
         from: Vec<InstanceName>,
+        /// Other voters that could inherit the former route. They learn the new one before the port opens.
+        voters: Vec<InstanceName>,
         /// Whether the clients can stay with the old holder. If so, the step fails rather than miss a write.
         is_planned: bool,
+    },
+    /// Ends the connections that a voter keeps forwarding, so that their clients reconnect to the holder.
+    ReleaseRw {
+        /// The forwarding voter.
+        instance: InstanceName,
+        /// The route that it knows.
+        route: Route,
     },
     /// Makes an instance forward the clients of `-rw` to their holder.
     ForwardRw {
@@ -197,6 +224,8 @@ pub struct QuorumPromotion {
     pub voters: Voters,
     /// A primary that still runs. It is sealed before the others, so that it can finish its commands.
     pub first: Option<InstanceName>,
+    /// Whether it overrides a charter whose majority has lost its volumes.
+    pub is_forced: bool,
 }
 
 /// The primary of a linked group.
@@ -232,12 +261,14 @@ impl Step {
         match self {
             Self::Promote { instance, .. }
             | Self::SetVoters { instance, .. }
+            | Self::Prefer { instance, .. }
             | Self::Fence { instance, .. }
             | Self::Withdraw { instance, .. }
             | Self::Follow { instance, .. }
             | Self::Peer { instance, .. }
             | Self::Remove { instance, .. }
             | Self::Members { instance, .. }
+            | Self::Meet { instance, .. }
             | Self::FullResync { instance, .. }
             | Self::Start { instance }
             | Self::Restart { instance, .. }
@@ -248,6 +279,7 @@ impl Step {
             | Self::Disconnect { instance }
             | Self::EndArchive { instance }
             | Self::TakeRw { instance, .. }
+            | Self::ReleaseRw { instance, .. }
             | Self::ForwardRw { instance, .. }
             | Self::Configure { instance, .. } => instance,
         }
@@ -264,6 +296,7 @@ impl Step {
                 instance, primary, ..
             } => format!("make {instance} a replica of {primary}"),
             Self::SetVoters { instance, .. } => format!("change the voters of {instance}"),
+            Self::Prefer { instance, .. } => format!("change the election settings of {instance}"),
             Self::Withdraw { instance, .. } => format!("demote {instance}"),
             Self::Peer { instance, peers } => format!("connect {instance} to {}", names(peers)),
             Self::Remove {
@@ -271,6 +304,7 @@ impl Step {
                 server_id,
             } => format!("have {instance} refuse server id {server_id}"),
             Self::Members { instance, .. } => format!("tell {instance} which slots write"),
+            Self::Meet { instance, .. } => format!("tell {instance} where its group runs"),
             Self::FullResync {
                 instance,
                 source,
@@ -291,6 +325,7 @@ impl Step {
             Self::Disconnect { instance } => format!("disconnect the clients of {instance}"),
             Self::EndArchive { instance } => format!("end the archive of {instance}"),
             Self::TakeRw { instance, .. } => format!("move the clients of -rw to {instance}"),
+            Self::ReleaseRw { instance, .. } => format!("end the forwarding of {instance}"),
             Self::ForwardRw { instance, .. } => format!("tell {instance} which master serves -rw"),
             Self::Configure { instance, .. } => format!("change the settings of {instance}"),
         }
@@ -311,16 +346,39 @@ impl Step {
             | Self::Replace { .. } => true,
             Self::Follow { .. }
             | Self::SetVoters { .. }
+            | Self::Prefer { .. }
             | Self::Peer { .. }
             | Self::Remove { .. }
             | Self::Members { .. }
+            | Self::Meet { .. }
             | Self::Start { .. }
             | Self::Disconnect { .. }
             | Self::EndArchive { .. }
             | Self::TakeRw { .. }
+            | Self::ReleaseRw { .. }
             | Self::ForwardRw { .. }
             | Self::Configure { .. } => false,
         }
+    }
+
+    /// Whether the step would harm a voter that was elected since it reported `planned`. Neither the claim nor the
+    /// instance would refuse it.
+    pub fn races_with_elections(&self, planned: &InstanceStatus) -> bool {
+        let is_harmful = matches!(
+            self,
+            Self::Restart { .. }
+                | Self::Stop { .. }
+                | Self::Replace { .. }
+                | Self::Relocate { .. }
+                | Self::FullResync { .. }
+        );
+        is_harmful && planned.charter().is_some()
+    }
+
+    /// Whether such a step must be dropped, because its instance has taken part in an election since the plan.
+    pub fn is_outdated(&self, planned: &InstanceStatus, now: &InstanceStatus) -> bool {
+        let term = |status: &InstanceStatus| status.quorum.as_ref().map(|it| it.promised);
+        self.races_with_elections(planned) && term(now) > term(planned)
     }
 
     /// Returns the epoch of the step, if it has one.
@@ -346,7 +404,16 @@ impl Step {
                     *mode = Resync::Merge;
                 }
             }
-            Self::TakeRw { route, from, .. } => (*route, *from) = Default::default(),
+            Self::TakeRw {
+                route,
+                from,
+                voters,
+                ..
+            } => {
+                *route = Route::default();
+                from.clear();
+                voters.clear();
+            }
             _ => {}
         }
         StepKey(step)
@@ -390,7 +457,15 @@ impl fmt::Display for Step {
                 quorum,
             } => {
                 write!(f, "promote {instance} epoch {epoch}")?;
-                if let Some(QuorumPromotion { voters, first }) = quorum {
+                if let Some(QuorumPromotion {
+                    voters,
+                    first,
+                    is_forced,
+                }) = quorum
+                {
+                    if *is_forced {
+                        f.write_str(" by force")?;
+                    }
                     write!(f, " with voters {}", voters.current.join(" "))?;
                     first
                         .iter()
@@ -412,6 +487,15 @@ impl fmt::Display for Step {
             Self::SetVoters {
                 instance, voters, ..
             } => write!(f, "voters {instance}: {}", voters.current.join(" ")),
+            Self::Prefer {
+                instance,
+                preferences,
+                ..
+            } => {
+                write!(f, "prefer {instance}: {}", preferences.mode)?;
+                let mut priorities = preferences.priorities.iter();
+                priorities.try_for_each(|(id, priority)| write!(f, " {id}={priority}"))
+            }
             Self::Withdraw { instance, epoch } => write!(f, "withdraw {instance} epoch {epoch}"),
             Self::Follow {
                 instance,
@@ -467,6 +551,10 @@ impl fmt::Display for Step {
             Self::Resize { instance } => write!(f, "resize {instance}"),
             Self::Disconnect { instance } => write!(f, "disconnect {instance}"),
             Self::EndArchive { instance } => write!(f, "end archive {instance}"),
+            Self::Meet { instance, others } => {
+                let names: Vec<&str> = others.iter().map(InstanceName::as_str).collect();
+                write!(f, "meet {instance}: {}", names.join(" "))
+            }
             Self::TakeRw {
                 instance,
                 from,
@@ -477,6 +565,7 @@ impl fmt::Display for Step {
                 let manner = if *is_planned { "hand over" } else { "take" };
                 write!(f, "{manner} -rw: {instance}{}", because(&from.join(" ")))
             }
+            Self::ReleaseRw { instance, .. } => write!(f, "release -rw: {instance}"),
             Self::ForwardRw { instance, route } => {
                 write!(f, "forward -rw: {instance} revision {}", route.revision)
             }

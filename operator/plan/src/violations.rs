@@ -38,7 +38,10 @@ impl FleetPlan {
 
     fn violations_of(&self, group: &GroupPlan, observed: &Observed) -> Vec<String> {
         let mut found = Vec::new();
-        if let Some(step) = group.claim.as_ref().filter(|_| group.failover.is_some()) {
+        // The claim of a primary that serves already is only a record.
+        if let Some(step) = &group.claim
+            && group.state.serving().is_none()
+        {
             let own = self.instances.iter().filter(|one| one.group == group.group);
             let mut seen = own.filter_map(|one| observed.instances.get(&one.name)?.last_status());
             if seen.any(|status| status.epoch >= step.claim.epoch) {

@@ -151,6 +151,13 @@ pub struct GroupStatus {
     /// Why the group is not `Active`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub reason: String,
+    /// In quorum mode, whether the voters replace a failed primary by themselves: `Automatic`, `Pausing`, `Paused`,
+    /// `Ending`, or `Off` if that needs the operator.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub elections: String,
+    /// Why elections are `Ending` or `Off`.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub elections_reason: String,
     /// Largest replication lag to or from the linked groups, in records.
     pub lag_records: u64,
     /// Largest replication lag to or from the linked groups, in seconds.
@@ -286,8 +293,11 @@ pub struct FailoverSummary {
     pub to: String,
     /// Epoch of the new primary.
     pub epoch: u64,
-    /// Time of the last answer of the old primary, or of the decision to switch over, RFC 3339.
+    /// Time at which the old primary last served, or of the decision to switch over, RFC 3339.
     pub started_at: String,
+    /// After an election: milliseconds in which the group accepted no writes, as its voters have measured them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outage_ms: Option<u64>,
     /// Milliseconds until the operator had pointed `-rw` at another master, if it had routed to the old
     /// primary. Clients wait longer: until their node applies the change, and until they reconnect.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use tandem_api::InstanceName;
 use tandem_api::instances::Failover;
+use tandem_plan::observed::promised;
 use tandem_plan::stalls::Stalls;
 use tandem_plan::{Answer, Attempt, InstanceObservation, Step, StepKey, Timing};
 use tandem_proto::status::InstanceStatus;
@@ -23,6 +24,9 @@ const ATTEMPT_MEMORY: Duration = Duration::from_secs(10);
 
 /// Time for which probes are hurried after a primary has closed its connection. It covers a usual failover.
 const HURRY: Duration = Duration::from_secs(1);
+
+/// Number of probes that an elected leader misses before its voters should have begun an election.
+const HURRYING_MISSES: u32 = 3;
 
 /// The probe results and step attempts of one resource.
 #[derive(Debug)]
@@ -105,6 +109,13 @@ impl Tracked {
         self.hurried_at.is_some_and(|at| at.elapsed() < HURRY)
     }
 
+    fn hurry(&mut self) {
+        if !self.is_hurried() {
+            self.probe_now.notify_one();
+        }
+        self.hurried_at = Some(Instant::now());
+    }
+
     fn observe_start(&mut self, start_id: u64) {
         if self.start_id != start_id {
             self.start_id = start_id;
@@ -181,10 +192,16 @@ impl Tracker {
             |status: &InstanceStatus| status.links.iter().any(|it| it.instance_id == id);
         for (other, tracked) in &mut inner.instances {
             if other.group() == name.group() || tracked.last_status().is_some_and(is_linked) {
-                if !tracked.is_hurried() {
-                    tracked.probe_now.notify_one();
-                }
-                tracked.hurried_at = Some(Instant::now());
+                tracked.hurry();
+            }
+        }
+    }
+
+    /// Hurries the probes of a group that may hold an election, so that its Services follow the winner at once.
+    fn hurry_group(&self, name: &InstanceName) {
+        for (other, tracked) in &mut self.inner.lock().instances {
+            if other.group() == name.group() {
+                tracked.hurry();
             }
         }
     }
@@ -222,6 +239,11 @@ impl Tracker {
         status: InstanceStatus,
     ) {
         self.with_stalls(|stalls, now_ms, timing| stalls.answered(name, start_id, now_ms, timing));
+        let hang_ms = self.inner.lock().timing.hang_ms;
+        let shows_election = |old: &InstanceStatus| announces_election(old, &status, hang_ms);
+        if self.with(name, |it| it.last_status().is_some_and(shows_election)) {
+            self.hurry_group(name);
+        }
         let syncs = self.syncs.load(Ordering::Relaxed);
         let is_stable = self.is_stable.load(Ordering::Relaxed);
         let has_changed = self.with(name, |tracked| {
@@ -258,10 +280,15 @@ impl Tracker {
 
     /// Records an unanswered probe.
     pub fn missed(&self, name: &InstanceName, start_id: u64) {
-        self.with(name, |tracked| {
+        let may_be_replaced = self.with(name, |tracked| {
             tracked.observe_start(start_id);
             tracked.missed = tracked.missed.saturating_add(1);
+            let is_elected = |it: &InstanceStatus| it.leader().is_some() && it.charter().is_some();
+            tracked.missed <= HURRYING_MISSES && tracked.last_status().is_some_and(is_elected)
         });
+        if may_be_replaced {
+            self.hurry_group(name);
+        }
         self.changed.notify_one();
     }
 
@@ -386,6 +413,16 @@ impl Tracker {
     }
 }
 
+/// Whether a voter has promised another term between two answers, or has begun to miss its leader.
+fn announces_election(old: &InstanceStatus, new: &InstanceStatus, hang_ms: u64) -> bool {
+    let misses_leader = |status: &InstanceStatus| {
+        let quorum = status.quorum.as_ref();
+        quorum.is_some_and(|it| it.unheard_ms >= hang_ms / 2)
+    };
+    new.charter().is_some()
+        && (promised(new) != promised(old) || (misses_leader(new) && !misses_leader(old)))
+}
+
 /// Returns the status without positions, lags and ages, which differ in every answer. An idle link receives a ping once
 /// a second, so the next periodic reconcile is soon enough for the age of its last contact.
 fn without_positions(status: &InstanceStatus) -> InstanceStatus {
@@ -399,6 +436,9 @@ fn without_positions(status: &InstanceStatus) -> InstanceStatus {
     status.clients_gone_ms = status.clients_gone_ms.map(|gone_ms| gone_ms.min(1));
     status.databases.clear();
     status.conflicts = None;
+    if let Some(quorum) = &mut status.quorum {
+        quorum.unheard_ms = 0;
+    }
     for link in &mut status.links {
         (link.lag_records, link.lag_ms) = (0, 0);
         link.last_contact_ms = link.last_contact_ms.map(|_| 0);

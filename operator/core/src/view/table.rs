@@ -60,6 +60,17 @@ pub fn render(status: &FleetStatus) -> String {
         let _ = writeln!(text, "restorable from {earliest} to {latest}");
     }
     text.push_str(&conditions(&status.conditions));
+    for group in status
+        .groups
+        .iter()
+        .filter(|it| !it.elections_reason.is_empty())
+    {
+        let _ = writeln!(
+            text,
+            "slot {} needs the operator to fail over: {}",
+            group.name, group.elections_reason
+        );
+    }
     for waiting in &status.waits_for {
         let _ = writeln!(text, "waits for {waiting}");
     }
@@ -72,6 +83,9 @@ pub fn render(status: &FleetStatus) -> String {
             "{title}: slot {} {} -> {} ({}), epoch {}",
             last.slot, last.from, last.to, last.cause, last.epoch
         );
+        if let Some(ms) = last.outage_ms {
+            let _ = write!(text, ", elected after {ms} ms");
+        }
         if let Some(ms) = last.rw_outage_ms {
             let _ = write!(text, ", -rw switched after {ms} ms");
         }

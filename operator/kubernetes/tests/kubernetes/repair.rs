@@ -88,6 +88,7 @@ impl Fixture {
             },
             claim: None,
             failover: None,
+            earlier_failovers: Vec::new(),
             steps: Vec::new(),
             followers: Vec::new(),
             merged: BTreeMap::new(),

@@ -38,6 +38,14 @@ pub enum Cause {
     },
     /// In quorum mode, most of its voters have lost their links to it.
     NoMajority,
+    /// It told its voters that it no longer leads, usually after a restart.
+    Resigned,
+    /// The voters have elected a primary, and give no reason.
+    Elected,
+    /// The primary stays, and gets new voters in place of a majority that has lost its volumes.
+    VotersLost,
+    /// The primary stays, and moves past an epoch that the claim or an instance has reached without it.
+    EpochUsed,
     /// The primary stays, and begins an epoch in the other mode.
     ModeChanged,
     /// A user requested another primary.
@@ -81,6 +89,10 @@ impl std::fmt::Display for Cause {
                 waited_ms,
             } => write!(f, "{instance} was not promoted within {waited_ms} ms"),
             Self::NoMajority => f.write_str("cut off from most of its voters"),
+            Self::Resigned => f.write_str("restarted or stepped down"),
+            Self::Elected => f.write_str("the voters held an election"),
+            Self::VotersLost => f.write_str("most of its voters have lost their volumes"),
+            Self::EpochUsed => f.write_str("a later epoch was in use before"),
             Self::ModeChanged => f.write_str(
                 "spec.sync.mode, or its default for this number of replicas, has changed",
             ),

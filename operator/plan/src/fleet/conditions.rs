@@ -16,6 +16,7 @@ use super::status_input::StatusInput;
 use super::steps::{BrokenLink, foreign_volume};
 use super::unknown::mark_unknown;
 use crate::diagnosis::{trouble, why_incomplete, why_silent};
+use crate::group::Elections;
 use crate::observed::{Process, accepts_writes};
 use crate::placement::Trouble;
 use crate::state::State;
@@ -503,7 +504,10 @@ fn failover_blocked(input: &StatusInput<'_>) -> Condition {
         .map(|(group, blocked)| format!("Slot {}: {}.", group.spec.name, blocked.message))
         .collect();
     let status = ConditionStatus::of(!blocked.is_empty());
-    let idle = if input.fleet.maintenance.pause_failover {
+    let mut groups = input.groups.iter();
+    let idle = if groups.any(|group| group.elections == Some(Elections::Pausing)) {
+        "FailoverPausing"
+    } else if input.fleet.maintenance.pause_failover {
         "FailoverPaused"
     } else {
         "NotNeeded"

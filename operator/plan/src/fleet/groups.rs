@@ -8,6 +8,7 @@ use super::links::link_between;
 use super::specification::GroupKind;
 use super::status_input::StatusInput;
 use super::steps::BrokenLink;
+use crate::group::Elections;
 
 /// Lag from which a group counts as lagging.
 pub(crate) const LAGGING_MS: u64 = 10_000;
@@ -52,6 +53,7 @@ fn group_status(input: &StatusInput<'_>, index: usize) -> Option<GroupStatus> {
     let (sync, reason) = sync_state(input, index, &links);
     let received = status.into_iter().flat_map(|status| &status.links);
     let received = received.filter(|link| link.kind == LinkKind::Peer);
+    let elections = group.elections.as_ref();
     Some(GroupStatus {
         name: group.spec.name.to_string(),
         server_id: group.spec.server_id.0,
@@ -59,6 +61,8 @@ fn group_status(input: &StatusInput<'_>, index: usize) -> Option<GroupStatus> {
         epoch: group.claim.map_or(0, |claim| claim.epoch.0),
         state: format!("{sync:?}"),
         reason,
+        elections: elections.map_or("", Elections::as_str).into(),
+        elections_reason: elections.map_or("", Elections::reason).into(),
         lag_records: links
             .iter()
             .map(|link| link.lag_records)

@@ -8,6 +8,7 @@ use super::phrases;
 use super::specification::{Fleet, GroupKind};
 use super::state::GroupState;
 use crate::diagnosis::why_silent;
+use crate::group::Elections;
 use crate::observed::Observed;
 
 /// Returns the problems of all instances other than `except`.
@@ -29,6 +30,13 @@ pub(super) fn health_problems(
         };
         if group.decision.claim.is_some() || group.decision.disruptive.is_some() {
             found.push(format!("slot {} is changing its master", group.spec.name));
+        }
+        // A rollback must not take away the voters that have to store the end of the elections.
+        if matches!(group.elections, Some(Elections::Ending(_))) {
+            found.push(format!("slot {} is ending its elections", group.spec.name));
+        }
+        if let Some(why) = group.decision.awaits_voters {
+            found.push(format!("slot {}: {why}", group.spec.name));
         }
         for name in group.instances.iter().filter(|name| Some(*name) != except) {
             if let Some(why) = instance_problem(fleet, group, name, primary, observed) {

@@ -3,7 +3,7 @@
 //! ```text
 //! fenced master  ─▶ switchover ─▶ its last writes are merged ─▶ stopped
 //! without others ─▶ its clients move to another master       ─▶ stopped
-//! hibernation    ─▶ the master is stopped ─▶ its replicas, which have its last writes, are stopped
+//! hibernation    ─▶ elections pause ─▶ the master is stopped ─▶ its replicas, which have its last writes, are stopped
 //! ```
 
 use std::borrow::Cow;
@@ -100,6 +100,9 @@ fn why_needed(
     {
         return Some("it has not answered yet");
     }
+    if fleet.maintenance.hibernate && group.decision.awaits_voters.is_some() {
+        return group.decision.awaits_voters;
+    }
     let is_deleted = |seen: &InstanceObservation| seen.placement.volume_deleted;
     if fleet.maintenance.hibernate && observed.instances.values().any(is_deleted) {
         return Some("a volume was deleted; resume until its instance is rebuilt");
@@ -115,7 +118,14 @@ fn why_needed(
     let (status, holder) = (seen.fresh_status(&fleet.timing)?, &group.claim?.instance);
     let of_holder = observed.fresh_status(holder, &fleet.timing);
     if fleet.maintenance.hibernate {
-        return (holder != name && of_holder.is_some()).then_some("its master stops first");
+        // The claim does not record an election that came with the hibernation.
+        let mut all = observed.fresh_statuses(&group.participants, &fleet.timing);
+        let is_replica = if all.any(|it| it.leader().is_some()) {
+            status.leader().is_none()
+        } else {
+            holder != name && of_holder.is_some()
+        };
+        return is_replica.then_some("its master stops first");
     }
     match &group.decision.state {
         State::Serving { primary, .. } if primary == name => {
@@ -138,9 +148,10 @@ fn why_needed(
             (status.role.is_primary() || !is_merged)
                 .then_some("its master has not merged its last writes yet")
         }
-        State::Opening { .. } | State::Assembling { .. } | State::Suspect { .. } => {
-            Some("its slot may need its writes for a new master")
-        }
+        State::Opening { .. }
+        | State::Assembling { .. }
+        | State::Suspect { .. }
+        | State::Electing { .. } => Some("its slot may need its writes for a new master"),
         State::Lost { .. } => None,
     }
 }

@@ -23,7 +23,7 @@ use super::switchovers::{RequestOutcomes, answer_requests, plan_switchovers};
 use crate::claim::Claim;
 use crate::detection::Cause;
 use crate::events::{Event, Reason};
-use crate::failover_start::FailoverKind;
+use crate::failover_start::{FailoverKind, FailoverStart};
 use crate::group::Clock;
 use crate::group::explain;
 use crate::observed::Observed;
@@ -86,11 +86,11 @@ fn plan_fleet(
             "the resource is paused",
         ));
     } else {
-        events.extend(
-            groups
-                .iter()
-                .filter_map(|state| claim_event(fleet, state, observed, now_ms)),
-        );
+        for state in &groups {
+            let earlier = state.decision.earlier_failovers.iter();
+            events.extend(earlier.map(|it| failover_event(fleet, state, it, observed, now_ms)));
+            events.extend(claim_event(fleet, state, observed, now_ms));
+        }
         events.extend(answers.events);
         events.extend(service_events(fleet, &services, observed));
         events.extend(steps.iter().flat_map(|group| group.events.iter().cloned()));
@@ -222,11 +222,16 @@ fn plan_steps(
                 && client_drain(fleet, groups, index, observed) == ClientDrain::Connected,
             shared,
         };
-        let steps = plan_group(fleet, groups, index, observed, actions);
+        let mut steps = plan_group(fleet, groups, index, observed, actions);
         let begins = |step: &Step| matches!(step, Step::FullResync { .. });
         resync_elsewhere |= steps.steps.iter().any(begins);
         all.push(if fleet.pause {
+            // A pause stops failovers, so the voters must learn of it.
+            steps
+                .steps
+                .retain(|step| matches!(step, Step::Prefer { .. }));
             GroupSteps {
+                steps: steps.steps,
                 unpaired: steps.unpaired,
                 ..GroupSteps::default()
             }
@@ -269,6 +274,7 @@ fn finish(
         state: decision.state,
         claim: decision.claim.filter(|_| !pause),
         failover: decision.failover.filter(|_| !pause),
+        earlier_failovers: decision.earlier_failovers,
         steps: steps.steps,
         followers: decision.followers,
         merged: decision.merged,
@@ -288,6 +294,9 @@ fn claim_event(
     now_ms: u64,
 ) -> Option<Event> {
     let claim = state.decision.claim.as_ref()?;
+    if let Some(start) = &state.decision.failover {
+        return Some(failover_event(fleet, state, start, observed, now_ms));
+    }
     if claim.keeps_primary() {
         let seats = |claim: &Claim| claim.electorate.as_ref().map(|it| it.seats.clone());
         let (before, now) = (state.claim.and_then(seats)?, seats(&claim.claim)?);
@@ -300,13 +309,20 @@ fn claim_event(
         );
         return Some(Event::new(Reason::VotersChanged, message));
     }
-    let Some(start) = &state.decision.failover else {
-        let message = format!(
-            "{} is the master of slot {} now: it was promoted by hand (epoch {})",
-            claim.claim.instance, state.spec.name, claim.claim.epoch
-        );
-        return Some(Event::new(Reason::PrimaryResumes, message));
-    };
+    let message = format!(
+        "{} is the master of slot {} now: it was promoted by hand (epoch {})",
+        claim.claim.instance, state.spec.name, claim.claim.epoch
+    );
+    Some(Event::new(Reason::PrimaryResumes, message))
+}
+
+fn failover_event(
+    fleet: &Fleet,
+    state: &GroupState<'_>,
+    start: &FailoverStart,
+    observed: &Observed,
+    now_ms: u64,
+) -> Event {
     let reason = match start.kind {
         _ if matches!(start.cause, Some(Cause::NotOpened { .. })) => Reason::ClaimPassedOn,
         FailoverKind::First => Reason::FirstPrimary,
@@ -330,5 +346,5 @@ fn claim_event(
         }
         _ => "",
     };
-    Some(Event::new(reason, report.headline() + in_pika_hub))
+    Event::new(reason, report.headline() + in_pika_hub)
 }

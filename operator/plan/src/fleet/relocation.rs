@@ -2,6 +2,7 @@
 //! start on an empty volume, so the others must have every write that it has acknowledged.
 
 use tandem_api::InstanceName;
+use tandem_proto::status::quorum::{Charter, is_majority};
 
 use super::exposure;
 use super::health::health_problems;
@@ -64,8 +65,13 @@ fn is_dispensable(
     let Some((primary, claim)) = primary.filter(|it| it.eligible).zip(group.claim) else {
         return false;
     };
-    if primary.leader().is_some() {
-        return true;
+    if let Some(leader) = primary.leader() {
+        // A majority that is cut off may have elected another primary. Its volumes count for as long as they exist.
+        let mut sets = leader.voters.sets();
+        let may_be_deposed = primary.charter().is_some_and(Charter::is_in_force)
+            && sets.any(|seats| is_majority(seats, |id| !leader.in_sync.contains(id)));
+        let seen = observed.instances.get(name);
+        return !may_be_deposed || seen.is_some_and(|it| it.placement.away_ms == u64::MAX);
     }
     // In Async mode, a primary acknowledges writes that no replica has yet.
     let was_primary = claim.from.as_ref() == Some(name);

@@ -6,7 +6,9 @@ use tandem_proto::status::InstanceStatus;
 use super::specification::{Fleet, GroupKind, GroupSpec};
 use crate::claim::Claim;
 use crate::detection::Cause;
-use crate::group::{Blocked, Clock, Decision, Group, decide, decide_demoted};
+use crate::group::{
+    Blocked, Clock, Decision, Elections, Group, decide, decide_demoted, pause_elections,
+};
 use crate::observed::{Observed, Process};
 use crate::outcome::Waiting;
 use crate::state::State;
@@ -40,6 +42,8 @@ pub(super) struct GroupState<'a> {
     pub(super) peer_witnesses: Vec<InstanceName>,
     /// Why its primary steps down. `-rw` moves away first.
     pub(super) step_down_cause: Option<Cause>,
+    /// Whether its voters elect, in quorum mode.
+    pub(super) elections: Option<Elections>,
     /// Decision about its roles.
     pub(super) decision: Decision,
 }
@@ -166,7 +170,7 @@ fn decide_group<'a>(
             |status: &InstanceStatus| !status.role.is_primary() && status.epoch >= claim.epoch;
         status.is_some_and(is_stopped) && is_being_removed(spec, observed)
     });
-    let decision = match (spec.kind, demoted) {
+    let mut decision = match (spec.kind, demoted) {
         (GroupKind::Removed, _) => {
             let why = "it was removed from the specification".into();
             Decision::in_state(State::Lost { why })
@@ -178,9 +182,18 @@ fn decide_group<'a>(
         (GroupKind::Leaving, Some(claim)) => decide_demoted(group, claim, observed, clock),
         _ => decide(group, observed, clock),
     };
+    let is_halted = fleet.pause || fleet.maintenance.hibernate;
+    if is_halted {
+        pause_elections(group, &mut decision, observed, clock);
+    }
+    let voters = Group {
+        is_failover_paused: group.is_failover_paused || is_halted,
+        ..group
+    };
     GroupState {
         spec,
         is_failover_paused: fleet.maintenance.pause_failover,
+        elections: Elections::of(voters, observed, clock),
         may_exchange: may_exchange(fleet, spec, observed),
         takes_clients: spec.takes_clients(),
         voting_surplus: voting_surplus(fleet, spec, &instances, observed),

@@ -17,7 +17,7 @@ use super::state::{GroupState, StepDown, StepDownAction};
 use crate::detection::Cause;
 use crate::election::Candidate;
 use crate::events::{Event, Reason};
-use crate::group::{Blocked, Clock, Switchover, switch_over};
+use crate::group::{Blocked, Clock, NO_ELECTION, Switchover, switch_over};
 use crate::observed::Observed;
 use crate::observed::defect;
 use crate::outcome::Waiting;
@@ -130,7 +130,7 @@ struct SwitchoverRequest<'a> {
 struct SwitchoverOutcome {
     /// The group that switches over, by index, and its next action.
     step_down: Option<(usize, StepDown)>,
-    /// `None` while the clients are being drained from the primary.
+    /// `None` while the request waits, usually for the clients to leave the primary.
     answer: Option<String>,
 }
 
@@ -169,6 +169,13 @@ fn plan_requested_switchover(
         return Err(format!("slot {group} has no instance {to}"));
     }
     let claim = state.claim.ok_or("the slot has no master yet")?;
+    if state.decision.state.serving().is_some() && state.decision.failover.is_some() {
+        // This plan records an election. The next one knows the master.
+        return Ok(SwitchoverOutcome {
+            step_down: None,
+            answer: None,
+        });
+    }
     if to == Some(&claim.instance) {
         return Ok(SwitchoverOutcome::done(format!(
             "{} is already the master (epoch {})",
@@ -185,8 +192,13 @@ fn plan_requested_switchover(
     }
     let is_allowed = match state.decision.state {
         State::Serving { .. } => state.decision.claim.is_none(),
-        State::Suspect { .. } => is_forced,
-        State::Lost { .. } => is_forced && fleet.maintenance.pause_failover,
+        State::Suspect { .. } | State::Electing { .. } => is_forced,
+        State::Lost { .. } => {
+            let blocked = state.decision.blocked.as_ref();
+            is_forced
+                && (fleet.maintenance.pause_failover
+                    || blocked.is_some_and(|it| it.reason == NO_ELECTION))
+        }
         State::Assembling { .. } | State::Opening { .. } => false,
     };
     if !is_allowed {
@@ -352,7 +364,11 @@ fn plan_step_down(
     let claim = state.claim?;
     let what = format!("the switchover of {}: {cause}", claim.instance);
     let is_elsewhere = groups.iter().enumerate().any(|(other, state)| {
-        other != index && matches!(state.decision.state, State::Opening { .. })
+        other != index
+            && matches!(
+                state.decision.state,
+                State::Opening { .. } | State::Electing { .. }
+            )
     });
     let next = if is_elsewhere || state.decision.disruptive.is_some() {
         let why = format!("{} is changing its master", phrases::another(fleet));

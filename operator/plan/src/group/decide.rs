@@ -6,27 +6,26 @@ use tandem_proto::status::InstanceStatus;
 use tandem_proto::status::Role;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
+use super::elected::follow_voters;
 use super::failover::{
-    change_mode, elect_primary, elect_primary_after_startup, next_promotion_step, promote_step,
-    was_promoted,
+    elect_primary, elect_primary_after_startup, next_promotion_step, promote_step, was_promoted,
 };
 use super::promotion_timeout::{PromotionTimeout, enforce_promotion_timeout};
-use super::replicas::reconcile_replicas;
-use super::voters::{adopted_electorate, is_cut_off, wants_other_mode};
+use super::replicas::serve;
+use super::voters::{adopted_electorate, is_cut_off};
 use crate::claim::Claim;
 use crate::detection::{Cause, Judgement, Testimony, Verdict, Witness, judge};
-use crate::observed::{InstanceObservation, Observed};
+use crate::observed::{InstanceObservation, Observed, promised};
 use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::{Step, StepKey};
 
 /// Decides the roles of a group: the entry point of its state machine.
 pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decision {
-    let claim = observed.claims.get(group.name);
-    if let Some(decision) = adopt_newer_primary(group, claim, observed, clock) {
-        return decision;
-    }
-    let Some(claim) = claim else {
+    let Some(claim) = observed.claims.get(group.name) else {
+        if let Some(decision) = adopt_newer_primary(group, None, observed, clock) {
+            return decision;
+        }
         let reason = Vacancy {
             cause: None,
             witnesses: Vec::new(),
@@ -42,6 +41,11 @@ pub fn decide(group: Group<'_>, observed: &Observed, clock: Clock<'_>) -> Decisi
         .filter(|name| *name != holder)
         .collect();
     let Judgement { verdict, witnesses } = judge(holder, &observers, observed, clock.timing);
+    let followed = follow_voters(group, claim, &verdict, observed, clock)
+        .or_else(|| adopt_newer_primary(group, Some(claim), observed, clock));
+    if let Some(decision) = followed {
+        return decision;
+    }
     let verdict = match verdict {
         Verdict::Alive if is_cut_off(group, claim, observed, clock) => {
             Verdict::Dead(Cause::NoMajority)
@@ -115,7 +119,9 @@ fn enlist_witnesses(
 ) -> Vec<Step> {
     let is_idle = |name: &&InstanceName| {
         let status = observed.fresh_status(name, clock.timing);
-        status.is_some_and(|it| it.role == Role::Waiting && it.epoch <= claim.epoch)
+        status.is_some_and(|it| {
+            it.role == Role::Waiting && it.epoch.max(promised(it).epoch) <= claim.epoch
+        })
     };
     let follow = |name: &InstanceName| Step::Follow {
         instance: name.clone(),
@@ -207,11 +213,7 @@ fn decide_with_reachable_holder(
 ) -> Decision {
     let has_voters = claim.electorate.is_some() == status.leader().is_some();
     if status.role.is_primary() && status.epoch == claim.epoch && has_voters {
-        let mut decision = reconcile_replicas(group, claim, observed, clock);
-        if wants_other_mode(group, claim, &mut decision, observed, clock) {
-            return change_mode(group, claim, observed, clock);
-        }
-        return decision;
+        return serve(group, claim, observed, clock);
     }
     let overdue = match enforce_promotion_timeout(group, claim, &[], observed, clock) {
         PromotionTimeout::Reassigned(decision) => return *decision,

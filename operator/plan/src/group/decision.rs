@@ -40,6 +40,10 @@ pub struct Decision {
     pub claim: Option<ClaimStep>,
     /// Why the claim is made.
     pub failover: Option<FailoverStart>,
+    /// Elections since the stored claim that preceded `failover`, oldest first.
+    pub earlier_failovers: Vec<FailoverStart>,
+    /// Why no instance may be stopped by choice: the voters are storing a change of their charter.
+    pub awaits_voters: Option<&'static str>,
     /// The step that changes the primary, if any.
     pub disruptive: Option<Step>,
     /// Non-disruptive steps that follow it, in any order.
@@ -84,6 +88,8 @@ impl Decision {
             state,
             claim: None,
             failover: None,
+            earlier_failovers: Vec::new(),
+            awaits_voters: None,
             disruptive: None,
             repairs: Vec::new(),
             followers: Vec::new(),

@@ -2,9 +2,12 @@
 
 use tandem_api::InstanceName;
 use tandem_proto::Epoch;
+use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::quorum::Charter;
 
 use super::decision::{Blocked, Clock, Decision, Group, Vacancy};
-use super::voters::{first_seats, next_electorate};
+use super::roll::Roll;
+use super::voters::{next_electorate, without_majority_ms};
 use super::withdraw::withdrawal;
 use crate::claim::{Claim, ClaimHistory};
 use crate::detection::{Cause, is_booting};
@@ -15,6 +18,10 @@ use crate::observed::{Observed, Process};
 use crate::outcome::ClaimStep;
 use crate::state::State;
 use crate::step::{QuorumPromotion, Step};
+
+/// Number of epochs that a change to Async mode skips while a charter is in force. Voters that are cut off may go on
+/// electing, and must not reach the epoch of the new primary.
+const OVERRIDE_EPOCHS: u64 = 1000;
 
 /// Elects a primary once no instance is starting, because such an instance may have the newest data. The startup grace
 /// period bounds the wait.
@@ -95,7 +102,9 @@ pub(super) fn elect_primary(
         // Any missing writes are from the last primary that accepted writes.
         vacancy.old.clone_from(&new.from);
     }
-    let start = failover_start(group, claim, &new, vacancy, election.candidates, observed);
+    let mut start = failover_start(group, claim, &new, vacancy, election.candidates, observed);
+    let cut_off_ms = claim.and_then(|claim| without_majority_ms(claim, observed, clock));
+    start.lost_ms_ago = start.lost_ms_ago.max(cut_off_ms.unwrap_or(0));
     open_epoch(group, claim, new, start, observed, clock)
 }
 
@@ -120,20 +129,22 @@ pub(crate) fn rehearse_failover(
     elect_primary(after_crash, Some(claim), vacancy, observed, clock).blocked
 }
 
-/// Promotes a healthy primary again, in the mode of the specification.
-pub(super) fn change_mode(
+/// Promotes a healthy primary again, with these voters.
+pub(super) fn promote_again(
     group: Group<'_>,
     claim: &Claim,
+    primary: &InstanceName,
+    electorate: Option<&Electorate>,
+    cause: Cause,
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Decision {
-    let electorate = group.is_quorum.then(|| first_seats(group, observed, clock));
-    let history = claim_history(group, Some(claim), electorate.as_ref(), observed);
-    let new = history.next_claim(claim.instance.clone(), clock.now_ms, clock.timing);
+    let history = claim_history(group, Some(claim), electorate, observed);
+    let new = history.next_claim(primary.clone(), clock.now_ms, clock.timing);
     let vacancy = Vacancy {
-        cause: Some(Cause::ModeChanged),
+        cause: Some(cause),
         witnesses: Vec::new(),
-        old: Some(claim.instance.clone()),
+        old: Some(primary.clone()),
     };
     let start = failover_start(group, Some(claim), &new, vacancy, Vec::new(), observed);
     open_epoch(group, Some(claim), new, start, observed, clock)
@@ -262,6 +273,7 @@ pub(super) fn failover_start(
         new: new.instance.clone(),
         epoch: new.epoch,
         lost_ms_ago,
+        outage_ms: None,
     }
 }
 
@@ -276,11 +288,23 @@ pub(super) fn claim_history<'a>(
         .instances
         .iter()
         .filter_map(|name| observed.instances.get(name)?.last_status());
+    let charters = statuses.clone().filter_map(InstanceStatus::charter);
+    let is_bound = charters
+        .max_by_key(|it| it.stamp)
+        .is_some_and(Charter::is_in_force);
     let promised = statuses.filter_map(|status| Some(status.quorum.as_ref()?.promised.epoch));
+    // A claim that returned to its leader is below that of the failed switchover.
+    let passed = claim.iter().flat_map(|it| &it.passed).map(|it| it.epoch);
+    let mut highest = promised
+        .chain(passed)
+        .fold(highest_epoch(group, claim, observed), Epoch::max);
+    if is_bound && electorate.is_none() && claim.is_none_or(|it| it.electorate.is_some()) {
+        highest = Epoch(highest.0.saturating_add(OVERRIDE_EPOCHS));
+    }
     ClaimHistory {
         claim,
         was_promoted: claim.is_some_and(|claim| was_promoted(group, claim, observed)),
-        highest_epoch: promised.fold(highest_epoch(group, claim, observed), Epoch::max),
+        highest_epoch: highest,
         electorate,
     }
 }
@@ -352,7 +376,9 @@ pub(super) fn promote_step(
         let mut primaries = answering
             .clone()
             .filter(|(_, status)| status.role.is_primary());
+        let roll = Roll::call(group, observed, clock);
         QuorumPromotion {
+            is_forced: roll.is_some_and(|it| it.is_stranded(group, electorate)),
             voters: electorate.voters(),
             first: primaries.find_map(|(name, _)| is_prompt(name).then(|| name.clone())),
         }

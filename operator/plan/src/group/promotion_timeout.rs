@@ -27,15 +27,10 @@ pub(super) fn enforce_promotion_timeout(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> PromotionTimeout {
-    let waited_ms = clock.now_ms.saturating_sub(claim.at_ms);
-    let holder = observed.instances.get(&claim.instance);
-    let grace_ms = holder.map_or(0, |seen| seen.allowance.grace_ms);
-    let is_due = waited_ms >= claim.promotion_timeout_ms(clock.timing) + grace_ms
-        && !was_promoted(group, claim, observed)
-        && was_attempted(claim, observed, clock);
-    if !is_due {
+    if !is_overdue(claim, observed, clock) || was_promoted(group, claim, observed) {
         return PromotionTimeout::NotExpired;
     }
+    let waited_ms = clock.now_ms.saturating_sub(claim.at_ms);
     let cause = Cause::NotOpened {
         instance: claim.instance.clone(),
         waited_ms,
@@ -54,6 +49,15 @@ pub(super) fn enforce_promotion_timeout(
         .blocked
         .map_or_else(|| why.clone(), |blocked| blocked.message);
     PromotionTimeout::NoCandidate(Blocked::new("ClaimNotOpened", others))
+}
+
+/// Whether the holder has had its time for the promotion.
+pub(super) fn is_overdue(claim: &Claim, observed: &Observed, clock: Clock<'_>) -> bool {
+    let waited_ms = clock.now_ms.saturating_sub(claim.at_ms);
+    let holder = observed.instances.get(&claim.instance);
+    let grace_ms = holder.map_or(0, |seen| seen.allowance.grace_ms);
+    waited_ms >= claim.promotion_timeout_ms(clock.timing) + grace_ms
+        && was_attempted(claim, observed, clock)
 }
 
 /// Whether this operator has attempted the promotion, or found the holder unreachable. An operator that has just

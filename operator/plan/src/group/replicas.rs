@@ -4,16 +4,71 @@ use tandem_api::InstanceName;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
+use super::failover::promote_again;
 use super::merged::merged_followers;
-use super::voters::reconcile_voters;
+use super::voters::{first_seats, reconcile_voters, wants_other_mode};
 use crate::claim::Claim;
+use crate::detection::Cause;
 use crate::election::total_records;
-use crate::observed::{Observed, link_to};
+use crate::observed::{Observed, link_to, promised};
 use crate::outcome::Waiting;
 use crate::restart;
 use crate::state::State;
 use crate::step::Step;
 use crate::timing::BOOT_TIMEOUT_FACTOR;
+
+/// Decides for a group whose holder is the primary. A change of mode promotes it again.
+pub(super) fn serve(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Decision {
+    let mut decision = reconcile_replicas(group, claim, observed, clock);
+    let (electorate, cause) = if wants_other_mode(group, claim, &mut decision, observed, clock) {
+        (
+            group.is_quorum.then(|| first_seats(group, observed, clock)),
+            Cause::ModeChanged,
+        )
+    } else if shuts_out_an_instance(group, claim, observed, clock) {
+        (claim.electorate.clone(), Cause::EpochUsed)
+    } else {
+        return decision;
+    };
+    promote_again(
+        group,
+        claim,
+        &claim.instance,
+        electorate.as_ref(),
+        cause,
+        observed,
+        clock,
+    )
+}
+
+/// Whether an instance has promised a later epoch in an election, so that it cannot follow the holder of the claim.
+fn has_moved_on(status: &InstanceStatus, claim: &Claim) -> bool {
+    status.charter().is_some() && promised(status).epoch > claim.epoch
+}
+
+/// Whether the primary needs a new epoch for such an instance. For the voters of a binding charter, it
+/// stands again by itself.
+fn shuts_out_an_instance(
+    group: Group<'_>,
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> bool {
+    let primary = observed.fresh_status(&claim.instance, clock.timing);
+    let charter = primary.and_then(InstanceStatus::charter);
+    let is_shut_out = |status: &InstanceStatus| {
+        has_moved_on(status, claim)
+            && !charter.is_some_and(|it| it.is_binding() && it.voters.contains(&status.instance_id))
+    };
+    observed
+        .fresh_statuses(group.desired, clock.timing)
+        .any(is_shut_out)
+}
 
 /// Points all reachable replicas at the primary, and fences any former primary.
 pub(super) fn reconcile_replicas(
@@ -33,6 +88,15 @@ pub(super) fn reconcile_replicas(
         let Some(status) = observed.fresh_status(name, clock.timing) else {
             continue;
         };
+        if has_moved_on(status, claim) {
+            // The answer of the primary may predate an election, which a step must not disturb.
+            decision.not_following.push(name.clone());
+            let what = format!("{name} to follow {primary}");
+            decision
+                .waits_for
+                .push(Waiting::new(what, "it has voted in a later epoch"));
+            continue;
+        }
         if status.role.is_primary() {
             decision.not_following.push(name.clone());
             let fence = Step::Fence {
@@ -59,6 +123,12 @@ pub(super) fn reconcile_replicas(
                 state = ReplicaState::CatchingUp(
                     "a data file is damaged, and it waits for a full resync".into(),
                 );
+            } else if status
+                .quorum
+                .as_ref()
+                .is_some_and(|it| it.is_doubtful && it.restored.is_some())
+            {
+                state = ReplicaState::CatchingUp("its volume is an older copy".into());
             } else if !status.is_complete() {
                 state = ReplicaState::CatchingUp("its data is incomplete".into());
             } else if is_hung || stalled_ms >= clock.timing.link_silent_ms() {
@@ -138,7 +208,7 @@ fn replica_state(status: &InstanceStatus, claim: &Claim, observed: &Observed) ->
     let Some(primary) = observed.instances.get(&claim.instance) else {
         return ReplicaState::NeedsRepointing;
     };
-    let Some(link) = link_to(status, LinkKind::Replica, &primary.address) else {
+    let Some(link) = link_to(status, LinkKind::Replica, primary) else {
         return ReplicaState::NeedsRepointing;
     };
     if status.epoch < claim.epoch {

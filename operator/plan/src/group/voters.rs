@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{LeaderStatus, VACANT, majority_of};
+use tandem_proto::status::quorum::{Charter, LeaderStatus, VACANT, are_same_seats, majority_of};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
+use super::preferences::state_preferences;
+use super::roll::Roll;
 use crate::claim::Claim;
 use crate::electorate::Electorate;
-use crate::observed::{Observed, link_to};
+use crate::observed::{Observed, link_to, promised};
 use crate::outcome::{ClaimStep, Waiting};
 use crate::step::Step;
 
@@ -35,7 +37,7 @@ pub(super) fn first_seats(group: Group<'_>, observed: &Observed, clock: Clock<'_
         seats: all
             .map(|(name, status)| (name.clone(), id(status)))
             .collect(),
-        earlier: Vec::new(),
+        ..Electorate::default()
     }
 }
 
@@ -75,6 +77,7 @@ pub(super) fn adopted_electorate(
     let voters = &primary.leader()?.voters;
     let mut electorate = first_seats(group, observed, clock);
     electorate.version = voters.version + 1;
+    electorate.round = promised(primary).round;
     electorate.earlier = [
         voters.earlier.as_slice(),
         std::slice::from_ref(&voters.current),
@@ -84,7 +87,7 @@ pub(super) fn adopted_electorate(
 }
 
 /// Whether the primary has to begin a new epoch in the other mode. Quorum mode waits until the primary has the writes
-/// of all instances.
+/// of all instances. Async mode waits until the voters have stopped electing, unless they lack the majority for that.
 pub(super) fn wants_other_mode(
     group: Group<'_>,
     claim: &Claim,
@@ -95,6 +98,9 @@ pub(super) fn wants_other_mode(
     if group.is_quorum == claim.electorate.is_some() || decision.disruptive.is_some() {
         return false;
     }
+    if !group.is_quorum {
+        return !Roll::call(group, observed, clock).is_some_and(|it| it.can_settle());
+    }
     let obstacle = |(name, status): (&InstanceName, Option<&InstanceStatus>)| match status {
         Some(status) if !status.can_vote => {
             Some(format!("the image of {name} has no quorum mode; update it"))
@@ -102,7 +108,7 @@ pub(super) fn wants_other_mode(
         _ if *name == claim.instance || decision.merged.contains_key(name) => None,
         _ => Some(format!("{name} has not caught up")),
     };
-    let mut all = statuses(group.desired, observed, clock).filter(|_| group.is_quorum);
+    let mut all = statuses(group.desired, observed, clock);
     let Some(why) = all.find_map(obstacle) else {
         return true;
     };
@@ -123,35 +129,47 @@ pub(super) fn reconcile_voters(
     clock: Clock<'_>,
 ) {
     let primary = observed.fresh_status(&claim.instance, clock.timing);
-    let Some((electorate, leader)) = claim
-        .electorate
-        .as_ref()
-        .zip(primary.and_then(InstanceStatus::leader))
-    else {
+    let Some((electorate, primary)) = claim.electorate.as_ref().zip(primary) else {
         return;
     };
+    let Some(leader) = primary.leader() else {
+        return;
+    };
+    let is_bound = primary.charter().is_some_and(Charter::is_in_force);
+    let has_arrived = leader.voters.earlier.is_empty()
+        && if is_bound {
+            leader.is_settled
+                && are_same_seats(&leader.voters.current, &electorate.voters().current)
+        } else {
+            leader.voters.version == electorate.version
+        };
     let seats = wanted_seats(group, electorate, leader, streaming, observed, clock);
     let next = if seats != electorate.seats {
         electorate.with_seats(seats)
-    } else if leader.voters.version < electorate.version {
+    } else if let Some(next) = primary.charter().and(electorate.including(&leader.voters)) {
+        next
+    } else if !is_bound && leader.voters.version < electorate.version {
         decision.repairs.push(Step::SetVoters {
             instance: claim.instance.clone(),
             epoch: claim.epoch,
             voters: electorate.voters(),
         });
         return;
-    } else if electorate.earlier.is_empty() {
-        return;
-    } else if leader.voters.earlier.is_empty() && leader.voters.version == electorate.version {
+    } else if has_arrived && !electorate.earlier.is_empty() {
         Electorate {
             earlier: Vec::new(),
             ..electorate.clone()
         }
     } else {
-        let what = format!("the new voters of {}", claim.instance);
-        return decision
-            .waits_for
-            .push(Waiting::new(what, "no majority of them has all writes yet"));
+        if !electorate.earlier.is_empty() {
+            let what = format!("the new voters of {}", claim.instance);
+            let why = "no majority of them has all writes yet";
+            decision.waits_for.push(Waiting::new(what, why));
+            if Roll::call(group, observed, clock).is_some_and(|it| it.can_settle()) {
+                decision.awaits_voters = Some("its voters are changing");
+            }
+        }
+        return state_preferences(group, claim, primary, decision, observed, clock);
     };
     let next = Claim {
         electorate: Some(next),
@@ -188,6 +206,28 @@ fn wanted_seats(
     seats
 }
 
+/// Returns for how long the holder of a claim has been without a majority, by the links of its voters, if that exceeds
+/// the link timeout. It has acknowledged nothing since, although it may have answered the operator.
+pub(super) fn without_majority_ms(
+    claim: &Claim,
+    observed: &Observed,
+    clock: Clock<'_>,
+) -> Option<u64> {
+    let seats = &claim.electorate.as_ref()?.seats;
+    let holder = observed.instances.get(&claim.instance)?;
+    let silence_ms = |name: &InstanceName| {
+        let status = observed.fresh_status(name, clock.timing)?;
+        let mut links = status.links.iter();
+        let link = links.find(|it| holder.is_at(&it.host, it.port, &it.instance_id))?;
+        let answer = observed.instances.get(name)?.answer.as_ref()?;
+        Some(link.last_contact_ms? + answer.age_ms)
+    };
+    let mut silences_ms: Vec<u64> = seats.keys().map(|it| silence_ms(it).unwrap_or(0)).collect();
+    silences_ms.sort_unstable();
+    let of_majority = silences_ms.get(majority_of(seats.len()) - 1).copied();
+    of_majority.filter(|ms| *ms > clock.timing.link_ms)
+}
+
 /// Whether a primary that answers the operator has lost its majority, although its voters could form one without it.
 pub(super) fn is_cut_off(
     group: Group<'_>,
@@ -215,7 +255,7 @@ pub(super) fn is_cut_off(
             it.uptime_ms.min(resumed_ms.unwrap_or(u64::MAX)) >= clock.timing.link_silent_ms()
         };
         let status = status.filter(|it| electorate.has_seat(name, it) && has_tried(it));
-        let link = status.and_then(|it| link_to(it, LinkKind::Replica, &seen.address));
+        let link = status.and_then(|it| link_to(it, LinkKind::Replica, seen));
         link.is_some_and(|link| match link.state {
             LinkState::Connecting => true,
             LinkState::Streaming => link.last_contact_ms >= Some(clock.timing.idle_link_lost_ms()),

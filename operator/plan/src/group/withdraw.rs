@@ -3,6 +3,7 @@
 use tandem_proto::Epoch;
 
 use super::decision::{Clock, Group};
+use super::roll::Roll;
 use crate::claim::{Claim, FailedPromotion};
 use crate::observed::Observed;
 use crate::step::Step;
@@ -17,6 +18,10 @@ pub(super) fn withdrawal(
     observed: &Observed,
     clock: Clock<'_>,
 ) -> Option<Step> {
+    // Under a charter, the voters order the promotions, and a former holder may have been elected meanwhile.
+    if Roll::call(group, observed, clock).is_some() {
+        return None;
+    }
     let may_complete_late = |passed: &&FailedPromotion| {
         let is_other = passed.instance != claim.instance;
         let status = observed.fresh_status(&passed.instance, clock.timing);

@@ -12,8 +12,10 @@
 mod blindness;
 mod chaos;
 mod disturb;
+mod elections;
 mod execute;
 mod seeds;
 mod starvation;
+mod status;
 mod topology;
 mod world;

@@ -180,7 +180,12 @@ fn outlook(text: &mut String, snapshot: &Snapshot, slot: &str) {
     let lacks_majority = snapshot.status.sync_mode == Some(SyncMode::Quorum)
         && slot != HUB
         && survivors < majority_of(members.len());
+    let mut groups = snapshot.status.groups.iter();
+    let elects = groups.any(|it| it.name == slot && it.elections == "Automatic");
     match could {
+        Some(_) if elects && !lacks_majority => {
+            text.push_str("  if the master failed now: the voters would elect another one\n");
+        }
         _ if snapshot.pause || blocked.is_some_and(|it| it.reason == "FailoverPaused") => {
             text.push_str("  if the master failed now: no replica would be promoted, because failover is paused\n");
         }

@@ -40,7 +40,9 @@ pub(crate) async fn run(cluster: &Cluster, operation: Operation) -> Result<(), E
             } else {
                 json!({"pause": true})
             };
-            edit(cluster, &resource, |_| Ok(change.clone()), |_| true).await?;
+            let is_done =
+                |status: &FleetStatus| status.groups.iter().all(|it| it.elections != "Pausing");
+            edit(cluster, &resource, |_| Ok(change.clone()), is_done).await?;
         }
         Operation::Unpause(resource) => {
             let change = json!({"pause": null, "maintenance": {"pauseFailover": null}});

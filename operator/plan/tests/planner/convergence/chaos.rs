@@ -191,6 +191,10 @@ fn check_recovered(world: &World, written: &BTreeMap<Origin, u64>) -> Result<(),
     }) {
         return Err(format!("conditions: {:?}", plan.status.conditions));
     }
+    let mut groups = world.fleet.groups.iter().zip(&plan.status.groups);
+    if groups.any(|(spec, status)| spec.is_quorum && status.elections != "Automatic") {
+        return Err(format!("a quorum does not elect:\n{plan}"));
+    }
     let primaries = || plan.groups.iter().filter_map(|group| group.state.serving());
     let nodes: BTreeSet<String> = primaries().map(|primary| world.node(primary)).collect();
     let has_free_node = plan.groups.iter().any(|group| {

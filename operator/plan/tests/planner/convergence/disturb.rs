@@ -139,7 +139,7 @@ fn user_actions(world: &mut World, dice: &mut Dice, names: &[InstanceName], name
         8 => {
             let replicas = dice.below(3) as u8;
             for group in &mut world.fleet.groups {
-                group.replicas = replicas;
+                group.replicas = replicas + u8::from(group.is_quorum);
             }
         }
         9..=12 => ask(world, dice, name),

@@ -86,6 +86,13 @@ impl World {
         if !self.answers(step.instance()) {
             return Ok(Err("does not answer".into()));
         }
+        if let Some(done) = self.execute_on_voter(step)? {
+            return Ok(done);
+        }
+        self.execute_command(step)
+    }
+
+    fn execute_command(&mut self, step: &Step) -> Result<Result<(), String>, String> {
         match step {
             Step::Promote {
                 instance,
@@ -159,7 +166,9 @@ impl World {
             }
             Step::Disconnect { .. }
             | Step::EndArchive { .. }
+            | Step::Meet { .. }
             | Step::TakeRw { .. }
+            | Step::ReleaseRw { .. }
             | Step::ForwardRw { .. }
             | Step::Start { .. }
             | Step::Restart { .. }
@@ -168,6 +177,7 @@ impl World {
             | Step::Replace { .. }
             | Step::Configure { .. }
             | Step::SetVoters { .. }
+            | Step::Prefer { .. }
             | Step::Stop { .. } => Ok(Ok(())),
         }
     }
@@ -196,6 +206,7 @@ impl World {
                 cordoned_until: 0,
                 ends_at: None,
                 promotable_from: 0,
+                quorum: None,
             });
         if instance.exited_at.is_none() {
             // A new pod has the current specification.
@@ -207,6 +218,9 @@ impl World {
         instance.role = Role::Waiting;
         instance.links.clear();
         instance.missed = 0;
+        if let Some(quorum) = &mut instance.quorum {
+            quorum.unheard_ms = 0;
+        }
     }
 
     pub(crate) fn promote(
@@ -259,7 +273,7 @@ impl World {
         Ok(Ok(()))
     }
 
-    fn follow(
+    pub(crate) fn follow(
         &mut self,
         name: &InstanceName,
         epoch: Epoch,

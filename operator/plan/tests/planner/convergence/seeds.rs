@@ -5,16 +5,16 @@ use std::panic::catch_unwind;
 use tandem_plan::fleet::Fleet;
 
 use super::chaos::run;
-use super::topology::{pair, star};
+use super::topology::{pair, quorums, star};
 
 /// Number of seeds in the full tier. `TANDEM_PLAN_SEEDS` overrides it.
 const SEEDS: u64 = 300;
 
-fn run_all(make: fn(serde_json::Value) -> Fleet) {
+fn run_all(make: fn(serde_json::Value) -> Fleet, full_seeds: u64) {
     let seeds = std::env::var("TANDEM_PLAN_SEEDS")
         .ok()
         .and_then(|count| count.parse().ok())
-        .unwrap_or_else(|| tandem_support::tier::seeds(SEEDS));
+        .unwrap_or_else(|| tandem_support::tier::seeds(full_seeds));
     let failures: Vec<String> = std::thread::scope(|scope| {
         let workers: Vec<_> = (0..4)
             .map(|worker| {
@@ -47,13 +47,18 @@ fn run_all(make: fn(serde_json::Value) -> Fleet) {
 
 #[test]
 fn a_pair_recovers_from_random_faults_with_one_primary_per_epoch() {
-    run_all(pair);
+    run_all(pair, SEEDS);
 }
 
 /// Three groups, one of which only relays, show that the planner does not assume a pair.
 #[test]
 fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
-    run_all(star);
+    run_all(star, SEEDS);
+}
+
+#[test]
+fn quorums_that_elect_recover_from_random_faults_with_one_primary_per_epoch() {
+    run_all(quorums, SEEDS / 5);
 }
 
 /// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test --workspace --test planner replay`.
@@ -63,7 +68,7 @@ fn replay() {
         .ok()
         .and_then(|seed| seed.parse().ok())
         .unwrap_or(0);
-    for make in [pair, star] {
+    for make in [pair, star, quorums] {
         if let Err(error) = run(seed, make) {
             panic!("{error}");
         }

@@ -1,4 +1,4 @@
-//! The simulated topologies: a pair, and a hub whose third member is added and removed.
+//! The simulated topologies: a pair, a pair of quorums, and a hub whose third member is added and removed.
 
 use tandem_api::{DoubleMaster, GroupName};
 use tandem_plan::Kind as _;
@@ -16,6 +16,16 @@ const HUB_ID: u32 = 7;
 pub(crate) fn pair(spec: serde_json::Value) -> Fleet {
     let spec = serde_json::from_value(spec).unwrap();
     DoubleMaster::new("dm", spec).validate().unwrap()
+}
+
+/// Returns a pair whose groups begin with three or four voters.
+pub(crate) fn quorums(spec: serde_json::Value) -> Fleet {
+    let mut fleet = pair(spec);
+    for group in &mut fleet.groups {
+        group.is_quorum = true;
+        group.replicas = 2 + group.replicas / 2;
+    }
+    fleet
 }
 
 /// Returns a hub and two members with the rest of the specification of a pair.

@@ -10,9 +10,8 @@ use tandem_plan::{
     Address, Answer, Attempt, Claim, InstanceObservation, Observed, Placement, Process, Request,
     StepKey, Trouble, VolumeIdentity,
 };
-use tandem_proto::status::{
-    DatabaseStatus, InstanceStatus, LinkKind, LinkState, LinkStatus, Role, VvRow,
-};
+use tandem_proto::status::quorum::QuorumStatus;
+use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
 use tandem_proto::{Epoch, ServerId};
 
 /// (server id, epoch, incarnation).
@@ -42,6 +41,7 @@ pub(crate) struct Instance {
     pub(crate) ends_at: Option<u64>,
     /// Earliest time at which a promotion can complete.
     pub(crate) promotable_from: u64,
+    pub(crate) quorum: Option<QuorumStatus>,
 }
 
 /// The latest attempt at a step.
@@ -185,6 +185,7 @@ impl World {
             self.remove(name);
         }
         self.complete_late_promotions()?;
+        self.run_voters(ms)?;
         let names: Vec<InstanceName> = self.instances.keys().cloned().collect();
         for name in &names {
             if self.is_up(name) {
@@ -338,7 +339,7 @@ impl World {
     }
 
     /// Returns the milliseconds since a client was last routed to an instance; 0 while clients are.
-    fn clients_gone_ms(&self, name: &InstanceName) -> u64 {
+    pub(crate) fn clients_gone_ms(&self, name: &InstanceName) -> u64 {
         if write_targets(&self.services).any(|target| target == name) {
             return 0;
         }
@@ -432,89 +433,6 @@ impl World {
                 is_denied: false,
             }),
             ..Placement::default()
-        }
-    }
-
-    fn status(&self, name: &InstanceName) -> InstanceStatus {
-        let instance = &self.instances[name];
-        let rows = instance
-            .data
-            .iter()
-            .map(|((server_id, epoch, incarnation), high)| VvRow {
-                server_id: *server_id,
-                epoch: *epoch,
-                incarnation: format!("{incarnation:016x}"),
-                high: *high,
-                holes: Vec::new(),
-            })
-            .collect();
-        let links = instance
-            .links
-            .iter()
-            .map(|(source, link)| LinkStatus {
-                kind: link.kind,
-                host: address(source).host,
-                port: address(source).port,
-                server_id: ServerId::NONE,
-                instance_id: source.as_str().into(),
-                state: link.state,
-                reason: String::new(),
-                last_contact_ms: link.contact_at.map(|at| self.now - at),
-                is_source_gone: false,
-                lag_records: 0,
-                lag_ms: 0,
-                full_resyncs: 0,
-                partial_resyncs: 0,
-                transfer: None,
-            })
-            .collect();
-        InstanceStatus {
-            format: 1,
-            instance_id: name.as_str().into(),
-            cluster_id: "c".into(),
-            server_id: instance.server_id,
-            epoch: instance.epoch,
-            incarnation: None,
-            role: instance.role,
-            writable: instance.role.is_primary(),
-            not_writable_reason: None,
-            eligible: true,
-            not_eligible_reason: None,
-            priority: 100,
-            now_ms: self.now,
-            uptime_ms: 0,
-            pid: 0,
-            databases: vec![DatabaseStatus {
-                database: 0,
-                selected_as: None,
-                version_vector: rows,
-                segment: 0,
-                offset: 0,
-                keys: 0,
-            }],
-            links,
-            receivers: self.receivers(name),
-            reservations: Vec::new(),
-            members: instance.members.clone(),
-            last_sync_age_ms: 0,
-            poisoned: false,
-            damage: None,
-            compaction_stall: None,
-            volume: None,
-            volume_full: false,
-            clock_skew_ms: 0,
-            memory_bytes: 0,
-            disk_bytes: 0,
-            clients_gone_ms: self.lingers.then(|| self.clients_gone_ms(name)),
-            siblings: Vec::new(),
-            hub: false,
-            cluster: None,
-            rw: None,
-            contacts: Box::default(),
-            conflicts: None,
-            can_vote: true,
-            quorum: None,
-            archive: None,
         }
     }
 

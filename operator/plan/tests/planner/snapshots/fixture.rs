@@ -92,7 +92,7 @@ fn electorate(voters: &[InstanceName]) -> Electorate {
     Electorate {
         version: 1,
         seats: seats.collect(),
-        earlier: Vec::new(),
+        ..Electorate::default()
     }
 }
 
@@ -166,6 +166,8 @@ struct InstanceFixture {
     unsynced: u64,
     members: Vec<ServerId>,
     siblings: Vec<InstanceId>,
+    neighbours: Option<BTreeMap<InstanceId, Address>>,
+    link_host: String,
     reservations: Vec<ReservationStatus>,
     rw: Option<RwStatus>,
     archive: Option<ArchiveStatus>,
@@ -214,6 +216,8 @@ impl Default for InstanceFixture {
             unsynced: 0,
             members: vec![ServerId(1), ServerId(2)],
             siblings: Vec::new(),
+            neighbours: None,
+            link_host: "h".into(),
             reservations: Vec::new(),
             rw: None,
             archive: None,
@@ -227,24 +231,33 @@ pub(crate) fn plan_of(yaml: &str) -> FleetPlan {
     let spec = fixture.spec.take();
     let mut spec = spec.unwrap_or_else(|| serde_json::from_str("{}").expect("defaults"));
     spec.server_ids.get_or_insert(ServerIds { a: 1, b: 2 });
-    plan_for(&DoubleMaster::new("dm", spec), fixture)
+    plan_for(&DoubleMaster::new("dm", spec), fixture, |_| ())
 }
 
 /// Returns the plan for a fixture of a `HubCluster`, as text.
 pub(crate) fn hub_text_of(yaml: &str) -> String {
     let mut fixture: Fixture<HubClusterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
     let spec = fixture.spec.take().expect("members");
-    plan_for(&HubCluster::new("shop", spec), fixture).to_string()
+    plan_for(&HubCluster::new("shop", spec), fixture, |_| ()).to_string()
 }
 
 /// Returns the plan for a fixture of a `SingleMaster`.
 pub(crate) fn single_plan_of(yaml: &str) -> FleetPlan {
-    let mut fixture: Fixture<SingleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
-    let spec = fixture.spec.take().expect("a specification");
-    plan_for(&SingleMaster::new("sm", spec), fixture)
+    edited_plan_of(yaml, |_| ())
 }
 
-fn plan_for<K: Kind, S>(object: &K, fixture: Fixture<S>) -> FleetPlan {
+/// Returns the plan for a fixture of a `SingleMaster`, after `edit` has changed the observations.
+pub(crate) fn edited_plan_of(yaml: &str, edit: impl FnOnce(&mut Observed)) -> FleetPlan {
+    let mut fixture: Fixture<SingleMasterSpec> = serde_saphyr::from_str(yaml).expect("a fixture");
+    let spec = fixture.spec.take().expect("a specification");
+    plan_for(&SingleMaster::new("sm", spec), fixture, edit)
+}
+
+fn plan_for<K: Kind, S>(
+    object: &K,
+    fixture: Fixture<S>,
+    edit: impl FnOnce(&mut Observed),
+) -> FleetPlan {
     let mut valid = object.validate().expect("a valid specification");
     if fixture.shard {
         valid.config.insert("cluster-enabled".into(), "yes".into());
@@ -256,7 +269,7 @@ fn plan_for<K: Kind, S>(object: &K, fixture: Fixture<S>) -> FleetPlan {
     for group in drawn {
         (group.server_id, group.is_id_generated) = (server_id(group.name.as_str()), false);
     }
-    let observed = Observed {
+    let mut observed = Observed {
         instances: fixture
             .instances
             .into_iter()
@@ -304,6 +317,7 @@ fn plan_for<K: Kind, S>(object: &K, fixture: Fixture<S>) -> FleetPlan {
         since_routed_ms: fixture.since_routed_ms,
         obstacles: fixture.obstacles,
     };
+    edit(&mut observed);
     let plan = K::plan(&valid, &observed, &fixture.conditions, NOW_MS);
     assert_eq!(plan.violations(&observed), Vec::<String>::new(), "{plan}");
     plan
@@ -338,6 +352,7 @@ fn key(text: &str) -> StepKey {
             instance: name(instance),
             route: Route::default(),
             from: Vec::new(),
+            voters: Vec::new(),
             is_planned: true,
         }),
         _ => None,
@@ -423,7 +438,7 @@ fn row((server_id, high): (&ServerId, &u64)) -> VvRow {
 fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
     let link = |kind, source: &InstanceName| LinkStatus {
         kind,
-        host: address(source).host,
+        host: fixture.link_host.clone(),
         port: address(source).port,
         server_id: ServerId::NONE,
         instance_id: source.as_str().into(),
@@ -437,18 +452,10 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         partial_resyncs: 0,
         transfer: None,
     };
-    let links = fixture
-        .follows
-        .iter()
-        .map(|source| link(LinkKind::Replica, source))
-        .chain(
-            fixture
-                .peer
-                .iter()
-                .chain(&fixture.peers)
-                .map(|source| link(LinkKind::Peer, source)),
-        )
-        .collect();
+    let peers = fixture.peer.iter().chain(&fixture.peers);
+    let peers = peers.map(|source| link(LinkKind::Peer, source));
+    let followed = fixture.follows.iter().map(|it| link(LinkKind::Replica, it));
+    let links = followed.chain(peers).collect();
     let version_vector = fixture.holds.iter().map(row).collect();
     let receiver = fixture.stalled.map(|it| receiver(it, fixture.audit));
     InstanceStatus {
@@ -502,10 +509,12 @@ fn status(name: &InstanceName, fixture: InstanceFixture) -> InstanceStatus {
         disk_bytes: 0,
         clients_gone_ms: fixture.clients_gone,
         siblings: fixture.siblings,
+        neighbours: fixture.neighbours,
         hub: name.group() == "hub",
         contacts: Box::default(),
         conflicts: None,
         can_vote: true,
+        can_elect: false,
         quorum: fixture.votes.then(|| quorum(fixture.role, fixture.epoch)),
         archive: fixture.archive,
     }
@@ -523,13 +532,13 @@ fn quorum(role: Role, epoch: Epoch) -> QuorumStatus {
             earlier: Vec::new(),
         },
         in_sync: ids.into(),
-        has_lost_majority: false,
+        ..LeaderStatus::default()
     };
     QuorumStatus {
         promised: term,
         synced: term,
-        is_doubtful: false,
         leader: role.is_primary().then_some(leader),
+        ..QuorumStatus::default()
     }
 }
 

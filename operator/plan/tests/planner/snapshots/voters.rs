@@ -5,13 +5,18 @@ use tandem_plan::fleet::FleetPlan;
 use super::fixture::single_plan_of;
 
 /// Plans for three voters. `head` adds entries to the fixture, and the others add fields to the instances.
-pub(crate) fn voters(head: &str, [first, second, third]: [&str; 3]) -> FleetPlan {
+pub(crate) fn voters(head: &str, fields: [&str; 3]) -> FleetPlan {
+    single_plan_of(&voters_yaml(head, fields))
+}
+
+/// Returns the fixture of [`voters`].
+pub(crate) fn voters_yaml(head: &str, [first, second, third]: [&str; 3]) -> String {
     let spec = if head.contains("spec:") {
         ""
     } else {
         "spec: {}"
     };
-    single_plan_of(&format!(
+    format!(
         "
 {spec}
 {head}
@@ -22,5 +27,5 @@ instances:
   sm-a-1: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 9}}{second}}}
   sm-a-2: {{role: replica, epoch: 1, votes: true, members: [1], follows: sm-a-0, holds: {{1: 8}}{third}}}
 "
-    ))
+    )
 }

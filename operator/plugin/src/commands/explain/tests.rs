@@ -92,6 +92,7 @@ fn report() -> FailoverReport {
         ],
         old: Some(instance("demo-a-0")),
         old_instance_id: None,
+        outage_ms: None,
         old_epoch: Epoch(2),
         new: instance("demo-a-1"),
         epoch: Epoch(3),
