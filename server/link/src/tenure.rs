@@ -11,11 +11,17 @@
 //!                                                  no result within the timeout ─▶ run: it may be the last master
 //! ```
 //!
+//! In a group that elects its primary, beacons [renew](Tenure::renew) the tenure too, so that it needs no operator.
+//!
 //! Only the first write after a silence of its connection is in doubt: a request that follows a recent reply cannot be
 //! old. All times are milliseconds of a monotonic clock.
 
 /// Default hang timeout, until an operator's probe sets one.
 pub const HANG_TIMEOUT_MS: u64 = 600;
+
+/// Bounds of a timeout from a charter, which are those of `hangTimeoutMs`.
+const TIMEOUT_MS_MIN: u64 = 100;
+const TIMEOUT_MS_MAX: u64 = 600_000;
 
 /// Result of asking the replicas and peers whether the primary was replaced.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,6 +63,8 @@ pub enum WriteVerdict {
 #[derive(Debug, Clone)]
 pub struct Tenure {
     timeout_ms: u64,
+    /// Whether a probe has set the timeout.
+    is_probed: bool,
     /// First and last time of the latest series of contacts without a gap.
     contacts_ms: Option<(u64, u64)>,
     /// Latest time at which the instance is known not to have been replaced.
@@ -71,6 +79,7 @@ impl Default for Tenure {
     fn default() -> Self {
         Self {
             timeout_ms: HANG_TIMEOUT_MS,
+            is_probed: false,
             contacts_ms: None,
             vouched_ms: None,
             check: None,
@@ -88,7 +97,32 @@ impl Tenure {
     /// Notes a probe of the operator, which names its hang timeout.
     pub fn probed(&mut self, timeout_ms: u64, now_ms: u64) {
         self.timeout_ms = timeout_ms;
+        self.is_probed = true;
         self.contact(now_ms);
+    }
+
+    /// Takes the timeout from the charter, until an operator names one.
+    pub fn set_election_timeout(&mut self, timeout_ms: u64) {
+        if !self.is_probed {
+            self.timeout_ms = timeout_ms.clamp(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX);
+        }
+    }
+
+    /// Notes that a voter was connected with its group at `at_ms`, which counts as a confirmed check. After a gap or a
+    /// replacement, forwarding resumes a timeout later.
+    pub fn renew(&mut self, at_ms: u64) {
+        if self.check.is_some_and(|(asked_ms, _)| asked_ms >= at_ms) {
+            return;
+        }
+        if self.is_replaced() {
+            self.repeats_until_ms = at_ms + self.timeout_ms;
+        }
+        self.checked(at_ms, Finding::Confirmed);
+    }
+
+    /// Whether the process has had no evidence yet, for or against it.
+    pub fn is_new(&self) -> bool {
+        self.vouched_ms.is_none() && self.check.is_none()
     }
 
     /// Notes a probe, or the answer of a peer that knows no successor.
@@ -234,6 +268,20 @@ mod tests {
         tenure.checked(5400, Finding::Confirmed);
         assert!(!tenure.may_forward(5599));
         assert!(tenure.may_forward(5600));
+    }
+
+    #[test]
+    fn a_beacon_lets_a_new_process_forward_at_once_and_a_replaced_one_after_a_timeout() {
+        let mut tenure = Tenure::default();
+        tenure.renew(1000);
+        assert!(tenure.may_forward(1001));
+        tenure.checked(5000, Finding::Replaced);
+        tenure.renew(1000);
+        assert!(tenure.is_replaced());
+        tenure.renew(5100);
+        tenure.renew(5500);
+        assert!(!tenure.may_forward(5699));
+        assert!(tenure.may_forward(5700));
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub mod log_space;
 mod manual_compaction;
 mod pacing;
 pub(crate) mod role_check;
+pub(crate) mod rw_route;
 pub(crate) mod save_conflicts;
 pub(crate) mod schedule;
 pub(crate) mod scrub;

@@ -44,12 +44,14 @@ fn change(server: &Server, command: Result<RwCommand, ParseError>) -> Result<boo
         }
     });
     changed.map_err(|stale| Refusal::parse(&stale.to_string()))?;
+    server.instance.neighbours.announce();
     server.rerouted();
     Ok(is_release)
 }
 
 /// Ends the draining, and replies when no command of a client of the port can run any more.
 fn release(server: &Arc<Server>) -> Flow {
+    server.instance.routing.release_lingering();
     let server = Arc::clone(server);
     // Not part of the job, because it has to happen even if the operator is gone.
     let released = server.runtime.clone().spawn_blocking(move || {

@@ -6,7 +6,7 @@ use tandem_link::role::RoleMachine;
 use tandem_link::routing::{Phase, Routing};
 use tandem_lock::Mutex;
 use tandem_proto::Address;
-use tandem_proto::status::RwStatus;
+use tandem_proto::status::{Route, RwStatus};
 use tokio::sync::watch;
 
 use crate::base::machine::uptime_ms;
@@ -29,6 +29,8 @@ struct RoutingState {
     may_serve: bool,
     /// Number of tasks that are ending the writes of this primary.
     leaving: usize,
+    /// Whether the process ends.
+    is_stopping: bool,
     /// Uptime at which the destination last changed.
     rerouted_ms: u64,
 }
@@ -42,6 +44,8 @@ pub struct SharedRouting {
     /// Whether commands of connected clients run.
     serves: AtomicBool,
     destination: watch::Sender<Destination>,
+    /// Each lingering connection has a receiver, and ends at the next change.
+    releases: watch::Sender<()>,
 }
 
 impl SharedRouting {
@@ -51,11 +55,13 @@ impl SharedRouting {
                 routing,
                 may_serve: false,
                 leaving: 0,
+                is_stopping: false,
                 rerouted_ms: 0,
             }),
             port: OnceLock::new(),
             serves: AtomicBool::new(false),
             destination: watch::Sender::new(Destination::Undecided),
+            releases: watch::Sender::new(()),
         }
     }
 
@@ -88,6 +94,7 @@ impl SharedRouting {
         let serves = state.may_serve && matches!(phase, Phase::Open | Phase::Draining);
         self.serves.store(serves, Ordering::Release);
         let destination = match state.routing.holder() {
+            _ if state.is_stopping => Destination::Undecided,
             Some(holder) => Destination::Holder(holder.clone()),
             None if serves && phase == Phase::Open && state.leaving == 0 => Destination::Here,
             None => Destination::Undecided,
@@ -129,6 +136,7 @@ impl SharedRouting {
 
     /// Asks all forwarded connections to end, before a shutdown. Returns how many are left.
     pub(crate) fn stop_forwarding(&self) -> usize {
+        self.state.lock().is_stopping = true;
         self.destination.send_replace(Destination::Undecided);
         self.forwarded()
     }
@@ -138,6 +146,30 @@ impl SharedRouting {
         self.destination.receiver_count()
     }
 
+    /// Whether connections wait for a destination.
+    pub(crate) fn has_waiting(&self) -> bool {
+        self.forwarded() > 0 && *self.destination.borrow() == Destination::Undecided
+    }
+
+    /// Counts a forwarded connection as lingering, and returns when it has to end.
+    pub(crate) async fn linger(&self) {
+        self.releases
+            .subscribe()
+            .changed()
+            .await
+            .unwrap_or_default();
+    }
+
+    /// Ends the connections that linger.
+    pub(crate) fn release_lingering(&self) {
+        self.releases.send_replace(());
+    }
+
+    /// Returns the route for the card of this instance.
+    pub(crate) fn announced(&self) -> Option<Route> {
+        self.state.lock().routing.announced()
+    }
+
     /// Returns the state for `TANDEM STATUS`.
     pub(crate) fn status(&self) -> Option<RwStatus> {
         let state = self.state.lock();
@@ -145,6 +177,7 @@ impl SharedRouting {
             port: (*self.port.get()?)?,
             route: state.routing.route().cloned(),
             is_open: state.routing.phase() == Phase::Open,
+            lingering: self.releases.receiver_count(),
         })
     }
 }

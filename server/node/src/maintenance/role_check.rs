@@ -1,13 +1,22 @@
 //! Asks the replicas and peers whether this primary was replaced or has lost the `rw-port`. The check runs when a write
 //! that may be stale waits for it (see `Tenure`), and periodically while the operator's probes are missing.
+//!
+//! Other voters check too, while beacons are missing. That shows that they are not cut off during an election, so that
+//! they can forward to the winner at once.
 
+use super::rw_route::{learn_from, voter_view};
 use crate::base::machine::uptime_ms;
+use crate::instance::Instance;
 use crate::instance::caller::ask_status;
 use crate::state::server::Server;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tandem_link::role::known_epoch;
+use tandem_link::routing::VoterView;
 use tandem_link::tenure::Finding;
+use tandem_proto::Address;
+use tandem_proto::status::InstanceStatus;
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
@@ -32,6 +41,52 @@ pub(crate) async fn run(server: Arc<Server>) {
         if instance.is_writable() && (is_wanted.is_ok() || is_due) {
             check(&server, now_ms).await;
             sleep(CHECK_PAUSE).await;
+        } else if !instance.is_writable()
+            && (is_due || instance.routing.has_waiting())
+            && let Some(view) = voter_view(instance)
+        {
+            check_as_voter(&server, &view, now_ms).await;
+        }
+    }
+}
+
+fn ask_all(
+    instance: &Arc<Instance>,
+    targets: BTreeSet<Address>,
+) -> JoinSet<Option<(Address, InstanceStatus)>> {
+    let limit = Duration::from_millis(instance.tenure.with(|it| it.check_timeout_ms()));
+    let mut questions = JoinSet::new();
+    for target in targets {
+        let instance = Arc::clone(instance);
+        questions.spawn(async move {
+            let status = ask_status(&instance, &target, limit).await?;
+            // The address of a pod can belong to another data set by now.
+            (status.cluster_id == instance.meta().cluster_id).then_some((target, status))
+        });
+    }
+    questions
+}
+
+async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
+    let instance = &server.instance;
+    let meta = instance.meta();
+    let neighbours = instance.neighbours.all().into_iter();
+    let targets = neighbours
+        .map(|it| it.address)
+        .chain(meta.other_addresses());
+    let mut questions = ask_all(instance, targets.collect());
+    let mut answered = vec![meta.instance_id];
+    while let Some(answer) = questions.join_next().await {
+        let Ok(Some((address, status))) = answer else {
+            continue;
+        };
+        learn_from(server, &address, &status);
+        answered.push(status.instance_id);
+        let has_majority = view.voters.has_majorities(|id| answered.contains(id));
+        let is_connected = status.server_id != meta.server_id
+            || (has_majority && instance.routing.with(|it| it.trusts_group(view)));
+        if is_connected {
+            instance.tenure.with(|it| it.renew(asked_ms));
         }
     }
 }
@@ -39,12 +94,7 @@ pub(crate) async fn run(server: Arc<Server>) {
 async fn check(server: &Server, asked_ms: u64) {
     let instance = &server.instance;
     let meta = instance.meta();
-    let limit = Duration::from_millis(instance.tenure.with(|it| it.check_timeout_ms()));
-    let mut questions = JoinSet::new();
-    for target in meta.other_addresses() {
-        let instance = Arc::clone(instance);
-        questions.spawn(async move { ask_status(&instance, &target, limit).await });
-    }
+    let mut questions = ask_all(instance, meta.other_addresses().collect());
     let conclude = |finding| {
         if instance.meta().incarnation == meta.incarnation {
             instance.tenure.with(|it| it.checked(asked_ms, finding));
@@ -53,16 +103,11 @@ async fn check(server: &Server, asked_ms: u64) {
     };
     let mut is_complete = true;
     while let Some(answer) = questions.join_next().await {
-        // The address of a pod can belong to another data set by now.
-        let status = answer.ok().flatten();
-        let Some(status) = status.filter(|status| status.cluster_id == meta.cluster_id) else {
+        let Ok(Some((address, status))) = answer else {
             is_complete = false;
             continue;
         };
-        let route = status.rw.as_ref().and_then(|rw| rw.route.as_ref());
-        if route.is_some_and(|route| instance.routing.with(|it| it.learn(route))) {
-            server.rerouted();
-        }
+        learn_from(server, &address, &status);
         if known_epoch(&status, meta.server_id) > meta.writer_epoch {
             is_complete = false;
             conclude(Finding::Replaced);

@@ -3,27 +3,29 @@
 
 use super::socket::has_left;
 use crate::base::inbox::{Entrance, ListenerKind, Message};
+use crate::base::listener::keep_alive;
 use crate::base::machine::uptime_ms;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-use tandem_proto::Address;
+use tandem_link::routing::FORWARD_MS;
+use tandem_proto::Side;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{ReadHalf, WriteHalf};
-use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::sync::{Notify, watch};
+use tokio::time::{sleep, timeout};
 
 /// Longest wait of a new connection for a holder.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// Time after which no more requests are forwarded. The client then reconnects, usually directly to the holder.
-const FORWARD_MAX: Duration = Duration::from_secs(2);
+/// Delay before a waiting connection tries again, unless its destination changes first.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// Time after a switch in which Services may still lead to the former master of a shard. A client that comes later has
 /// that address from an old topology, and would come back to it until it is redirected.
 const ROUTES_SETTLE_MS: u64 = 5_000;
-/// Timeout for reaching the holder, and for its last replies.
+/// Timeout for the last replies of the holder.
 const HOLDER_TIMEOUT: Duration = Duration::from_secs(5);
 const BUFFER_BYTES: usize = 16 << 10;
 
@@ -63,69 +65,109 @@ async fn route(
     listener_kind: ListenerKind,
     mut destination: watch::Receiver<Destination>,
 ) -> io::Result<()> {
-    let decided = destination.wait_for(|to| *to != Destination::Undecided);
-    let decided = timeout(WAIT_MAX, decided).await?.map(|to| to.clone());
+    let reaching = reach(server, listener_kind.side, &mut destination);
+    let holder = timeout(WAIT_MAX, reaching).await??;
     // Its request has waited, here or in the kernel, and the client has given up.
     if has_left(&socket) {
         return Ok(());
     }
-    match decided {
-        Ok(Destination::Holder(mut holder)) => {
-            // The holder tells the side of a client by the port.
-            let port = server
-                .instance
-                .config
-                .read()
-                .port_on(listener_kind.side, holder.port);
-            holder.port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
-            // Counted as a writer, so that the operator sees that routes still lead here.
-            let id = server.clients.next_id();
-            server.clients.wrote(id);
-            let relayed = relay(server, socket, &holder, &mut destination).await;
-            server.clients.leave(id);
-            return relayed;
-        }
-        Ok(Destination::Here) => server.send_next(Message::Connection(socket, listener_kind)),
-        Ok(Destination::Undecided) | Err(_) => {}
-    }
-    Ok(())
+    let Some(holder) = holder else {
+        server.send_next(Message::Connection(socket, listener_kind));
+        return Ok(());
+    };
+    // Counted as a writer, so that the operator sees that routes still lead here.
+    let id = server.clients.next_id();
+    server.clients.wrote(id);
+    let relayed = relay(server, socket, holder, &mut destination).await;
+    server.clients.leave(id);
+    relayed
 }
 
-/// Relays a connection for a short time. It ends by closing the direction of the requests first, so that the client
-/// receives the reply to every command that has run.
+/// Returns a connection to the holder, or `None` if this instance serves the port.
+///
+/// A voter expects a successor if the holder is gone, and its first beacon if it has just started. It keeps the client
+/// waiting for either.
+async fn reach(
+    server: &Server,
+    side: Side,
+    destination: &mut watch::Receiver<Destination>,
+) -> io::Result<Option<TcpStream>> {
+    let instance = &server.instance;
+    loop {
+        let decided = destination.wait_for(|to| *to != Destination::Undecided);
+        let decided = decided.await.map(|to| to.clone());
+        let Destination::Holder(holder) = decided.map_err(io::Error::other)? else {
+            return Ok(None);
+        };
+        // The holder tells the side of a client by the port.
+        let port = instance.config.read().port_on(side, holder.port);
+        let port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
+        let is_voter = instance.quorum.is_bound();
+        let is_starting = is_voter && instance.tenure.with(|it| it.is_new());
+        if !is_starting {
+            let connected = tokio::select! {
+                connected = TcpStream::connect((holder.host.as_str(), port)) => connected,
+                // The address of a deleted pod does not answer at all.
+                _ = destination.changed() => Err(io::ErrorKind::Interrupted.into()),
+            };
+            if connected.is_ok() || !is_voter {
+                return connected.map(Some);
+            }
+        }
+        drop(timeout(RETRY_PAUSE, destination.changed()).await);
+    }
+}
+
+/// Relays a connection. It ends by closing the direction of the requests first, so that the client receives the reply
+/// to every command that has run.
 async fn relay(
     server: &Server,
     client: std::net::TcpStream,
-    holder: &Address,
+    mut holder: TcpStream,
     destination: &mut watch::Receiver<Destination>,
 ) -> io::Result<()> {
     let mut client = TcpStream::from_std(client)?;
-    let connecting = TcpStream::connect((holder.host.as_str(), holder.port));
-    let mut holder = tokio::select! {
-        connected = timeout(HOLDER_TIMEOUT, connecting) => connected??,
-        // The address of a deleted pod does not answer at all.
-        _ = destination.changed() => return Ok(()),
-    };
+    keep_alive(&client, server.keepalive())?;
+    keep_alive(&holder, server.keepalive())?;
     client.set_nodelay(true)?;
     holder.set_nodelay(true)?;
     let (mut from_client, mut to_client) = client.split();
     let (mut from_holder, mut to_holder) = holder.split();
+    let ending = Notify::new();
     let replies = async {
         let copied = tokio::io::copy(&mut from_holder, &mut to_client).await;
+        ending.notify_one();
         // Also if the holder has reset the connection: the client would wait for a reply.
         to_client.shutdown().await.and(copied.map(drop))
     };
     let requests = async {
         tokio::select! {
-            _ = timeout(FORWARD_MAX, relay_requests(server, &mut from_client, &mut to_holder)) => {}
+            _ = relay_requests(server, &mut from_client, &mut to_holder) => {}
+            () = expiry(server) => {}
             _ = destination.changed() => {}
         }
+        ending.notify_one();
         drop(to_holder.shutdown().await);
         // Closing a socket with unread input would reset it, and discard replies.
         tokio::io::copy(&mut from_client, &mut tokio::io::sink()).await
     };
     let both = async { tokio::join!(replies, requests).0 };
-    timeout(FORWARD_MAX + HOLDER_TIMEOUT, both).await?
+    let overdue = async {
+        ending.notified().await;
+        sleep(HOLDER_TIMEOUT).await;
+    };
+    tokio::select! {
+        result = both => result,
+        () = overdue => Err(io::ErrorKind::TimedOut.into()),
+    }
+}
+
+/// Returns when a connection has been forwarded for long enough.
+async fn expiry(server: &Server) {
+    sleep(Duration::from_millis(FORWARD_MS)).await;
+    if server.instance.quorum.is_bound() {
+        server.instance.routing.linger().await;
+    }
 }
 
 /// Relays requests while this instance is known to be reachable. After a stall they could be old, and the holder would

@@ -16,6 +16,7 @@ use crate::state::server::Server;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tandem_link::quorum::{BEACON_PERIOD_MS, LEASE_MS};
 use tandem_proto::status::{InstanceStatus, LinkKind};
 use tandem_proto::{Address, InstanceId, Side};
 use tokio::sync::{mpsc, watch};
@@ -122,8 +123,10 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
     };
     let (mut round_at, mut lost_at) = (Instant::now(), None);
     let mut generation = instance.generation();
+    let mut cards = instance.neighbours.subscribe();
     loop {
-        let has_master = survey.review();
+        let was_silent = silence_ms(&instance) > LEASE_MS;
+        let has_master = survey.review() && !was_silent;
         lost_at = (!has_master).then(|| lost_at.unwrap_or_else(Instant::now));
         let is_hurried = lost_at.is_some_and(|at| at.elapsed() < HURRY);
         let period = if is_hurried { HURRIED_PERIOD } else { PERIOD };
@@ -134,12 +137,38 @@ pub(super) async fn run(server: Arc<Server>, audiences: Vec<Audience>) {
                 }
                 continue;
             }
-            () = instance.changed(generation) => generation = instance.generation(),
+            () = instance.changed(generation) => {
+                generation = instance.generation();
+                // An election can end long after the master was lost.
+                lost_at = None;
+            }
+            Ok(()) = cards.changed() => lost_at = None,
+            () = falls_silent(&instance), if !was_silent => {}
             () = sleep_until(round_at + period) => {}
         }
         round_at = Instant::now();
         survey.rounds.send_replace(());
     }
+}
+
+/// Returns for how long this instance has led a group that elects without hearing a majority; otherwise 0.
+fn silence_ms(instance: &Instance) -> u64 {
+    let quorum = &instance.quorum;
+    if !quorum.is_bound() || !quorum.is_established() {
+        return 0;
+    }
+    uptime_ms().saturating_sub(quorum.heard_ms().max(quorum.progress_ms()))
+}
+
+/// Returns when such a leader has lost its lease. It may be cut off, and then no event tells it of a successor.
+async fn falls_silent(instance: &Instance) {
+    while instance.quorum.is_established() {
+        sleep(Duration::from_millis(BEACON_PERIOD_MS)).await;
+        if silence_ms(instance) > LEASE_MS {
+            return;
+        }
+    }
+    std::future::pending::<()>().await;
 }
 
 impl Survey {
@@ -172,6 +201,13 @@ impl Survey {
         let mut wanted = addresses_to_ask(&own, &meta, &answers);
         // Without their primary, replicas know each other only from memory.
         wanted.extend(self.members.addresses(own.server_id, &own.instance_id));
+        let neighbours = instance.neighbours.all().into_iter();
+        let holder = view::latest_route(&answers).filter(|route| route.address.is_none());
+        let needed = neighbours.filter(|it| {
+            it.server_id == own.server_id
+                || holder.is_some_and(|route| route.holder == it.instance_id)
+        });
+        wanted.extend(needed.map(|it| it.address));
         is_pending |= wanted.iter().any(|it| !self.targets.contains_key(it));
         let mut ids = BTreeSet::new();
         // The port of a former holder answers with the status of the instance that it forwards to.
@@ -182,11 +218,13 @@ impl Survey {
         let is_minority = 2 * answers.len() <= 1 + meta.siblings.len() + meta.peers.len();
         let is_unsure = instance.tenure.has_lapsed(uptime_ms())
             || (is_pending && !instance.tenure.is_managed());
+        let may_be_deposed = silence_ms(instance) > instance.tenure.timeout_ms();
         let master = |side| {
             if is_minority && is_unsure {
                 return None;
             }
-            view::master(&own, &answers, side)
+            let master = view::master(&own, &answers, side)?;
+            (!may_be_deposed || master.instance_id != own.instance_id).then_some(master)
         };
         self.members.update(own.server_id, &answers, uptime_ms());
         for audience in &mut self.audiences {

@@ -1,5 +1,6 @@
 //! The `rw-port`: only its holder serves it.
 
+use super::quorum::start_voters;
 use super::support::{Client, Site, pair, until};
 use socket2::SockRef;
 use std::net::TcpListener;
@@ -112,4 +113,46 @@ fn the_holder_serves_again_after_a_restart_and_refuses_old_routes() {
         ("TANDEM RW SET 8 other 127.0.0.1 65536", usage),
         ("TANDEM RW", usage),
     ]);
+}
+
+#[test]
+fn every_voter_leads_to_the_elected_primary_and_forwards_until_it_is_released() {
+    // A refused connection needs no timeout, and a long one outlasts the stalls of a busy machine.
+    let words = ["--rw-port", "auto", "--election-timeout", "5000"];
+    let mut sites = start_voters(&words, &Default::default());
+    let all_lead_to = |sites: &[Site], primary: &Site| {
+        until("every voter leads to the primary", || {
+            sites
+                .iter()
+                .all(|site| served_by(site) == Some(primary.port_text()))
+        });
+    };
+    all_lead_to(&sites, &sites[0]);
+    until("the voters can elect", || {
+        sites[0].status().leader().is_some_and(|it| it.is_settled)
+    });
+
+    sites[0].end();
+    until("a voter is elected", || {
+        sites[1..].iter().any(|site| site.status().writable)
+    });
+    sites[0].begin();
+    let primary = sites.iter().find(|site| site.status().writable);
+    let primary = primary.expect("a primary");
+    all_lead_to(&sites, primary);
+
+    let mut direct = Client::connect(rw_port(primary));
+    let mut forwarded = Client::connect(rw_port(&sites[0]));
+    direct.expect(&[("INCR n", "1")]);
+    until("the connection outlasts the usual limit", || {
+        sites[0].status().rw.is_some_and(|rw| rw.lingering == 1)
+    });
+    forwarded.expect(&[("INCR n", "2")]);
+    sites[0]
+        .client()
+        .expect(&[(&route("RELEASE", 0, primary), "OK")]);
+    assert_eq!(forwarded.next_reply(), None);
+
+    open(primary, 1);
+    direct.expect(&[("INCR n", "3")]);
 }

@@ -3,6 +3,7 @@
 use super::rw::{open, route, rw_port};
 use super::support::{Client, Site, free_port, until, wait_for_replica};
 use std::collections::BTreeMap;
+use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;
 use tandem_support::ports;
 use tandem_support::reference::Redis;
@@ -279,9 +280,9 @@ fn with_an_operator_the_master_is_the_open_port_of_the_holder() {
     });
 }
 
-#[test]
-fn a_primary_that_has_lost_its_quorum_is_not_named() {
-    let mut all = [(); 3].map(|()| Watched::prepare(&["--quorum-timeout", "1500"]));
+/// Starts three voters. The first is the primary.
+fn quorum(words: &[&str]) -> [Watched; 3] {
+    let mut all = [(); 3].map(|()| Watched::prepare(words));
     let voters = all
         .each_ref()
         .map(|it| format!("127.0.0.1:{}", it.site.port));
@@ -292,7 +293,40 @@ fn a_primary_that_has_lost_its_quorum_is_not_named() {
         }
         site.begin();
     }
-    let [primary, replicas @ ..] = all;
+    all
+}
+
+#[test]
+fn subscribers_learn_of_an_election_with_and_without_an_rw_port() {
+    for setting in ["0", "auto"] {
+        let [primary, others @ ..] = quorum(&["--rw-port", setting, "--election-timeout", "5000"]);
+        let port_of = |it: &Watched| it.site.status().rw.map_or(it.site.port, |rw| rw.port);
+        until("the voters can elect", || {
+            let status = primary.site.status();
+            status.charter().is_some_and(Charter::is_binding)
+                && status
+                    .leader()
+                    .is_some_and(|it| it.is_settled && it.in_sync.len() == 3)
+        });
+        let from = port_of(&primary);
+        let subscribers = others.each_ref().map(|other| {
+            other.wait_until_it_names(Some(from));
+            other.subscriber()
+        });
+
+        drop(primary);
+        let winner = || others.iter().find(|it| it.site.status().writable);
+        until("a voter is elected", || winner().is_some());
+        let to = port_of(winner().expect("a primary"));
+        for mut subscriber in subscribers {
+            assert_eq!(subscriber.next_line(), switch(from, to));
+        }
+    }
+}
+
+#[test]
+fn a_primary_that_has_lost_its_quorum_is_not_named() {
+    let [primary, replicas @ ..] = quorum(&["--quorum-timeout", "1500", "--election-timeout", "0"]);
     replicas[1].wait_until_it_names(Some(primary.site.port));
     primary.wait_until_it_names(Some(primary.site.port));
     drop(replicas);

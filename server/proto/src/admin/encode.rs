@@ -86,7 +86,7 @@ impl AdminCommand {
             } => out.arg(server_id).flag("FORCE", *is_forced),
             Self::Resync { server_id } => out.args(server_id),
             Self::Instances(instance_ids) => out.args(instance_ids),
-            Self::Meet(addresses) => addresses.iter().fold(out, |out, it| out.address(it)),
+            Self::Meet(addresses) => addresses.iter().fold(&mut out, Encoder::address),
             Self::Rw(RwCommand::Set(route)) => out.arg("SET").route(route),
             Self::Rw(RwCommand::Release(route)) => out.arg("RELEASE").route(route),
             Self::Rw(RwCommand::Open { revision }) => out.arg("OPEN").arg(revision),
