@@ -71,6 +71,8 @@ pub const RETIRED: &str = "tandem.dev/retired";
 pub const MOVED_AT: &str = "tandem.dev/moved-at-ms";
 /// Label of a pod with its own name. A Service can thus switch to exactly one pod in a single write.
 pub const POD: &str = "tandem.dev/pod";
+/// Annotation of `-rw` while it selects all voters of a group: the name of their primary.
+pub const RW_PRIMARY: &str = "tandem.dev/rw-primary";
 /// Label of an `EndpointSlice` with the name of its Service.
 pub const SLICE_SERVICE: &str = "kubernetes.io/service-name";
 /// Selector value of a Service without a target. No instance has this name.

@@ -35,6 +35,7 @@ impl Kind for SingleMaster {
         let topology = Topology {
             groups,
             services: spec.services.by_suffix(),
+            rw_targets: spec.services.rw_targets.unwrap_or_default(),
             has_sentinel: true,
             ..Topology::default()
         };

@@ -19,6 +19,9 @@ use super::metadata::no_reserved_label;
 pub struct Services {
     /// `<resource>-rw`, which routes to one of the masters.
     pub rw: Service,
+    /// The instances that `<resource>-rw` selects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rw_targets: Option<RwTargets>,
     /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
     pub ro: Service,
     /// `<resource>-a`, which routes to the master of slot `a`.
@@ -34,6 +37,7 @@ impl Services {
     pub fn by_suffix(&self) -> BTreeMap<String, Service> {
         let Self {
             rw,
+            rw_targets: _,
             ro,
             a,
             b,
@@ -57,6 +61,9 @@ impl Services {
 pub struct SharedServices {
     /// `<resource>-rw`, which routes to one master at a time.
     pub rw: Service,
+    /// The instances that `<resource>-rw` selects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub rw_targets: Option<RwTargets>,
     /// `<resource>-ro`, which routes to the replicas, or to the masters if no replica is available.
     pub ro: Service,
     /// `<resource>-duplication`, which exists while other clusters connect to this one.
@@ -74,6 +81,18 @@ impl SharedServices {
         .map(|(suffix, service)| (suffix.to_string(), service.clone()))
         .into()
     }
+}
+
+/// The instances that `<resource>-rw` selects. `Primary`, the default: only a primary, so that the Service has to change
+/// in a failover. `Voters`: that primary and its replicas, which forward to it, so that a failover needs neither the
+/// operator nor the API server. `Voters` needs `sync.mode: Quorum` and at least two replicas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum RwTargets {
+    /// One primary.
+    #[default]
+    Primary,
+    /// All instances of its group.
+    Voters,
 }
 
 /// Settings of one Service.

@@ -6,6 +6,9 @@
 //! ```
 //!
 //! The first catch-up keeps the pause short, and lets a planned move fail before clients notice it.
+//!
+//! The former holder's group may elect another primary at any moment. That one can inherit the former route only until
+//! the new holder knows the new one. So its voters are told after that, and before the port opens.
 
 use std::time::Duration;
 
@@ -19,6 +22,9 @@ use crate::instance_client::{self, InstanceClient};
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 const CATCH_UP_PERIOD: Duration = Duration::from_millis(5);
 
+/// Longest wait for a voter to take the route. One that misses it learns it from the new holder.
+pub(super) const VOTER_TIMEOUT: Duration = Duration::from_millis(200);
+
 /// Failure of a move.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum MoveError {
@@ -28,8 +34,8 @@ pub(super) enum MoveError {
     Behind,
 }
 
-/// Moves the clients of the `former` holders to `holder`. A planned move fails rather than miss one of their writes.
-pub(super) async fn take(
+/// Names the new holder, which holds new connections from then on.
+pub(super) async fn begin(
     holder: &mut InstanceClient,
     former: &mut [InstanceClient],
     route: &Route,
@@ -40,7 +46,16 @@ pub(super) async fn take(
             catch_up(holder, &client.status().await?).await?;
         }
     }
-    holder.set_route(route).await?;
+    Ok(holder.set_route(route).await?)
+}
+
+/// Moves the clients of the `former` holders to `holder`. A planned move fails rather than miss one of their writes.
+pub(super) async fn release(
+    holder: &mut InstanceClient,
+    former: &mut [InstanceClient],
+    route: &Route,
+    is_planned: bool,
+) -> Result<(), MoveError> {
     for client in former {
         let handed_over = async {
             client.release_rw(route).await?;
@@ -53,7 +68,7 @@ pub(super) async fn take(
             outcome => outcome?,
         }
     }
-    Ok(holder.open_rw(route.revision).await?)
+    Ok(())
 }
 
 async fn catch_up(holder: &mut InstanceClient, source: &InstanceStatus) -> Result<(), MoveError> {

@@ -2,8 +2,8 @@
 
 use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use tandem_api::instances::Metadata;
-use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO};
+use tandem_api::instances::{Metadata, RwTargets};
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RO, SUFFIX_RW};
 
 use super::meta::{meta, meta_with};
 use crate::desired::Desired;
@@ -52,12 +52,16 @@ pub(super) fn pointed(desired: &Desired, suffix: &str) -> Service {
         _ if is_sentinel => undeclared(PORT_SENTINEL),
         _ => port("redis", PORT_REDIS),
     };
+    // A voter that is starting would refuse its share of the connections.
+    let selects_voters = suffix == SUFFIX_RW && desired.valid.rw_targets == RwTargets::Voters;
     Service {
         metadata,
         spec: Some(ServiceSpec {
             selector: Some(selected),
             ports: Some(vec![port]),
-            publish_not_ready_addresses: Some(!desired.valid.is_balanced(suffix)),
+            publish_not_ready_addresses: Some(
+                !selects_voters && !desired.valid.is_balanced(suffix),
+            ),
             type_: Some(offered.kind.as_str().into()),
             // Any other value could keep clients from a writer on another node, or tie them to a former writer.
             internal_traffic_policy: Some("Cluster".into()),

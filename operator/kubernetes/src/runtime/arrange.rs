@@ -8,20 +8,20 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use kube::api::DynamicObject;
 use serde_json::{Map, Value, json};
-use tandem_api::instances::ReclaimPolicy;
+use tandem_api::instances::{ReclaimPolicy, RwTargets};
 use tandem_api::{GroupName, InstanceName, ServiceName, labels};
 use tandem_operator_core::runtime::RwPorts;
 use tandem_plan::Request;
 use tandem_plan::outcome::GroupPlan;
-use tandem_plan::suffix::SUFFIX_RW;
+use tandem_plan::suffix::{SUFFIX_DUPLICATION, SUFFIX_RW};
 
 use super::specification::Specification;
 use crate::cache::slim;
 use crate::desired::{Desired, request_annotation};
 use crate::earlier;
 use crate::names::{
-    self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, TARGET_PORT, instance_of_volume,
-    pod_selector, slot_labels,
+    self, POD, READER, REVISION, ROLE_PRIMARY, ROLE_REPLICA, RW_PRIMARY, TARGET_PORT,
+    instance_of_volume, pod_selector, slot_labels,
 };
 use crate::objects::pod::live_meta;
 use crate::objects::volume::volume_meta;
@@ -29,7 +29,7 @@ use crate::objects::{meta, missing_meta};
 use crate::observe::sizes;
 use crate::observe::volumes::Volumes;
 use crate::observe::volumes::is_retired;
-use crate::patch::{Tie, content, entries, metadata, present};
+use crate::patch::{Entries, Tie, content, entries, metadata, missing, present};
 use crate::restore::marks::{self, Stage};
 use crate::write::failures::{Part, Target};
 
@@ -83,7 +83,24 @@ pub(crate) fn services(
     let repair = |(service, targets): (&ServiceName, &Vec<InstanceName>)| {
         let live = live(service.as_str())?;
         let spec = slim::field(&live, "spec");
-        let mut selected = json!({"selector": pod_selector(&desired.valid.name, targets.first())});
+        let mut selector = pod_selector(&desired.valid.name, targets.first());
+        let mut primary = None;
+        if service.suffix() == SUFFIX_RW
+            && desired.valid.rw_targets == RwTargets::Voters
+            && let Some(target) = targets.first()
+            && leads_to_rw_port(target, rw_ports, spec.as_ref())
+        {
+            selector.remove(POD);
+            selector.insert(labels::SLOT.into(), target.group().to_owned());
+            primary = Some(target.to_string());
+        }
+        if service.suffix() == SUFFIX_DUPLICATION
+            && let [gateway, _, ..] = targets.as_slice()
+        {
+            selector.remove(POD);
+            selector.insert(labels::SLOT.into(), gateway.group().to_owned());
+        }
+        let mut selected = json!({ "selector": selector });
         if service.suffix() == SUFFIX_RW
             && let Some(port) = targets.first().and_then(|target| rw_ports.get(target))
             && let Some(ports) = spec.as_ref().and_then(|spec| spec.get("ports"))
@@ -93,19 +110,38 @@ pub(crate) fn services(
                 *target = port.map_or_else(earlier::rw_target_port, |port| json!(port));
             }
         }
-        let change = content(&selected, spec.as_ref(), false)?;
-        let change = json!({ "spec": change });
+        let mut change = Map::new();
+        if let Some(spec) = content(&selected, spec.as_ref(), false) {
+            change.insert("spec".into(), spec);
+        }
+        let annotations = Entries::from([(RW_PRIMARY.to_owned(), primary)]);
+        let noted = missing(&live.metadata, &Entries::new(), &annotations);
+        if !noted.is_empty() {
+            change.insert("metadata".into(), noted.into());
+        }
+        if change.is_empty() {
+            return None;
+        }
         Some(Repair::new(
             "Service",
             Part::Selector,
             &live.metadata,
-            change,
+            change.into(),
         ))
     };
     let pointed = targets
         .iter()
         .filter(|(service, _)| !desired.valid.is_balanced(service.suffix()));
     pointed.filter_map(repair).collect()
+}
+
+/// Whether `-rw` leads to the `rw-port` after its next patch. On the client port, a replica would not forward.
+fn leads_to_rw_port(target: &InstanceName, rw_ports: &RwPorts, spec: Option<&Value>) -> bool {
+    let stored = spec.and_then(|spec| spec.pointer(TARGET_PORT));
+    match rw_ports.get(target) {
+        Some(port) => port.is_some(),
+        None => stored.is_some_and(|port| *port == names::PORT_RW),
+    }
 }
 
 /// Returns patches for pods with wrong labels: the fixed ones, the role, and the label for `-ro`.

@@ -139,12 +139,17 @@ impl Owned<'_> {
         })
     }
 
-    /// Returns the instance that a Service selects.
+    /// Returns the instance that a Service selects. Of several voters, that is their primary.
     pub(crate) fn selected(self, service: &ServiceName) -> Option<InstanceName> {
         let object = self.service(service.as_str())?;
         let spec = slim::field(&object, "spec")?;
         let selector = spec.get("selector")?;
-        InstanceName::parse(selector.get(names::POD)?.as_str()?).ok()
+        let annotations = object.metadata.annotations.as_ref();
+        let name = match selector.get(names::POD) {
+            Some(pod) => pod.as_str()?,
+            None => annotations?.get(names::RW_PRIMARY)?.as_str(),
+        };
+        InstanceName::parse(name).ok()
     }
 
     /// Returns the targets of all Services.

@@ -35,6 +35,8 @@ pub(crate) struct Target {
 struct Targets {
     /// Targets of new connections.
     current: Vec<Target>,
+    /// Targets that share the new connections, and forward them to a current one.
+    forwarders: Vec<Target>,
     /// Other targets whose connections stay open.
     kept: Vec<Target>,
 }
@@ -57,12 +59,21 @@ impl Proxy {
 
     /// Changes the targets. The listening address stays the same.
     pub(crate) fn switch(&self, targets: Vec<Target>) {
-        self.switch_keeping(targets, Vec::new());
+        self.switch_keeping(targets, Vec::new(), Vec::new());
     }
 
-    /// Changes the targets, but does not close the connections to `kept`.
-    pub(crate) fn switch_keeping(&self, current: Vec<Target>, kept: Vec<Target>) {
-        let new = Targets { current, kept };
+    /// Changes the targets, but does not close the connections to `kept`, which include the `forwarders`.
+    pub(crate) fn switch_keeping(
+        &self,
+        current: Vec<Target>,
+        forwarders: Vec<Target>,
+        kept: Vec<Target>,
+    ) {
+        let new = Targets {
+            current,
+            forwarders,
+            kept,
+        };
         self.targets.send_if_modified(|targets| {
             let is_new = *targets != new;
             *targets = new;
@@ -157,7 +168,8 @@ async fn reach(targets: &mut watch::Receiver<Targets>, turn: usize) -> Option<(T
     let mut attempt = turn;
     loop {
         let chosen = {
-            let present = &targets.borrow_and_update().current;
+            let all = targets.borrow_and_update();
+            let present: Vec<&Target> = all.current.iter().chain(&all.forwarders).collect();
             (!present.is_empty()).then(|| present[attempt % present.len()].clone())
         };
         attempt = attempt.wrapping_add(1);
@@ -262,6 +274,19 @@ mod tests {
         let began = Instant::now();
         assert_eq!(greeting(&mut connect(&address).await).await, "closed");
         assert!(began.elapsed() >= TARGET_WAIT, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test]
+    async fn forwarders_share_the_connections_but_are_not_reported_as_targets() {
+        let (primary, _keep) = backend("b0").await;
+        let (voter, _keep) = backend("b1").await;
+        let address = free_address().await;
+        let proxy = Proxy::listen(&address).await.unwrap();
+        proxy.switch_keeping(vec![primary.clone()], vec![voter.clone()], vec![voter]);
+        assert_eq!(proxy.targets(), [primary.instance]);
+        for name in ["b0", "b1"] {
+            assert_eq!(greeting(&mut connect(&address).await).await, name);
+        }
     }
 
     #[tokio::test]

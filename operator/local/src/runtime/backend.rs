@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, RwLock};
+use tandem_api::instances::RwTargets;
 use tandem_api::{GroupName, InstanceName, ServiceName};
 use tandem_operator_core::error::chain;
 use tandem_operator_core::instance_client::Access;
@@ -329,8 +330,17 @@ impl Runtime for ProcessRuntime {
             });
             // A responsive instance closes these connections itself, without losing a reply.
             let kept = rw_ports.iter().filter(|(_, port)| port.is_some());
-            let kept = kept.map(|(name, port)| target(name, *port));
-            proxy.switch_keeping(targets.collect(), kept.collect());
+            let kept: Vec<Target> = kept.map(|(name, port)| target(name, *port)).collect();
+            let mut forwarders = Vec::new();
+            if inventory.valid.rw_targets == RwTargets::Voters
+                && let Some(primary) = services.get(name).and_then(|all| all.first())
+            {
+                let is_replica = |it: &&Target| {
+                    it.instance.group() == primary.group() && it.instance != *primary
+                };
+                forwarders.extend(kept.iter().filter(is_replica).cloned());
+            }
+            proxy.switch_keeping(targets.collect(), forwarders, kept);
         }
         Ok(())
     }

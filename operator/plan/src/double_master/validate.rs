@@ -18,6 +18,7 @@ pub(super) fn validate(object: &DoubleMaster) -> Result<Fleet, InvalidSpec> {
         edges: edges(&groups),
         groups,
         services: object.spec.services.by_suffix(),
+        rw_targets: object.spec.services.rw_targets.unwrap_or_default(),
         ..Topology::default()
     };
     topology.fleet(object, |_| "spec.replicasPerMaster".into())

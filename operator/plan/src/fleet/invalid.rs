@@ -100,6 +100,15 @@ pub enum InvalidSpec {
         /// Field with the number of replicas.
         field: String,
     },
+    /// `-rw` would select instances that cannot stand in for their primary.
+    #[error(
+        "spec.services.rwTargets is Voters, which needs replicas that elect their primary and forward to it; \
+         {remedy}, or set rwTargets to Primary"
+    )]
+    RwTargets {
+        /// The change that is missing.
+        remedy: String,
+    },
     /// An interval is out of range.
     #[error("spec.failover.{field} is {found}; it must be between {least} and {most} ms")]
     Interval {

@@ -11,6 +11,7 @@
 //! ```
 
 use tandem_api::InstanceName;
+use tandem_api::instances::RwTargets;
 
 use super::health::health_problems;
 use super::services::client_drain;
@@ -159,7 +160,10 @@ fn is_still_routed(fleet: &Fleet, name: &InstanceName, observed: &Observed) -> b
     let status = observed.fresh_status(name, &fleet.timing);
     let both = observed.since_routed_ms.get(name).zip(status);
     both.is_some_and(|(left_ms, status)| {
-        *left_ms < QUIET_MS || status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS)
+        // Clients never leave a voter that `-rw` selects.
+        let is_draining = fleet.rw_targets == RwTargets::Primary
+            && status.clients_gone_ms.is_some_and(|ms| ms < QUIET_MS);
+        *left_ms < QUIET_MS || is_draining
     })
 }
 

@@ -9,10 +9,15 @@
 //! ```
 //!
 //! For an instance without that port, such as one of an earlier release, only the Service moves.
+//!
+//! A leader that its voters have elected inherits the route by itself. The plan then begins at the second step.
 
 use std::collections::BTreeMap;
 
 use tandem_api::InstanceName;
+use tandem_api::instances::RwTargets;
+use tandem_proto::Epoch;
+use tandem_proto::status::quorum::Charter;
 use tandem_proto::status::{InstanceStatus, Route};
 
 use super::specification::Fleet;
@@ -23,6 +28,14 @@ use crate::suffix::SUFFIX_RW;
 /// While an instance may hold a route that this operator has never seen, new revisions are multiples of this number, and
 /// skip at least as many.
 const BLIND_STRIDE: u64 = 1 << 10;
+
+/// Time in which nodes usually apply a change of a Service. They update their rules at most once a second.
+pub(super) const ROUTE_PROPAGATION_MS: u64 = 1200;
+
+/// Whether the port of an instance follows the elections of its group.
+pub(super) fn follows_term(status: &InstanceStatus) -> bool {
+    status.rw.is_some() && status.charter().is_some_and(Charter::is_binding)
+}
 
 /// Returns the instance that the Service points at.
 pub(super) fn routed<'o>(fleet: &Fleet, observed: &'o Observed) -> Option<&'o InstanceName> {
@@ -109,13 +122,21 @@ pub(super) fn plan_move(
     let Some((seen, status)) = seen.zip(observed.fresh_status(wanted, &fleet.timing)) else {
         return (Some(wanted.clone()), Vec::new());
     };
+    if follows_term(status) && !status.role.is_primary() {
+        return (routed(fleet, observed).cloned(), Vec::new());
+    }
     let latest = latest_route(observed);
     let known = latest.map_or(0, |route| route.revision);
     let is_blind = latest.is_some() && may_miss_routes(observed);
     // If clients moved under an outranked route, the silent holder would return without learning that they had left,
     // and run their old requests.
     let may_be_outranked = is_blind && !known.is_multiple_of(BLIND_STRIDE);
-    let needs_route = may_be_outranked && routed(fleet, observed) != Some(wanted);
+    let needs_route = if latest.is_some_and(Route::is_inherited) {
+        // An heir has asked the other masters. But an earlier release cannot rank its route.
+        answering(fleet, observed).any(|(_, it)| it.rw.is_some() && !it.can_elect)
+    } else {
+        may_be_outranked && routed(fleet, observed) != Some(wanted)
+    };
     let is_settled = match status.rw {
         Some(_) => holder(observed) == Some(wanted) && !needs_route,
         None => latest.is_some_and(|route| route.holder == status.instance_id),
@@ -129,6 +150,10 @@ pub(super) fn plan_move(
     };
     let route = Route {
         revision,
+        epoch: match latest {
+            Some(latest) if is_settled => latest.epoch,
+            _ => Epoch::NONE,
+        },
         holder: status.instance_id.clone(),
         address: Some(Address {
             host: seen.address.host.clone(),
@@ -139,14 +164,42 @@ pub(super) fn plan_move(
         let step = take_step(fleet, wanted, route, observed);
         return (routed(fleet, observed).cloned(), Vec::from_iter(step));
     }
-    let behind = answering(fleet, observed).filter(|(name, status)| {
-        *name != wanted && status.rw.is_some() && route_of(status) != Some(&route)
-    });
-    let steps = behind.map(|(name, _)| Step::ForwardRw {
-        instance: name.clone(),
-        route: route.clone(),
+    let steps = answering(fleet, observed).filter_map(|(name, status)| {
+        let rw = status.rw.as_ref()?;
+        let instance = name.clone();
+        let route = route.clone();
+        if name == wanted {
+            None
+        } else if rw.route.as_ref() != Some(&route) {
+            Some(Step::ForwardRw { instance, route })
+        } else if rw.lingering > 0 && !is_selected(name, fleet, observed) {
+            Some(Step::ReleaseRw { instance, route })
+        } else {
+            None
+        }
     });
     (Some(wanted.clone()), steps.collect())
+}
+
+/// Whether `-rw` may lead to an instance, so that clients which it disconnects would come back. Nodes keep a former
+/// target for a moment, or for as long as the API server is down.
+fn is_selected(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
+    let serves_slot = |target: &InstanceName| {
+        let planned = observed.services.get(&fleet.name.service(target.group()));
+        planned.is_some_and(|all| all.contains(target))
+    };
+    let in_force = observed
+        .since_routed_ms
+        .iter()
+        .filter(|(target, _)| !serves_slot(target));
+    let recent = in_force
+        .filter(|(_, ms)| **ms < ROUTE_PROPAGATION_MS)
+        .map(|(target, _)| target);
+    let mut targets = recent.chain(routed(fleet, observed));
+    match fleet.rw_targets {
+        RwTargets::Primary => targets.any(|target| target == name),
+        RwTargets::Voters => targets.any(|target| target.group() == name.group()),
+    }
 }
 
 /// Returns the step that makes `wanted` the holder, unless it has to wait for another move or for first answers.
@@ -179,11 +232,23 @@ fn take_step(
     let from: Vec<_> = answering(fleet, observed)
         .filter(may_have_clients)
         .collect();
+    let former = current(fleet, observed).map(InstanceName::group);
+    let voters = answering(fleet, observed).filter(|(name, status)| {
+        // After a failed move, the latest route names another group than the one that serves.
+        let is_named = status.charter().zip(latest_route(observed));
+        let is_named = is_named.is_some_and(|(charter, it)| charter.voters.contains(&it.holder));
+        follows_term(status)
+            && name.group() != wanted.group()
+            && (is_named || former == Some(name.group()))
+            && from.iter().all(|(other, _)| other != name)
+    });
+    let voters = voters.map(|(name, _)| name.clone()).collect();
     let can_stay =
         |(name, status): &(_, &InstanceStatus)| routed == Some(*name) && accepts_writes(status);
     Some(Step::TakeRw {
         instance: wanted.clone(),
         route,
+        voters,
         is_planned: from.iter().any(can_stay),
         from: from.into_iter().map(|(name, _)| name.clone()).collect(),
     })

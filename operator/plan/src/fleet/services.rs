@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_proto::status::InstanceStatus;
 
-use super::rw::{self, has_failed_to_take};
+use super::rw::{self, ROUTE_PROPAGATION_MS, follows_term, has_failed_to_take};
 use super::specification::Fleet;
 use super::state::GroupState;
 use crate::detection::Testimony;
@@ -103,9 +103,11 @@ fn keep_targets(services: &mut BTreeMap<ServiceName, Vec<InstanceName>>, observe
     }
 }
 
-/// Returns the replica that is being promoted in place of a holder that has ended, as the target of `-rw` while no
+/// Returns the replica that is being promoted in place of a failed holder, as the target of `-rw` while no
 /// master can serve it. Nodes apply one change at once and the next up to a second later, so the first must be the one
 /// that clients wait for. The replica serves no client on its port until it is the holder.
+///
+/// If the holder may only hang, the replica must not forward to it meanwhile. Only a voter that elects ensures that.
 fn early_rw_target(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -114,20 +116,19 @@ fn early_rw_target(
 ) -> Option<InstanceName> {
     let seen = observed.instances.get(holder)?;
     let has_ended = seen.is_gone() || seen.allowance.is_refusing;
-    let has_port = awaited_successor(holder, fleet, groups, observed)?
-        .rw
-        .is_some();
+    let successor = awaited_successor(holder, fleet, groups, observed)?;
+    // In a switchover, the holder itself keeps the new connections waiting.
+    let holds_clients = follows_term(successor) && seen.missed_probes > 0;
+    let is_safe = successor.rw.is_some() && (has_ended || holds_clients);
     let group = groups.iter().find(|it| it.participants.contains(holder))?;
     match &group.decision.state {
-        State::Opening { primary, .. } if has_ended && has_port && group.takes_clients => {
-            Some(primary.clone())
-        }
+        State::Opening { primary, .. } if is_safe && group.takes_clients => Some(primary.clone()),
         _ => None,
     }
 }
 
-/// Returns the present target of `-rw` if it answers while its group promotes a primary. It holds new connections, and
-/// forwards them when the promotion is complete.
+/// Returns the present target of `-rw` while its group replaces the primary. If it answers, it holds new connections,
+/// and forwards them when the promotion is complete. If it does not, removing it would only delay the next change.
 fn waiting_rw_target(
     fleet: &Fleet,
     groups: &[GroupState<'_>],
@@ -135,10 +136,15 @@ fn waiting_rw_target(
 ) -> Option<InstanceName> {
     let routed = rw::routed(fleet, observed)?;
     let group = groups.iter().find(|it| it.participants.contains(routed))?;
-    let is_prompt = observed.instances.get(routed)?.missed_probes == 0;
-    let has_port = observed.fresh_status(routed, &fleet.timing)?.rw.is_some();
-    let is_opening = matches!(group.decision.state, State::Opening { .. });
-    (is_opening && is_prompt && has_port && group.takes_clients).then(|| routed.clone())
+    let seen = observed.instances.get(routed)?;
+    let has_port = seen.last_status().is_some_and(|it| it.rw.is_some());
+    let is_prompt = seen.missed_probes == 0 && seen.fresh_status(&fleet.timing).is_some();
+    let stays = match group.decision.state {
+        State::Electing { .. } => true,
+        State::Opening { .. } => has_port && (is_prompt || group.decision.blocked.is_none()),
+        _ => false,
+    };
+    (stays && group.takes_clients).then(|| routed.clone())
 }
 
 /// Returns the target for a member of a hub that has no primary: the next member that has its writes. If all of them
@@ -220,6 +226,7 @@ fn choose_rw_target(
             }
             // A suspected primary keeps the service while any witness reaches it, or if there is no alternative.
             state.decision.state.primary() == Some(name)
+                && !is_electing(state)
                 && !is_bypassed(name, fleet, groups, observed)
                 && (state.decision.state.serving().is_none() || may_write(name))
         })
@@ -244,7 +251,12 @@ fn choose_rw_target(
         .cloned()
 }
 
+fn is_electing(state: &GroupState<'_>) -> bool {
+    matches!(state.decision.state, State::Electing { .. })
+}
+
 /// Returns the status of the replica that is being promoted in the group of an instance, unless promotions fail there.
+/// Before an election has a candidate, the most advanced replica stands for it.
 fn awaited_successor<'o>(
     name: &InstanceName,
     fleet: &Fleet,
@@ -259,6 +271,11 @@ fn awaited_successor<'o>(
     match &group.decision.state {
         State::Opening { primary, .. } if !has_failed => {
             observed.fresh_status(primary, &fleet.timing)
+        }
+        State::Electing { primary, .. } => {
+            let replicas = group.participants.iter().filter(|it| *it != primary);
+            let statuses = replicas.filter_map(|it| observed.fresh_status(it, &fleet.timing));
+            statuses.reduce(|best, next| if best.has_writes_of(next) { best } else { next })
         }
         _ => None,
     }
@@ -337,8 +354,6 @@ fn may_write(name: &InstanceName, fleet: &Fleet, observed: &Observed) -> bool {
         .is_some_and(accepts_writes)
 }
 
-/// Time in which nodes usually apply a change of a Service. They update their rules at most once a second.
-const ROUTE_PROPAGATION_MS: u64 = 1200;
 /// Time in which a disconnected client returns if its node still routes it to the same instance.
 const RECONNECT_MS: u64 = 500;
 /// Time after which a terminating pod stops waiting for slow nodes, because it is about to be killed.
@@ -463,7 +478,8 @@ fn may_still_follow(
     let is_unseen = |name: &InstanceName| is_out_of_reach(name, observed, &fleet.timing);
     let status = observed.fresh_status(name, &fleet.timing);
     let is_replaced = matches!(state.decision.state, State::Opening { .. });
-    let has_unseen_primary = !is_replaced && holder.is_some_and(is_unseen);
+    // A change of `-ro` during an election would make nodes apply that of `-rw` late.
+    let has_unseen_primary = is_electing(state) || (!is_replaced && holder.is_some_and(is_unseen));
     is_unseen(name) || (has_unseen_primary && status.is_some_and(|it| it.eligible))
 }
 

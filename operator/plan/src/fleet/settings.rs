@@ -2,12 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tandem_api::instances::{Service, ServiceType, SharedFields, link_secret_name, secret_name};
+use tandem_api::instances::{
+    RwTargets, Service, ServiceType, SharedFields, link_secret_name, secret_name,
+};
 use tandem_api::{Object, ResourceName};
 
 use super::bounds::{check_config, check_intervals, check_master_name, check_secret, check_size};
 use super::invalid::{InvalidSpec, REPLICAS_MAX};
-use super::specification::{ACKS_KEY, Edge, Fleet, GroupSpec, Template};
+use super::specification::{ACKS_KEY, Edge, Fleet, GroupSpec, RW_PORT_KEY, Template};
 use crate::timing::Timing;
 
 impl From<SharedFields<'_>> for Template {
@@ -29,6 +31,7 @@ pub(crate) struct Topology {
     pub(crate) groups: Vec<GroupSpec>,
     pub(crate) edges: Vec<Edge>,
     pub(crate) services: BTreeMap<String, Service>,
+    pub(crate) rw_targets: RwTargets,
     /// Server configuration from fields that only this kind has.
     pub(crate) derived_config: BTreeMap<&'static str, String>,
     /// Default of `spec.sentinel.enabled`.
@@ -47,6 +50,7 @@ impl Topology {
             groups,
             edges,
             services,
+            rw_targets,
             mut derived_config,
             has_sentinel,
         } = self;
@@ -111,6 +115,7 @@ impl Topology {
             external_access: spec.external_access.cloned(),
             timing,
             services,
+            rw_targets,
             budgets: spec.pdb,
             network_policy: spec.network_policy.clone(),
             common_metadata: spec.common_metadata.clone(),
@@ -122,8 +127,30 @@ impl Topology {
         };
         check_service_names(&fleet)?;
         check_external_access(&fleet)?;
+        check_rw_targets(&fleet, replicas_field)?;
         Ok(fleet)
     }
+}
+
+/// Checks that `-rw` selects replicas only if they elect their primary and forward to it.
+fn check_rw_targets(
+    fleet: &Fleet,
+    replicas_field: impl Fn(&GroupSpec) -> String,
+) -> Result<(), InvalidSpec> {
+    if fleet.rw_targets == RwTargets::Primary {
+        return Ok(());
+    }
+    let groups = || fleet.groups.iter().filter(|group| group.takes_clients());
+    let remedy = if let Some(group) = groups().find(|group| group.replicas < 2) {
+        format!("raise {} to 2", replicas_field(group))
+    } else if groups().any(|group| !group.is_quorum) {
+        "set spec.sync.mode to Quorum".to_owned()
+    } else if fleet.config.contains_key(RW_PORT_KEY) {
+        format!("remove {RW_PORT_KEY} from spec.config")
+    } else {
+        return Ok(());
+    };
+    Err(InvalidSpec::RwTargets { remedy })
 }
 
 fn check_external_access(fleet: &Fleet) -> Result<(), InvalidSpec> {

@@ -7,8 +7,8 @@ use std::sync::Arc;
 use tandem_api::duplication::DuplicationSpec;
 use tandem_api::instances::{
     Auth, Backup, Budgets, ExternalAccess, ImagePullPolicy, LIVE_KEYS, Maintenance, Metadata,
-    NetworkPolicy, PodExtras, ReclaimPolicy, Resources, RestoreFrom, Scheduling, SecurityContext,
-    Service, Storage, Tls, live_key,
+    NetworkPolicy, PodExtras, ReclaimPolicy, Resources, RestoreFrom, RwTargets, Scheduling,
+    SecurityContext, Service, Storage, Tls, live_key,
 };
 use tandem_api::{GroupName, InstanceName, ResourceName};
 use tandem_proto::ServerId;
@@ -155,6 +155,8 @@ pub struct Fleet {
     pub timing: Timing,
     /// Settings of the Services by suffix.
     pub services: BTreeMap<String, Service>,
+    /// Whether the runtime widens the one planned target of `-rw` to all instances of its group.
+    pub rw_targets: RwTargets,
     /// Settings of the disruption budgets.
     pub budgets: Budgets,
     /// Settings of the network policies.

@@ -59,6 +59,7 @@ pub(super) fn validate(object: &HubCluster) -> Result<Fleet, InvalidSpec> {
         edges: edges(&groups),
         groups,
         services: services(spec),
+        rw_targets: spec.services.rw_targets.unwrap_or_default(),
         derived_config: config(&spec.hub)?,
         has_sentinel: false,
     };

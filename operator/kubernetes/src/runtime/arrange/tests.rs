@@ -33,6 +33,7 @@ fn group(primary: &str, released: &[&str]) -> GroupPlan {
         },
         claim: None,
         failover: None,
+        earlier_failovers: Vec::new(),
         steps: Vec::new(),
         followers: Vec::new(),
         merged: BTreeMap::new(),
@@ -125,6 +126,21 @@ fn labels_follow_the_plan_and_a_released_primary_loses_its_protection() {
 }
 
 #[test]
+fn the_service_for_other_clusters_can_select_a_whole_group() {
+    let desired = desired(&json!({}));
+    let pointed = pod_selector(&desired.valid.name, Some(&name("dm-a-0")));
+    let live = json!({"metadata": {}, "spec": {"selector": pointed}});
+    let live: Arc<DynamicObject> = Arc::new(from_json(&live).unwrap());
+    let service = desired.valid.name.service("duplication");
+    let targets = [(service, vec![name("dm-a-0"), name("dm-a-1")])].into();
+    let repairs = super::services(&desired, &targets, &RwPorts::new(), |_| {
+        Some(Arc::clone(&live))
+    });
+    let widened = json!({"spec": {"selector": {POD: null, (labels::SLOT): "a"}}});
+    assert_eq!(repairs[0].change, widened);
+}
+
+#[test]
 fn a_wrong_selector_is_restored() {
     let desired = desired(&json!({}));
     let service = |suffix: &str| desired.valid.name.service(suffix);
@@ -157,6 +173,39 @@ fn a_wrong_selector_is_restored() {
     assert_eq!(
         gone,
         [("dm-rw".into(), json!({"spec": {"selector": pointed}}))]
+    );
+}
+
+#[test]
+fn a_failover_does_not_change_the_selector_of_all_voters() {
+    let mut desired = desired(&json!({}));
+    let patch = |desired: &Desired, live: &Value, primary: &str| {
+        let live: Arc<DynamicObject> = Arc::new(from_json(live).unwrap());
+        let targets = [(desired.valid.name.service("rw"), vec![name(primary)])].into();
+        let ports = [(name(primary), Some(names::PORT_RW))].into();
+        let mut repairs = super::services(desired, &targets, &ports, |_| Some(Arc::clone(&live)));
+        repairs.pop().map(|repair| repair.change)
+    };
+    let noted = |primary: Option<&str>| json!({"annotations": {RW_PRIMARY: primary}});
+    let mut voters = names::selector(&desired.valid.name);
+    voters.insert(labels::SLOT.into(), "a".into());
+    let live = json!({"metadata": noted(Some("dm-a-0")), "spec": {"selector": voters}});
+    let narrowed = json!({"selector": {POD: "dm-a-0", (labels::SLOT): null}});
+    assert_eq!(
+        patch(&desired, &live, "dm-a-0"),
+        Some(json!({"metadata": noted(None), "spec": narrowed}))
+    );
+
+    desired.valid.rw_targets = RwTargets::Voters;
+    assert_eq!(patch(&desired, &live, "dm-a-0"), None);
+    assert_eq!(
+        patch(&desired, &live, "dm-a-1"),
+        Some(json!({"metadata": noted(Some("dm-a-1"))}))
+    );
+    let moved = json!({"selector": {(labels::SLOT): "b"}});
+    assert_eq!(
+        patch(&desired, &live, "dm-b-0"),
+        Some(json!({"metadata": noted(Some("dm-b-0")), "spec": moved}))
     );
 }
 

@@ -79,11 +79,11 @@ fn without_another_master_the_service_moves_with_the_claim_if_the_holder_has_end
         "dm-a-1"
     );
     // Without the port, the replica would serve stale reads.
-    assert_eq!(target_after(REFUSING, REFUSED), "");
-    // It would forward its clients to the hung holder.
+    assert_eq!(target_after(REFUSING, REFUSED), "dm-a-0");
+    // It would forward its clients to the hung holder. An empty Service would delay the next change.
     assert_eq!(
         target_after(SILENT, &[FORWARDS, ", contact: 5000"].concat()),
-        ""
+        "dm-a-0"
     );
 }
 

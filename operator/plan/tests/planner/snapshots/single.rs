@@ -64,6 +64,18 @@ fn an_invalid_specification_is_refused_with_the_field_and_the_remedy() {
             r#"{"replicas": 0, "sync": {"mode": "Quorum"}}"#,
             "or set the mode to Async",
         ),
+        (
+            r#"{"services": {"rwTargets": "Voters"}, "replicas": 1}"#,
+            "raise spec.replicas to 2, or set rwTargets to Primary",
+        ),
+        (
+            r#"{"services": {"rwTargets": "Voters"}, "sync": {"mode": "Async"}}"#,
+            "set spec.sync.mode to Quorum",
+        ),
+        (
+            r#"{"services": {"rwTargets": "Voters"}, "config": {"rw-port": "0"}}"#,
+            "remove rw-port from spec.config",
+        ),
         (r#"{"sync": {"durableAcks": 3}}"#, "but spec.replicas is 2"),
         (
             r#"{"sentinel": {"masterName": "a b"}}"#,
