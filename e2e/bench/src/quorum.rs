@@ -133,6 +133,8 @@ impl Group {
             let mut more = Vec::new();
             if mode == Mode::Quorum {
                 more.extend(["--sync-voters", voters.as_str()]);
+                // A saturated machine must not move the primary during a measurement.
+                more.extend(["--election-timeout", "60000"]);
             }
             if port != ports[0] {
                 more.extend(["--replicaof", primary.as_str()]);

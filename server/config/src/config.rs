@@ -190,6 +190,8 @@ pub struct Config {
     pub sync_voters: Vec<Address>,
     /// Time after which a command that waits for a majority gets an error; `None` if it never gets one.
     pub quorum_timeout: Option<Duration>,
+    /// Silence of the primary after which the instances in `sync_voters` replace it; `None` pauses elections.
+    pub election_timeout: Option<Duration>,
     /// Bytes of recent writes that are kept for followers.
     pub repl_backlog_size: u64,
     /// Bandwidth limit of full resyncs in bytes per second; 0 for none.
@@ -360,6 +362,7 @@ impl Default for Config {
             min_replicas_max_lag: Duration::from_secs(10),
             sync_voters: Vec::new(),
             quorum_timeout: None,
+            election_timeout: Some(Duration::from_millis(600)),
             repl_backlog_size: 64 << 20,
             throttle_bytes_per_second: 0,
             max_rsync_parallel_num: 4,

@@ -309,7 +309,8 @@ fn unusual() -> Config {
         replica-priority 0\nreplica-serve-stale-data no\nreplica-read-only no\n\
         replica-announce-ip x.example\nreplica-announce-port 7003\nrepl-timeout 61\n\
         repl-ping-replica-period 11\nmin-replicas-to-write 1\nmin-replicas-max-lag 0\n\
-        sync-voters a:1 [::1]:2\nquorum-timeout 900\nthrottle-bytes-per-second 1000\nmax-rsync-parallel-num 2\n\
+        sync-voters a:1 [::1]:2\nquorum-timeout 900\nelection-timeout 0\n\
+        throttle-bytes-per-second 1000\nmax-rsync-parallel-num 2\n\
         sync-window-bytes 1mb\nmax-clock-skew 0\nhz 20\nbusy-reply-threshold 0\nmember-absence-bound 60\n\
         accept-damaged-data yes\ndisable-thp no\nhub yes\npeer-log-limit 1gb\npeer-log-max-age 60\n\
         commandlog-request-larger-than -1\ncommandlog-large-request-max-len 0\n\

@@ -1,13 +1,22 @@
-//! Changes of role in quorum mode. [`tandem_link::role`] and [`tandem_link::quorum`] decide, and this folder adds the
-//! sockets and timers. `net::withheld` delays the replies.
+//! Changes of role in quorum mode. [`tandem_link::role`], [`tandem_link::quorum`] and [`tandem_link::election`] decide,
+//! and this folder adds the sockets and timers. `net::withheld` delays the replies.
 //!
 //! ```text
-//! operator: TANDEM QUORUM LEAD ─┐
-//! REPLICAOF NO ONE ─▶ listed ───┼─▶ promotion ─ TANDEM QUORUM SEAL ─▶ other instances: step_down, ballot
-//! restart ─▶ resume ────────────┘
+//! fitness ─▶ elector ───────────────────┐
+//! operator: TANDEM QUORUM LEAD ─────────┤
+//! REPLICAOF NO ONE ─▶ listed ───────────┼─▶ promotion ─ seal ─▶ other instances: step_down, ballot
+//! restart without a charter ─▶ resume ──┘
+//!
+//! operator: TANDEM QUORUM PREFER ───────┬─▶ charter
+//! sync-voters ─▶ listed ─▶ membership ──┘
 //! ```
 
+pub(crate) mod charter;
+pub(crate) mod elector;
+mod fitness;
 pub(crate) mod listed;
+pub(crate) mod membership;
 pub(crate) mod promotion;
+mod request;
 pub(crate) mod resume;
 pub(crate) mod step_down;

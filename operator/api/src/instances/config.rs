@@ -4,7 +4,7 @@
 /// Reserved keys, with their aliases: the operator sets them, they name a file, or they would lock the operator out.
 /// Together with [`LIVE_KEYS`] and [`START_KEYS`], these are all keys of the server; a test of the operator checks
 /// that.
-pub const OPERATOR_KEYS: [&str; 61] = [
+pub const OPERATOR_KEYS: [&str; 62] = [
     "port",
     "bind",
     "dir",
@@ -24,6 +24,7 @@ pub const OPERATOR_KEYS: [&str; 61] = [
     "replicaof",
     "boot-role",
     "sync-voters",
+    "election-timeout",
     "config",
     "double-master-ip",
     "double-master-port",

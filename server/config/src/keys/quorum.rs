@@ -19,16 +19,28 @@ pub(super) static KEYS: &[Key] = &[
         "quorum-timeout",
         AtRunTime,
         One,
-        |c, v| c.quorum_timeout = timeout(v)?,
+        |c, v| c.quorum_timeout = timeout(v, 500)?,
         |c| c.quorum_timeout.unwrap_or_default().as_millis().to_string()
+    ),
+    key!(
+        "election-timeout",
+        AtRunTime,
+        One,
+        |c, v| c.election_timeout = timeout(v, 300)?,
+        |c| c
+            .election_timeout
+            .unwrap_or_default()
+            .as_millis()
+            .to_string()
     ),
 ];
 
-fn timeout(word: &str) -> Result<Option<Duration>, Expected> {
+fn timeout(word: &str, ms_min: u64) -> Result<Option<Duration>, Expected> {
     if word == "0" {
         return Ok(None);
     }
-    let ms = value::number(word, 500..=600_000).map_err(|expected| format!("{expected}, or 0"))?;
+    let ms =
+        value::number(word, ms_min..=600_000).map_err(|expected| format!("{expected}, or 0"))?;
     Ok(Some(Duration::from_millis(ms)))
 }
 

@@ -1,7 +1,8 @@
 //! `TANDEM QUORUM`, and the other commands that change the role of a quorum's instance.
 
 use super::flow::Flow;
-use crate::quorum::listed::Roll;
+use crate::quorum::charter::steer;
+use crate::quorum::listed::{Initiative, Roll};
 use crate::quorum::promotion::{PromotionError, cast_ballot, promote};
 use crate::replication::Links;
 use crate::state::server::Server;
@@ -12,6 +13,7 @@ use tandem_link::quorum::Gate;
 use tandem_link::quorum::Nomination;
 use tandem_proto::Epoch;
 use tandem_proto::admin::QuorumCommand;
+use tandem_proto::status::quorum::Authority;
 use tokio::task::block_in_place;
 
 /// Reply to a command that would promote an instance behind the back of its operator.
@@ -60,12 +62,19 @@ async fn answer(
             timeout,
             first,
             from,
+            is_forced,
         } => {
+            let authority = if is_forced {
+                Authority::Force
+            } else {
+                Authority::Appointment
+            };
             let nomination = Nomination {
                 epoch,
                 voters,
                 first,
                 from,
+                authority,
             };
             let turn = instance.promoting.lock().await;
             let records = promote(server, links, &turn, nomination, timeout).await?;
@@ -81,6 +90,17 @@ async fn answer(
         }
         QuorumCommand::Voters { epoch, voters } => {
             block_in_place(|| instance.quorum.set_voters(&instance.store, epoch, voters))?;
+            Ok(None)
+        }
+        QuorumCommand::Prefer {
+            epoch,
+            seen,
+            preferences,
+        } => {
+            block_in_place(|| {
+                instance.quorum.prefer(epoch, seen, preferences)?;
+                steer(instance)
+            })?;
             Ok(None)
         }
     }
@@ -105,8 +125,10 @@ pub(super) fn promote_listed(
             Ok(0)
         } else {
             let roll = Roll::call(&server).await;
+            let initiative = epoch.map_or(Initiative::Administrator, |_| Initiative::Server);
             let epoch = roll.next_epoch().max(epoch.unwrap_or(Epoch::NONE));
-            roll.promote(&server, &links, &turn, epoch).await
+            roll.promote(&server, &links, &turn, epoch, initiative)
+                .await
         };
         encode(outcome.map(|records| epoch.map(|_| describe_promotion(&server, records, begun))))
     }))

@@ -11,6 +11,7 @@ use crate::base::tasks::boxed;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tandem_config::BootRole;
+use tandem_link::neighbours::Neighbour;
 use tandem_link::role::{RoleError, known_epoch};
 use tandem_proto::status::InstanceStatus;
 use tandem_proto::{Epoch, ServerId};
@@ -39,7 +40,7 @@ pub(crate) fn take_role(
     if must_wait {
         return Ok(instance.demote(None)?);
     }
-    // The primary of a quorum needs its voters to resume; see `quorum::resume`.
+    // The primary of a quorum needs its voters to resume; see `quorum::elector` and `quorum::resume`.
     if instance.has_listed_voters() || instance.is_managed_voter() {
         return Ok(());
     }
@@ -166,8 +167,10 @@ fn take_configuration(instance: &Instance) -> std::io::Result<()> {
 /// Asks the reachable instances for a higher epoch of this group than the local one. Returns the highest, with the
 /// instance that knows it.
 async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(Epoch, Target)> {
+    let names = meta.neighbours.iter().filter_map(Neighbour::named_address);
     let questions: Vec<_> = meta
         .other_addresses()
+        .chain(names)
         .map(|target| {
             let instance = Arc::clone(instance);
             tokio::spawn(async move {
@@ -193,6 +196,8 @@ async fn higher_claim(instance: &Arc<Instance>, meta: &Meta) -> Option<(Epoch, T
                 None
             }
         };
+        // The address of a pod can belong to another data set by now.
+        let status = status.filter(|it| !instance.is_managed() || it.cluster_id == meta.cluster_id);
         // A linked master with the same server id is not a lost instance to be replaced but a
         // configuration error.
         let is_new = meta.epoch == Epoch::NONE;

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_config::{AppendFsync, BootRole};
 use tandem_link::quorum::Gate;
+use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{QuorumStatus, Term};
 
 impl Instance {
@@ -23,6 +24,15 @@ impl Instance {
     /// Whether an operator runs this instance in quorum mode.
     pub(crate) fn is_managed_voter(&self) -> bool {
         self.is_managed() && self.quorum.has_promised() && !self.has_listed_voters()
+    }
+
+    /// Returns the ids of the other instances of the group whose addresses are known.
+    pub(crate) fn group_neighbours(&self) -> Vec<InstanceId> {
+        let server_id = self.meta.read().server_id;
+        let all = self.neighbours.all().into_iter();
+        all.filter(|it| it.server_id == server_id)
+            .map(|it| it.instance_id)
+            .collect()
     }
 
     /// Returns how long clients wait for a majority.
@@ -91,7 +101,8 @@ impl Instance {
 
     /// Returns the state of quorum mode, or `None` in Async mode.
     pub(crate) fn quorum_status(&self) -> Option<QuorumStatus> {
-        let status = self.quorum.status(uptime_ms(), self.patience().loss_ms());
+        let mut status = self.quorum.status(uptime_ms(), self.patience().loss_ms());
+        self.elections.report.lock().describe(&mut status);
         (status.promised > Term::default() || self.has_listed_voters()).then_some(status)
     }
 }

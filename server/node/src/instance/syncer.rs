@@ -21,6 +21,8 @@ pub struct Syncer {
     started: Instant,
     /// Milliseconds from `started` to the end of the last sync.
     last_ms: AtomicU64,
+    /// Increases before and after each sync, so it is odd during one.
+    edges: AtomicU64,
 }
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -35,6 +37,7 @@ impl Default for Syncer {
             never: AtomicBool::new(false),
             started: Instant::now(),
             last_ms: AtomicU64::new(0),
+            edges: AtomicU64::new(0),
         }
     }
 }
@@ -93,6 +96,12 @@ impl Syncer {
             .saturating_sub(self.last_ms.load(Ordering::Acquire))
     }
 
+    /// Returns a number that identifies the sync in progress, if there is one.
+    pub(crate) fn running(&self) -> Option<u64> {
+        let edges = self.edges.load(Ordering::Relaxed);
+        (edges % 2 == 1).then_some(edges)
+    }
+
     /// Runs the thread. `done` is called with the duration of each sync.
     pub fn run(&self, store: &Store, done: impl Fn(Duration)) {
         let mut moved = false;
@@ -107,6 +116,7 @@ impl Syncer {
             };
             let due = asked || !self.never.load(Ordering::Relaxed);
             moved = false;
+            self.edges.fetch_add(1, Ordering::Relaxed);
             let begun = Instant::now();
             for database in store.opened() {
                 // A failed log is synced in any case, because the kernel may take arbitrarily long.
@@ -115,6 +125,7 @@ impl Syncer {
                     moved |= database.sync().is_ok_and(|after| after > before);
                 }
             }
+            self.edges.fetch_add(1, Ordering::Relaxed);
             if moved || asked {
                 done(begun.elapsed());
             }

@@ -455,6 +455,7 @@ impl Worker {
     }
 
     fn housekeeping(&mut self) {
+        self.server.instance.elections.pulse();
         self.limits.bulk_bytes_max = self.server.bulk_bytes_max();
         let timeout = self.server.idle_timeout();
         let now = self.turn.timing.clock;

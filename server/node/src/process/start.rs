@@ -10,11 +10,13 @@ use crate::base::memory;
 use crate::import::control::{Control, watch_primary};
 use crate::instance::{Instance, boot, conflicts, damage};
 use crate::maintenance::{compaction, save_conflicts, scrub, time_index};
-use crate::maintenance::{role_check, schedule, unload};
+use crate::maintenance::{role_check, rw_route, schedule, unload};
 use crate::net::{Acceptor, ListenAddress, Worker, forward};
 use crate::notify::Frontend;
 use crate::quorum;
+use crate::quorum::elector::ElectorTask;
 use crate::replication::Links;
+use crate::replication::shared::Shared;
 use crate::report::http::HttpServer;
 use crate::sentinel;
 use crate::state::server::Server;
@@ -47,6 +49,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
     service::run(&config.clone(), || {
         let running = Running::start(config)?;
         running.wait()?;
+        running.hand_over();
         running.stop();
         Ok(())
     })
@@ -56,6 +59,7 @@ pub fn run(config: Config) -> anyhow::Result<()> {
 pub struct Running {
     server: Arc<Server>,
     runtime: Executor,
+    elector: ElectorTask,
     inboxes: Vec<Arc<Inbox>>,
     stop_accepting: Box<dyn Fn() + Send>,
     serving: Vec<JoinHandle<()>>,
@@ -141,9 +145,15 @@ impl Running {
         self.runtime.block_on(wait_for_stop(&self.server))
     }
 
+    /// Prepares a shutdown: the instance no longer stands, and the primary of a group that elects passes its role on.
+    pub fn hand_over(&self) {
+        self.runtime.block_on(self.elector.hand_over());
+    }
+
     /// Shuts down: closes client connections and syncs the logs.
     pub fn stop(self) {
         tracing::info!("stopping");
+        let remembered = self.elector.stop();
         (self.stop_accepting)();
         let begun = Instant::now();
         let routing = &self.server.instance.routing;
@@ -182,6 +192,12 @@ impl Running {
         instance.store.conflicts().save();
         if is_synced && let Err(error) = instance.quorum.close() {
             tracing::warn!(%error, "failed to record the orderly shutdown");
+        }
+        if let Some(remembered) = remembered
+            && instance.quorum.charter().is_some()
+            && let Err(error) = instance.file.elector_memory().store(&remembered)
+        {
+            tracing::warn!(%error, "failed to store the state of elections");
         }
         if let Some(http_server) = self.http_server {
             http_server.stop();
@@ -284,6 +300,25 @@ fn listen(server: &Server) -> std::io::Result<Acceptor> {
     Ok(acceptor)
 }
 
+/// Starts the links, and the tasks that choose the primary of a quorum.
+fn start_links(
+    server: &Arc<Server>,
+    addresses: &[(SocketAddr, bool)],
+) -> std::io::Result<ElectorTask> {
+    let _runtime = server.runtime.enter();
+    let shared = Shared::new(Arc::clone(&server.instance), Arc::clone(&server.frontend));
+    let elector = ElectorTask::prepare(&shared);
+    let links = Links::start_with(shared, addresses)?;
+    server.set_links(Arc::clone(&links));
+    crate::moves::start(server, &links.shared);
+    server.spawn(quorum::resume::run(Arc::clone(server), Arc::clone(&links)));
+    server.spawn(quorum::membership::run(
+        Arc::clone(server),
+        Arc::clone(&links),
+    ));
+    Ok(ElectorTask::start(server, &links, elector))
+}
+
 fn serve(
     runtime: Executor,
     instance: &Arc<Instance>,
@@ -312,7 +347,7 @@ fn serve(
         .collect();
     let server = Server::new(
         Arc::clone(instance),
-        Arc::clone(&frontend),
+        frontend,
         runtime.handle().clone(),
         inboxes.clone(),
     );
@@ -320,17 +355,14 @@ fn serve(
     instance.routing.port.get_or_init(|| acceptor.rw_port());
     instance.refresh_catalog()?;
     boot::take_role(instance, &runtime)?;
-    let start = async { Links::start(Arc::clone(instance), frontend, &link_addresses) };
-    let links = runtime.block_on(start)?;
-    server.set_links(Arc::clone(&links));
-    crate::moves::start(&server, &links.shared);
-    server.spawn(quorum::resume::run(Arc::clone(&server), links));
+    let elector = start_links(&server, &link_addresses)?;
     server.refresh_link_health();
     if let Err(error) = Control::lock(&server).resume() {
         tracing::error!(error = error.into_line(), "failed to resume the import");
     }
     server.spawn(watch_primary(Arc::clone(&server)));
     server.spawn(role_check::run(Arc::clone(&server)));
+    server.spawn(rw_route::run(Arc::clone(&server)));
     sentinel::start(&server)?;
     let stop_accepting = Box::new(acceptor.stopper());
     let mut serving = Vec::new();
@@ -372,6 +404,7 @@ fn serve(
     Ok(Running {
         server,
         runtime,
+        elector,
         inboxes,
         stop_accepting,
         serving,

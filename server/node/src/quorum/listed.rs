@@ -1,31 +1,36 @@
 //! Quorum mode without an operator, where `sync-voters` lists the addresses of the group.
 //!
-//! Without an operator, nothing records which data directory belongs to each address. An instance that has never voted
-//! may therefore have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed
-//! instances confirms that no later leader exists.
+//! A [`Roll`] finds the data directory behind each address. Under a binding charter, that only informs the preferences.
+//! Two voters and earlier releases have none, so the roll also names their voters. An instance that has never voted may
+//! have lost its disk, and with it a promise. It becomes a voter only when a majority of the listed instances confirms
+//! that no later leader exists.
 
-use super::promotion::{PromotionError, promote};
+use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
+use super::request::ASK_TIMEOUT;
 use crate::instance::caller::{ask_status, call};
 use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
-use std::time::Duration;
-use tandem_link::quorum::{Defeat, Nomination};
+use tandem_link::quorum::{Defeat, Nomination, QuorumError};
 use tandem_proto::admin::AdminCommand;
-use tandem_proto::status::quorum::{LeaderStatus, Term, Voters, majority_of};
+use tandem_proto::status::quorum::{Authority, Seats, Term, Voters, are_same_seats, majority_of};
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState, Role};
 use tandem_proto::{Epoch, InstanceId};
 use tokio::sync::MutexGuard;
 use tokio::task::{JoinSet, block_in_place};
 
-/// Timeout for the answer of a listed instance.
-const ASK_TIMEOUT: Duration = Duration::from_millis(500);
-/// Timeout for the records of the other voters.
-pub(super) const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The origin of a promotion.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Initiative {
+    /// An instance founds a group, resumes, or hands over.
+    Server,
+    /// An administrator has sent `REPLICAOF NO ONE`, which also continues after most disks are lost.
+    Administrator,
+}
 
 /// The addresses in `sync-voters`, in order, each with the status of its instance if that has answered.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Roll(Vec<(Target, Option<InstanceStatus>)>);
 
 fn synced(status: &InstanceStatus) -> Term {
@@ -71,6 +76,50 @@ impl Roll {
             .filter_map(|(target, status)| Some((target, status.as_ref()?)))
     }
 
+    /// Returns the address at which an instance has answered.
+    pub(crate) fn address_of(&self, id: &InstanceId) -> Option<&Target> {
+        let (target, _) = self.answers().find(|(_, it)| it.instance_id == *id)?;
+        Some(target)
+    }
+
+    /// Returns the ids of the instances of a data set, each once.
+    pub(super) fn members(&self, cluster_id: &str) -> Seats {
+        let mut ids = Seats::new();
+        for (_, status) in self.answers() {
+            if status.cluster_id == cluster_id && !ids.contains(&status.instance_id) {
+                ids.push(status.instance_id.clone());
+            }
+        }
+        ids
+    }
+
+    fn is_complete(&self) -> bool {
+        self.answers().count() == self.0.len()
+    }
+
+    /// Whether the addresses have led to exactly these voters.
+    pub(super) fn shows(&self, voters: &[InstanceId]) -> bool {
+        self.is_complete() && are_same_seats(&self.seats(|_| true), voters)
+    }
+
+    /// Whether an instance runs a release without elections.
+    pub(super) fn has_earlier_release(&self) -> bool {
+        self.answers().any(|(_, it)| !it.can_elect)
+    }
+
+    /// Whether all addresses answer, and yet no candidate can get the majorities that the latest charter demands.
+    fn has_outlived_charter(&self) -> bool {
+        let charters = self.answers().filter_map(|(_, it)| it.charter());
+        let Some(latest) = charters.max_by_key(|it| it.stamp) else {
+            return false;
+        };
+        self.is_complete()
+            && latest.is_in_force()
+            && !latest
+                .voters
+                .has_majorities(|id| self.address_of(id).is_some())
+    }
+
     /// Returns the latest term in which any instance has voted.
     pub(super) fn synced(&self) -> Term {
         self.answers()
@@ -84,10 +133,11 @@ impl Roll {
         self.answers().any(|(_, it)| it.epoch > epoch)
     }
 
-    /// Whether this instance should lead a new group: an existing primary does, or else the first without a role.
+    /// Whether this instance should lead a new group: an existing primary does, or else the first without a role
+    /// that may be promoted.
     pub(super) fn is_founder(&self, instance_id: &InstanceId) -> bool {
         let candidates = self.answers().filter(|(_, it)| it.role != Role::Replica);
-        let first = candidates.min_by_key(|(_, it)| it.role == Role::Waiting);
+        let first = candidates.min_by_key(|(_, it)| (it.role == Role::Waiting, it.priority == 0));
         first.is_some_and(|(_, it)| it.instance_id == *instance_id)
     }
 
@@ -109,7 +159,7 @@ impl Roll {
     }
 
     /// Returns the voters of a promotion, or why there are too few.
-    fn voters(&self, version: u64) -> Result<Voters, String> {
+    fn voters(&self, version: u64, authority: Authority) -> Result<Voters, String> {
         let (listed, is_first) = (self.0.len(), self.synced() == Term::default());
         // An absent instance may be the only one left of an existing group.
         let needed = if is_first {
@@ -124,7 +174,7 @@ impl Roll {
             current: self.seats(counts),
             earlier: Vec::new(),
         };
-        if self.answers().count() == listed && counted.len() < needed {
+        if authority == Authority::Force || (self.is_complete() && counted.len() < needed) {
             // A majority has lost its disks. Everything that is left is collected.
             voters.current = self.seats(|_| true);
             voters.earlier = counted
@@ -148,6 +198,7 @@ impl Roll {
         links: &Links,
         turn: &MutexGuard<'_, ()>,
         epoch: Epoch,
+        initiative: Initiative,
     ) -> Result<u64, PromotionError> {
         let own_id = server.instance.meta().instance_id;
         let Some((_, own)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
@@ -169,10 +220,18 @@ impl Roll {
             .map(|(target, _)| target.clone());
         let from = others().map(|(target, _)| target.clone());
         let former = server.instance.quorum.former_voters();
+        let mut authority = Authority::Appointment;
+        if initiative == Initiative::Administrator && self.has_outlived_charter() {
+            tracing::warn!(
+                "most voters have lost their data, continuing with the data that is left"
+            );
+            authority = Authority::Force;
+        }
         let nomination = Nomination {
+            authority,
             epoch,
             voters: self
-                .voters(former.map_or(1, |it| it.version + 1))
+                .voters(former.map_or(1, |it| it.version + 1), authority)
                 .map_err(Defeat::NoMajority)?,
             from: from
                 .filter(|target| Some(target) != first.as_ref())
@@ -184,10 +243,11 @@ impl Roll {
         Ok(records)
     }
 
-    /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet.
+    /// Sends `TANDEM FOLLOW` to the listed instances that do not replicate from this one yet. Empty directories and
+    /// earlier releases do not find their leader by themselves.
     pub(super) async fn repoint_others(&self, server: &Server, epoch: Epoch) {
         let own_id = server.instance.meta().instance_id;
-        let Some((primary, _)) = self.answers().find(|(_, it)| it.instance_id == own_id) else {
+        let Some(primary) = self.address_of(&own_id) else {
             return;
         };
         let follows = |status: &InstanceStatus| {
@@ -204,7 +264,13 @@ impl Roll {
         for (target, status) in self.answers() {
             // A primary in Async mode is not demoted unasked, because its address may be listed by mistake.
             let is_free = !status.writable || status.quorum.is_some();
-            if status.instance_id != own_id && is_free && !follows(status) {
+            // Its elector has dialled this leader, perhaps at another of its addresses.
+            let is_joining = status.role == Role::Replica
+                && status.epoch == epoch
+                && status
+                    .charter()
+                    .is_some_and(|it| it.is_binding() && it.leader == own_id);
+            if status.instance_id != own_id && is_free && !is_joining && !follows(status) {
                 let (instance, target, command) = (
                     Arc::clone(&server.instance),
                     target.clone(),
@@ -221,31 +287,42 @@ impl Roll {
         }
     }
 
-    /// Updates the voters with the instance ids that answer at the listed addresses.
-    pub(super) fn seat_newcomers(&self, server: &Server, term: Term, leader: &LeaderStatus) {
-        let (instance, voters) = (&server.instance, &leader.voters);
+    /// Updates appointed voters with the instance ids that answer at the listed addresses.
+    pub(super) fn seat_newcomers(
+        &self,
+        server: &Server,
+        term: Term,
+        voters: &Voters,
+    ) -> Result<(), QuorumError> {
         let is_seated = |status: &InstanceStatus| voters.current.contains(&status.instance_id);
         let confirms = |status: &InstanceStatus| is_seated(status) && promised(status) == term;
         let confirmations = self.answers().filter(|(_, it)| confirms(it)).count();
         let is_latest = confirmations >= majority_of(self.0.len());
-        let mut next = voters.clone();
-        for (seat, (_, status)) in next.current.iter_mut().zip(&self.0) {
-            if let Some(status) = status.as_ref().filter(|it| is_latest || has_voted(it)) {
-                seat.clone_from(&status.instance_id);
+        let mut seats = self.seats(|it| is_latest || has_voted(it) || is_seated(it));
+        if seats.len() != voters.current.len() && !(is_latest && self.is_complete()) {
+            return Ok(());
+        }
+        // Absent voters keep the seats at which no instance was found.
+        let mut absent = voters.current.clone();
+        absent.retain(|id| !seats.contains(id));
+        for (seat, former) in seats.iter_mut().zip(&voters.current) {
+            if self.address_of(seat).is_none() && absent.contains(former) {
+                seat.clone_from(former);
             }
         }
-        if next != *voters {
-            next.version += 1;
-            if let Err(error) = block_in_place(|| {
-                instance
-                    .quorum
-                    .set_voters(&instance.store, term.epoch, next)
-            }) {
-                tracing::warn!(
-                    error = &error as &dyn std::error::Error,
-                    "failed to change the voters"
-                );
-            }
+        if are_same_seats(&seats, &voters.current) {
+            return Ok(());
         }
+        let next = Voters {
+            version: voters.version + 1,
+            current: seats,
+            earlier: voters.earlier.clone(),
+        };
+        let instance = &server.instance;
+        block_in_place(|| {
+            instance
+                .quorum
+                .set_voters(&instance.store, term.epoch, next)
+        })
     }
 }

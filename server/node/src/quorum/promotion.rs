@@ -1,24 +1,69 @@
 //! Promotes this instance, and casts its ballots for others.
 
+use super::request::{Request, SealReply};
 use super::step_down::{Leaving, step_down};
 use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
 use crate::base::tasks::boxed;
+use crate::instance::Instance;
 use crate::instance::caller::call;
 use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Event, Nomination};
 use tandem_proto::admin::{AdminCommand, QuorumCommand};
 use tandem_proto::status::quorum::{Ballot, Term};
-use tandem_proto::{InstanceId, ServerId};
+use tandem_proto::{InstanceId, Refusal, ServerId};
 use tokio::sync::{MutexGuard, mpsc};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
 pub(crate) use tandem_link::role::PromotionError;
+
+/// Timeout for the records of the other voters, unless a command names one.
+pub(super) const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
+const BALLOT_TIMEOUT: Duration = Duration::from_millis(BALLOT_TIMEOUT_MS);
+
+/// The way in which a candidate reaches a voter.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Voter {
+    /// A command has named its client port, at which earlier releases answer too.
+    At(Target),
+    /// The charter names it, and it is called at its link port.
+    Known(InstanceId),
+}
+
+impl From<Target> for Voter {
+    fn from(target: Target) -> Self {
+        Self::At(target)
+    }
+}
+
+impl From<InstanceId> for Voter {
+    fn from(id: InstanceId) -> Self {
+        Self::Known(id)
+    }
+}
+
+impl Voter {
+    fn address(self, instance: &Instance) -> Option<Target> {
+        match self {
+            Self::At(target) => Some(target),
+            Self::Known(id) => instance.neighbours.address_of(&id),
+        }
+    }
+
+    /// Asks the voter for its ballot.
+    async fn ask(&self, server: &Server, term: Term) -> Answer {
+        match self {
+            Self::At(target) => ask_by_command(server, target, term).await,
+            Self::Known(id) => ask_by_call(server, id, term).await,
+        }
+    }
+}
 
 /// Promises a term to another instance, and gives up the role of primary for it. `theirs` is its server id.
 pub(crate) async fn cast_ballot(
@@ -41,6 +86,7 @@ async fn seal(
 ) -> Result<(Ballot, Option<Leaving>), PromotionError> {
     let instance = &*server.instance;
     let promise = instance.role.check_seal(instance, term, candidate)?;
+    let _promoting = instance.elections.begin_promotion();
     let mut leaving = None;
     if promise.needs_step_down() {
         leaving = Some(step_down(server).await);
@@ -52,21 +98,35 @@ async fn seal(
     Ok((Ballot { run, ..ballot }, leaving))
 }
 
-/// Asks another instance for its ballot.
-async fn ask(server: &Server, target: &Target, term: Term) -> Answer {
+async fn ask_by_call(server: &Server, id: &InstanceId, term: Term) -> Answer {
+    let Some(links) = server.links() else {
+        return Answer::Silent;
+    };
+    let request = Request::Seal(term);
+    match links
+        .call::<_, SealReply>(id, &request, BALLOT_TIMEOUT)
+        .await
+    {
+        Ok(Ok(ballot)) => Answer::Granted(ballot),
+        Ok(Err(refusal)) => {
+            tracing::info!(voter = %id, refusal, "no ballot");
+            Refusal::parse(&refusal).into()
+        }
+        Err(error) => {
+            tracing::info!(voter = %id, %error, "no ballot");
+            Answer::Silent
+        }
+    }
+}
+
+async fn ask_by_command(server: &Server, target: &Target, term: Term) -> Answer {
     let meta = server.instance.meta();
     let command = AdminCommand::Quorum(QuorumCommand::Seal {
         term,
         candidate: meta.instance_id,
         server_id: meta.server_id,
     });
-    let reply = call(
-        &server.instance,
-        target,
-        &command,
-        Duration::from_millis(BALLOT_TIMEOUT_MS),
-    )
-    .await;
+    let reply = call(&server.instance, target, &command, BALLOT_TIMEOUT).await;
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {
@@ -89,7 +149,24 @@ pub(crate) async fn promote(
     server: &Arc<Server>,
     links: &Links,
     _turn: &MutexGuard<'_, ()>,
-    nomination: Nomination<Target>,
+    nomination: Nomination<impl Into<Voter>>,
+    timeout: Duration,
+) -> Result<u64, PromotionError> {
+    let nomination = Nomination {
+        epoch: nomination.epoch,
+        voters: nomination.voters,
+        authority: nomination.authority,
+        first: nomination.first.map(Into::into),
+        from: nomination.from.into_iter().map(Into::into).collect(),
+    };
+    let _promoting = server.instance.elections.begin_promotion();
+    Box::pin(stand(server, links, nomination, timeout)).await
+}
+
+async fn stand(
+    server: &Arc<Server>,
+    links: &Links,
+    nomination: Nomination<Voter>,
     timeout: Duration,
 ) -> Result<u64, PromotionError> {
     let instance = &*server.instance;
@@ -103,16 +180,16 @@ pub(crate) async fn promote(
     // The clients of a primary that stands again wait until the promotion has ended.
     let mut _leaving = None;
     let (sender, mut arrived) = mpsc::unbounded_channel();
-    let voters = loop {
+    let mandate = loop {
         let mut answers = Vec::new();
         let event = match action {
-            Action::Ask(targets) => {
-                for target in targets {
+            Action::Ask(voters) => {
+                for voter in voters {
                     let server = Arc::clone(server);
                     let sender = sender.clone();
                     tokio::spawn(boxed(async move {
-                        let answer = ask(&server, &target, term).await;
-                        drop(sender.send((target, answer)));
+                        let answer = voter.ask(&server, term).await;
+                        drop(sender.send((voter, answer)));
                     }));
                 }
                 None
@@ -130,7 +207,11 @@ pub(crate) async fn promote(
                 (own, _leaving) = seal(server, term, &own_id).await?;
                 Some(Event::Sealed(own))
             }
-            Action::Collect(targets) => {
+            Action::Collect(voters) => {
+                let targets = voters
+                    .into_iter()
+                    .filter_map(|it| it.address(instance))
+                    .collect();
                 let collected = links.collect(targets, timeout).await;
                 for (target, reason) in &collected.failed {
                     tracing::warn!(%target, reason, "failed to collect from a voter");
@@ -138,7 +219,7 @@ pub(crate) async fn promote(
                 records += collected.records;
                 Some(Event::Collected(collected.runs))
             }
-            Action::Lead(voters) => break voters,
+            Action::Lead(mandate) => break mandate,
         };
         let event = event.unwrap_or_else(|| {
             answers.extend(std::iter::from_fn(|| arrived.try_recv().ok()));
@@ -146,7 +227,8 @@ pub(crate) async fn promote(
         });
         action = candidacy.step(&instance.quorum, event, uptime_ms())?;
     };
-    block_in_place(|| role.become_leader(instance, term, voters, random_u64(), uptime_ms()))?;
+    block_in_place(|| role.become_leader(instance, term, mandate, random_u64(), uptime_ms()))?;
+    instance.elections.is_barred.store(false, Ordering::SeqCst);
     links.close_replicas("the primary has changed");
     tracing::info!(%term, records, "promoted, waiting for a majority");
     server.spawn(open_when_established(Arc::clone(server), term));
@@ -166,5 +248,8 @@ async fn open_when_established(server: Arc<Server>, term: Term) {
     if block_in_place(|| instance.role.open(&**instance, term)) {
         tracing::info!(%term, "a majority follows, accepting writes");
         server.wake_workers();
+        instance.elections.news.notify_one();
+        // Wakes the tasks that follow the term: routing, cards, Sentinel and the cluster topology.
+        instance.bump();
     }
 }

@@ -1,7 +1,8 @@
-//! The task that makes a primary the leader again after a restart. Without an operator, it also maintains the voters.
+//! The task that founds a group with `sync-voters`, and that makes a primary the leader again after a restart. Under a
+//! binding charter, the elector does the latter.
 
-use super::listed::{COLLECT_TIMEOUT, Roll};
-use super::promotion::{PromotionError, promote};
+use super::listed::{Initiative, Roll};
+use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
 use crate::base::log_limiter::LogLimiter;
 use crate::replication::Links;
 use crate::state::server::Server;
@@ -10,8 +11,7 @@ use std::time::Duration;
 use tandem_config::BootRole;
 use tandem_link::quorum::Nomination;
 use tandem_link::role::{Resumption, RoleError};
-use tandem_proto::status::quorum::Term;
-use tokio::sync::MutexGuard;
+use tandem_proto::status::quorum::{Authority, Term};
 use tokio::task::block_in_place;
 use tokio::time::sleep;
 
@@ -23,11 +23,9 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
     let instance = &server.instance;
     let warnings = LogLimiter::new();
     loop {
-        let outcome = match instance.quorum.leading() {
-            Some(term) => maintain_voters(&server, term).await,
-            None => resume(&server, &links, &instance.promoting.lock().await).await,
-        };
-        if let Err(error) = outcome
+        if instance.quorum.leading().is_none()
+            && !instance.quorum.is_bound()
+            && let Err(error) = resume(&server, &links).await
             && let Some(omitted) = warnings.admit()
         {
             tracing::warn!(%error, omitted, "not the primary of a majority yet");
@@ -36,28 +34,10 @@ pub(crate) async fn run(server: Arc<Server>, links: Arc<Links>) {
     }
 }
 
-async fn maintain_voters(server: &Server, term: Term) -> Result<(), PromotionError> {
-    let instance = &server.instance;
-    block_in_place(|| instance.quorum.forget_earlier_voters())?;
-    let leader = instance.quorum_status().and_then(|it| it.leader);
-    let leader = leader.filter(|it| it.in_sync.len() < it.voters.current.len());
-    if let Some(leader) = leader
-        && instance.has_listed_voters()
-    {
-        let roll = Roll::call(server).await;
-        roll.seat_newcomers(server, term, &leader);
-        roll.repoint_others(server, term.epoch).await;
-    }
-    Ok(())
-}
-
 /// Promotes an instance that was the primary before a restart, or the first leader of a new group.
-async fn resume(
-    server: &Arc<Server>,
-    links: &Links,
-    turn: &MutexGuard<'_, ()>,
-) -> Result<(), PromotionError> {
+async fn resume(server: &Arc<Server>, links: &Links) -> Result<(), PromotionError> {
     let instance = &*server.instance;
+    let turn = &instance.promoting.lock().await;
     let meta = instance.meta();
     let may_found = {
         let config = instance.config.read();
@@ -70,7 +50,8 @@ async fn resume(
             if roll.synced().epoch > epoch {
                 return give_up(server);
             }
-            roll.promote(server, links, turn, epoch).await
+            roll.promote(server, links, turn, epoch, Initiative::Server)
+                .await
         }
         Resumption::Stand { epoch, voters } => {
             let from = meta
@@ -81,6 +62,7 @@ async fn resume(
             let nomination = Nomination {
                 epoch,
                 voters,
+                authority: Authority::Appointment,
                 first: None,
                 from,
             };
@@ -94,7 +76,8 @@ async fn resume(
             if !roll.is_founder(&meta.instance_id) {
                 return Ok(());
             }
-            roll.promote(server, links, turn, roll.next_epoch()).await
+            roll.promote(server, links, turn, roll.next_epoch(), Initiative::Server)
+                .await
         }
         Resumption::GiveUp => return give_up(server),
     };

@@ -9,6 +9,7 @@ mod duplication;
 mod exposition;
 mod instance;
 mod metrics;
+mod quorum;
 mod replication;
 mod responses;
 mod server;

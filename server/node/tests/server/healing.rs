@@ -206,10 +206,12 @@ fn a_value_that_takes_longer_than_the_quorum_timeout_to_replicate_is_confirmed()
         }
     });
     let epoch = primary.status().epoch.to_string();
-    second
-        .client()
-        .ok(&["TANDEM", "FOLLOW", &epoch, "127.0.0.1", &port.to_string()]);
+    let follow = ["TANDEM", "FOLLOW", &epoch, "127.0.0.1", &port.to_string()];
     until("the voter uses the slow line", || {
+        // Until that link is up, the voter may return to the primary's own address.
+        if second.status().links.iter().all(|it| it.port != port) {
+            second.client().ok(&follow);
+        }
         second
             .status()
             .links

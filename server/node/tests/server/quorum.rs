@@ -6,9 +6,12 @@ use std::sync::Arc;
 use tandem_merge::steady::Reading;
 use tandem_node::base::machine::{Clocks, Machine, SystemClocks};
 use tandem_proto::Epoch;
+use tandem_proto::status::quorum::Charter;
 use tandem_proto::value::Value;
 
-/// Starts three voters. The first is the primary.
+const PAUSED: &[&str] = &["--election-timeout", "0"];
+
+/// Starts three voters whose elections are paused. The first is the primary.
 pub(crate) fn group(words: &[&str]) -> [Site; 3] {
     group_on(words, &Default::default())
 }
@@ -25,17 +28,34 @@ pub(crate) fn group_on(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
 
 /// Like [`group_on`], without a `quorum-timeout`.
 pub(crate) fn start_voters(words: &[&str], machines: &[Machine; 3]) -> [Site; 3] {
-    let mut sites = [(); 3].map(|()| Site::prepare(words));
-    let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
+    let words = [PAUSED, words].concat();
+    let mut sites = [(); 3].map(|()| Site::prepare(&words));
+    list_voters(&mut sites);
+    let primary = format!("127.0.0.1:{}", sites[0].port);
     for (at, site) in sites.iter_mut().enumerate() {
-        site.configure(&["--sync-voters", &voters.join(" ")]);
         if at > 0 {
-            site.configure(&["--replicaof", &voters[0]]);
+            site.configure(&["--replicaof", &primary]);
         }
         site.begin_on(machines[at].clone());
     }
+    until("all voters have the charter", || {
+        sites
+            .iter()
+            .all(|it| it.status().charter().is_some_and(Charter::is_binding))
+    });
     await_voters(&sites[0], 3);
     sites
+}
+
+/// Makes these instances the voters of one group at their next start.
+pub(crate) fn list_voters(sites: &mut [Site]) {
+    let voters: Vec<_> = sites
+        .iter()
+        .map(|it| format!("127.0.0.1:{}", it.port))
+        .collect();
+    for site in sites {
+        site.configure(&["--sync-voters", &voters.join(" ")]);
+    }
 }
 
 pub(crate) fn await_voters(primary: &Site, count: usize) {
@@ -384,11 +404,8 @@ fn an_instance_outside_the_quorum_receives_only_committed_writes() {
 
 #[test]
 fn a_group_is_founded_once_by_all_its_instances() {
-    let mut sites = [(); 3].map(|()| Site::prepare(&[]));
-    let voters = sites.each_ref().map(|it| format!("127.0.0.1:{}", it.port));
-    for site in &mut sites {
-        site.configure(&["--sync-voters", &voters.join(" ")]);
-    }
+    let mut sites = [(); 3].map(|()| Site::prepare(PAUSED));
+    list_voters(&mut sites);
     let [first, second, third] = &mut sites;
     second.begin();
     third.begin();
@@ -425,10 +442,12 @@ fn a_follower_takes_no_records_from_a_former_primary() {
     let [mut old, new, follower] = group(&[]);
     set(&old, "kept");
     write_alone(&old, "SET lost 1");
+    old.client().ok(&["TANDEM", "DEMOTE", "1"]);
     old.end();
     new.client().ok(&["REPLICAOF", "NO", "ONE"]);
     await_voters(&new, 2);
-    // On another port, the new primary does not find it.
+    // On another port, the new primary does not repoint it. Without a list and a role, it follows nobody by itself.
+    old.configure(&["--sync-voters", ""]);
     old.port = crate::support::free_port();
     old.begin();
     follower.collect_from(&old);

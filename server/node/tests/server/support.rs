@@ -155,6 +155,11 @@ impl Site {
         }
     }
 
+    /// Does what SIGTERM does before the server stops.
+    pub(crate) fn hand_over(&self) {
+        self.running.as_ref().expect("it runs").hand_over();
+    }
+
     pub(crate) fn restart(&mut self) {
         self.end();
         self.begin();

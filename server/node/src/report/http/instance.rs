@@ -49,17 +49,7 @@ fn identity(server: &Server, page: &mut Page<'_>) -> Result {
                 && instance.store.opened().all(|one| one.log.check().is_ok()),
         ),
     )?;
-    let leader = instance.quorum_status().and_then(|quorum| quorum.leader);
-    page.gauge(
-        "tandem_quorum_voters",
-        "Voters of the quorum that the instance leads.",
-        leader.as_ref().map_or(0, |it| it.voters.current.len()) as u64,
-    )?;
-    page.gauge(
-        "tandem_quorum_voters_in_sync",
-        "Voters of that quorum that have answered recently, including the primary.",
-        leader.map_or(0, |it| it.in_sync.len()) as u64,
-    )?;
+    super::quorum::write(instance, page)?;
     page.gauge(
         "tandem_eligible",
         "Whether the instance can be promoted.",

@@ -145,7 +145,15 @@ fn about_receivers(server: &Server, receivers: &[ReceiverStatus], held: u64, out
     }
     if let Some(quorum) = server.instance.quorum_status() {
         field(out, "quorum_term", quorum.promised);
+        let mode = quorum.charter.map(|it| it.mode).unwrap_or_default();
+        field(out, "quorum_elections", mode);
+        if let Some(obstacle) = quorum.obstacle {
+            field(out, "quorum_obstacle", obstacle);
+        }
+        field(out, "quorum_restored", u8::from(quorum.restored.is_some()));
         if let Some(leader) = quorum.leader {
+            let is_changing = leader.pending.is_some() || (mode.is_binding() && !leader.is_settled);
+            field(out, "quorum_change_pending", u8::from(is_changing));
             field(out, "quorum_voters", leader.voters.current.len());
             field(out, "quorum_voters_in_sync", leader.in_sync.len());
         }
