@@ -41,7 +41,7 @@ pub use barrier::{Barrier, Passage};
 pub use candidacy::{Action, Answer, BALLOT_TIMEOUT_MS, Candidacy, Defeat, Event, Nomination};
 pub(crate) use leader::{Holding, VoterReport};
 pub use lease::Lease;
-pub use standing::StandingFile;
+pub use standing::{Standing, StandingFile};
 pub use state::{BEACON_PERIOD_MS, Gate, LEASE_MS, Quorum, QuorumError};
 pub use step_down::{Departure, STEP_DOWN_MS, StepDown};
 pub(crate) use tally::Vote;

@@ -126,11 +126,7 @@ impl Quorum {
         if epoch <= self.promised().epoch {
             return Ok(false);
         }
-        self.end_charter(Term { epoch, round: 0 })
-    }
-
-    /// Replaces a charter in force, because the primary of this later term does not obey it. Returns whether it did.
-    pub(crate) fn end_charter(&self, term: Term) -> Result<bool, QuorumError> {
+        let term = Term { epoch, round: 0 };
         let Some(charter) = self.charter().filter(Charter::is_in_force) else {
             return Ok(false);
         };

@@ -17,27 +17,28 @@ use tandem_store::disk::Disk;
 ///
 /// `synced ≤ promised`, and neither decreases until the instance leaves quorum mode.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(super) struct Standing {
-    pub(super) promised: Term,
+pub struct Standing {
+    /// Latest term that the instance has promised.
+    pub promised: Term,
     /// Instance id of the candidate or leader of `promised`.
-    pub(super) promised_to: InstanceId,
+    pub promised_to: InstanceId,
     /// Latest term that the instance has led, or in which it has caught up with the leader.
-    pub(super) synced: Term,
+    pub synced: Term,
     /// Whether the instance has led or followed a term. From then on, its uncommitted records may be discarded.
-    pub(super) is_member: bool,
+    pub is_member: bool,
     /// Whether the instance entered quorum mode as the leader, and no majority has voted for it yet. All its records
     /// are then from Async mode: a later leader may lack them, and has to merge them.
     #[serde(default)]
     pub(super) is_founding: bool,
     /// Whether a restart of the machine may have lost records that the instance has acknowledged.
-    pub(super) is_doubtful: bool,
+    pub is_doubtful: bool,
     /// Boot id of the machine, while acknowledged records may be only in its page cache.
     pub(super) unsynced_boot: Option<String>,
     /// On the leader: its voters, with which it resumes after a restart.
     pub(super) voters: Option<Voters>,
     /// The latest charter that the instance knows. Earlier releases drop it when they write the file.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) charter: Option<Charter>,
+    pub charter: Option<Charter>,
 }
 
 impl Standing {

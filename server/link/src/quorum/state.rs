@@ -161,7 +161,8 @@ impl Quorum {
         self.standing.lock().is_founding
     }
 
-    pub(super) fn standing(&self) -> Standing {
+    /// Returns the stored state as of one moment.
+    pub fn standing(&self) -> Standing {
         self.standing.lock().clone()
     }
 
@@ -227,6 +228,18 @@ impl Quorum {
     #[inline]
     pub fn lease(&self) -> Lease {
         self.leadership.lease()
+    }
+
+    /// Returns the end of the latest lease that this process has earned as the leader, or granted as a voter.
+    pub fn lease_end_ms(&self) -> Option<u64> {
+        match self.lease() {
+            Lease::Awaited => None,
+            Lease::Until(end_ms) => Some(end_ms),
+            Lease::Unneeded => {
+                let granted = self.granted.lock();
+                (!granted.holder.is_empty()).then_some(granted.until_ms)
+            }
+        }
     }
 
     /// Whether a majority has voted for this leader, so that no later one can miss its records.
@@ -374,7 +387,7 @@ impl Quorum {
             lease_holder: granted.holder,
             run: 0,
             lease_left_ms: granted.until_ms.saturating_sub(now_ms).min(LEASE_MS),
-charter: standing.charter.map(Box::new),
+            charter: standing.charter.map(Box::new),
         })
     }
 
