@@ -4,6 +4,7 @@
 pub mod backoff;
 pub mod endpoint;
 pub mod handshake;
+pub mod hearing;
 pub mod host;
 pub mod paused;
 pub mod receiver;
@@ -15,3 +16,4 @@ pub mod view;
 pub mod window;
 
 pub(crate) mod origins;
+pub(crate) mod watermark;

@@ -2,6 +2,7 @@
 //! limit of concurrent full resyncs.
 
 use crate::quorum::Quorum;
+use crate::session::hearing::Hearing;
 use crate::session::paused::PausedResyncs;
 use crate::session::reservation_table::ReservationTable;
 use crate::session::view::{SharedView, View};
@@ -39,6 +40,8 @@ pub struct Endpoint {
     pub served: Served,
     /// State of quorum mode.
     pub quorum: Arc<Quorum>,
+    /// The signs of life of the leader, for elections.
+    pub hearing: Arc<Hearing>,
     views: Mutex<Views>,
 }
 
@@ -67,6 +70,7 @@ impl Endpoint {
             paused: PausedResyncs::default(),
             served: Served::default(),
             quorum: Arc::default(),
+            hearing: Arc::default(),
             views: Mutex::default(),
         }
     }

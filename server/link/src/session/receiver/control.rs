@@ -1,8 +1,9 @@
 //! Messages of a source that do not wait for the records before them.
 
 use crate::clock::Now;
-use crate::message::Message;
+use crate::message::{AILING, Message};
 use crate::session::endpoint::Endpoint;
+use crate::session::hearing::Ailment;
 
 /// The source has ended the link, with this reason.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -26,6 +27,12 @@ pub fn control(
         Message::Reservations { clock_ms, all } => {
             endpoint.reservations.set_announced(clock_ms, *all, now);
         }
+        Message::Pong {
+            asked_ms: AILING,
+            clock_ms,
+        } => endpoint
+            .hearing
+            .note_leader_ailment(Ailment::decode(clock_ms)),
         Message::Bye { reason } => return Err(Ended(reason)),
         _ => {}
     }

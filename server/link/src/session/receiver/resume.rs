@@ -16,6 +16,7 @@ use crate::session::paused::{Paused, Premise};
 
 impl Drop for ReceiverSession {
     fn drop(&mut self) {
+        self.end_hearing();
         if !self.may_pause {
             return;
         }

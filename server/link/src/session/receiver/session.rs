@@ -12,8 +12,10 @@ use crate::message::{
     Hello, Lead, Message, PackedRecords, Refusal, Rows, Verdict, Welcome, WelcomeDatabase,
 };
 use crate::session::endpoint::Endpoint;
+use crate::session::hearing::{LinkNumber, Stage};
 use crate::session::host::Host;
 use crate::session::state::{state_of, state_weight};
+use crate::session::watermark::{Extent, Watermark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
@@ -61,6 +63,8 @@ pub struct ReceiverSession {
     pub(super) estimate: Estimate,
     /// Present if the source is a leader.
     voting: Option<Voting>,
+    /// The term of that leader, and the number under which the elector knows this link.
+    heard: Option<(Term, LinkNumber)>,
     /// For a link within the group: the promised term and the term led at its start. It ends when either changes.
     tenure: Option<(Term, Option<Term>)>,
 }
@@ -105,6 +109,7 @@ impl ReceiverSession {
             may_pause: true,
             estimate: Estimate::default(),
             voting,
+            heard: None,
             tenure: (hello.kind != LinkKind::Peer).then_some(tenure),
         };
         for answer in welcome.databases.iter().filter(|_| !is_unwanted) {
@@ -133,6 +138,10 @@ impl ReceiverSession {
         session.mark_unfinished_if_empty(host)?;
         session.drop_needless_resyncs(hello.kind);
         session.update_status();
+        if session.voting.is_some() {
+            let (term, _) = tenure;
+            session.heard = Some((term, endpoint.hearing.open(term, now.uptime_ms)));
+        }
         Ok(session)
     }
 
@@ -253,7 +262,43 @@ impl ReceiverSession {
     ) -> Result<(), ReceiveError> {
         self.step(host, now, out, |session, out| {
             session.dispatch(host, message, now, out)
-        })
+        })?;
+        if let Some((_, number)) = self.heard {
+            let hearing = &self.endpoint.hearing;
+            hearing.note_message(number, self.stage(), now.uptime_ms);
+        }
+        Ok(())
+    }
+
+    fn stage(&self) -> Stage {
+        if self.voting.as_ref().is_some_and(|it| it.has_voted) {
+            Stage::Voting
+        } else if self.refused.is_empty() {
+            Stage::Filling
+        } else {
+            Stage::Refused
+        }
+    }
+
+    /// Tells the elector that the link has ended, and that the leader had written all records of this voter.
+    pub(super) fn end_hearing(&self) {
+        let Some((term, number)) = self.heard else {
+            return;
+        };
+        let hearing = &self.endpoint.hearing;
+        hearing.close(number);
+        // With `appendfsync always`, a power loss can take records that the leader has sent, without making it doubtful.
+        if self.stage() != Stage::Voting || self.must_sync() {
+            return;
+        }
+        let extent = |it: &Incoming| Extent::of(&it.database, &it.database.commit().history.vv);
+        let extents = self.databases.values().filter_map(extent).collect();
+        // After another promise, the records may be from another instance.
+        if self.endpoint.quorum.promised() == term {
+            let leader = &self.source_id;
+            let watermark = Watermark::of_link(self.source_run, term, leader.clone(), extents);
+            hearing.leave_watermark(leader.clone(), watermark);
+        }
     }
 
     /// Whether [`work_off_backlog`](Self::work_off_backlog) has to be called while no message arrives.

@@ -31,7 +31,7 @@ pub(super) struct Voting {
     beacon_ms: Option<u64>,
     /// Whether the leader counts only synced records.
     pub(super) is_durable: bool,
-    has_voted: bool,
+    pub(super) has_voted: bool,
     /// For each database, the batches that are not committed, oldest first.
     batches: BTreeMap<u32, VecDeque<BatchEnd>>,
 }
@@ -115,7 +115,7 @@ pub(super) fn join(
     let is_same_group =
         hello.cluster_id == welcome.cluster_id && hello.server_id == welcome.server_id;
     if replaces_data(welcome) && hello.by_hand && !is_same_group {
-        quorum.leave(store)?;
+        quorum.leave_group(store)?;
     }
 
     let promised = quorum.promised();
@@ -139,6 +139,7 @@ pub(super) fn join(
         }
         // The group has returned to Async mode. Only a later epoch releases a voter from its promise.
         Lead::Async { epoch } if epoch > promised.epoch => {
+            quorum.dissolve(epoch)?;
             quorum.leave(store)?;
             Ok(None)
         }

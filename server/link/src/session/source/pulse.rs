@@ -1,8 +1,9 @@
 //! The messages that a leader sends to a replica besides records: lease renewals (beacons) and commit points.
 
 use crate::clock::Now;
-use crate::message::Message;
+use crate::message::{AILING, Message};
 use crate::quorum::BEACON_PERIOD_MS;
+use crate::session::hearing::Ailment;
 use std::collections::BTreeMap;
 use tandem_proto::status::quorum::Term;
 use tandem_store::Lsn;
@@ -21,6 +22,8 @@ pub(super) struct Pulse {
     has_backlog: bool,
     /// Time of the last batch of records.
     sent_ms: u64,
+    /// The ailment of the leader that the replica knows.
+    ailment: Option<Ailment>,
 }
 
 impl Pulse {
@@ -31,6 +34,7 @@ impl Pulse {
             told: BTreeMap::new(),
             has_backlog: false,
             sent_ms: 0,
+            ailment: None,
         }
     }
 
@@ -50,6 +54,18 @@ impl Pulse {
         }
         self.has_backlog = false;
         is_due
+    }
+
+    /// Appends a change of the leader's ailment. Its beacons continue, because it serves on if it has no successor.
+    pub(super) fn tell_ailment(&mut self, ailment: Option<Ailment>, out: &mut Vec<u8>) {
+        if self.ailment != ailment {
+            self.ailment = ailment;
+            Message::Pong {
+                asked_ms: AILING,
+                clock_ms: Ailment::encode(ailment),
+            }
+            .encode(out);
+        }
     }
 
     /// Appends the commit point of a database if it is new. `sent` is the end of the records that the replica has.

@@ -13,6 +13,7 @@ use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::handshake::Held;
 use crate::session::state::state_of;
+use crate::session::watermark::{Extent, Watermark};
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -61,6 +62,25 @@ impl std::fmt::Debug for SourceSession {
         f.debug_struct("SourceSession")
             .field("receiver", &self.receiver)
             .finish_non_exhaustive()
+    }
+}
+
+impl Drop for SourceSession {
+    /// Tells the elector which records a voter has acknowledged. If it had to sync them, the last ones did not count yet.
+    fn drop(&mut self) {
+        let receiver = &self.receiver;
+        let Some((term, Some(false))) = *receiver.voting.lock() else {
+            return;
+        };
+        let extent = |number: &u32| {
+            let database = receiver.progress(*number, |it| Arc::clone(&it.database))?;
+            Extent::of(&database, &receiver.acknowledged(&database)?)
+        };
+        let extents = self.feeds.keys().filter_map(extent).collect();
+        let leader = self.endpoint.quorum.id().clone();
+        let watermark = Watermark::of_link(self.hello.run, term, leader, extents);
+        let hearing = &self.endpoint.hearing;
+        hearing.leave_watermark(receiver.instance_id.clone(), watermark);
     }
 }
 
@@ -294,6 +314,7 @@ impl SourceSession {
             pulse.tell(*number, committed, sent, out);
         }
         if is_due {
+            pulse.tell_ailment(self.endpoint.hearing.own_ailment(), out);
             Message::Beacon {
                 sent_ms: now.uptime_ms,
                 is_voter: duties.is_voter,

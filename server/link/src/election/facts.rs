@@ -1,0 +1,210 @@
+//! The state of an instance at one moment, as the input of its elector.
+
+use crate::Rule;
+use crate::clock::Now;
+use crate::quorum::LEASE_MS;
+use crate::role::{Role, RoleHost, RoleMachine};
+use crate::session::endpoint::Endpoint;
+use crate::session::hearing::{Hearing, LeaderLink};
+use crate::session::watermark::Extent;
+use std::sync::Arc;
+use tandem_proto::status::quorum::{Ballot, Charter, ElectionTiming, Stamp, Term};
+use tandem_proto::{Epoch, InstanceId};
+use tandem_store::{Database, Lsn};
+
+/// Longest interval between two steps of an elector.
+pub const TICK_MS: u64 = 50;
+/// Largest election timeout, so that its multiples cannot overflow.
+const TIMEOUT_MS_MAX: u64 = 86_400_000;
+
+/// The rules that concern an elector.
+const RULES: [Rule; 7] = [
+    Rule::PreVote,
+    Rule::Hearing,
+    Rule::Fitness,
+    Rule::Pause,
+    Rule::StandAgain,
+    Rule::Restored,
+    Rule::Majority,
+];
+
+/// The readings that only the process can supply. The elector applies the timeouts.
+#[derive(Debug, Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
+pub struct Vitals {
+    /// Whether a log has failed for good.
+    pub is_disk_failed: bool,
+    /// Time for which a write has waited for its sync.
+    pub unsynced_ms: u64,
+    /// Time for which the workers have hung.
+    pub stalled_ms: u64,
+    /// Whether the volume is full or a file is damaged. Such a voter stands last.
+    pub is_impaired: bool,
+    /// Whether any candidacy runs here, or the instance steps down for that of another one.
+    pub is_promoting: bool,
+    /// Whether the process is about to end. It does not stand, and as the leader it names a successor.
+    pub is_leaving: bool,
+    /// Whether the instance must neither stand nor follow. It still votes.
+    pub is_held: bool,
+}
+
+/// The term that an instance leads.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Office {
+    pub(super) term: Term,
+    /// Whether it accepts writes.
+    pub(super) is_open: bool,
+    /// When a majority last voted or made progress, or else when the term began.
+    pub(super) majority_ms: u64,
+    pub(super) in_sync: Vec<InstanceId>,
+    /// The instances that have to confirm its charter.
+    pub(super) unaware: Vec<InstanceId>,
+}
+
+/// The end of the log of one database.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LogEnd {
+    pub(super) extent: Extent,
+    pub(super) head: Lsn,
+    pub(super) durable: Lsn,
+}
+
+impl LogEnd {
+    fn of(database: &Database) -> Option<Self> {
+        let commit = database.commit();
+        Some(Self {
+            extent: Extent::of(database, &commit.history.vv)?,
+            head: commit.head(),
+            durable: database.log.durable(),
+        })
+    }
+}
+
+/// The state of an instance at one moment.
+#[derive(Debug, Clone, Default)]
+pub struct Facts {
+    pub(super) now: Now,
+    pub(super) vitals: Vitals,
+    /// The ballot that it would cast, without its lease.
+    pub(super) ballot: Ballot,
+    pub(super) promised: Term,
+    pub(super) promised_to: InstanceId,
+    /// Highest epoch that it has seen or promised.
+    pub(super) epoch: Epoch,
+    /// Last epoch that it has led.
+    pub(super) led_epoch: Epoch,
+    pub(super) office: Option<Office>,
+    /// Its link to the leader of the promised term.
+    pub(super) link: Option<LeaderLink>,
+    pub(super) logs: Vec<LogEnd>,
+    pub(super) is_partitioned: bool,
+    pub(super) others: Vec<InstanceId>,
+    pub(super) hearing: Arc<Hearing>,
+    pub(super) omitted: Option<Rule>,
+}
+
+impl Facts {
+    /// Reads the state of an instance. `others` are the other instances of its group, whether they vote or not.
+    pub fn gather(
+        role: &RoleMachine,
+        host: &impl RoleHost,
+        endpoint: &Endpoint,
+        mut vitals: Vitals,
+        others: Vec<InstanceId>,
+        now: Now,
+    ) -> Self {
+        let quorum = &endpoint.quorum;
+        let store = host.data();
+        let appointment = host.appointment();
+        let role = role.role();
+        // Only a command demotes a primary in Async mode.
+        vitals.is_held |= role == Role::Writing;
+        let office = quorum.leading().map(|term| {
+            let leader = quorum.status(now.uptime_ms, 0).leader;
+            Office {
+                term,
+                is_open: role == Role::Leading(term),
+                majority_ms: quorum.heard_ms().max(quorum.progress_ms()),
+                in_sync: leader.map(|it| it.in_sync).unwrap_or_default(),
+                unaware: quorum.unaware(),
+            }
+        });
+
+        let standing = quorum.standing();
+        let promised = standing.promised;
+        let has_promised = promised > Term::default();
+        let mut logs = Vec::new();
+        if has_promised {
+            logs.extend(store.opened().filter_map(|it| LogEnd::of(it)));
+        }
+        Self {
+            now,
+            vitals,
+            ballot: Ballot {
+                id: quorum.id().clone(),
+                run: endpoint.run(),
+                synced: standing.synced,
+                is_doubtful: standing.is_doubtful,
+                is_complete: has_promised && host.missing_data().is_none(),
+                charter: standing.charter.map(Box::new),
+                ..Ballot::default()
+            },
+            promised,
+            promised_to: standing.promised_to,
+            epoch: appointment.epoch.max(promised.epoch),
+            led_epoch: appointment.writer_epoch,
+            office,
+            link: endpoint.hearing.link().filter(|it| it.term == promised),
+            logs,
+            is_partitioned: store.is_partitioned(),
+            others,
+            hearing: Arc::clone(&endpoint.hearing),
+            omitted: RULES.into_iter().find(|rule| quorum.omits(*rule)),
+        }
+    }
+
+    pub(super) fn id(&self) -> &InstanceId {
+        &self.ballot.id
+    }
+
+    pub(super) fn has_promised(&self) -> bool {
+        self.promised > Term::default()
+    }
+
+    pub(super) fn charter(&self) -> Option<&Charter> {
+        self.ballot.charter.as_deref()
+    }
+
+    pub(super) fn binding_charter(&self) -> Option<&Charter> {
+        self.charter().filter(|it| it.is_binding())
+    }
+
+    pub(super) fn stamp(&self) -> Stamp {
+        Stamp::of(self.charter())
+    }
+
+    pub(super) fn timing(&self) -> ElectionTiming {
+        self.charter().map(|it| it.timing).unwrap_or_default()
+    }
+
+    /// Returns the election timeout. One below the lease would gain nothing, because the winner waits for that.
+    pub(super) fn timeout_ms(&self) -> u64 {
+        self.timing()
+            .election_timeout_ms
+            .clamp(LEASE_MS, TIMEOUT_MS_MAX)
+    }
+
+    /// Returns the silence after which an instance asks the others. Candidates are also this far apart.
+    pub(super) fn suspicion_ms(&self) -> u64 {
+        (self.timeout_ms() / 4).clamp(2 * TICK_MS, 10 * TICK_MS)
+    }
+
+    pub(super) fn records(&self) -> u64 {
+        let counts = self.logs.iter().map(|it| it.extent.records);
+        counts.fold(0, u64::saturating_add)
+    }
+
+    pub(super) fn omits(&self, rule: Rule) -> bool {
+        self.omitted == Some(rule)
+    }
+}
