@@ -492,7 +492,7 @@ impl Elector {
         let is_over = term < facts.promised.max(facts.stamp().term) || term.epoch < facts.epoch;
         let is_linked = facts.link.is_some_and(|it| it.term == term);
         let is_ordered = self.followed.is_some_and(|(last, at_ms)| {
-            last == term && facts.now.since(at_ms) < facts.timeout_ms()
+            last == term && facts.now.since(at_ms) < 4 * facts.suspicion_ms()
         });
         if is_over || is_linked || is_ordered {
             return None;
