@@ -2,18 +2,23 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use tandem_link::FullMode;
+use tandem_link::election::Notice;
+use tandem_link::neighbours::Card;
 use tandem_proto::shards::{Assignment, ShardStatus};
-use tandem_proto::status::quorum::{Ballot, Term, Voters};
+use tandem_proto::status::quorum::{Ballot, Preferences, Stamp, Term, Voters};
 use tandem_proto::status::{InstanceStatus, Route};
 use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// The operator, as an end of a call or of a cut. All other ends are instances.
 pub(crate) const OPERATOR: usize = usize::MAX;
 
+/// The error of a call to a process that does not run.
+pub(crate) const REFUSED: &str = "connection refused";
+
 /// The arguments of a promotion in quorum mode.
 pub(crate) type Nomination = tandem_link::quorum::Nomination<usize>;
 
-/// A `TANDEM` command. Instances are named by their index.
+/// A `TANDEM` command, or a request on the link port. Instances are named by their index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Command {
     Status,
@@ -28,6 +33,15 @@ pub(crate) enum Command {
     Seal(Term, InstanceId),
     /// Changes the voters of the leader of this epoch.
     Voters(Epoch, Voters),
+    /// Gives preferences to the leader of this epoch, if its charter has this stamp.
+    Prefer(Epoch, Stamp, Preferences),
+    /// Begins a call on the link port. If `to` is set, any other instance refuses it.
+    Greet {
+        to: Option<InstanceId>,
+        card: Box<Card>,
+    },
+    Notice(Box<Notice>),
+    Meet(Vec<usize>),
     Demote {
         epoch: Epoch,
     },
@@ -61,13 +75,21 @@ pub(crate) enum Command {
 
 impl Command {
     pub(crate) fn is_question(&self) -> bool {
-        matches!(self, Self::Status | Self::Probe(_) | Self::Shards { .. })
+        matches!(
+            self,
+            Self::Status
+                | Self::Probe(_)
+                | Self::Shards { .. }
+                | Self::Greet { .. }
+                | Self::Notice(_)
+        )
     }
 
     /// Whether its reply waits for the disk.
     pub(crate) fn stores(&self) -> bool {
         let is_rw = matches!(self, Self::SetRw(_) | Self::ReleaseRw(_) | Self::OpenRw(_));
-        !is_rw && !matches!(self, Self::Status | Self::Probe(_) | Self::Disconnect)
+        let is_call = matches!(self, Self::Greet { .. } | Self::Notice(_) | Self::Meet(_));
+        !is_rw && !is_call && !matches!(self, Self::Status | Self::Probe(_) | Self::Disconnect)
     }
 }
 
@@ -78,6 +100,8 @@ pub(crate) enum Reply {
     Status(Box<InstanceStatus>),
     Ballot(Ballot),
     Shard(ShardStatus),
+    Card(Box<Card>),
+    Notice(Box<Notice>),
 }
 
 /// The reply to the last command of a call, or the first error.

@@ -4,11 +4,20 @@ use crate::call::{CallId, Nomination};
 use tandem_link::quorum::{Action, Answer, Candidacy};
 use tandem_link::role::PromotionError;
 
+/// The reason why an instance stands.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Motive {
+    /// A command that began at this time.
+    Command(u64),
+    /// It has restarted without a binding charter.
+    Resumption,
+    Election,
+}
+
 #[derive(Debug)]
 pub(crate) struct Promotion {
     pub(crate) nomination: Nomination,
-    /// Time at which its command began; `None` if the instance resumes by itself.
-    pub(crate) ordered_ms: Option<u64>,
+    pub(crate) motive: Motive,
     pub(crate) candidacy: Candidacy<usize>,
     /// The action in progress, and when it began.
     pub(crate) action: Action<usize>,

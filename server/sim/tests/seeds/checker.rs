@@ -13,6 +13,7 @@ use tandem_merge::record::peek;
 use tandem_merge::{Kind, NEVER, Objects, Origin, Stamp};
 use tandem_proto::InstanceId;
 use tandem_proto::status::LinkState;
+use tandem_proto::status::quorum::{ELECTORS_MIN, ElectionMode};
 use tandem_sim::disk::Crash;
 use tandem_store::Database;
 use tandem_store::log::{Class, LogReader};
@@ -67,6 +68,7 @@ impl World {
     }
 
     /// Whether a group has the mode of its specification, and in quorum mode all its instances vote, and no others.
+    /// If they can elect, they must all have the charter for that.
     fn is_in_its_mode(&self, group: usize) -> bool {
         let Some(resource) = self
             .operator
@@ -80,6 +82,13 @@ impl World {
             return desired().all(|at| !self.instances[at].is_voter());
         }
         let ids: Vec<InstanceId> = desired().map(|at| self.name(at)).collect();
+        let can_elect =
+            ids.len() >= ELECTORS_MIN && desired().all(|at| self.instances[at].electing.is_some());
+        let latest = &self.scrutinies[group].charter;
+        let has_latest = |at: usize| self.instances[at].quorum().charter().as_ref() == Some(latest);
+        if can_elect && !(latest.mode == ElectionMode::Automatic && desired().all(has_latest)) {
+            return false;
+        }
         let leader = desired().find_map(|at| self.status(at).quorum?.leader);
         leader.is_some_and(|it| {
             it.in_sync == ids && it.voters.current == ids && it.voters.earlier.is_empty()

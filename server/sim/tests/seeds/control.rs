@@ -1,16 +1,17 @@
 //! Runs `TANDEM` commands on an instance, with the conditions and effects that they have in the server.
 
-use crate::call::{Call, CallId, Command, Outcome, Reply, Stage};
+use crate::call::{Call, CallId, Command, Outcome, REFUSED, Reply, Stage};
 use crate::dial::Pull;
 use crate::instance::{Instance, holds_more};
 use crate::sabotage::Sabotage;
+use crate::unrest::Channel;
 use crate::world::World;
 use std::collections::BTreeMap;
 use std::task::{Poll, ready};
 use tandem_link::routing::DRAIN_MS;
 use tandem_link::{Frontier, FullMode};
 use tandem_proto::status::{LinkState, Route};
-use tandem_proto::{Epoch, ServerId};
+use tandem_proto::{Epoch, InstanceId, ServerId};
 
 /// Time for which a command waits for records, or for a blocked worker.
 pub(crate) const COLLECT_MS: u64 = 1_000;
@@ -45,7 +46,7 @@ impl World {
         let mut open = std::mem::take(&mut self.calls.open);
         open.retain(|_, call| {
             let is_late = self.now_ms > call.deadline_ms;
-            let is_cut = self.is_cut(call.from, call.to);
+            let is_cut = self.is_blocked(Channel::Calls, call.from, call.to);
             match call.stage {
                 Stage::Answered(..) => return !is_late,
                 Stage::Sent(_) if is_cut => return !is_late,
@@ -59,6 +60,7 @@ impl World {
     }
 
     fn serve_call(&mut self, call: &mut Call) {
+        let _span = tracing::info_span!("call", to = %self.instances[call.to].name).entered();
         let (at, mut outcome) = (call.to, Ok(Reply::Done));
         while let Some(command) = call.commands.front().filter(|_| outcome.is_ok()) {
             let instance = &self.instances[at];
@@ -89,7 +91,7 @@ impl World {
         let uptime_ms = self.uptime_ms(at);
         let instance = &mut self.instances[at];
         if instance.store.is_none() {
-            return Poll::Ready(Err("connection refused".to_owned()));
+            return Poll::Ready(Err(REFUSED.to_owned()));
         }
         let mut done = Ok(());
         match command {
@@ -108,12 +110,15 @@ impl World {
                 let set = quorum.set_voters(store, *epoch, voters.clone());
                 done = set.map_err(|error| error.to_string());
             }
-            Command::Demote { epoch } => {
-                if instance.quorum().leading().is_some() {
-                    ready!(self.step_down(at, since_ms));
-                }
-                self.instances[at].demote(Some(*epoch));
+            Command::Prefer(epoch, seen, preferences) => {
+                let taken = instance.quorum().prefer(*epoch, *seen, preferences.clone());
+                let steered = taken.and_then(|()| instance.steer(self.now_ms));
+                done = steered.map_err(|error| error.to_string());
             }
+            Command::Greet { to, card } => return Poll::Ready(self.greet(at, to.as_ref(), card)),
+            Command::Notice(notice) => return Poll::Ready(self.answer_notice(at, notice)),
+            Command::Meet(others) => instance.book.meet(others),
+            Command::Demote { epoch } => done = ready!(self.demote(at, *epoch, since_ms)),
             Command::Follow { epoch, primary } => done = self.follow(at, *epoch, *primary),
             Command::Peers(peers) => {
                 let identity = &mut instance.identity;
@@ -125,11 +130,7 @@ impl World {
                 }
             }
             Command::Members(ids) => instance.identity.members.clone_from(ids),
-            Command::Instances(ids) => {
-                let others = ids.iter().filter(|id| **id != instance.name);
-                instance.identity.siblings = others.cloned().collect();
-                instance.endpoint.reservations.retain_replicas(ids);
-            }
+            Command::Instances(ids) => set_siblings(instance, ids),
             Command::Remove { id, is_forced } => {
                 done = ready!(self.remove_member(at, *id, *is_forced, since_ms));
             }
@@ -176,6 +177,18 @@ impl World {
         Poll::Ready(done.map(|()| Reply::Done))
     }
 
+    fn demote(&mut self, at: usize, epoch: Epoch, since_ms: u64) -> Poll<Result<(), String>> {
+        let quorum = self.instances[at].quorum();
+        if quorum.is_bound() && epoch < quorum.promised().epoch {
+            return Poll::Ready(Err("STALE the voters have elected since".to_owned()));
+        }
+        if quorum.leading().is_some() {
+            ready!(self.step_down(at, since_ms));
+        }
+        self.instances[at].demote(Some(epoch));
+        Poll::Ready(Ok(()))
+    }
+
     /// Gives up `-rw` in a planned move. The reply waits until no command of its clients can run any more.
     fn release_rw(&mut self, at: usize, route: &Route, since_ms: u64) -> Poll<Result<(), String>> {
         let uptime_ms = self.uptime_ms(at);
@@ -183,6 +196,7 @@ impl World {
         if since_ms == self.now_ms {
             let adopted = front.routing.adopt(route.clone(), true, uptime_ms);
             adopted.map_err(|stale| stale.to_string())?;
+            front.released_ms = uptime_ms;
         }
         if self.now_ms < since_ms + DRAIN_MS {
             return Poll::Pending;
@@ -197,7 +211,7 @@ impl World {
         }
     }
 
-    fn follow(&mut self, at: usize, epoch: Epoch, primary: usize) -> Result<(), String> {
+    pub(crate) fn follow(&mut self, at: usize, epoch: Epoch, primary: usize) -> Result<(), String> {
         let instance = &mut self.instances[at];
         let followed = instance.role.follow(&*instance, epoch, |()| {});
         followed.map_err(|error| error.to_string())?;
@@ -224,7 +238,15 @@ impl World {
         if self.is_collecting(at, from, since_ms) || self.instances[at].candidacy.is_some() {
             return Poll::Pending;
         }
-        let led = self.instances[at].quorum().leading();
+        let instance = &self.instances[at];
+        if instance.electing.is_some() {
+            // The notices of its elector tell the other voters.
+            instance
+                .role
+                .dissolve(instance, epoch)
+                .map_err(|error| error.to_string())?;
+        }
+        let led = instance.quorum().leading();
         if led.is_some_and(|term| term.epoch < epoch) {
             ready!(self.step_down(at, since_ms));
         }
@@ -317,6 +339,15 @@ impl World {
         identity.members.retain(|member| *member != id);
         Poll::Ready(Ok(()))
     }
+}
+
+fn set_siblings(instance: &mut Instance, ids: &[InstanceId]) {
+    let others = ids.iter().filter(|id| **id != instance.name);
+    instance.identity.siblings = others.cloned().collect();
+    instance.endpoint.reservations.retain_replicas(ids);
+    let group = instance.identity.server_id();
+    let neighbours = &mut instance.book.neighbours;
+    neighbours.retain(|it| it.server_id != group || ids.contains(&it.instance_id));
 }
 
 fn refuse_from_now_on(

@@ -2,7 +2,7 @@
 
 use tandem_link::FullMode;
 use tandem_proto::status::{LinkKind, LinkState};
-use tandem_proto::{Address, InstanceId};
+use tandem_proto::{Address, Epoch, InstanceId};
 
 const HOST: &str = "sim";
 const FIRST_PORT: u16 = 7000;
@@ -31,6 +31,7 @@ pub(crate) struct Dial {
     pub(crate) reason: String,
     /// Instance id that the source has named.
     pub(crate) source_id: InstanceId,
+    pub(crate) source_epoch: Epoch,
     /// Uptime at the last message of the source.
     pub(crate) heard_ms: Option<u64>,
 }
@@ -44,6 +45,7 @@ impl Dial {
             state: LinkState::Connecting,
             reason: String::new(),
             source_id: InstanceId::default(),
+            source_epoch: Epoch::NONE,
             heard_ms,
         }
     }

@@ -4,6 +4,7 @@ use crate::dial::{Dial, Pull};
 use crate::failure::Failure;
 use crate::handshake::{CLOSED, LinkEnd};
 use crate::link::Link;
+use crate::unrest::Channel;
 use crate::world::World;
 use std::collections::BTreeSet;
 use tandem_link::receiver::Switched;
@@ -89,7 +90,7 @@ impl World {
             }
             let key = (at, source, kind == LinkKind::Handover);
             let waits = self.backoff.get(&key).is_some_and(|ms| self.now_ms < *ms);
-            if !(is_down || waits || self.is_cut(at, source)) {
+            if !(is_down || waits || self.is_blocked(Channel::Links, at, source)) {
                 let (instances, mut context) = self.link_context();
                 let link = Link::dial(kind, at, source, None, &instances[at], &mut context);
                 self.links.extend(link);

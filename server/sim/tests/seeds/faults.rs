@@ -24,6 +24,7 @@ impl World {
             return Ok(());
         }
         self.upheave();
+        self.stir_unrest();
         if self.random.in_thousand(settings.crash) {
             let at = self.random.below(count);
             let how = self.random.pick(&[Crash::Process, Crash::Power]);
@@ -241,6 +242,7 @@ impl World {
         self.now_ms += ms;
         let (now_ms, all) = (self.now_ms, self.is_healing);
         self.cuts.retain(|_, until| !all && *until > now_ms);
+        self.jams.retain(|_, until| !all && *until > now_ms);
         for at in 0..self.instances.len() {
             let is_full = self
                 .full_until

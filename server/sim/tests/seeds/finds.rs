@@ -7,6 +7,7 @@
 use super::attempt;
 use crate::run::{FIRST_SHARDED, settings};
 use crate::sabotage::Sabotage;
+use crate::scenarios::first_seed;
 use crate::settings::Settings;
 use std::io::Write as _;
 use tandem_merge::rules::{Rule, without};
@@ -17,6 +18,8 @@ const SEEDS: u64 = 8_000;
 const QUORUM_SEEDS: usize = 500;
 /// The same for sharded clusters and the rules of a move.
 const SHARDED_SEEDS: usize = 2_000;
+/// The same for a scenario and a rule of elections.
+const SCRIPTED_SEEDS: usize = 50;
 
 /// Asserts that one of the seeds fails with a wanted class of failure. `known` counts only if it is one of them.
 #[track_caller]
@@ -175,6 +178,35 @@ fn each_rule_of_a_move_is_needed() {
             FIRST_SHARDED + known,
             |found| found == class,
         );
+    }
+}
+
+#[test]
+fn each_rule_of_elections_is_needed() {
+    use tandem_link::Rule::{
+        Fitness, Hearing, Inherit, Joint, LatestCharter, Majority, Pause, PreVote, Restamp,
+        Restored, Settle, StandAgain, Transition,
+    };
+    const LOST: &str = "shown record lost";
+    for (rule, scenario, class, known) in [
+        (PreVote, "isolated voter", "healthy leader deposed", 0),
+        (Hearing, "bad link", "healthy leader deposed", 0),
+        (Fitness, "hung disk", "overdue", 0),
+        (Pause, "pause", "election in a pause", 0),
+        (StandAgain, "failed transfer", "overdue", 0),
+        (Majority, "two halves", "two leaders", 0),
+        (Restored, "restored voter", LOST, 0),
+        (LatestCharter, "removed voter stands", LOST, 0),
+        (Joint, "change in a partition", LOST, 0),
+        (Settle, "change without notices", LOST, 0),
+        (Inherit, "change without records", LOST, 0),
+        (Transition, "end of elections in a partition", LOST, 0),
+        (Restamp, "two leaders change the voters", LOST, 0),
+    ] {
+        let seeds: Vec<u64> = (first_seed(scenario)..).take(SCRIPTED_SEEDS).collect();
+        assert_fails(Sabotage::Without(rule), &seeds, seeds[known], |found| {
+            found == class
+        });
     }
 }
 

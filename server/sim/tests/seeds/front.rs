@@ -2,7 +2,8 @@
 
 use crate::call::CallId;
 use std::cell::RefCell;
-use tandem_link::routing::Routing;
+use std::collections::{BTreeMap, BTreeSet};
+use tandem_link::routing::{Inheritance, Routing};
 use tandem_link::tenure::Tenure;
 use tandem_merge::Origin;
 use tandem_proto::InstanceId;
@@ -18,12 +19,33 @@ pub(crate) struct Check {
     pub(crate) is_confirmed: bool,
 }
 
+/// A round of status requests by which a voter without beacons checks whether it is cut off.
+#[derive(Debug)]
+pub(crate) struct RollCall {
+    pub(crate) asked_ms: u64,
+    pub(crate) calls: Vec<CallId>,
+    pub(crate) answered: Vec<InstanceId>,
+}
+
+/// A new leader that asks the other groups for the route.
+#[derive(Debug)]
+pub(crate) struct Heir {
+    pub(crate) attempt: Inheritance,
+    pub(crate) targets: BTreeSet<usize>,
+    /// The open question to each target, and when it was asked.
+    pub(crate) questions: BTreeMap<usize, (CallId, u64)>,
+}
+
 /// All times are uptimes.
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) routing: Routing,
     pub(crate) tenure: RefCell<Tenure>,
     pub(crate) check: Option<Check>,
+    pub(crate) roll_call: Option<RollCall>,
+    pub(crate) heir: Option<Heir>,
+    /// When the operator last ended the forwarded connections that lingered.
+    pub(crate) released_ms: u64,
     /// Whether a write waits for a check.
     pub(crate) wants_check: bool,
     /// Start of the worker's last turn.
@@ -45,6 +67,9 @@ impl Front {
             routing: Routing::resume(instance_id.clone(), stored),
             tenure: RefCell::default(),
             check: None,
+            roll_call: None,
+            heir: None,
+            released_ms: 0,
             wants_check: false,
             turn_ms: now_ms,
             stalled_until_ms: 0,

@@ -4,6 +4,7 @@ use crate::network::{Arrival, Request};
 use std::collections::{BTreeMap, BTreeSet};
 use tandem_link::tenure::HANG_TIMEOUT_MS;
 use tandem_merge::Origin;
+use tandem_proto::Epoch;
 
 /// A request that has changed data.
 #[derive(Debug, Clone, Copy)]
@@ -18,6 +19,9 @@ pub(crate) struct Run {
     /// Origin and sequence of its record.
     pub(crate) dot: (Origin, u64),
 }
+
+/// The revision and the epoch of a route.
+type Rank = (u64, Epoch);
 
 /// When an instance could be reached.
 #[derive(Debug, Clone, Copy, Default)]
@@ -49,9 +53,9 @@ pub(crate) struct History {
     ids: BTreeSet<i64>,
     /// The targets of `-rw`, each with the time of the move.
     pub(crate) routes: Vec<(u64, Option<usize>)>,
-    /// The instances that have run requests one after the other, each with the time of the change and the term of its
+    /// The instances that have run requests one after the other, each with the time of the change and the rank of its
     /// route.
-    pub(crate) writers: Vec<(usize, u64, Option<u64>)>,
+    pub(crate) writers: Vec<(usize, u64, Option<Rank>)>,
     pub(crate) reach: BTreeMap<usize, Reach>,
 }
 

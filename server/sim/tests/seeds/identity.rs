@@ -2,6 +2,7 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use tandem_link::neighbours::Neighbour;
 use tandem_link::role::{Appointment, StoredRole};
 use tandem_merge::Origin;
 use tandem_proto::status::Route;
@@ -16,6 +17,9 @@ pub(crate) struct Identity {
     pub(crate) primary: usize,
     /// Server ids of the peers, by instance.
     pub(crate) peers: BTreeMap<usize, ServerId>,
+    /// The peers of its primary.
+    pub(crate) group_peers: BTreeMap<usize, ServerId>,
+    pub(crate) neighbours: Vec<Neighbour>,
     pub(crate) members: Vec<ServerId>,
     /// Ids of the other instances of its group.
     pub(crate) siblings: BTreeSet<InstanceId>,
@@ -63,6 +67,14 @@ impl Identity {
 
     pub(crate) fn peer_ids(&self) -> Vec<ServerId> {
         self.peers.values().copied().collect()
+    }
+
+    /// Takes over the peers of the former primary.
+    pub(crate) fn inherit_peers(&mut self) {
+        let inherited = std::mem::take(&mut self.group_peers);
+        if self.peers.is_empty() {
+            self.peers = inherited;
+        }
     }
 
     /// Assumes that its peers are the members of the data set, unless the members were configured.

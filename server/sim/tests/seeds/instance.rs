@@ -1,7 +1,9 @@
 //! One instance: a disk with a real store on it, an identity, and its end of all links.
 
+use crate::book::Book;
 use crate::candidacy::Promotion;
 use crate::dial::{Dial, Pull};
+use crate::electing::Electing;
 use crate::failure::Failure;
 use crate::front::Front;
 use crate::identity::{Identity, server_id};
@@ -9,7 +11,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
-use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, StandingFile, StepDown};
+use tandem_link::election::MemoryFile;
+use tandem_link::quorum::{Barrier, Gate, Passage, Quorum, QuorumError, StandingFile, StepDown};
 use tandem_link::role::{RoleMachine, StoredRole};
 use tandem_link::shards::Shards;
 use tandem_link::{Endpoint, Frontier, Host, Now, ReservationTable, Rule};
@@ -17,6 +20,7 @@ use tandem_merge::stamp::{ms_of, stamp_of_ms};
 use tandem_merge::steady::{Reading, SteadyClock};
 use tandem_merge::{Origin, Row, Stamp};
 use tandem_proto::InstanceId;
+use tandem_proto::status::quorum::QuorumStatus;
 use tandem_sim::disk::{Crash, SimDisk};
 use tandem_sim::random::Random;
 use tandem_store::database::{OpenReport, Repair};
@@ -75,6 +79,15 @@ pub(crate) struct Layout {
     pub(crate) omitted: Option<Rule>,
 }
 
+/// A copy of a volume.
+struct Snapshot {
+    identity: Identity,
+    disk: SimDisk,
+    engine: Engine,
+    saved_reservations: Vec<u8>,
+}
+
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct Instance {
     pub(crate) name: InstanceId,
     pub(crate) group: usize,
@@ -109,6 +122,16 @@ pub(crate) struct Instance {
     pub(crate) candidacy: Option<Promotion>,
     /// Its step-downs, by the time at which they began.
     pub(crate) step_downs: BTreeMap<u64, StepDown>,
+    /// Time until which it is known to step down for a seal.
+    pub(crate) sealing_until_ms: u64,
+    /// Set while it runs a release with elections.
+    pub(crate) electing: Option<Electing>,
+    pub(crate) book: Book,
+    /// When the process got SIGTERM.
+    pub(crate) terminated_ms: Option<u64>,
+    snapshot: Option<Snapshot>,
+    /// Whether its volume has gone back to a snapshot.
+    pub(crate) is_restored: bool,
     /// Time of its next attempt to resume as a leader.
     pub(crate) resumes_ms: u64,
     /// Number of times that its machine has lost power.
@@ -163,6 +186,12 @@ impl Instance {
             shards: Shards::default(),
             step_downs: BTreeMap::new(),
             candidacy: None,
+            sealing_until_ms: 0,
+            electing: None,
+            book: Book::default(),
+            terminated_ms: None,
+            snapshot: None,
+            is_restored: false,
             resumes_ms: 0,
             boots: 0,
             thawed_ms: 0,
@@ -284,6 +313,7 @@ impl Instance {
         self.started_ms = self.clocks(now_ms).uptime_ms;
         self.synced_ms = self.started_ms;
         self.front = Front::new(&self.name, self.identity.route.clone(), self.started_ms);
+        self.book = Book::resume(self.identity.neighbours.clone(), run);
         Ok(reports)
     }
 
@@ -304,6 +334,8 @@ impl Instance {
         self.ahead.clear();
         self.step_downs.clear();
         self.candidacy = None;
+        self.electing = None;
+        self.terminated_ms = None;
         self.role.shut_down();
         self.boot_as(self.identity.role());
         if how != Crash::Process {
@@ -317,6 +349,29 @@ impl Instance {
     pub(crate) fn replace_volume(&mut self) {
         let name = format!("{}-", self.name);
         *self = Self::new(name.into(), self.group, self.layout, self.skew_ms);
+    }
+
+    pub(crate) fn take_snapshot(&mut self) {
+        self.snapshot = Some(Snapshot {
+            identity: self.identity.clone(),
+            disk: self.disk.copy(),
+            engine: self.engine.copy().expect("its trees are in memory"),
+            saved_reservations: self.saved_reservations.clone(),
+        });
+    }
+
+    /// Replaces the volume with its snapshot, while the process is down.
+    pub(crate) fn restore_snapshot(&mut self) {
+        let snapshot = self.snapshot.take().expect("a snapshot was taken");
+        self.identity = snapshot.identity;
+        self.disk = snapshot.disk;
+        self.engine = snapshot.engine;
+        self.saved_reservations = snapshot.saved_reservations;
+        self.is_restored = true;
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.databases().any(|one| one.log.is_full())
     }
 
     /// The databases that are open; none while it is down.
@@ -355,6 +410,25 @@ impl Instance {
 
     pub(crate) fn quorum(&self) -> &Quorum {
         &self.endpoint.quorum
+    }
+
+    pub(crate) fn quorum_status(&self, now_ms: u64) -> QuorumStatus {
+        let uptime_ms = self.clocks(now_ms).uptime_ms;
+        let mut status = self.quorum().status(uptime_ms, QUORUM_TIMEOUT_MS);
+        if let Some(electing) = &self.electing {
+            electing.elector.report().describe(&mut status);
+        }
+        status
+    }
+
+    /// Lets a leader take its next step towards the preferences.
+    pub(crate) fn steer(&self, now_ms: u64) -> Result<(), QuorumError> {
+        let uptime_ms = self.clocks(now_ms).uptime_ms;
+        self.quorum().steer(self.store(), uptime_ms).map(drop)
+    }
+
+    pub(crate) fn memory_file(&self) -> MemoryFile {
+        MemoryFile::new(Arc::new(self.disk.clone()), Path::new(ROOT))
     }
 
     /// Returns the store of an instance that runs.

@@ -490,6 +490,7 @@ impl Link {
                 dial.requested_resync = Some(FullMode::Overwrite);
             }
             if begun.is_ok() {
+                dial.source_epoch = welcome.epoch;
                 (dial.heard_ms, dial.source_id) =
                     (Some(now.uptime_ms), welcome.instance_id.clone());
                 if let Some((state, reason)) = progress.status {

@@ -1,8 +1,9 @@
 //! The simulator: seeded worlds of instances over simulated clocks, network and disks. Everything runs step by step,
 //! so a seed always gives the same run.
 //!
-//! Store, links, roles, quorums, moves, the planner, the hub's relay plan and the decisions about `-rw`, old requests and expiry are
-//! the product's own code. The loops and sockets around them are simulated here.
+//! Store, links, roles, quorums, elections, moves, the planner, the hub's relay plan and the decisions about
+//! addresses, `-rw`, old requests and expiry are the product's own code.
+//! The loops and sockets around them are simulated here.
 //!
 //! ```text
 //! planner (reconcile) or relay plan (relay) ─ commands (control) ─┐
@@ -10,15 +11,16 @@
 //! application ─ network ─▶ serving ─▶ instance ─ link (delay, cut) ─▶ instance
 //! workload ──────────────────────────────┘ └─ partitions ─ tunnel ─ the world of another shard ◀─ map (cluster)
 //!
-//! disruption: faults, upheaval, administrator, tampering    checks: checker, ledger, promises, guarantees
+//! without the operator: electing, book, inheriting
+//! disruption: faults, upheaval, unrest, scenarios, administrator, tampering
+//! checks: checker, ledger, promises, guarantees, scrutiny
 //! ```
 //!
-//! `TANDEM_SIM_SECONDS` bounds the time; `TANDEM_SIM_HUBS` runs this many seeds with a hub instead,
-//! `TANDEM_SIM_QUORUMS` this many in quorum mode, and `TANDEM_SIM_SHARDS` this many sharded clusters.
-//! `TANDEM_SIM_SEED` replays one seed and prints what happened.
+//! docs/internals/simulator.md lists the ranges of seeds, and the variables that select them.
 
 mod administrator;
 mod application;
+mod book;
 mod call;
 mod candidacy;
 mod checker;
@@ -29,6 +31,7 @@ mod confirm;
 mod control;
 mod dial;
 mod dialling;
+mod electing;
 mod failure;
 mod faults;
 mod finds;
@@ -38,6 +41,7 @@ mod handshake;
 mod history;
 mod hub;
 mod identity;
+mod inheriting;
 mod instance;
 mod leaver;
 mod ledger;
@@ -56,6 +60,9 @@ mod resource;
 mod role;
 mod run;
 mod sabotage;
+mod scenarios;
+mod script;
+mod scrutiny;
 mod serving;
 mod settings;
 mod status;
@@ -64,6 +71,7 @@ mod tampering;
 mod task;
 mod tracker;
 mod tunnel;
+mod unrest;
 mod upheaval;
 mod upkeep;
 mod witness;
@@ -72,16 +80,21 @@ mod world;
 
 use failure::Failure;
 use report::Report;
-use run::{FIRST_SHARDED, Run, settings, trace};
+use run::{FIRST_ELECTING, FIRST_SHARDED, Run, settings, trace};
 use sabotage::Sabotage;
+use scenarios::seed_in_turn;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, Instant};
 
 /// Default duration of this test in seconds.
 const SECONDS: u64 = 10;
 
-fn number(variable: &str) -> Option<u64> {
-    std::env::var(variable).ok()?.parse().ok()
+fn variable(name: &str) -> Option<String> {
+    std::env::var(format!("TANDEM_SIM_{name}")).ok()
+}
+
+fn number(name: &str) -> Option<u64> {
+    variable(name)?.parse().ok()
 }
 
 /// Runs a seed, and converts a panic into a failure so that the seed is reported.
@@ -90,45 +103,80 @@ fn attempt(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
         .unwrap_or_else(|_| Err(Failure::new("panic", "see above")))
 }
 
+/// Returns the seeds for a number: the number itself, and at times one from another range.
+fn mixed(turn: u64) -> impl Iterator<Item = u64> {
+    let other = match turn % 8 {
+        0 => Some(FIRST_SHARDED + turn),
+        1 | 5 => Some(FIRST_ELECTING + turn / 4),
+        2 => Some(seed_in_turn(turn / 8)),
+        _ => None,
+    };
+    std::iter::once(turn).chain(other)
+}
+
+/// Returns the seeds that the variables select.
+fn selected() -> Box<dyn Iterator<Item = u64>> {
+    let turns = number("FIRST").unwrap_or(1)..;
+    let count = |name| number(name).map(|it| it as usize);
+    if let Some(count) = count("HUBS") {
+        Box::new(turns.filter(|it| settings(*it).has_hub).take(count))
+    } else if let Some(count) = count("QUORUMS") {
+        Box::new(
+            turns
+                .filter(|it| settings(*it).quorum.is_some())
+                .take(count),
+        )
+    } else if let Some(count) = count("SHARDS") {
+        Box::new(turns.map(|it| FIRST_SHARDED + it).take(count))
+    } else if let Some(count) = count("ELECTIONS") {
+        Box::new(turns.map(|it| FIRST_ELECTING + it).take(count))
+    } else if let Some(count) = count("SCENARIOS") {
+        Box::new(turns.map(seed_in_turn).take(count))
+    } else if let Some(count) = count("COUNT") {
+        match number("SEED") {
+            Some(seed) => Box::new((seed..).take(count)),
+            None => Box::new(turns.flat_map(mixed).take(count)),
+        }
+    } else {
+        let end = Instant::now() + Duration::from_secs(number("SECONDS").unwrap_or(SECONDS));
+        Box::new(
+            turns
+                .flat_map(mixed)
+                .take_while(move |_| Instant::now() < end),
+        )
+    }
+}
+
+/// Runs a seed, and prints its trace, or the log of the product with the trace in it.
+fn replay(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
+    if let Some(filter) = variable("LOG") {
+        let log = tracing_subscriber::fmt().with_env_filter(filter);
+        let log = log.without_time().with_ansi(false).with_target(false);
+        return tracing::subscriber::with_default(log.finish(), || trace(seed, sabotage).1);
+    }
+    let (trace, ended) = trace(seed, sabotage);
+    println!("{trace}");
+    ended
+}
+
 #[test]
 fn every_seed_converges_and_keeps_acknowledged_writes() {
-    if let Some(seed) = number("TANDEM_SIM_SEED") {
-        let (trace, ended) = trace(seed, Sabotage::None);
-        println!("{trace}");
-        match ended {
+    let sabotage = variable("WITHOUT").map_or(Sabotage::None, |it| Sabotage::without(&it));
+    if let Some(seed) = number("SEED")
+        && number("COUNT").is_none()
+    {
+        match replay(seed, sabotage) {
             Ok(report) => println!("seed {seed}: {report:?}"),
             Err(failure) => panic!("seed {seed}: {failure}"),
         }
         return;
     }
-    let seconds = number("TANDEM_SIM_SECONDS").unwrap_or(SECONDS);
-    let first = number("TANDEM_SIM_FIRST").unwrap_or(1);
-    let end = Instant::now() + Duration::from_secs(seconds);
-    let [hubs, quorums, shards] =
-        ["HUBS", "QUORUMS", "SHARDS"].map(|it| number(&format!("TANDEM_SIM_{it}")));
-    let is_wanted = |seed: &u64| {
-        let (settings, is_sharded) = (settings(*seed), *seed >= FIRST_SHARDED);
-        match (hubs, quorums, shards) {
-            (Some(_), ..) => settings.has_hub,
-            (_, Some(_), _) => settings.quorum.is_some() && !is_sharded,
-            (.., Some(_)) => is_sharded,
-            _ => !is_sharded || seed.is_multiple_of(8),
-        }
-    };
-    let (mut count, mut failed, mut sum) = (0, Vec::new(), Report::default());
-    for seed in (first..)
-        .flat_map(|it| [it, FIRST_SHARDED + it])
-        .filter(is_wanted)
-    {
-        if hubs
-            .or(quorums)
-            .or(shards)
-            .map_or(Instant::now() >= end, |wanted| count >= wanted)
-        {
-            break;
-        }
+    let mut count = 0;
+    let mut failed = Vec::new();
+    let mut sum = Report::default();
+    for seed in selected() {
         count += 1;
-        match attempt(seed, Sabotage::None) {
+        match attempt(seed, sabotage) {
             Ok(report) => sum.add(&report),
             Err(failure) => {
                 println!(
@@ -139,7 +187,7 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
             }
         }
     }
-    println!("{count} seeds from {first} on: {sum:?}");
+    println!("{count} seeds: {sum:?}");
     assert!(
         failed.is_empty(),
         "replay with TANDEM_SIM_SEED={}: {failed:?}",
@@ -149,7 +197,7 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
 
 #[test]
 fn a_seed_always_gives_the_same_run() {
-    for seed in (1..=10).chain([FIRST_SHARDED]) {
+    for seed in (1..=10).chain([FIRST_SHARDED, FIRST_ELECTING + 5, seed_in_turn(0)]) {
         let (first, second) = (trace(seed, Sabotage::None), trace(seed, Sabotage::None));
         assert!(first == second, "seed {seed}");
     }

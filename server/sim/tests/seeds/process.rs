@@ -11,6 +11,9 @@ use tandem_sim::disk::Crash;
 impl World {
     /// Starts an instance if it is due, and resumes its role as a writer.
     pub(crate) fn supervise(&mut self, at: usize) -> Result<(), Failure> {
+        if self.may_exit(at) {
+            self.shut_down(at);
+        }
         let instance = &self.instances[at];
         let is_wanted = self.operator.as_ref().is_none_or(|one| one.runs(at));
         if instance.store.is_none() && self.now_ms >= instance.starts_ms && is_wanted {
@@ -66,6 +69,9 @@ impl World {
             Err(failure) => return Err(failure),
         };
         self.take_boot_role(at);
+        if self.has_elections {
+            self.start_elector(at);
+        }
         let instance = &self.instances[at];
         for report in &reports {
             if !report.corruptions.is_empty() && !instance.is_damaged {
@@ -158,6 +164,10 @@ impl World {
             if unsynced.count() == 0 && instance.store.is_some() {
                 // After a failure, the next start assumes a crash.
                 drop(instance.quorum().close());
+            }
+            if let Some(electing) = &instance.electing {
+                // The next process can do without this file.
+                drop(instance.memory_file().store(&electing.elector.memory()));
             }
             self.observe(at);
             self.network.close(at, self.now_ms);

@@ -73,7 +73,9 @@ impl World {
             // The clock of a frozen machine does not show its absence.
             let is_frozen = matches!(instance.pause, Some((Pause::Machine, _)));
             let is_away = is_isolated || is_stopped || instance.front.is_blocked;
-            let is_well = self.can_reach(OPERATOR, at) && instance.pause.is_none();
+            // Without an operator, only the cards of other instances bring a new route.
+            let gets_routes = self.absent_until_ms.is_none() || self.cuts.is_empty();
+            let is_well = gets_routes && self.can_reach(OPERATOR, at) && instance.pause.is_none();
             let reach = self.history.reach.entry(at).or_default();
             reach.note(is_frozen || !is_away, self.now_ms);
             let troubled_ms = if is_well { operator_ms } else { None };
@@ -89,7 +91,7 @@ impl World {
             return Ok(());
         }
         let route = self.instances[at].front.routing.route();
-        writers.push((at, self.now_ms, route.map(|it| it.revision)));
+        writers.push((at, self.now_ms, route.map(|it| (it.revision, it.epoch))));
         let turns = writers.last_chunk::<4>();
         let turns = turns.filter(|turns| !turns.is_sorted_by(|old, new| old.2 < new.2));
         let Some(&[(one, ..), (other, since_ms, _), (third, ..), (fourth, ..)]) = turns else {

@@ -2,7 +2,7 @@
 //! them.
 
 use crate::call::{Command, Nomination, Reply};
-use crate::candidacy::Promotion;
+use crate::candidacy::{Motive, Promotion};
 use crate::control::COLLECT_MS;
 use crate::dial::Pull;
 use crate::world::World;
@@ -11,7 +11,7 @@ use tandem_link::quorum::{Action, Answer, BALLOT_TIMEOUT_MS, Departure, Event, S
 use tandem_link::role::{PromotionError, Resumption, Role};
 use tandem_link::routing::Phase;
 use tandem_proto::status::LinkKind;
-use tandem_proto::status::quorum::{Ballot, Term};
+use tandem_proto::status::quorum::{Authority, Ballot, Term};
 use tandem_proto::{InstanceId, Refusal};
 
 /// Pause between two attempts to resume.
@@ -26,13 +26,14 @@ impl World {
         since_ms: u64,
     ) -> Poll<Result<(), String>> {
         if self.instances[at].candidacy.is_none() {
-            let stands = self.stand(at, nomination.clone(), Some(since_ms));
+            let stands = self.stand(at, nomination.clone(), Motive::Command(since_ms));
             if !stands.map_err(|error| error.to_string())? {
                 return Poll::Ready(Ok(()));
             }
         }
         let is_finished = |it: &mut Promotion| {
-            (&it.nomination, it.ordered_ms) == (nomination, Some(since_ms)) && it.done.is_some()
+            (&it.nomination, it.motive) == (nomination, Motive::Command(since_ms))
+                && it.done.is_some()
         };
         let finished = self.instances[at].candidacy.take_if(is_finished);
         finished
@@ -52,7 +53,9 @@ impl World {
         let instance = &self.instances[at];
         let promise = instance.role.check_seal(instance, term, candidate)?;
         if promise.needs_step_down() {
+            self.instances[at].sealing_until_ms = self.now_ms + self.settings.step_ms_max as u64;
             ready!(self.step_down(at, since_ms));
+            self.instances[at].sealing_until_ms = 0;
         }
         let instance = &self.instances[at];
         let ballot = instance.role.seal(instance, promise, self.uptime_ms(at))?;
@@ -83,11 +86,11 @@ impl World {
     }
 
     /// Begins a promotion, unless the instance leads that epoch already. Returns whether it did.
-    fn stand(
+    pub(crate) fn stand(
         &mut self,
         at: usize,
         nomination: Nomination,
-        ordered_ms: Option<u64>,
+        motive: Motive,
     ) -> Result<bool, PromotionError> {
         let instance = &self.instances[at];
         let Some((candidacy, action)) = instance.role.stand(instance, nomination.clone())? else {
@@ -95,7 +98,7 @@ impl World {
         };
         let mut promotion = Promotion {
             nomination,
-            ordered_ms,
+            motive,
             candidacy,
             action,
             since_ms: self.now_ms,
@@ -128,8 +131,15 @@ impl World {
                 promotion.done = Some(Err(refusal));
             }
             match &promotion.done {
-                Some(done) if promotion.ordered_ms.is_none() => {
+                Some(done) if promotion.motive == Motive::Resumption => {
                     self.resumed(at, done.as_ref().err());
+                }
+                Some(done) if promotion.motive == Motive::Election => {
+                    if let Some(electing) = &mut self.instances[at].electing {
+                        electing.has_won = Some(done.is_ok());
+                    }
+                    let name = self.name(at);
+                    self.say(|| format!("{name} has stood: {done:?}"));
                 }
                 _ => self.instances[at].candidacy = Some(promotion),
             }
@@ -209,12 +219,14 @@ impl World {
                         .retain(|link| !link.is(LinkKind::Handover, at, source));
                 }
             }
-            Action::Lead(voters) => {
+            Action::Lead(mandate) => {
                 let incarnation = self.random.bits();
                 let uptime_ms = self.uptime_ms(at);
                 let instance = &self.instances[at];
                 let role = &instance.role;
-                role.become_leader(instance, term, voters.clone(), incarnation, uptime_ms)?;
+                role.become_leader(instance, term, mandate.clone(), incarnation, uptime_ms)?;
+                self.instances[at].identity.inherit_peers();
+                self.note_winner(at, term, promotion.motive);
                 self.adjust_dials(at);
                 promotion.done = Some(Ok(()));
             }
@@ -232,7 +244,7 @@ impl World {
         let mut failure = None;
         match instance.role.resumption(instance, false) {
             // The next round retries after a failure.
-            Resumption::Stay => drop(instance.quorum().forget_earlier_voters()),
+            Resumption::Stay => drop(instance.steer(self.now_ms)),
             Resumption::Stand { epoch, voters } => {
                 let mut from = self.known_to(at);
                 from.retain(|other| self.instances[*other].group == instance.group);
@@ -241,8 +253,9 @@ impl World {
                     voters,
                     first: None,
                     from,
+                    authority: Authority::Appointment,
                 };
-                failure = self.stand(at, nomination, None).err();
+                failure = self.stand(at, nomination, Motive::Resumption).err();
             }
             Resumption::GiveUp => {
                 instance.give_up();

@@ -14,6 +14,8 @@ use tandem_sim::disk::Crash;
 
 /// Longest wait for the writes of a former holder of `-rw`.
 const CATCH_UP_MS: u64 = 1_000;
+/// Longest wait for a voter to take a route.
+const VOTER_TIMEOUT_MS: u64 = 200;
 /// Timeout of a probe, and of most commands.
 const TIMEOUT_MS: u64 = 2_000;
 
@@ -125,7 +127,19 @@ impl World {
         if let Some(call) = task.call {
             let outcome = self.calls.poll(call, self.now_ms);
             let outcome = ready!(outcome.map_or(Poll::Pending, Poll::Ready));
+            let if_elected = task
+                .subtasks
+                .front_mut()
+                .and_then(|it| it.if_elected.take());
             let done = match (outcome, task.awaited.take()) {
+                (Ok(Reply::Status(voter)), None) if if_elected.is_some() => {
+                    if voter.writable
+                        && let Some(release) = if_elected
+                    {
+                        task.subtasks.insert(1, *release);
+                    }
+                    Ok(())
+                }
                 (Ok(Reply::Status(source)), None) => {
                     task.awaited = Some((*source, self.now_ms + CATCH_UP_MS));
                     Ok(())
@@ -151,6 +165,7 @@ impl World {
         };
         let timeout_ms = match task.step {
             Step::Promote { .. } | Step::Fence { .. } | Step::Follow { .. } => 4_000 + COLLECT_MS,
+            _ if task.subtasks[0].if_elected.is_some() => VOTER_TIMEOUT_MS,
             _ => TIMEOUT_MS,
         };
         task.call = Some(self.call((OPERATOR, to), commands, timeout_ms));
@@ -161,6 +176,15 @@ impl World {
         let (at, now_ms) = (resource.index(step.instance()), self.now_ms);
         self.say(|| format!("step: {step}"));
         resource.tracker.begin(at, step, now_ms);
+        if let Some((planned, _)) = &resource.tracker.instances[at].answer
+            && self.can_reach(OPERATOR, at)
+            && step.races_with_elections(planned)
+            && step.is_outdated(planned, &self.status(at))
+        {
+            let error = "an election has come between".to_owned();
+            resource.tracker.finish(at, step, Some(error), now_ms);
+            return;
+        }
         if let Some(mut task) = Task::new(step, &|name| resource.index(name)) {
             let _sent = self.advance_task(&mut task);
             resource.tracker.running.push(task);

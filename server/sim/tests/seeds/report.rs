@@ -68,6 +68,18 @@ report! {
     resumptions,
     /// Instances that have discarded records without a full resync.
     rewinds,
+    /// Candidacies that an elector has begun.
+    candidacies,
+    /// Those of them that have won.
+    elections,
+    /// Calls of electors.
+    notices,
+    /// Calls that only exchange cards.
+    cards,
+    /// Links that a card has moved to another instance.
+    redirects,
+    /// Charters with two sets of voters.
+    joint_charters,
     /// Claims with other voters.
     voter_changes,
     /// Changes between quorum mode and Async mode.

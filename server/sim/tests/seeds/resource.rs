@@ -162,6 +162,15 @@ impl Resource {
         }
     }
 
+    /// Starts the processes that have exited.
+    pub(crate) fn restart_exited(&mut self, now_ms: u64) {
+        for at in 0..self.pods.len() {
+            if let PodState::Exited(_) = self.pods[at].state {
+                self.start(at, now_ms);
+            }
+        }
+    }
+
     /// Notes that a process has recovered its data.
     pub(crate) fn started(&mut self, at: usize, now_ms: u64) {
         if let PodState::Lost(_) = self.pods[at].state {

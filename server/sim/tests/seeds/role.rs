@@ -144,7 +144,7 @@ mod tests {
             .check_seal(instance, TERM, &candidate)
             .expect("is new");
         machine.seal(instance, promise, NOW_MS).expect("promises");
-        let elected = machine.become_leader(instance, TERM, voters(), 7, NOW_MS);
+        let elected = machine.become_leader(instance, TERM, voters().into(), 7, NOW_MS);
         elected.expect("leads");
     }
 
@@ -238,7 +238,13 @@ mod tests {
                     machine.check_seal(instance, term, &random.pick(&["a", "b"]).into())
                 {
                     drop(machine.seal(instance, promise, NOW_MS));
-                    drop(machine.become_leader(instance, term, voters(), incarnation, NOW_MS));
+                    drop(machine.become_leader(
+                        instance,
+                        term,
+                        voters().into(),
+                        incarnation,
+                        NOW_MS,
+                    ));
                 }
             }
         }

@@ -9,8 +9,10 @@ use crate::settings::Settings;
 use crate::world::World;
 use tandem_sim::random::Random;
 
-/// The seeds from this one on are sharded clusters.
+/// The seeds from this one up to [`FIRST_ELECTING`] are sharded clusters.
 pub(crate) const FIRST_SHARDED: u64 = 1_000_000_000;
+/// The seeds from this one on have elections and address books.
+pub(crate) const FIRST_ELECTING: u64 = 2_000_000_000;
 /// Time within which a world without faults has to converge. With the smallest batches, a full resync takes
 /// 15 s, and each one can cause the next along a line of groups.
 const HEALING_MS_MAX: u64 = 300_000;
@@ -73,6 +75,9 @@ impl Run {
         if self.worlds[0].settings.forms_first {
             self.converge()?;
         }
+        if let Some(script) = self.worlds[0].settings.script {
+            self.worlds[0].play(script)?;
+        }
         for _ in 0..self.worlds[0].settings.steps {
             self.worlds.iter_mut().try_for_each(World::fault)?;
             if let Some(cluster) = &mut self.cluster {
@@ -82,6 +87,7 @@ impl Run {
         }
         for world in &mut self.worlds {
             world.say(|| "healing".to_owned());
+            world.pause_failover(false);
             for instance in &world.instances {
                 instance.disk.fail_syncs(0);
                 instance.disk.die_after(None);
@@ -134,8 +140,7 @@ impl Run {
     }
 
     fn step(&mut self) -> Result<(), Failure> {
-        let first = &mut self.worlds[0];
-        let ms = 1 + first.random.below(first.settings.step_ms_max) as u64;
+        let ms = self.worlds[0].draw_step_ms();
         self.worlds.iter_mut().try_for_each(|it| it.step(ms))?;
         self.cluster
             .as_mut()

@@ -27,6 +27,40 @@ pub(crate) enum Sabotage {
     NoRwPort,
     /// An instance runs requests that may have waited while it was unreachable.
     NoDoubt,
-    /// Quorum mode or the moves of partitions lack one of their rules.
+    /// Quorum mode, elections or the moves of partitions lack one of their rules.
     Without(Rule),
+}
+
+impl Sabotage {
+    /// Leaves out the rule with this name.
+    pub(crate) fn without(name: &str) -> Self {
+        let rules = [
+            Rule::Commit,
+            Rule::Lease,
+            Rule::Seal,
+            Rule::Discard,
+            Rule::StepDown,
+            Rule::Leave,
+            Rule::Agree,
+            Rule::Closed,
+            Rule::Complete,
+            Rule::FirstMap,
+            Rule::Intent,
+            Rule::Majority,
+            Rule::LatestCharter,
+            Rule::Joint,
+            Rule::Settle,
+            Rule::Restamp,
+            Rule::Inherit,
+            Rule::Transition,
+            Rule::PreVote,
+            Rule::Hearing,
+            Rule::Fitness,
+            Rule::Pause,
+            Rule::StandAgain,
+            Rule::Restored,
+        ];
+        let rule = rules.into_iter().find(|it| format!("{it:?}") == name);
+        Self::Without(rule.expect("the rule exists"))
+    }
 }

@@ -8,13 +8,11 @@ use crate::network::{Arrival, Connection, Packet, State};
 use crate::sabotage::Sabotage;
 use crate::world::World;
 use tandem_link::quorum::{Gate, Passage};
-use tandem_link::routing::Phase;
+use tandem_link::routing::{FORWARD_MS, Phase};
 use tandem_link::tenure::{Doubt, WriteVerdict};
 
 /// Longest wait of a new connection for a holder, and of a forwarded one for its last replies.
 const WAIT_MS_MAX: u64 = 5_000;
-/// Time for which the requests of a connection are forwarded.
-const FORWARD_MS_MAX: u64 = 2_000;
 
 impl World {
     /// Whether clients arrive at an `rw-port`.
@@ -113,7 +111,12 @@ impl World {
         let instance = &self.instances[at];
         let routing = &instance.front.routing;
         let is_open = instance.role.role().may_serve() && routing.phase() == Phase::Open;
-        let holder = routing.holder().map(|holder| index(holder.port));
+        let mut holder = routing.holder().map(|holder| index(holder.port));
+        if instance.quorum().is_bound() {
+            // A voter keeps the client waiting for its first beacon, or for a successor.
+            let is_new = instance.front.tenure.borrow().is_new();
+            holder.take_if(|it| is_new || self.instances[*it].store.is_none());
+        }
         if connection.input.is_none() && !connection.has_closed {
             return;
         }
@@ -123,7 +126,7 @@ impl World {
             self.close(connection);
         } else if let Some(holder) = holder {
             let onward = self.network.connect(at, holder);
-            connection.state = State::Forwarded(onward, uptime_ms + FORWARD_MS_MAX);
+            connection.state = State::Forwarded(onward, uptime_ms + FORWARD_MS);
             connection.has_written = true;
         } else if is_open {
             connection.state = State::Served;
@@ -143,7 +146,9 @@ impl World {
             let may_forward =
                 !self.is_managed(at) || tenure.borrow().may_forward(self.uptime_ms(at));
             let is_old = !may_forward && self.sabotage != Sabotage::NoDoubt;
-            let mut is_over = !is_holder || self.uptime_ms(at) >= until_ms;
+            let instance = &self.instances[at];
+            let lingers = instance.quorum().is_bound() && instance.front.released_ms < until_ms;
+            let mut is_over = !is_holder || (self.uptime_ms(at) >= until_ms && !lingers);
             if let Some((request, arrival)) = connection.input.take() {
                 is_over |= is_old;
                 if !is_over {
@@ -174,6 +179,16 @@ impl World {
                 self.close(connection);
             }
         }
+    }
+
+    /// Returns the number of connections that a voter has forwarded for longer than others would.
+    pub(crate) fn lingering(&self, at: usize) -> usize {
+        if !self.instances[at].quorum().is_bound() {
+            return 0;
+        }
+        let own = self.network.open.values().filter(|it| it.to == at);
+        own.filter(|it| matches!(it.state, State::Forwarded(_, ms) if ms <= self.uptime_ms(at)))
+            .count()
     }
 
     /// The worker's part: runs the request of a connection, unless it has to wait or to be discarded.

@@ -4,7 +4,9 @@ use tandem_link::reservations::Bounds;
 use tandem_link::source::BatchSizes;
 use tandem_sim::random::Random;
 
-use crate::run::FIRST_SHARDED;
+use crate::run::{FIRST_ELECTING, FIRST_SHARDED};
+use crate::scenarios::script_of;
+use crate::script::draw_groups;
 
 /// Topology of the links between writers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,6 +43,19 @@ pub(crate) struct QuorumSettings {
     pub(crate) change_mode: usize,
 }
 
+/// The settings of a world whose instances can elect. Chances are per step, in a thousand.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct ElectionSettings {
+    /// Whether the world forms with a release that has no elections.
+    pub(crate) needs_upgrade: bool,
+    /// Periods without an operator.
+    pub(crate) absence: usize,
+    pub(crate) bad_link: usize,
+    /// Processes that get SIGTERM.
+    pub(crate) terminate: usize,
+    pub(crate) pause_failover: usize,
+}
+
 /// One run's settings. Chances are per step, in a thousand.
 #[expect(clippy::struct_excessive_bools, reason = "each is drawn by itself")]
 #[derive(Debug, Clone)]
@@ -51,6 +66,9 @@ pub(crate) struct Settings {
     /// Set if the world is the shard with this number.
     pub(crate) shard: Option<u32>,
     pub(crate) quorum: Option<QuorumSettings>,
+    pub(crate) elections: Option<ElectionSettings>,
+    /// Set if the faults follow a script.
+    pub(crate) script: Option<&'static str>,
     /// Whether the first group, in the centre of a star, is a hub: clients write nothing there.
     pub(crate) has_hub: bool,
     /// Whether that hub runs without Kubernetes. Otherwise the operator runs the world.
@@ -109,6 +127,12 @@ pub(crate) struct Settings {
 impl Settings {
     /// Most worlds are about storage and replication. The others are about what an application sees, or about quorums.
     pub(crate) fn draw(seed: u64, random: &mut Random) -> Self {
+        if let Some(script) = script_of(seed) {
+            return Self::for_script(script, random);
+        }
+        if seed >= FIRST_ELECTING {
+            return Self::for_elections(seed, random);
+        }
         if seed >= FIRST_SHARDED {
             return Self::for_shards(random);
         }
@@ -127,6 +151,92 @@ impl Settings {
             1 | 2 if is_supported => rough.for_application(),
             _ => rough,
         }
+    }
+
+    /// Mostly quorums whose operator is often absent. Shards, planned moves and Async groups keep theirs.
+    fn for_elections(seed: u64, random: &mut Random) -> Self {
+        let rough = Self {
+            has_relay: false,
+            ..Self::rough(random)
+        };
+        let mut settings = match seed % 32 {
+            0 | 16 => Self::for_shards(random),
+            1 => rough.for_quorum(random).for_switchovers(),
+            2 => Self {
+                has_hub: false,
+                groups: vec![3, 3],
+                ..rough.for_quorum(random).for_application().calm()
+            },
+            3 | 19 if rough.has_hub || rough.groups.len() == 2 => rough.for_application(),
+            4 | 20 => rough
+                .for_quorum(random)
+                .for_application()
+                .unattended(random),
+            _ => rough.for_quorum(random).unattended(random),
+        };
+        settings.elections.get_or_insert_default();
+        settings
+    }
+
+    /// Adds the faults that concern elections, in runs that are long enough for several.
+    fn unattended(mut self, random: &mut Random) -> Self {
+        if self.groups == [2] {
+            self.groups = vec![4];
+        }
+        if random.below(4) > 0 {
+            self = self.with_fast_links();
+        }
+        let elections = ElectionSettings {
+            needs_upgrade: random.below(6) == 0,
+            absence: random.pick(&[0, 4, 4, 30]),
+            bad_link: random.pick(&[0, 5, 10]),
+            terminate: random.pick(&[0, 5]),
+            pause_failover: random.pick(&[0, 0, 0, 15]),
+        };
+        Self {
+            elections: Some(elections),
+            step_ms_max: 60,
+            delay_ms_max: self.delay_ms_max.min(100),
+            ..self
+        }
+    }
+
+    fn for_script(script: &'static str, random: &mut Random) -> Self {
+        let quorum = Self::rough(random).for_quorum(random);
+        let groups = draw_groups(script, random);
+        let elections = ElectionSettings {
+            needs_upgrade: script.contains("upgrade"),
+            ..ElectionSettings::default()
+        };
+        Self {
+            has_hub: groups.len() == 3,
+            groups,
+            shape: Shape::Star,
+            quorum: quorum.quorum.map(|it| QuorumSettings {
+                change_mode: 0,
+                ..it
+            }),
+            elections: Some(elections),
+            script: Some(script),
+            steps: 0,
+            step_ms_max: 40,
+            clients: random.pick(&[0, 2]),
+            sweeps: false,
+            ..quorum.for_application().with_fast_links()
+        }
+    }
+
+    fn with_fast_links(self) -> Self {
+        Self {
+            delay_ms_max: self.delay_ms_max.min(20),
+            window_bytes: 64 << 10,
+            batches_max: 400,
+            ..self
+        }
+    }
+
+    pub(crate) fn has_fast_links(&self) -> bool {
+        self.delay_ms_max <= 20 && self.window_bytes >= 64 << 10 && self.batches_max >= 400
     }
 
     /// Draws the settings that all shards of a cluster have: a quorum, a master with replicas, or two masters.
@@ -281,6 +391,8 @@ impl Settings {
             shape,
             shard: None,
             quorum: None,
+            elections: None,
+            script: None,
             has_hub,
             has_relay: has_hub && random.below(2) == 0,
             forms_first: random.below(8) > 0,

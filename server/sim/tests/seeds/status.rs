@@ -1,7 +1,7 @@
 //! `TANDEM STATUS` of a simulated instance: all that the planner and the relay know of it.
 
 use crate::dial::{Dial, address};
-use crate::instance::{Obstacle, QUORUM_TIMEOUT_MS};
+use crate::instance::Obstacle;
 use crate::link::Link;
 use crate::world::World;
 use tandem_link::role::StoredRole;
@@ -15,7 +15,7 @@ impl World {
         let instance = &self.instances[at];
         let (identity, obstacle) = (&instance.identity, instance.obstacle());
         let (front, now) = (&instance.front, instance.clocks(self.now_ms));
-        let is_full = instance.databases().any(|one| one.log.is_full());
+        let is_full = instance.is_full();
         let links = instance.dials.iter();
         let served = self.links.iter().filter(|link| link.source == at);
         let receivers = served.filter_map(Link::attached);
@@ -72,14 +72,20 @@ impl World {
                 port: address(at).port,
                 route: front.routing.route().cloned(),
                 is_open: front.routing.phase() == Phase::Open,
+                lingering: self.lingering(at),
             }),
             contacts: Box::default(),
             conflicts: None,
             can_vote: true,
+            can_elect: instance.electing.is_some(),
+            neighbours: instance.electing.is_some().then(|| {
+                let stored = identity.neighbours.iter().cloned();
+                stored.map(|it| (it.instance_id, it.address)).collect()
+            }),
             archive: None,
             quorum: instance
                 .is_voter()
-                .then(|| instance.quorum().status(now.uptime_ms, QUORUM_TIMEOUT_MS)),
+                .then(|| instance.quorum_status(self.now_ms)),
         }
     }
 

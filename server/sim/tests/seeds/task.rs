@@ -7,6 +7,7 @@ use tandem_link::FullMode;
 use tandem_plan::{Resync, Step};
 use tandem_proto::Epoch;
 use tandem_proto::status::InstanceStatus;
+use tandem_proto::status::quorum::Authority;
 
 /// Commands for one instance. If the last one returns a status, the step waits until its own instance has the writes
 /// that this shows.
@@ -16,6 +17,8 @@ pub(crate) struct Subtask {
     pub(crate) commands: Vec<Command>,
     /// Whether the step continues after a failure.
     pub(crate) is_optional: bool,
+    /// Set for a voter that only learns a route. This follows if its status shows that it was elected meanwhile.
+    pub(crate) if_elected: Option<Box<Self>>,
 }
 
 /// A step that is being carried out.
@@ -38,21 +41,39 @@ impl Task {
             to,
             commands,
             is_optional,
+            if_elected: None,
         };
         let mut subtasks = VecDeque::from([subtask(at, commands(step, index)?, false)]);
         if let Step::TakeRw {
             route,
             from,
+            voters,
             is_planned,
             ..
         } = step
         {
+            let release = |to| {
+                subtask(
+                    to,
+                    vec![Command::ReleaseRw(route.clone()), Command::Status],
+                    !is_planned,
+                )
+            };
             for former in from.iter().map(index) {
                 if *is_planned {
                     subtasks.push_front(subtask(former, vec![Command::Status], false));
                 }
-                let release = vec![Command::ReleaseRw(route.clone()), Command::Status];
-                subtasks.push_back(subtask(former, release, !is_planned));
+                subtasks.push_back(release(former));
+            }
+            for voter in voters.iter().map(index) {
+                subtasks.push_back(Subtask {
+                    if_elected: Some(release(voter).into()),
+                    ..subtask(
+                        voter,
+                        vec![Command::SetRw(route.clone()), Command::Status],
+                        true,
+                    )
+                });
             }
             subtasks.push_back(subtask(at, vec![Command::OpenRw(route.revision)], false));
         }
@@ -83,7 +104,19 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
             voters: quorum.voters.clone(),
             first: quorum.first.as_ref().map(index),
             from: collect_from.iter().map(index).collect(),
+            authority: if quorum.is_forced {
+                Authority::Force
+            } else {
+                Authority::Appointment
+            },
         })],
+        Step::Prefer {
+            epoch,
+            seen,
+            preferences,
+            ..
+        } => vec![Command::Prefer(*epoch, *seen, preferences.clone())],
+        Step::Meet { others, .. } => vec![Command::Meet(others.iter().map(index).collect())],
         Step::SetVoters { epoch, voters, .. } => vec![Command::Voters(*epoch, voters.clone())],
         Step::Promote {
             epoch,
@@ -125,6 +158,7 @@ fn commands(step: &Step, index: &dyn Fn(&InstanceName) -> usize) -> Option<Vec<C
         Step::TakeRw { route, .. } | Step::ForwardRw { route, .. } => {
             vec![Command::SetRw(route.clone())]
         }
+        Step::ReleaseRw { route, .. } => vec![Command::ReleaseRw(route.clone())],
         Step::Disconnect { .. } => vec![Command::Disconnect],
         Step::Start { .. }
         | Step::Restart { .. }

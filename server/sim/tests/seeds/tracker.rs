@@ -22,7 +22,7 @@ pub(crate) struct Tracked {
     pub(crate) missed: u32,
     /// When the process or the operator started, whichever is later.
     pub(crate) since_ms: u64,
-    answer: Option<(InstanceStatus, u64)>,
+    pub(crate) answer: Option<(InstanceStatus, u64)>,
     /// The latest step, and when it ended.
     busy: Option<(StepKey, Option<u64>)>,
     unsynced_since_ms: Option<u64>,

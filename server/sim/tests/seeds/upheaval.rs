@@ -6,7 +6,7 @@ use crate::resource::Resource;
 use crate::world::World;
 use tandem_plan::electorate::Electorate;
 use tandem_proto::InstanceId;
-use tandem_proto::status::quorum::{VACANT, majority_of};
+use tandem_proto::status::quorum::{Seats, VACANT, majority_of};
 use tandem_sim::disk::Crash;
 
 impl World {
@@ -83,19 +83,34 @@ impl World {
         let is_lost = |id: &&InstanceId| **id == instance.name || self.is_impaired(id);
         self.electorate(instance.group).is_some_and(|electorate| {
             let voters = electorate.voters();
-            let mut sets = voters.earlier.iter().chain([&voters.current]);
+            let mut sets = voters.sets().chain(self.chartered_sets(instance.group));
             sets.all(|seats| seats.iter().filter(is_lost).count() < majority_of(seats.len()))
         })
     }
 
-    /// Whether a current or earlier voter in the claim of a group has this property.
+    /// Returns the sets of voters in the latest charter of a group, if that is in force.
+    fn chartered_sets(&self, group: usize) -> impl Iterator<Item = &Seats> {
+        let charter = &self.scrutinies[group].charter;
+        charter
+            .is_in_force()
+            .then(|| charter.voters.sets())
+            .into_iter()
+            .flatten()
+    }
+
+    /// Whether a current or earlier voter in the claim or the charter of a group has this property.
     fn has_voter(&self, group: usize, fits: impl Fn(&InstanceId) -> bool) -> bool {
         let claim = self.operator.as_ref().and_then(|resource| {
             let name = &resource.groups[group].name;
             resource.claims.get(name)
         });
         let voters = claim.and_then(|claim| Some(claim.electorate.as_ref()?.voters()));
-        voters.is_some_and(|it| it.earlier.iter().flatten().chain(&it.current).any(fits))
+        voters.is_some_and(|it| {
+            it.sets()
+                .chain(self.chartered_sets(group))
+                .flatten()
+                .any(fits)
+        })
     }
 
     /// Mitigates a power loss that could destroy the last copy of a write. If the logs can be synced first, the voter
@@ -116,7 +131,7 @@ impl World {
         }
     }
 
-    fn wipe(&mut self, at: usize) {
+    pub(crate) fn wipe(&mut self, at: usize) {
         if self.instances[at].store.is_none() || !self.is_dispensable(at) {
             return;
         }

@@ -14,7 +14,9 @@ use crate::network::Network;
 use crate::report::Report;
 use crate::resource::Resource;
 use crate::sabotage::Sabotage;
+use crate::scrutiny::Scrutiny;
 use crate::settings::Settings;
+use crate::unrest::Channel;
 use crate::witness::Witness;
 use crate::workload;
 use std::collections::BTreeMap;
@@ -37,6 +39,10 @@ pub(crate) struct World {
     pub(crate) links: Vec<Link>,
     /// The resource and its operator, unless a hub without Kubernetes runs the world.
     pub(crate) operator: Option<Resource>,
+    /// Set while no operator runs.
+    pub(crate) absent_until_ms: Option<u64>,
+    /// Whether a process that starts now has elections and an address book. Otherwise it stands for an earlier release.
+    pub(crate) has_elections: bool,
     /// The hub, if it runs without Kubernetes.
     pub(crate) hub: Option<Hub>,
     pub(crate) calls: Calls,
@@ -47,6 +53,8 @@ pub(crate) struct World {
     pub(crate) leaver: Option<Leaver>,
     /// Pairs that cannot reach each other, and until when.
     pub(crate) cuts: BTreeMap<(usize, usize), u64>,
+    /// Connections that the first instance cannot open to the second, and until when.
+    pub(crate) jams: BTreeMap<(Channel, usize, usize), u64>,
     pub(crate) full_until: BTreeMap<usize, u64>,
     /// Time of the next attempt, by receiver, source and whether the link is a handover.
     pub(crate) backoff: BTreeMap<(usize, usize, bool), u64>,
@@ -54,6 +62,8 @@ pub(crate) struct World {
     pub(crate) expected: BTreeMap<usize, (Held, Vec<(u32, u128)>)>,
     pub(crate) ledger: Ledger,
     pub(crate) witness: Witness,
+    /// By group.
+    pub(crate) scrutinies: Vec<Scrutiny>,
     pub(crate) report: Report,
     pub(crate) is_healing: bool,
     pub(crate) trace: Option<String>,
@@ -103,6 +113,14 @@ impl World {
             operator: (!settings.has_relay).then(|| Resource::new(&settings, now_ms)),
             hub: settings.has_relay.then(|| Hub::new(&settings.groups)),
             calls: Calls::default(),
+            absent_until_ms: None,
+            has_elections: settings.elections.is_some_and(|it| !it.needs_upgrade),
+            scrutinies: settings
+                .groups
+                .iter()
+                .map(|_| Scrutiny::default())
+                .collect(),
+            jams: BTreeMap::new(),
             settings,
             instances,
             links: Vec::new(),
@@ -122,7 +140,9 @@ impl World {
     /// Records an event if tracing is enabled.
     pub(crate) fn say(&mut self, text: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
-            let _written = writeln!(trace, "{} {}", self.now_ms, text());
+            let text = text();
+            tracing::info!("{text}");
+            let _written = writeln!(trace, "{} {text}", self.now_ms);
         }
     }
 
@@ -178,9 +198,14 @@ impl World {
         (&mut self.instances, context)
     }
 
+    pub(crate) fn draw_step_ms(&mut self) -> u64 {
+        1 + self.random.below(self.settings.step_ms_max) as u64
+    }
+
     /// Lets this much time pass, in which every task takes a step.
     pub(crate) fn step(&mut self, ms: u64) -> Result<(), Failure> {
         self.pass(ms);
+        let _step = tracing::info_span!("step", ms = self.now_ms).entered();
         if !self.is_healing && (!self.settings.is_for_application || self.random.below(8) == 0) {
             let commands_max = if self.settings.quorum.is_some() { 7 } else { 4 };
             for _ in 0..self.random.below(commands_max) {
@@ -198,7 +223,13 @@ impl World {
         self.move_packets();
         for at in 0..self.instances.len() {
             if self.can_reach(at, at) {
+                let _turn = tracing::info_span!("turn", of = %self.instances[at].name).entered();
                 self.tend_quorum(at);
+                if self.instances[at].electing.is_some() {
+                    self.tend_book(at);
+                    self.tend_elector(at);
+                    self.tend_route(at);
+                }
                 self.tend_partitions(at)?;
                 self.release(at)?;
                 self.confirm(at);
@@ -208,7 +239,10 @@ impl World {
         }
         self.serve_calls();
         self.end_dead();
-        self.reconcile()?;
+        match self.absent_until_ms {
+            Some(until) => self.await_operator(until),
+            None => self.reconcile()?,
+        }
         self.relay()?;
         self.advance_removal();
         for at in 0..self.instances.len() {
@@ -220,6 +254,7 @@ impl World {
         self.move_links()?;
         self.end_dead();
         if self.settings.quorum.is_some() {
+            self.check_elections()?;
             self.check_leaders()?;
         }
         Ok(())
@@ -279,7 +314,7 @@ impl World {
             let (name, obstacle, identity) = (&one.name, one.obstacle(), &one.identity);
             let (role, epoch, members) = (identity.role(), identity.epoch(), &identity.members);
             let (dials, pulls, held) = (&one.dials, &one.pulls, one.held());
-            let quorum = one.quorum().status(one.clocks(self.now_ms).uptime_ms, 0);
+            let quorum = one.quorum_status(self.now_ms);
             let _written = writeln!(
                 text,
                 "{name}: {obstacle:?} {quorum:?} {role:?} epoch {epoch} {members:?} {dials:?} {pulls:?} {held:?}"

@@ -43,6 +43,14 @@ impl Engine {
         Self::with(Backend::Memory(MemoryTrees::default()))
     }
 
+    /// Returns an engine with independent copies of all trees; `None` unless they are in memory.
+    pub fn copy(&self) -> Option<Self> {
+        match &self.backend {
+            Backend::Files(_) => None,
+            Backend::Memory(trees) => Some(Self::with(Backend::Memory(trees.copy()))),
+        }
+    }
+
     fn with(backend: Backend) -> Self {
         let readers = Arc::default();
         Self { backend, readers }

@@ -22,6 +22,17 @@ impl MemoryTrees {
         trees.entry(directory.to_path_buf()).or_default().clone()
     }
 
+    /// Returns independent copies of all trees.
+    pub(super) fn copy(&self) -> Self {
+        let copy = Self::default();
+        let trees = self.0.lock().clone();
+        for (directory, tree) in trees {
+            let rows = tree.0.lock().clone();
+            *copy.open(&directory).0.lock() = rows;
+        }
+        copy
+    }
+
     /// Lists the trees directly inside a directory.
     pub(super) fn list(&self, parent: &Path) -> Vec<PathBuf> {
         let trees = self.0.lock();
