@@ -107,7 +107,8 @@ const SCENARIOS: &[(&str, &str)] = &[
     ),
     (
         "two leaders change the voters",
-        "groups 5; absent; prefer a abc; expect 3000 settled a abc; mute ade bc; prefer a ade; \
+        "groups 5; absent; mute abc de; prefer a abc; expect 3000 settled a abc; prefer a ade; wait 300; \
+         lag a de; wait 600; heal; lag a de; mute ade bc; \
          await 1000 joint a; cut a de; await 2000 voters a abc; heal; cut a bcde; lead b; \
          await 3000 settled b abc; prefer b bde; await 2000 voters b bde; heal; cut ac bde; \
          wait 2000; write b; wait 300",
