@@ -147,16 +147,14 @@ fn selected() -> Box<dyn Iterator<Item = u64>> {
     }
 }
 
-/// Runs a seed, and prints its trace, or the log of the product with the trace in it.
-fn replay(seed: u64, sabotage: Sabotage) -> Result<Report, Failure> {
+/// Runs a seed, and returns its trace with its result. Prints the log of the instances if that is wanted.
+fn replay(seed: u64, sabotage: Sabotage) -> (String, Result<Report, Failure>) {
     if let Some(filter) = variable("LOG") {
         let log = tracing_subscriber::fmt().with_env_filter(filter);
         let log = log.without_time().with_ansi(false).with_target(false);
-        return tracing::subscriber::with_default(log.finish(), || trace(seed, sabotage).1);
+        return tracing::subscriber::with_default(log.finish(), || trace(seed, sabotage));
     }
-    let (trace, ended) = trace(seed, sabotage);
-    println!("{trace}");
-    ended
+    trace(seed, sabotage)
 }
 
 #[test]
@@ -165,7 +163,9 @@ fn every_seed_converges_and_keeps_acknowledged_writes() {
     if let Some(seed) = number("SEED")
         && number("COUNT").is_none()
     {
-        match replay(seed, sabotage) {
+        let (trace, ended) = replay(seed, sabotage);
+        println!("{trace}");
+        match ended {
             Ok(report) => println!("seed {seed}: {report:?}"),
             Err(failure) => panic!("seed {seed}: {failure}"),
         }

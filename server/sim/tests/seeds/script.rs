@@ -9,7 +9,7 @@
 //! | `await MS CONDITION` | The same, without failing |
 //! | `absent`, `pause`, `scale N`, `upgrade` | Removes the operator, or edits the resource |
 //! | `cut X Y`, `lag X Y`, `mute X Y`, `heal` | Blocks everything, only links, only calls, or nothing any more |
-//! | `prefer X Y`, `release X`, `appoint X Y` | `QUORUM PREFER` of voters, of the mode `Appointed`, and `QUORUM VOTERS` |
+//! | `prefer X Y`, `release X`, `appoint X Y` | `QUORUM PREFER` of voters or `Appointed`, and `QUORUM VOTERS` |
 //! | Others | Act on each instance of X; see [`World::act_on`] |
 
 use crate::call::{Command, Nomination, OPERATOR};
@@ -145,7 +145,7 @@ impl World {
                 instance.pause = Some((
                     self.random.pick(&[Pause::Process, Pause::Machine]),
                     u64::MAX,
-                ))
+                ));
             }
             "hang-disk" => instance.pause = Some((Pause::Disk, u64::MAX)),
             "fail-disk" => instance.disk.fail_syncs(1),

@@ -216,7 +216,7 @@ impl World {
         Ok(())
     }
 
-    /// Whether some voters reach each other, vouch for their writes, and may elect. They may or may not learn the latest
+    /// Whether some voters reach each other, vouch for their writes, and may elect. They may not learn the latest
     /// charter of the group, so both that and their own have to allow it.
     fn has_able_majority(&self, group: usize, reach: &BTreeMap<usize, Vec<usize>>) -> bool {
         let sound = reach
