@@ -31,7 +31,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Returns the announcement of this instance, if it is an entrance.
 pub(super) fn own(shared: &Shared) -> Option<Announcement> {
     let instance = &shared.instance;
-    if !instance.routing.is_open() || instance.gate() == Gate::Shut {
+    if !instance.is_writable() || !instance.routing.is_open() || instance.gate() == Gate::Shut {
         return None;
     }
     let layout = instance.shards.layout()?;
