@@ -63,8 +63,8 @@ pub enum WriteVerdict {
 #[derive(Debug, Clone)]
 pub struct Tenure {
     timeout_ms: u64,
-    /// Whether a probe has set the timeout.
-    is_probed: bool,
+    /// Time of the latest probe.
+    probed_ms: Option<u64>,
     /// First and last time of the latest series of contacts without a gap.
     contacts_ms: Option<(u64, u64)>,
     /// Latest time at which the instance is known not to have been replaced.
@@ -79,7 +79,7 @@ impl Default for Tenure {
     fn default() -> Self {
         Self {
             timeout_ms: HANG_TIMEOUT_MS,
-            is_probed: false,
+            probed_ms: None,
             contacts_ms: None,
             vouched_ms: None,
             check: None,
@@ -97,13 +97,13 @@ impl Tenure {
     /// Notes a probe of the operator, which names its hang timeout.
     pub fn probed(&mut self, timeout_ms: u64, now_ms: u64) {
         self.timeout_ms = timeout_ms;
-        self.is_probed = true;
+        self.probed_ms = Some(now_ms);
         self.contact(now_ms);
     }
 
     /// Takes the timeout from the charter, until an operator names one.
     pub fn set_election_timeout(&mut self, timeout_ms: u64) {
-        if !self.is_probed {
+        if self.probed_ms.is_none() {
             self.timeout_ms = timeout_ms.clamp(TIMEOUT_MS_MIN, TIMEOUT_MS_MAX);
         }
     }
@@ -118,6 +118,12 @@ impl Tenure {
             self.repeats_until_ms = at_ms + self.timeout_ms;
         }
         self.checked(at_ms, Finding::Confirmed);
+    }
+
+    /// Whether an operator has probed the instance within the timeout.
+    pub fn is_probed(&self, now_ms: u64) -> bool {
+        self.probed_ms
+            .is_some_and(|at_ms| now_ms < at_ms + self.timeout_ms)
     }
 
     /// Whether the process has had no evidence yet, for or against it.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use tandem_api::instances::RwTargets;
 use tandem_api::{InstanceName, ServiceName};
 use tandem_proto::status::InstanceStatus;
 
@@ -87,7 +88,20 @@ pub(super) fn plan_services(
     if !has_answers(observed, &fleet.timing) && !fleet.maintenance.hibernate {
         keep_targets(&mut services, observed);
     }
+    keep_voters(fleet, &mut services, observed);
     (services, steps)
+}
+
+/// Restores the target of `-rw` if it stands for all voters. They may elect a primary when no operator can see it.
+fn keep_voters(
+    fleet: &Fleet,
+    services: &mut BTreeMap<ServiceName, Vec<InstanceName>>,
+    observed: &Observed,
+) {
+    let targets = services.entry(fleet.name.service(SUFFIX_RW)).or_default();
+    if targets.is_empty() && fleet.rw_targets == RwTargets::Voters && !fleet.maintenance.hibernate {
+        targets.extend(rw::routed(fleet, observed).cloned());
+    }
 }
 
 /// Restores the present targets, except those that the runtime reports as ended or failing. While no instance answers,

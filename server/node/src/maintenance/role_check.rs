@@ -67,6 +67,14 @@ fn ask_all(
     questions
 }
 
+/// Whether an instance has been named the holder, and has not opened yet. If a voter passed that route on, the former
+/// holder would close its clients without draining.
+fn is_opening(status: &InstanceStatus) -> bool {
+    let closed = status.rw.as_ref().filter(|rw| !rw.is_open);
+    let route = closed.and_then(|rw| rw.route.as_ref());
+    route.is_some_and(|it| it.holder == status.instance_id)
+}
+
 async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
     let instance = &server.instance;
     let meta = instance.meta();
@@ -80,7 +88,9 @@ async fn check_as_voter(server: &Server, view: &VoterView, asked_ms: u64) {
         let Ok(Some((address, status))) = answer else {
             continue;
         };
-        learn_from(server, &address, &status);
+        if !is_opening(&status) {
+            learn_from(server, &address, &status);
+        }
         answered.push(status.instance_id);
         let has_majority = view.voters.has_majorities(|id| answered.contains(id));
         let is_connected = status.server_id != meta.server_id

@@ -5,6 +5,7 @@ use super::socket::has_left;
 use crate::base::inbox::{Entrance, ListenerKind, Message};
 use crate::base::listener::keep_alive;
 use crate::base::machine::uptime_ms;
+use crate::instance::Instance;
 use crate::instance::routing::Destination;
 use crate::state::server::Server;
 use std::io;
@@ -103,8 +104,7 @@ async fn reach(
         let port = instance.config.read().port_on(side, holder.port);
         let port = port.ok_or(io::ErrorKind::AddrNotAvailable)?;
         let is_voter = instance.quorum.is_bound();
-        let is_starting = is_voter && instance.tenure.with(|it| it.is_new());
-        if !is_starting {
+        if !is_voter || may_connect(instance) {
             let connected = tokio::select! {
                 connected = TcpStream::connect((holder.host.as_str(), port)) => connected,
                 // The address of a deleted pod does not answer at all.
@@ -116,6 +116,16 @@ async fn reach(
         }
         drop(timeout(RETRY_PAUSE, destination.changed()).await);
     }
+}
+
+/// Whether a voter has joined its group, and can rely on the address of the holder. That of a missing one may belong to
+/// another server by now, unless an operator keeps it up to date.
+fn may_connect(instance: &Instance) -> bool {
+    let tenure = instance.tenure.with(|it| it.clone());
+    let route = instance.routing.announced();
+    let is_missing =
+        route.is_some_and(|route| instance.neighbours.with(|it| it.is_missing(&route.holder)));
+    !tenure.is_new() && (!is_missing || tenure.is_probed(uptime_ms()))
 }
 
 /// Relays a connection. It ends by closing the direction of the requests first, so that the client receives the reply
