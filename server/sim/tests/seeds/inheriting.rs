@@ -11,6 +11,13 @@ use tandem_proto::status::{InstanceStatus, LinkKind};
 /// Timeout of a question to another group.
 const QUESTION_MS: u64 = 1_000;
 
+/// Whether an instance was named the holder, and has not opened yet.
+fn is_opening(status: &InstanceStatus) -> bool {
+    let closed = status.rw.as_ref().filter(|rw| !rw.is_open);
+    let route = closed.and_then(|rw| rw.route.as_ref());
+    route.is_some_and(|it| it.holder == status.instance_id)
+}
+
 impl World {
     fn voter_view(&self, at: usize) -> Option<VoterView> {
         let instance = &self.instances[at];
@@ -164,7 +171,10 @@ impl World {
             let Ok(Reply::Status(status)) = outcome else {
                 continue;
             };
-            self.hear_route(at, &status);
+            // The former holder drains only if it gets the new route from the operator.
+            if !is_opening(&status) {
+                self.hear_route(at, &status);
+            }
             roll.answered.push(status.instance_id);
             let instance = &mut self.instances[at];
             let has_majority = view.voters.has_majorities(|id| roll.answered.contains(id));
