@@ -33,6 +33,7 @@
 //! Each folder uses only those below it:
 //!
 //! ```text
+//! election/       when a voter stands, and which leader an instance follows
 //! role/           the state machine that makes an instance a primary or a replica
 //! backup/         the frames of a full resync, written to and read from storage
 //! duplication/    decisions about replication between clusters
@@ -47,6 +48,7 @@
 pub mod backup;
 pub mod clock;
 pub mod duplication;
+pub mod election;
 pub mod message;
 pub mod neighbours;
 pub mod proof;
@@ -62,8 +64,8 @@ mod rules;
 mod session;
 
 pub use session::{
-    backoff, endpoint, handshake, host, paused, receiver, reservation_table, source, state,
-    throttle, view, window,
+    backoff, endpoint, handshake, hearing, host, paused, receiver, reservation_table, source,
+    state, throttle, view, window,
 };
 
 pub use clock::Now;

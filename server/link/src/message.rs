@@ -46,6 +46,10 @@ pub const SYNC_WANTED: u64 = 1;
 /// Marks a `Pong` of the receiver that asks for [`Message::Conflicts`]. Earlier releases ignore it.
 pub const CONFLICTS_WANTED: u64 = 2;
 
+/// Marks a `Pong` of a leader, whose `clock_ms` says why it should be replaced, or is 0 once it has recovered. Earlier
+/// releases ignore it.
+pub const AILING: u64 = 3;
+
 /// The format that this release offers in a greeting. See [`Version`].
 pub const FORMAT: u32 = Version::CURRENT.format();
 
@@ -139,7 +143,7 @@ pub enum Message<'a> {
     Pong {
         /// Unix milliseconds by the sender's clock.
         clock_ms: u64,
-        /// Time in the `Ping`, [`RECEIVING`], [`SYNC_WANTED`] or [`CONFLICTS_WANTED`].
+        /// Time in the `Ping`, [`RECEIVING`], [`SYNC_WANTED`], [`CONFLICTS_WANTED`] or [`AILING`].
         asked_ms: u64,
     },
     /// Asks a receiver that [can resume](crate::Version::RESUMPTION) whether it has begun this full resync on an earlier

@@ -12,6 +12,7 @@ pub(crate) mod conflicts;
 pub(crate) mod damage;
 mod deployment;
 mod directory;
+mod elections;
 pub mod identity;
 pub(crate) mod import_state;
 pub mod log_progress;

@@ -12,6 +12,7 @@ mod bootstrap;
 mod detection;
 mod disruptions;
 mod duplication;
+mod elections;
 mod failover;
 mod fixture;
 mod healing;

@@ -106,6 +106,11 @@ impl Neighbours {
         Some(&self.entries.get(instance_id)?.neighbour.address)
     }
 
+    /// Whether a neighbour has stopped answering at its last address, which another server may have by now.
+    pub fn is_missing(&self, instance_id: &InstanceId) -> bool {
+        self.entries.get(instance_id).is_some_and(Entry::is_missing)
+    }
+
     /// Returns the latest card of a neighbour.
     pub fn card_of(&self, instance_id: &InstanceId) -> Option<&Card> {
         self.entries.get(instance_id)?.card.as_ref()

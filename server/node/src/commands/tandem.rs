@@ -7,8 +7,10 @@ use crate::base::inbox::Message;
 use crate::base::machine::uptime_ms;
 use crate::import::control::Control;
 use crate::import::error::ImportError;
+use crate::instance::RoleError;
 use crate::instance::identity::Target;
 use crate::instance::import_state::{Source, Verification};
+use crate::quorum::charter::dissolve;
 use crate::quorum::step_down::step_down;
 use crate::replication::{Links, removal};
 use crate::report::status::{full_status, status};
@@ -189,6 +191,11 @@ fn remove(server: &Arc<Server>, links: &Arc<Links>, server_id: ServerId, is_forc
 fn demote(server: &Arc<Server>, epoch: Epoch) -> Flow {
     let server = Arc::clone(server);
     Flow::Spawn(Box::pin(async move {
+        // The voters may have elected since the sender looked.
+        let seen = server.instance.quorum.promised().epoch;
+        if epoch < seen && server.instance.quorum.is_bound() {
+            return quorum::encode(Err(RoleError::Stale { asked: epoch, seen }));
+        }
         let _leaving = match server.instance.quorum.leading() {
             Some(_) => Some(step_down(&server).await),
             None => None,
@@ -217,6 +224,10 @@ fn promote(
             Epoch::NONE => None,
             _ => Some(instance.promoting.lock().await),
         };
+        let _promoting = instance.elections.begin_promotion();
+        if let Err(error) = dissolve(&links, epoch).await {
+            return quorum::encode(Err(error));
+        }
         let _leaving = match instance.quorum.leading() {
             Some(term) if term.epoch < epoch => Some(step_down(&server).await),
             _ => None,

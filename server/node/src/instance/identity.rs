@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tandem_link::election::MemoryFile;
 use tandem_link::neighbours::Neighbour;
 use tandem_link::role::Appointment;
 use tandem_merge::Origin;
@@ -264,6 +265,11 @@ impl std::fmt::Debug for MetaFile {
 }
 
 impl MetaFile {
+    /// Returns the file of the elector, which is in the same directory.
+    pub(crate) fn elector_memory(&self) -> MemoryFile {
+        MemoryFile::new(Arc::clone(&self.disk), &self.path.with_file_name(""))
+    }
+
     pub fn new(disk: Arc<dyn Disk>, directory: &Path) -> Self {
         Self {
             disk,

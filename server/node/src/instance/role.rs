@@ -109,6 +109,10 @@ impl Instance {
     pub fn follow(&self, epoch: Epoch, target: Target) -> Result<(), RoleError> {
         self.role.follow(self, epoch, |meta| {
             meta.follow = Some(target);
+            // This voter may be elected again before the card of its successor has arrived.
+            if self.quorum.is_member() && !meta.peers.is_empty() {
+                meta.group_peers.clone_from(&meta.peers);
+            }
             meta.peers.clear();
         })
     }

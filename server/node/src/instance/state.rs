@@ -2,6 +2,7 @@
 
 use super::catalog::StoredCatalog;
 use super::clock::InstanceClock;
+use super::elections::Elections;
 use super::identity::{Meta, MetaFile, Peer, Sibling, StoredRole, Target};
 use super::import_state::Import;
 use super::log_progress::LogNotifier;
@@ -67,6 +68,7 @@ pub struct Instance {
     pub(crate) neighbours: SharedNeighbours,
     /// State of quorum mode.
     pub quorum: Arc<Quorum>,
+    pub(crate) elections: Elections,
     /// Held during a promotion in quorum mode.
     pub(crate) promoting: tokio::sync::Mutex<()>,
     /// The setting `quorum-timeout`; 0 if it is not set.
@@ -140,6 +142,7 @@ impl Instance {
             routing: SharedRouting::new(routing),
             role: RoleMachine::new(id, meta.role, Arc::clone(&quorum)),
             quorum,
+            elections: Elections::default(),
             promoting: tokio::sync::Mutex::default(),
             quorum_timeout_ms: AtomicU64::default(),
             applying_since_ms: AtomicU64::default(),

@@ -5,6 +5,7 @@ use super::links::Links;
 use super::upstream::Request;
 use crate::instance::RoleError;
 use crate::instance::identity::{StoredRole, Target};
+use std::sync::atomic::Ordering;
 use tandem_link::FullMode;
 use tandem_proto::status::LinkState;
 use tandem_proto::{Epoch, Refusal, ServerId};
@@ -126,6 +127,7 @@ impl Links {
         let instance = &self.shared.instance;
         let is_unchanged = instance.meta().follow.as_ref() == Some(&target);
         instance.follow(epoch, target)?;
+        instance.elections.is_barred.store(false, Ordering::SeqCst);
         for dial in dialer::adjust(&self.shared) {
             // The same primary has begun a new term, and waits for this voter.
             let is_awaited = is_unchanged && instance.quorum.promised().epoch == epoch;

@@ -126,6 +126,7 @@ async fn keep_dialling(shared: Arc<Shared>, upstream: Weak<Upstream>, turn: u64)
             return;
         }
         upstream.is_source_gone.store(is_gone, Ordering::Relaxed);
+        shared.instance.elections.news.notify_one();
         let was_steady = worked && begun.elapsed() >= STEADY;
         if was_steady {
             backoff.reset();

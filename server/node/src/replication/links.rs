@@ -58,7 +58,15 @@ impl Links {
         frontend: Arc<Frontend>,
         addresses: &[(SocketAddr, bool)],
     ) -> io::Result<Arc<Self>> {
-        let shared = Arc::new(Shared::new(instance, frontend));
+        Self::start_with(Shared::new(instance, frontend), addresses)
+    }
+
+    /// Like [`start`](Self::start), for a caller that reads the state before any link changes it.
+    pub(crate) fn start_with(
+        shared: Shared,
+        addresses: &[(SocketAddr, bool)],
+    ) -> io::Result<Arc<Self>> {
+        let shared = Arc::new(shared);
         let run = random_u64();
         search::update_card(&shared, run);
         let mut tasks = Vec::new();

@@ -447,6 +447,12 @@ async fn read(
     let room_kib = memory::queue_bytes(total) >> 10;
     let room = Arc::new(Semaphore::new(room_kib));
     let mut throttle = Throttle::default();
+    let note_bytes = || {
+        upstream.record_message();
+        if upstream.wanted.kind == LinkKind::Replica {
+            shared.endpoint.hearing.note_bytes(uptime_ms());
+        }
+    };
     loop {
         let mut payload = Vec::new();
         let begun = within(
@@ -459,7 +465,7 @@ async fn read(
         let tell = || {
             if uptime_ms() >= told_ms + BEACON_PERIOD_MS {
                 told_ms = uptime_ms();
-                upstream.record_message();
+                note_bytes();
                 let mut bytes = Vec::new();
                 Message::Pong {
                     asked_ms: RECEIVING,
@@ -473,7 +479,7 @@ async fn read(
             .finish(socket, &mut payload, settings.timeout, tell)
             .await?;
         shared.check_not_cut()?;
-        upstream.record_message();
+        note_bytes();
         match Lane::of(&payload) {
             Lane::Control => {
                 let message = Message::decode(&payload).map_err(WireError::from)?;

@@ -50,7 +50,7 @@ pub(super) fn update_card(shared: &Shared, run: u64) {
         primary_of: is_primary.then_some(meta.writer_epoch),
         leads: instance.quorum.leading(),
         is_writing: is_primary && instance.is_writable(),
-        route: instance.routing.status().and_then(|it| it.route),
+        route: instance.routing.announced(),
         peers,
         ..Card::default()
     };

@@ -271,6 +271,8 @@ impl Shared {
     }
 
     fn give_up_role(&self) {
+        let elections = &self.instance.elections;
+        elections.is_barred.store(true, Ordering::SeqCst);
         if let Err(error) = self.instance.demote(None) {
             tracing::error!(
                 error = &error as &dyn std::error::Error,

@@ -108,6 +108,7 @@ fn status_with(server: &Server, links: &Links, fold: Fold) -> InstanceStatus {
         cluster: server.gateway().and_then(|it| it.status()).map(Box::new),
         rw: instance.routing.status(),
         can_vote: true,
+        can_elect: true,
         quorum: instance.quorum_status(),
         archive: server.upkeep.archived.status(),
         contacts: Box::new(instance.contacts()),
