@@ -376,7 +376,7 @@ pub(super) fn promote_step(
         let mut primaries = answering
             .clone()
             .filter(|(_, status)| status.role.is_primary());
-        let roll = Roll::call(group, observed, clock);
+        let roll = Roll::of_ballots(group, observed, clock);
         QuorumPromotion {
             is_forced: roll.is_some_and(|it| it.is_stranded(group, electorate)),
             voters: electorate.voters(),

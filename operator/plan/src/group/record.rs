@@ -1,7 +1,7 @@
 //! Writes the claim for a leader that its voters have chosen, and describes each election since the last claim.
 
 use tandem_api::InstanceName;
-use tandem_proto::status::quorum::{Election, ElectionCause};
+use tandem_proto::status::quorum::{Charter, Election, ElectionCause};
 use tandem_proto::{Epoch, InstanceId};
 
 use super::decision::{Clock, Decision, Group};
@@ -32,9 +32,10 @@ pub(super) fn record_elections(
         it.term <= term && winner.is_some_and(|name| claim.is_superseded_by(name, it.term))
     });
     if elections.last().is_none_or(|it| it.term != term) {
-        if status
-            .leader()
-            .is_some_and(|it| !it.is_settled && !it.has_lost_majority)
+        if status.charter().is_some_and(Charter::is_binding)
+            && status
+                .leader()
+                .is_some_and(|it| !it.is_settled && !it.has_lost_majority)
         {
             return awaiting_majority(leader);
         }
@@ -194,6 +195,7 @@ fn cause(election: &Election, old: Option<&InstanceObservation>, outage_ms: u64)
             why: "it was shutting down".into(),
         },
         ElectionCause::Transfer => Cause::Requested,
+        ElectionCause::Outbid => Cause::EpochUsed,
         ElectionCause::Unknown => Cause::Elected,
     }
 }

@@ -1,6 +1,7 @@
 //! Keeps the other instances of a group replicating from its primary.
 
 use tandem_api::InstanceName;
+use tandem_proto::status::quorum::Charter;
 use tandem_proto::status::{InstanceStatus, LinkKind, LinkState};
 
 use super::decision::{Clock, Decision, Group};
@@ -51,8 +52,7 @@ fn has_moved_on(status: &InstanceStatus, claim: &Claim) -> bool {
     status.charter().is_some() && promised(status).epoch > claim.epoch
 }
 
-/// Whether the primary needs a new epoch for such an instance. For the voters of a binding charter, it
-/// stands again by itself.
+/// Whether the primary needs a new epoch for such an instance. Under a binding charter, it stands again by itself.
 fn shuts_out_an_instance(
     group: Group<'_>,
     claim: &Claim,
@@ -61,13 +61,8 @@ fn shuts_out_an_instance(
 ) -> bool {
     let primary = observed.fresh_status(&claim.instance, clock.timing);
     let charter = primary.and_then(InstanceStatus::charter);
-    let is_shut_out = |status: &InstanceStatus| {
-        has_moved_on(status, claim)
-            && !charter.is_some_and(|it| it.is_binding() && it.voters.contains(&status.instance_id))
-    };
-    observed
-        .fresh_statuses(group.desired, clock.timing)
-        .any(is_shut_out)
+    let mut statuses = observed.fresh_statuses(group.desired, clock.timing);
+    !charter.is_some_and(Charter::is_binding) && statuses.any(|it| has_moved_on(it, claim))
 }
 
 /// Points all reachable replicas at the primary, and fences any former primary.

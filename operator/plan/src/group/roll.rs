@@ -29,13 +29,33 @@ impl<'a> Roll<'a> {
     /// Silent instances do not count, because a charter that only a failed primary had causes no election. Neither do
     /// those that have missed a term: an old volume keeps a charter that its group may have dropped.
     pub(super) fn call(group: Group<'a>, observed: &'a Observed, clock: Clock<'_>) -> Option<Self> {
+        Self::with_latest(group, observed, clock, |it| {
+            (synced(it), Stamp::of(it.charter()))
+        })
+    }
+
+    /// Takes the charter that binds a promotion, which is the latest in any ballot.
+    pub(super) fn of_ballots(
+        group: Group<'a>,
+        observed: &'a Observed,
+        clock: Clock<'_>,
+    ) -> Option<Self> {
+        Self::with_latest(group, observed, clock, |it| Stamp::of(it.charter()))
+    }
+
+    fn with_latest<K: Ord>(
+        group: Group<'a>,
+        observed: &'a Observed,
+        clock: Clock<'_>,
+        rank: fn(&InstanceStatus) -> K,
+    ) -> Option<Self> {
         let answers = group.instances.iter().filter_map(|name| {
             let status = observed.fresh_status(name, clock.timing)?;
             Some(Present { name, status })
         });
         let present: Vec<Present<'a>> = answers.collect();
         let statuses = present.iter().map(|it| it.status);
-        let latest = statuses.max_by_key(|it| (synced(it), Stamp::of(it.charter())))?;
+        let latest = statuses.max_by_key(|it| rank(it))?;
         let charter = latest.charter().filter(|it| it.is_in_force())?;
         Some(Self { charter, present })
     }
@@ -81,7 +101,10 @@ impl<'a> Roll<'a> {
         let leader = self.leader().and_then(|it| it.status.leader());
         leader.is_some_and(|leader| {
             self.charter.voters.has_majorities(|id| {
-                leader.in_sync.contains(id) && self.status_of(id).is_none_or(|it| it.can_elect)
+                // The leader does not report on the voters that are leaving.
+                let status = self.status_of(id);
+                let is_leaving = status.is_some() && !leader.voters.current.contains(id);
+                (leader.in_sync.contains(id) || is_leaving) && status.is_none_or(|it| it.can_elect)
             })
         })
     }

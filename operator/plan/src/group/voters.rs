@@ -138,8 +138,10 @@ pub(super) fn reconcile_voters(
     let is_bound = primary.charter().is_some_and(Charter::is_in_force);
     let has_arrived = leader.voters.earlier.is_empty()
         && if is_bound {
-            leader.is_settled
-                && are_same_seats(&leader.voters.current, &electorate.voters().current)
+            let claimed = electorate.voters().current;
+            let pending = leader.pending.iter().filter(|it| it.mode.is_binding());
+            let mut sets = pending.map(|it| &it.voters).chain([&leader.voters.current]);
+            leader.is_settled && sets.all(|it| are_same_seats(it, &claimed))
         } else {
             leader.voters.version == electorate.version
         };

@@ -9,7 +9,7 @@ use tandem_proto::status::quorum::{
     Charter, Election, ElectionCause, ElectionMode, ElectionTiming, LeaderStatus, QuorumStatus,
     Term,
 };
-use tandem_proto::status::{InstanceStatus, Role};
+use tandem_proto::status::{InstanceStatus, Role, Route, RwStatus};
 
 use super::fixture::edited_plan_of;
 use super::inspect::{claimant, message, reason, state, steps, target};
@@ -102,6 +102,31 @@ impl Trio<'_> {
         claim.epoch = Epoch(2);
     }
 
+    /// Gives an instance an `rw-port`, with a route that `holder` has inherited in `epoch`.
+    fn route(&mut self, at: usize, holder: usize, epoch: u64) -> &mut RwStatus {
+        let address = self.0.instances[&name(holder)].address.clone();
+        let port = address.port;
+        let route = Route {
+            revision: 4,
+            epoch: Epoch(epoch),
+            holder: NAMES[holder].into(),
+            address: Some(address),
+        };
+        let rw = RwStatus {
+            port,
+            route: Some(route),
+            is_open: at == holder,
+            lingering: 0,
+        };
+        self.status(at).rw.insert(rw)
+    }
+
+    fn route_all(&mut self) {
+        for at in 0..3 {
+            self.route(at, 0, 0);
+        }
+    }
+
     fn lose_volume(&mut self, at: usize) {
         self.leader().in_sync.retain(|id| id.as_str() != NAMES[at]);
         let status = self.status(at);
@@ -178,6 +203,50 @@ fn the_planner_follows_an_election_and_promotes_no_instance() {
     let all = [&waiting, &standing, &won];
     assert_eq!(all.map(claimant), [None, None, Some("sm-a-2")]);
     assert_eq!(all.map(steps).concat(), NOTHING);
+}
+
+#[test]
+fn after_a_hang_rw_changes_once_and_the_inherited_route_stands() {
+    let standing = plan("", HUNG, |it| {
+        it.route_all();
+        it.promise(2, 2);
+    });
+    assert_eq!(target(&standing, "sm-rw"), "sm-a-2");
+    let won = |can_elect| {
+        plan("", HUNG, |it| {
+            it.route_all();
+            it.elect(2, ElectionCause::Silent, 900);
+            it.route(2, 2, 2);
+            it.status(1).can_elect = can_elect;
+        })
+    };
+    assert_eq!(target(&won(true), "sm-rw"), "sm-a-2");
+    assert_eq!(steps(&won(true)), ["forward -rw: sm-a-1 revision 4"]);
+    assert!(steps(&won(false)).contains(&"take -rw: sm-a-2".to_owned()));
+}
+
+#[test]
+fn rw_keeps_selecting_all_voters_while_no_election_succeeds() {
+    let stalled = plan("spec: {services: {rwTargets: Voters}}", HUNG, |it| {
+        it.voter(1).unheard_ms = 60_000;
+        it.voter(2).unheard_ms = 60_000;
+    });
+    assert_eq!(target(&stalled, "sm-rw"), "sm-a-0");
+}
+
+#[test]
+fn forwarded_clients_are_released_unless_the_service_would_bring_them_back() {
+    for (head, expected) in [
+        ("", Some("release -rw: sm-a-1")),
+        ("since_routed_ms: {sm-a-1: 0}", None),
+        ("spec: {services: {rwTargets: Voters}}", None),
+    ] {
+        let forwarding = plan(head, HEALTHY, |it| {
+            it.route_all();
+            it.route(1, 0, 0).lingering = 1;
+        });
+        assert_eq!(steps(&forwarding), expected.as_slice(), "{head}");
+    }
 }
 
 #[test]
@@ -299,7 +368,7 @@ fn async_mode_ends_the_elections_first_or_outruns_their_epochs() {
     let ended = plan(spec, HEALTHY, |it| it.set_mode(ElectionMode::Appointed));
     assert_eq!(state(&ended), "opening sm-a-0 epoch 2");
     let alone = plan(spec, ["", HUNG[0], HUNG[0]], |it| {
-        it.leader().in_sync.truncate(1)
+        it.leader().in_sync.truncate(1);
     });
     assert_eq!(state(&alone), "opening sm-a-0 epoch 1002");
 }
