@@ -23,6 +23,8 @@ pub(super) struct Chores {
     pub(super) has_notices: bool,
     saved: Memory,
     saved_ms: u64,
+    /// Earliest time to store the memory again. Its failure delays no other work.
+    next_save_ms: u64,
 }
 
 impl Chores {
@@ -68,7 +70,7 @@ impl Chores {
         let is_due = witness.has_news
             || self.saved.elections != elections
             || now.since(self.saved_ms) >= SAVE_PERIOD_MS;
-        if is_due && !is_electing {
+        if is_due && !is_electing && now.uptime_ms >= self.next_save_ms {
             witness.has_news = false;
             self.saved_ms = now.uptime_ms;
             let memory = Memory {
@@ -88,7 +90,13 @@ impl Chores {
             return;
         };
         if !is_done {
-            self.next_ms = facts.now.uptime_ms + CHORE_RETRY_MS;
+            let retry_ms = facts.now.uptime_ms + CHORE_RETRY_MS;
+            if chore.memory.is_some() {
+                self.next_save_ms = retry_ms;
+                witness.has_news = true;
+            } else {
+                self.next_ms = retry_ms;
+            }
             self.has_notices = true;
             return;
         }

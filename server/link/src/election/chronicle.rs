@@ -117,7 +117,7 @@ impl Chronicle {
             }
             match own {
                 None | Some(Ailment::Isolated) => {
-                    self.see(office.term, facts.id(), office.majority_ms)
+                    self.see(office.term, facts.id(), office.majority_ms);
                 }
                 Some(ailment) => self.interrupt(ailment, patience_ms),
             }

@@ -403,7 +403,7 @@ impl Elector {
             let has_rival = rival(facts, &self.peers, self.patience_ms(facts)).is_some();
             let is_due =
                 poll.is_outbid(office.term) && !has_rival && !facts.omits(Rule::StandAgain);
-            return is_due.then_some(ElectionCause::Resigned);
+            return is_due.then_some(ElectionCause::Outbid);
         }
         let leader = self.peers.get(&facts.promised_to);
         if let Some(notice) = leader.and_then(|it| it.heard_within(facts, facts.timeout_ms()))

@@ -102,7 +102,9 @@ impl Health {
         };
         let is_at = |id: &InstanceId, stage| {
             let activity = Activity::Following(stage);
-            stance_of(id).is_some_and(|it| it.promised == office.term && it.activity == activity)
+            stance_of(id).is_some_and(|it| {
+                it.promised == office.term && it.activity == activity && it.ailment.is_none()
+            })
         };
         let is_voting = |id: &InstanceId| id == facts.id() || is_at(id, Stage::Voting);
         let is_linked = |id: &InstanceId| is_voting(id) || is_at(id, Stage::Filling);

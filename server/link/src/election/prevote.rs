@@ -220,7 +220,15 @@ impl<'a> Poll<'a> {
             .peers
             .get(leader)
             .and_then(|it| it.heard_within(self.facts, self.facts.timeout_ms()));
+        // The ballots may show a later charter than this instance has stored.
+        let charters = self
+            .confirmed()
+            .filter_map(|it| it.stance.ballot.charter.as_deref());
+        let later = charters.filter(|it| it.stamp > self.charter.stamp);
         let mut from = self.charter.voters.ids();
+        from.extend(later.flat_map(|it| it.voters.ids()));
+        from.sort();
+        from.dedup();
         from.retain(|id| id != self.facts.id());
         if first.is_some() || (cause == ElectionCause::Silent && heard.is_none()) {
             from.retain(|id| id != leader);
