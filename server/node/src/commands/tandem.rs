@@ -196,6 +196,7 @@ fn demote(server: &Arc<Server>, epoch: Epoch) -> Flow {
         if epoch < seen && server.instance.quorum.is_bound() {
             return quorum::encode(Err(RoleError::Stale { asked: epoch, seen }));
         }
+        let _promoting = server.instance.elections.begin_promotion();
         let _leaving = match server.instance.quorum.leading() {
             Some(_) => Some(step_down(&server).await),
             None => None,

@@ -22,7 +22,7 @@ pub(crate) struct Elections {
     promotions: AtomicUsize,
 }
 
-/// Marks a candidacy or a seal as running, until it is dropped.
+/// Marks a candidacy, or the departure of a primary, as running. The elector does not stand until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Promoting<'e>(&'e Elections);
 

@@ -1,6 +1,6 @@
 //! The task that runs the [`Elector`], and answers the calls of the other voters.
 //!
-//! The task waits neither for the disk nor for the network, so that an instance with a hung disk can still report it.
+//! The task does no I/O itself, so that an instance with a hung disk can still report it.
 //! Each order runs in the background, and returns as an [`Event`].
 
 use super::charter::steer;
@@ -217,7 +217,11 @@ impl Driver {
                 self.joined = Some(term);
             }
             Event::Leave(waiter) => self.presence = Presence::HandingOver { _waiter: waiter },
-            Event::Stop(sender) => drop(sender.send(self.elector.memory())),
+            Event::Stop(sender) => {
+                // The step takes in the last watermarks. It is too late for its orders.
+                drop(self.elector.step(&facts));
+                drop(sender.send(self.elector.memory()));
+            }
         }
     }
 
@@ -349,9 +353,13 @@ fn is_following(instance: &Instance, term: Term, address: &Address) -> bool {
 
 /// Makes this instance a replica of the leader of a term.
 async fn join(server: &Arc<Server>, links: &Links, term: Term, address: Address) {
-    let _leaving = match server.instance.quorum.leading() {
+    let instance = &server.instance;
+    let _leaving = match instance.quorum.leading() {
         Some(led) if led >= term => return,
-        Some(_) => Some(step_down(server).await),
+        Some(_) => Some((
+            instance.elections.begin_promotion(),
+            step_down(server).await,
+        )),
         None => None,
     };
     if let Err(error) = block_in_place(|| links.follow(term.epoch, address))

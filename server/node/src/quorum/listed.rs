@@ -102,9 +102,10 @@ impl Roll {
         self.is_complete() && are_same_seats(&self.seats(|_| true), voters)
     }
 
-    /// Whether an instance runs a release without elections.
-    pub(super) fn has_earlier_release(&self) -> bool {
-        self.answers().any(|(_, it)| !it.can_elect)
+    /// Whether an instance of a data set runs a release without elections.
+    pub(super) fn has_earlier_release(&self, cluster_id: &str) -> bool {
+        self.answers()
+            .any(|(_, it)| it.cluster_id == cluster_id && !it.can_elect)
     }
 
     /// Whether all addresses answer, and yet no candidate can get the majorities that the latest charter demands.

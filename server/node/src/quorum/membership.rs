@@ -22,8 +22,10 @@ use tokio::time::timeout;
 
 /// Longest pause between two rounds.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Interval at which a healthy group is asked for its priorities.
-const PRIORITY_PERIOD_MS: u64 = 1_000;
+/// Interval at which the other instances are asked.
+const ASK_PERIOD_MS: u64 = 1_000;
+/// Time for which they are asked in every round instead, once something is amiss.
+const HURRY_MS: u64 = 5_000;
 
 /// The last answers of the listed instances to the leader of a term.
 #[derive(Debug, Default)]
@@ -33,6 +35,7 @@ struct Census {
     /// The priorities of the voters that have answered the last call.
     priorities: BTreeMap<InstanceId, u32>,
     asked_at_ms: u64,
+    amiss_since_ms: Option<u64>,
 }
 
 /// Runs until the server stops.
@@ -76,7 +79,8 @@ impl Census {
         let are_in_sync = current.iter().all(|id| leader.in_sync.contains(id));
         let lacks_priorities = listed >= ELECTORS_MIN && self.priorities.len() < listed;
         let is_amiss = !are_in_sync || lacks_priorities || !self.roll.shows(current);
-        if is_amiss {
+        let is_due = self.begin_round(is_amiss, uptime_ms());
+        if is_amiss && is_due {
             self.roll = Roll::call(server).await;
             if !instance.quorum.is_bound() {
                 self.roll
@@ -84,20 +88,20 @@ impl Census {
             }
             self.roll.repoint_others(server, self.term.epoch).await;
         }
-        if listed < ELECTORS_MIN || self.roll.has_earlier_release() {
+        let cluster_id = instance.meta().cluster_id;
+        if listed < ELECTORS_MIN || self.roll.has_earlier_release(&cluster_id) {
             self.priorities.clear();
             self.prefer(instance, |_| Some(Preferences::default()));
             return Ok(());
         }
 
-        let found = self.roll.members(&instance.meta().cluster_id);
+        let found = self.roll.members(&cluster_id);
         let address_of = |id: &InstanceId| instance.neighbours.address_of(id);
         let taken: Vec<_> = found.iter().filter_map(address_of).collect();
         let is_replaced = |id: &InstanceId| address_of(id).is_none_or(|it| taken.contains(&it));
         let voters = choose_voters(current, found, listed, is_replaced);
-        if is_amiss || uptime_ms() >= self.asked_at_ms + PRIORITY_PERIOD_MS {
+        if is_due {
             self.priorities = ask_all(links, voters.clone(), &Request::Priority).await;
-            self.asked_at_ms = uptime_ms();
         }
         let own = instance.config.read().replica_priority;
         self.priorities.insert(instance.quorum.id().clone(), own);
@@ -106,6 +110,17 @@ impl Census {
             self.preferences(charter, voters, election_timeout)
         });
         Ok(())
+    }
+
+    /// Returns whether this round asks the other instances.
+    fn begin_round(&mut self, is_amiss: bool, now_ms: u64) -> bool {
+        self.amiss_since_ms = is_amiss.then_some(self.amiss_since_ms.unwrap_or(now_ms));
+        let is_hurried = self.amiss_since_ms.is_some_and(|it| now_ms < it + HURRY_MS);
+        let is_due = is_hurried || now_ms >= self.asked_at_ms + ASK_PERIOD_MS;
+        if is_due {
+            self.asked_at_ms = now_ms;
+        }
+        is_due
     }
 
     /// Returns the preferences for a group that elects. Elections begin only when every voter answers calls.

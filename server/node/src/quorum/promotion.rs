@@ -6,7 +6,7 @@ use crate::base::machine::uptime_ms;
 use crate::base::random::random_u64;
 use crate::base::tasks::boxed;
 use crate::instance::Instance;
-use crate::instance::caller::call;
+use crate::instance::caller::Caller;
 use crate::instance::identity::Target;
 use crate::replication::Links;
 use crate::state::server::Server;
@@ -32,6 +32,8 @@ const BALLOT_TIMEOUT: Duration = Duration::from_millis(BALLOT_TIMEOUT_MS);
 pub(crate) enum Voter {
     /// A command has named its client port, at which earlier releases answer too.
     At(Target),
+    /// It had this client port before a restart. The address may belong to another data set by now.
+    Remembered(InstanceId, Target),
     /// The charter names it, and it is called at its link port.
     Known(InstanceId),
 }
@@ -51,7 +53,7 @@ impl From<InstanceId> for Voter {
 impl Voter {
     fn address(self, instance: &Instance) -> Option<Target> {
         match self {
-            Self::At(target) => Some(target),
+            Self::At(target) | Self::Remembered(_, target) => Some(target),
             Self::Known(id) => instance.neighbours.address_of(&id),
         }
     }
@@ -59,7 +61,18 @@ impl Voter {
     /// Asks the voter for its ballot.
     async fn ask(&self, server: &Server, term: Term) -> Answer {
         match self {
-            Self::At(target) => ask_by_command(server, target, term).await,
+            Self::At(target) => {
+                ask_by_command(server, Caller::new(target.clone(), None), term).await
+            }
+            Self::Remembered(id, target) => {
+                let mut caller = Caller::new(target.clone(), None);
+                match caller.status(&server.instance, BALLOT_TIMEOUT).await {
+                    Ok(Some(status)) if status.instance_id == *id => {
+                        ask_by_command(server, caller, term).await
+                    }
+                    _ => Answer::Silent,
+                }
+            }
             Self::Known(id) => ask_by_call(server, id, term).await,
         }
     }
@@ -86,7 +99,9 @@ async fn seal(
 ) -> Result<(Ballot, Option<Leaving>), PromotionError> {
     let instance = &*server.instance;
     let promise = instance.role.check_seal(instance, term, candidate)?;
-    let _promoting = instance.elections.begin_promotion();
+    let _promoting = promise
+        .needs_step_down()
+        .then(|| instance.elections.begin_promotion());
     let mut leaving = None;
     if promise.needs_step_down() {
         leaving = Some(step_down(server).await);
@@ -119,14 +134,16 @@ async fn ask_by_call(server: &Server, id: &InstanceId, term: Term) -> Answer {
     }
 }
 
-async fn ask_by_command(server: &Server, target: &Target, term: Term) -> Answer {
+async fn ask_by_command(server: &Server, mut caller: Caller, term: Term) -> Answer {
     let meta = server.instance.meta();
     let command = AdminCommand::Quorum(QuorumCommand::Seal {
         term,
         candidate: meta.instance_id,
         server_id: meta.server_id,
     });
-    let reply = call(&server.instance, target, &command, BALLOT_TIMEOUT).await;
+    let reply = caller
+        .call(&server.instance, &command.to_args(), BALLOT_TIMEOUT)
+        .await;
     let reply = match reply {
         Ok(reply) => reply,
         Err(error) => {

@@ -2,7 +2,7 @@
 //! binding charter, the elector does the latter.
 
 use super::listed::{Initiative, Roll};
-use super::promotion::{COLLECT_TIMEOUT, PromotionError, promote};
+use super::promotion::{COLLECT_TIMEOUT, PromotionError, Voter, promote};
 use crate::base::log_limiter::LogLimiter;
 use crate::replication::Links;
 use crate::state::server::Server;
@@ -57,7 +57,7 @@ async fn resume(server: &Arc<Server>, links: &Links) -> Result<(), PromotionErro
             let from = meta
                 .siblings
                 .into_iter()
-                .filter_map(|it| it.target)
+                .filter_map(|it| Some(Voter::Remembered(it.instance_id, it.target?)))
                 .collect();
             let nomination = Nomination {
                 epoch,
