@@ -732,9 +732,9 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - message: this key is set by the operator; remove it from spec.config
-                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
+                  rule: self.all(k, !(k in ['port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user']))
                 - message: unknown configuration key; docs/reference/configuration.md lists the valid keys
-                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','audit-rate','conflict-journal-entries','conflict-journal-values','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
+                  rule: self.all(k, k in ['acl-pubsub-default','acllog-max-len','appendfsync','binlog-size-max','binlog-space-percent','busy-reply-threshold','lua-time-limit','client-output-buffer-limit','cluster-emulation','commandlog-request-larger-than','commandlog-large-request-max-len','commandlog-reply-larger-than','commandlog-large-reply-max-len','expire-logs-days','expire-logs-nums','hz','latency-monitor-threshold','max-clock-skew','maxclients','maxmemory','maxmemory-policy','maxmemory-samples','maxmemory-clients','scrub-rate','audit-rate','conflict-journal-entries','conflict-journal-values','maxdata','lfu-log-factor','lfu-decay-time','min-replicas-max-lag','min-slaves-max-lag','quorum-timeout','notify-keyspace-events','read-throttling','repl-backlog-size','repl-ping-replica-period','repl-ping-slave-period','repl-timeout','replica-priority','slave-priority','replica-read-only','slave-read-only','replica-serve-stale-data','slave-serve-stale-data','slowlog-log-slower-than','commandlog-execution-slower-than','slowlog-max-len','commandlog-slow-execution-max-len','stream-node-max-entries','sync-window-bytes','sync-window-size','throttle-bytes-per-second','timeout','tracking-table-max-keys','write-throttling','write-throttling-by-size','rw-port','tcp-backlog','tcp-keepalive','io-threads','server-threads','proto-max-bulk-len','client-query-buffer-limit','databases','cluster-enabled','binlog-file-size','max-rsync-parallel-num','member-absence-bound','disable-thp','loglevel','link-allow-cleartext','port','bind','dir','db-path','server-id','cluster-id','requirepass','requirepass-previous','requirepass-file','aclfile','masterauth','link-secret','link-secret-previous','link-secret-file','masterauth-file','slaveof','replicaof','boot-role','sync-voters','election-timeout','config','double-master-ip','double-master-port','double-master-server-id','min-replicas-to-write','min-slaves-to-write','replica-announce-ip','slave-announce-ip','replica-announce-port','slave-announce-port','metrics-port','protected-mode','accept-damaged-data','metrics-bind','logfile','hub','peer-log-limit','peer-log-max-age','on-lost-place','duplication-port','duplication-enabled','sentinel-port','sentinel-master-name','external-port-offset','external-address','tls-port','tls-cert-file','tls-key-file','tls-ca-cert-file','tls-auth-clients','tls-replication','primaryauth','masteruser','primaryuser','unixsocket','unixsocketperm','daemonize','supervised','pidfile','include','rename-command','user'])
               externalAccess:
                 description: |-
                   Lets Sentinel and cluster clients connect from outside of Kubernetes. It needs a password. Adding or
@@ -3037,6 +3037,16 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                  rwTargets:
+                    description: |-
+                      The instances that `<resource>-rw` selects. `Primary`, the default: only a primary, so that the Service has to change
+                      in a failover. `Voters`: that primary and its replicas, which forward to it, so that a failover needs neither the
+                      operator nor the API server. `Voters` needs `sync.mode: Quorum` and at least two replicas.
+                    enum:
+                    - Primary
+                    - Voters
+                    nullable: true
+                    type: string
                 type: object
               storage:
                 default:
@@ -3340,6 +3350,14 @@ spec:
                 items:
                   description: State of one group.
                   properties:
+                    elections:
+                      description: |-
+                        In quorum mode, whether the voters replace a failed primary by themselves: `Automatic`, `Pausing`, `Paused`,
+                        `Ending`, or `Off` if that needs the operator.
+                      type: string
+                    electionsReason:
+                      description: Why elections are `Ending` or `Off`.
+                      type: string
                     epoch:
                       description: Epoch of the primary. It grows with every promotion.
                       minimum: 0.0
@@ -3413,6 +3431,11 @@ spec:
                   missing:
                     description: Which of the last writes to the old primary may be missing.
                     type: string
+                  outageMs:
+                    description: "After an election: milliseconds in which the group accepted no writes, as its voters have measured them."
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   report:
                     default: ""
                     description: Location of the full report.
@@ -3433,7 +3456,7 @@ spec:
                     description: Affected group.
                     type: string
                   startedAt:
-                    description: Time of the last answer of the old primary, or of the decision to switch over, RFC 3339.
+                    description: Time at which the old primary last served, or of the decision to switch over, RFC 3339.
                     type: string
                   to:
                     description: New primary.
@@ -3468,6 +3491,11 @@ spec:
                   missing:
                     description: Which of the last writes to the old primary may be missing.
                     type: string
+                  outageMs:
+                    description: "After an election: milliseconds in which the group accepted no writes, as its voters have measured them."
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
                   report:
                     default: ""
                     description: Location of the full report.
@@ -3488,7 +3516,7 @@ spec:
                     description: Affected group.
                     type: string
                   startedAt:
-                    description: Time of the last answer of the old primary, or of the decision to switch over, RFC 3339.
+                    description: Time at which the old primary last served, or of the decision to switch over, RFC 3339.
                     type: string
                   to:
                     description: New primary.
