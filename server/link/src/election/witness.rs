@@ -5,6 +5,7 @@
 //! loses nothing below one, so neither raises an alarm.
 
 use super::facts::{Facts, LogEnd};
+use super::memory::add_watermark;
 use crate::Rule;
 use crate::session::endpoint::is_same_process;
 use crate::session::hearing::Stage;
@@ -13,8 +14,6 @@ use std::collections::BTreeMap;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
 
-/// Number of watermarks for each instance: two kinds, of its current process and of the one before.
-const WATERMARKS_MAX: usize = 4;
 /// Number of instances above which those that have left the group are forgotten.
 const INSTANCES_KEPT: usize = 8;
 
@@ -101,26 +100,13 @@ impl Witness {
         }
     }
 
-    /// Keeps the watermark of another instance. It does not replace that of an earlier process, which may be higher.
+    /// Keeps the watermark of another instance.
     pub(super) fn keep(&mut self, id: &InstanceId, new: Watermark) {
         if new.promised == Term::default() {
             return;
         }
         let kept = self.watermarks.entry(id.clone()).or_default();
-        let terms = |it: &Watermark| (it.promised, it.synced, it.stamp);
-        let is_replaced = |it: &&mut Watermark| {
-            it.is_durable == new.is_durable && is_same_process(it.run, new.run)
-        };
-        if let Some(old) = kept.iter_mut().find(is_replaced) {
-            self.has_news |= !new.is_durable || terms(old) != terms(&new);
-            *old = new;
-            return;
-        }
-        if kept.len() >= WATERMARKS_MAX {
-            kept.remove(0);
-        }
-        kept.push(new);
-        self.has_news = true;
+        self.has_news |= add_watermark(kept, new);
     }
 
     /// Compares this volume with the watermarks that the instance `by` has kept of it.

@@ -193,11 +193,14 @@ impl Running {
         if is_synced && let Err(error) = instance.quorum.close() {
             tracing::warn!(%error, "failed to record the orderly shutdown");
         }
-        if let Some(remembered) = remembered
-            && instance.quorum.charter().is_some()
-            && let Err(error) = instance.file.elector_memory().store(&remembered)
+        if let Some(mut remembered) = remembered
+            && let Some(links) = self.server.links()
+            && (instance.quorum.has_promised() || instance.quorum.charter().is_some())
         {
-            tracing::warn!(%error, "failed to store the state of elections");
+            remembered.complete(&links.shared.endpoint.hearing);
+            if let Err(error) = instance.file.elector_memory().store(&remembered) {
+                tracing::warn!(%error, "failed to store the state of elections");
+            }
         }
         if let Some(http_server) = self.http_server {
             http_server.stop();

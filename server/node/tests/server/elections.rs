@@ -275,6 +275,25 @@ fn a_replaced_disk_gets_a_seat_but_two_need_an_administrator() {
 }
 
 #[test]
+fn a_copy_that_lacks_only_writes_is_noticed_after_all_have_stopped() {
+    let mut sites = start(prepare::<3>());
+    let copy = tempfile::tempdir().unwrap();
+    sites[2].end();
+    copy_directory(&sites[2].directory(), copy.path());
+    sites[2].begin();
+    sites[1].end();
+    sites[0].client().ok(&["SET", "acknowledged", "1"]);
+    sites[0].end();
+    wipe(&mut sites[2]);
+    copy_directory(copy.path(), &sites[2].directory());
+    sites.iter_mut().for_each(Site::begin);
+    let mut restored = sites[2].client();
+    restored.wait_for_info("replication", "quorum_restored", "1");
+    await_group(&sites);
+    sites[2].client().wait_for_value("acknowledged", "1");
+}
+
+#[test]
 fn a_restored_copy_of_a_directory_is_noticed_and_refilled() {
     let mut sites = start(prepare::<3>());
     let copy = tempfile::tempdir().unwrap();
