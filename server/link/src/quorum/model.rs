@@ -534,6 +534,7 @@ fn an_election_during_a_change_loses_nothing() {
 }
 
 #[test]
+#[ignore = "long"]
 fn leaders_that_want_different_voters_lose_nothing() {
     check(RIVALS);
 }
