@@ -366,7 +366,13 @@ impl Elector {
         let is_troubled = match &facts.office {
             Some(office) => {
                 let is_quiet = facts.now.since(office.majority_ms) >= facts.suspicion_ms();
-                is_quiet || !office.is_open || ailment.is_some() || facts.vitals.is_leaving
+                let poll = Poll::of(facts, &self.peers);
+                let is_outbid = poll.is_some_and(|it| it.is_outbid(office.term));
+                is_quiet
+                    || is_outbid
+                    || !office.is_open
+                    || ailment.is_some()
+                    || facts.vitals.is_leaving
             }
             None => is_link_quiet(facts) || self.loss.is_some(),
         };

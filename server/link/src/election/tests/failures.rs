@@ -276,7 +276,9 @@ fn a_group_recovers_if_the_candidate_of_a_transfer_fails() {
 
 #[test]
 fn a_leader_stands_again_for_a_voter_with_a_later_promise() {
-    let mut group = Group::of_three();
+    let mut group = Group::new(5, |_| {});
+    // By now, the replies to its last calls are too old for a pre-vote.
+    group.run(1_000);
     group.promise(C, term(2, 0), C);
     group.run(1_000);
     assert_only_candidate_leads(&group, A);
