@@ -131,7 +131,13 @@ impl Links {
         for dial in dialer::adjust(&self.shared) {
             // The same primary has begun a new term, and waits for this voter.
             let is_awaited = is_unchanged && instance.quorum.promised().epoch == epoch;
-            if is_awaited && dial.status().state == LinkState::Connecting {
+            if !is_awaited || dial.status().state != LinkState::Connecting {
+                continue;
+            }
+            // Both the elector and a command may name the winner, and the second must not abort the handshake.
+            if instance.quorum.is_bound() {
+                dial.retry_wanted.notify_one();
+            } else {
                 dialer::begin(&dial, &self.shared);
             }
         }
