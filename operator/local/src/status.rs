@@ -178,6 +178,9 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
     let previous = &published.status.conditions;
     let now_ms = unix_ms();
     let mut status = K::plan(&valid, &observed, previous, now_ms).status;
+    if !is_paused && !valid.maintenance.pause_failover && !valid.maintenance.hibernate {
+        describe_as_electing(&mut status);
+    }
     describe_disconnected(&mut status, &published, &observed);
     let is_silent = |one: &InstanceObservation| {
         matches!(one.process, Process::Running { .. })
@@ -212,6 +215,20 @@ pub(crate) async fn gather<K: Kind>(root: &Path) -> Result<Report<FleetStatus>, 
         duplications: read_duplications(&layout),
         last_failover_report: recent.pop().map(|(report, _)| report),
     })
+}
+
+/// Removes the pause of the elections that only the paused mode of this query has asked for.
+fn describe_as_electing(status: &mut FleetStatus) {
+    for group in &mut status.groups {
+        if group.elections == "Pausing" {
+            group.elections = "Automatic".into();
+        }
+    }
+    for condition in &mut status.conditions {
+        if condition.reason == "FailoverPausing" {
+            condition.reason = "NotNeeded".into();
+        }
+    }
 }
 
 /// Describes the instances that have answered the runtime, but now refuse or close connections. The runtime's view of
@@ -296,7 +313,7 @@ fn restore(
             } else {
                 condition.reason = "RuntimeDown".into();
                 condition.message =
-                    "there is no automatic failover; start `tandem local` again".into();
+                    "only a quorum that elects fails over; start `tandem local` again".into();
                 condition.status = ConditionStatus::Unknown;
             }
         }

@@ -32,10 +32,10 @@ pub(super) fn record_elections(
         it.term <= term && winner.is_some_and(|name| claim.is_superseded_by(name, it.term))
     });
     if elections.last().is_none_or(|it| it.term != term) {
-        if status.charter().is_some_and(Charter::is_binding)
-            && status
-                .leader()
-                .is_some_and(|it| !it.is_settled && !it.has_lost_majority)
+        // A winner's first charter is the one under which it was elected.
+        let is_elected = |it: &Charter| it.is_binding() && it.stamp.version <= 1;
+        if status.charter().is_some_and(is_elected)
+            && status.leader().is_some_and(|it| !it.has_lost_majority)
         {
             return awaiting_majority(leader);
         }

@@ -146,7 +146,7 @@ impl Snapshot {
         let lease = self.status.operator_lease.as_deref().unwrap_or_default();
         let (namespace, _) = lease.split_once('/').unwrap_or_default();
         Some(format!(
-            "NO OPERATOR HAS BEEN RUNNING since {since}: there is no automatic failover. The status \
+            "NO OPERATOR HAS BEEN RUNNING since {since}: only a quorum that elects fails over. The status \
              below is from {seen}.\n`kubectl -n {namespace} get pods` shows the state of the operator.\n"
         ))
     }

@@ -5,7 +5,7 @@ use tandem_plan::{Request, RequestKind};
 use tandem_proto::status::{LinkKind, LinkState, Role};
 
 use super::topology::change_members;
-use super::world::World;
+use super::world::{Instance, World};
 
 /// Length of a hang that outlasts a run.
 const HANG_MS_MAX: u64 = 1_000_000;
@@ -79,13 +79,20 @@ fn fault(world: &mut World, dice: &mut Dice, names: &[InstanceName], name: &Inst
             }
         }
         10 if dice.one_in(2) => world.replace_planner(),
-        // Only a restart ends this hang. That of an instance without a role would take longer than a run.
-        11 if dice.one_in(4) && world.instances[name].role != Role::Waiting => {
+        // Only a restart ends this hang. That of an instance that is starting would take longer than a run.
+        11 if dice.one_in(4) && has_started(&world.instances[name]) => {
             hang(world, name, HANG_MS_MAX);
         }
         12 if dice.one_in(2) => blind(world, dice, names, name),
         _ => {}
     }
+}
+
+/// Whether the planner knows that an instance has started. A voter can find its role before that.
+fn has_started(instance: &Instance) -> bool {
+    let answered_at = instance.answer.as_ref().map(|(_, at)| *at);
+    instance.role != Role::Waiting
+        && (instance.quorum.is_none() || answered_at > instance.running_since)
 }
 
 fn hang(world: &mut World, name: &InstanceName, length_ms: u64) {

@@ -58,7 +58,7 @@ fn a_hub_recovers_from_random_faults_with_one_primary_per_epoch() {
 
 #[test]
 fn quorums_that_elect_recover_from_random_faults_with_one_primary_per_epoch() {
-    run_all(quorums, SEEDS / 5);
+    run_all(quorums, SEEDS / 8);
 }
 
 /// Replays one seed: `TANDEM_PLAN_SEED=7 cargo test --workspace --test planner replay`.

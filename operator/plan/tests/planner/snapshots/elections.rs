@@ -7,7 +7,7 @@ use tandem_plan::{Observed, Step, Trouble};
 use tandem_proto::Epoch;
 use tandem_proto::status::quorum::{
     Charter, Election, ElectionCause, ElectionMode, ElectionTiming, LeaderStatus, QuorumStatus,
-    Term,
+    Stamp, Term,
 };
 use tandem_proto::status::{InstanceStatus, Role, Route, RwStatus};
 
@@ -141,6 +141,10 @@ fn plan(head: &str, fields: [&str; 3], edit: impl FnOnce(&mut Trio<'_>)) -> Flee
         let mut trio = Trio(observed);
         trio.leader().is_settled = true;
         let charter = Charter {
+            stamp: Stamp {
+                term: term(1),
+                version: 1,
+            },
             voters: trio.leader().voters.clone(),
             mode: ElectionMode::Automatic,
             priorities: NAMES.into_iter().map(|it| (it.into(), 100)).collect(),
@@ -247,6 +251,16 @@ fn forwarded_clients_are_released_unless_the_service_would_bring_them_back() {
         });
         assert_eq!(steps(&forwarding), expected.as_slice(), "{head}");
     }
+}
+
+#[test]
+fn the_claim_waits_for_the_winners_record_of_its_election() {
+    let early = plan("", HUNG, |it| {
+        it.elect(2, ElectionCause::Silent, 900);
+        it.voter(2).elections.clear();
+    });
+    assert_eq!(state(&early), "opening sm-a-2 epoch 2");
+    assert_eq!(claimant(&early), None);
 }
 
 #[test]
