@@ -1,5 +1,6 @@
 //! The state that the elector's task shares with the rest of the instance.
 
+use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use tandem_link::election::Report;
@@ -19,6 +20,8 @@ pub(crate) struct Elections {
     pub(crate) won: AtomicU64,
     /// Increases once a second for each I/O thread that runs.
     pulses: AtomicU64,
+    /// The `stat` files of the I/O threads.
+    workers: Mutex<Vec<PathBuf>, order::Innermost>,
     promotions: AtomicUsize,
 }
 
@@ -50,5 +53,43 @@ impl Elections {
 
     pub(crate) fn pulses(&self) -> u64 {
         self.pulses.load(Relaxed)
+    }
+
+    /// Registers the calling thread as an I/O thread.
+    pub(crate) fn enrol_worker(&self) {
+        if let Ok(path) = std::fs::canonicalize("/proc/thread-self/stat") {
+            self.workers.lock().push(path);
+        }
+    }
+
+    /// Returns the CPU time of all I/O threads in clock ticks; 0 without `/proc`.
+    pub(crate) fn worker_ticks(&self) -> u64 {
+        let workers = self.workers.lock().clone();
+        workers.iter().filter_map(|path| cpu_ticks(path)).sum()
+    }
+}
+
+/// Returns the sum of `utime` and `stime`, the fields 14 and 15 in `proc_pid_stat(5)`.
+fn cpu_ticks(path: &Path) -> Option<u64> {
+    let stat = std::fs::read_to_string(path).ok()?;
+    let (_, after_name) = stat.rsplit_once(')')?;
+    let times = after_name.split_whitespace().skip(11).take(2);
+    times.map(|it| it.parse::<u64>().ok()).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::{Duration, Instant};
+
+    #[test]
+    fn a_busy_worker_shows_progress_without_a_pulse() {
+        let elections = Elections::default();
+        elections.enrol_worker();
+        let before = elections.worker_ticks();
+        let deadline = Instant::now() + Duration::from_secs(20);
+        while elections.worker_ticks() == before {
+            assert!(Instant::now() < deadline, "the CPU time stands still");
+        }
     }
 }

@@ -96,6 +96,7 @@ impl Worker {
 
     /// Runs the event loop until stopped.
     pub fn run(mut self) {
+        self.server.instance.elections.enrol_worker();
         let mut events = Events::with_capacity(1024);
         loop {
             let sleep_max = HOUSEKEEPING.min(self.stalls.sleep_max());

@@ -4,9 +4,11 @@ use crate::instance::Instance;
 use std::sync::atomic::Ordering;
 use tandem_link::election::{TICK_MS, Vitals};
 
-/// Time for which commands may occupy all I/O threads before those count as hung. It is the default of `restartHungMs`,
-/// after which the operator restarts such an instance.
-const BUSY_MS_MAX: u64 = 15_000;
+/// Time without a pulse of any I/O thread from which their CPU time is read. While that grows they run a long command,
+/// which another primary would have to apply too.
+const QUIET_MS: u64 = 2_000;
+/// Further time for which all of them may wait before they count as hung. The sum is the default of `restartHungMs`.
+const BLOCKED_MS_MAX: u64 = 13_000;
 /// Longest time between two readings that counts. During a longer one the whole process has stalled, which says nothing
 /// about its disk or its threads.
 const GAP_MS_MAX: u64 = 4 * TICK_MS;
@@ -37,18 +39,21 @@ impl Standstill {
 #[derive(Debug, Default)]
 pub(super) struct Fitness {
     syncs: Standstill,
-    workers: Standstill,
+    pulses: Standstill,
+    ticks: Standstill,
 }
 
 impl Fitness {
     /// Reads the vitals, without waiting for the disk.
     pub(super) fn read(&mut self, instance: &Instance, is_leaving: bool, now_ms: u64) -> Vitals {
         let elections = &instance.elections;
-        let busy_ms = self.workers.measure(Some(elections.pulses()), now_ms);
+        let quiet_ms = self.pulses.measure(Some(elections.pulses()), now_ms);
+        let ticks = (quiet_ms >= QUIET_MS).then(|| elections.worker_ticks());
+        let blocked_ms = self.ticks.measure(ticks, now_ms);
         Vitals {
             is_disk_failed: instance.is_poisoned(),
             unsynced_ms: self.syncs.measure(instance.syncer.running(), now_ms),
-            stalled_ms: busy_ms.saturating_sub(BUSY_MS_MAX),
+            stalled_ms: blocked_ms.saturating_sub(BLOCKED_MS_MAX),
             is_impaired: instance.is_short_of_space() || instance.damage().is_some(),
             is_promoting: elections.is_promoting(),
             is_leaving,
