@@ -13,9 +13,10 @@ use super::quorum::{Quorum, Resource, key_of, pass, two_shards};
 use crate::support::{TIMEOUT_FACTOR, tandem};
 
 /// Lets the resource in the manifest `guest` dial a replica of `gateway`, as through a Service that selects all voters.
-fn invite(name: &str, host: &Path, gateway: &Quorum, guest: &Path) -> Result<()> {
+fn invite(arguments: &str, host: &Path, gateway: &Quorum, guest: &Path) -> Result<()> {
     let port = gateway.replicas[0].instance()?.port + DUPLICATION_PORT_OFFSET;
-    let words = format!("kubectl invite {name} --as bj --to tj --address 127.0.0.1:{port} --local");
+    let words =
+        format!("kubectl invite {arguments} --as bj --to tj --address 127.0.0.1:{port} --local");
     let output = tandem(&words.split(' ').collect::<Vec<_>>(), host);
     ensure!(output.status.success(), "{output:?}");
     let mut file = std::fs::File::options().append(true).open(guest)?;
@@ -30,7 +31,12 @@ fn a_duplication_continues_between_two_elected_gateways() -> Result<()> {
     let tj = Resource::single()?;
     let listening = bj.quorum("a")?;
     let dialling = tj.quorum("a")?;
-    invite("dm", &bj.manifest, &listening, &tj.manifest)?;
+    invite(
+        "dm --remote-kind SingleMaster",
+        &bj.manifest,
+        &listening,
+        &tj.manifest,
+    )?;
     let mut there = dialling.primary.instance()?;
     pass("k", "before", listening.primary.instance()?, there)?;
 
