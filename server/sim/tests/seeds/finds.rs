@@ -201,7 +201,7 @@ fn each_rule_of_elections_is_needed() {
         (Settle, "change without notices", LOST, 0),
         (Inherit, "change without records", LOST, 0),
         (Transition, "end of elections in a partition", LOST, 0),
-        (Restamp, "two leaders change the voters", LOST, 0),
+        (Restamp, "two leaders change the voters", LOST, 1),
     ] {
         let seeds: Vec<u64> = (first_seed(scenario)..).take(SCRIPTED_SEEDS).collect();
         assert_fails(Sabotage::Without(rule), &seeds, seeds[known], |found| {

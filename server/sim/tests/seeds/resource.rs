@@ -49,6 +49,9 @@ pub(crate) struct Resource {
     pub(crate) requests: Vec<Request>,
     /// When each instance was last the target of a Service for writes.
     routed_ms: BTreeMap<InstanceName, u64>,
+    /// Suffixes of the Services whose targets do not count for `routed_ms`. Without `sentinel`, no rolling update replaces
+    /// a healthy pod; the recorded seeds of worlds without elections depend on that.
+    balanced: &'static [&'static str],
     pub(crate) tracker: Tracker,
     pub(crate) next_round_ms: u64,
     pub(crate) last_plan: Option<FleetPlan>,
@@ -114,6 +117,11 @@ impl Resource {
             services: BTreeMap::new(),
             requests: Vec::new(),
             routed_ms: BTreeMap::new(),
+            balanced: if settings.elections.is_some() {
+                &["ro", "sentinel"]
+            } else {
+                &["ro"]
+            },
             next_round_ms: 0,
             last_plan: None,
             groups,
@@ -216,7 +224,7 @@ impl Resource {
 
     fn observe(&mut self, now_ms: u64) -> Observed {
         let for_writes = self.services.iter();
-        for (_, targets) in for_writes.filter(|(name, _)| name.suffix() != "ro") {
+        for (_, targets) in for_writes.filter(|(name, _)| !self.balanced.contains(&name.suffix())) {
             let routed = targets.iter().map(|name| (name.clone(), now_ms));
             self.routed_ms.extend(routed);
         }

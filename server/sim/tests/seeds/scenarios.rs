@@ -32,7 +32,7 @@ const SCENARIOS: &[(&str, &str)] = &[
     ),
     (
         "failed disk",
-        "groups 3 4 5; absent; fail-disk a; write a; expect 2500 serving bcde",
+        "groups 3 4 5; absent; write a; wait 100; fail-disk a; write a; expect 2500 serving bcde",
     ),
     (
         "shutdown",
@@ -124,7 +124,8 @@ const SCENARIOS: &[(&str, &str)] = &[
     ),
     (
         "upgrade",
-        "groups 3; upgrade; expect 60000 settled abc abc; absent; wait 300; crash a; wait 400; expect 3000 serving bc",
+        "groups 3; upgrade; expect 60000 settled abc abc; absent; wait 300; crash abc; start bc; \
+         expect 3000 serving bc",
     ),
 ];
 
