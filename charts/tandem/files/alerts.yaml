@@ -280,7 +280,7 @@ groups:
           severity: critical
         annotations:
           summary: 'the Tandem operator is not running'
-          description: 'Clients are still served, but there is no automatic failover.'
+          description: 'Clients are still served, but no Service moves, and only quorums that elect fail over.'
           runbook_url: 'RUNBOOKS#tandemoperatordown'
       - alert: TandemOperatorErrors
         expr: >-
