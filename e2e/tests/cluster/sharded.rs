@@ -1,5 +1,6 @@
 //! A `ShardedCluster` grows, shrinks, is created again on its volumes or from a backup, and is duplicated.
 
+mod election;
 mod growth;
 mod upgrade;
 
