@@ -1,4 +1,4 @@
-//! Connections from the gateway to other shards. They go to the address at which clients write, so they follow
+//! Connections from the gateway to other shards. They go to the entrance that a shard announces, so they follow
 //! failovers, and need no further port or key. After `TANDEM SHARDS RELAY`, they carry the frames of a
 //! [tunnel](super::tunnel).
 
