@@ -26,6 +26,7 @@ mod barrier;
 mod campaign;
 mod candidacy;
 mod charter;
+mod doubt;
 mod leader;
 mod leadership;
 mod lease;

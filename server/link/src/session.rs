@@ -15,5 +15,5 @@ pub mod throttle;
 pub mod view;
 pub mod window;
 
+pub(crate) mod milestone;
 pub(crate) mod origins;
-pub(crate) mod watermark;

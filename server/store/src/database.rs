@@ -281,6 +281,12 @@ impl Database {
         self.commit.lock()
     }
 
+    /// Takes the commit lock if it is free.
+    #[cfg_attr(debug_assertions, track_caller)]
+    pub fn try_commit(&self) -> Option<MutexGuard<'_, Commit>> {
+        self.commit.try_lock()
+    }
+
     /// Returns the LSN before which the log belongs to a discarded state, and is never sent to receivers.
     pub fn serve_from(&self) -> Lsn {
         self.serve_from.load(Ordering::Acquire)

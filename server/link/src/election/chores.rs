@@ -75,7 +75,7 @@ impl Chores {
             self.saved_ms = now.uptime_ms;
             let memory = Memory {
                 elections: elections.to_vec(),
-                watermarks: witness.watermarks.clone(),
+                milestones: witness.milestones.clone(),
             };
             chore.memory = (memory != self.saved).then_some(memory);
         }

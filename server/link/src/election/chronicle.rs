@@ -163,14 +163,16 @@ impl Chronicle {
         if facts.binding_charter().is_none() {
             return;
         }
-        let Some(before) = self.latest().filter(|it| it.term < term) else {
+        // The operator waits for the record, so it is written even if the predecessor is unknown.
+        let before = self.latest();
+        if before.is_some_and(|it| it.term >= term) {
             return;
-        };
+        }
         let now = facts.now;
-        let outage_ms = before.at_ms.map(|at_ms| now.since(at_ms));
+        let outage_ms = before.and_then(|it| it.at_ms).map(|it| now.since(it));
         let election = Election {
             term,
-            from: before.leader.clone(),
+            from: before.map(|it| it.leader.clone()).unwrap_or_default(),
             to: facts.id().clone(),
             cause: motive.map_or(ElectionCause::Transfer, |(_, cause)| cause),
             last_served_ms: outage_ms.map(|it| now.wall_ms.saturating_sub(it)),

@@ -93,7 +93,7 @@ impl Elector {
             health: Health::default(),
             watch: Watch::default(),
             peers: Peers::default(),
-            witness: Witness::new(facts, memory.watermarks.clone()),
+            witness: Witness::new(facts, memory.milestones.clone()),
             chronicle: Chronicle::new(facts, &memory.elections),
             chores: Chores::new(memory),
             stance: Stance::default(),
@@ -204,7 +204,7 @@ impl Elector {
     pub fn memory(&self) -> Memory {
         Memory {
             elections: self.chronicle.elections.clone(),
-            watermarks: self.witness.watermarks.clone(),
+            milestones: self.witness.milestones.clone(),
         }
     }
 
@@ -223,7 +223,7 @@ impl Elector {
             return;
         };
         self.witness.examine(facts, &notice.id, &notice.testimony);
-        self.witness.keep(&notice.id, notice.watermark.clone());
+        self.witness.keep(&notice.id, notice.milestone.clone());
         self.chronicle.merge(&notice.stance.elections);
         self.chores.has_notices = true;
     }
@@ -234,10 +234,11 @@ impl Elector {
             id: facts.id().clone(),
             serial: self.serial,
             stance: self.stance.clone(),
-            records: facts.records(),
+            records: facts.records,
+            is_busy: !facts.busy.is_empty(),
             sighting: self.chronicle.sighting(facts),
-            watermark: self.witness.own_watermark(facts),
-            testimony: self.witness.watermarks.get(to).cloned().unwrap_or_default(),
+            milestone: self.witness.own_milestone(facts),
+            testimony: self.witness.milestones.get(to).cloned().unwrap_or_default(),
         }
     }
 
@@ -251,7 +252,7 @@ impl Elector {
         if facts.promised < self.stance.promised {
             self.peers = Peers::default();
             self.chronicle = Chronicle::default();
-            self.witness = Witness::new(facts, Memory::default().watermarks);
+            self.witness = Witness::new(facts, Memory::default().milestones);
         }
         self.peers.enrol(facts);
         self.witness.observe(facts);

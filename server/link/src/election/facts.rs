@@ -6,11 +6,11 @@ use crate::quorum::LEASE_MS;
 use crate::role::{Role, RoleHost, RoleMachine};
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{Hearing, LeaderLink};
-use crate::session::watermark::Extent;
+use crate::session::milestone::Extent;
 use std::sync::Arc;
 use tandem_proto::status::quorum::{Ballot, Charter, ElectionTiming, Stamp, Term};
 use tandem_proto::{Epoch, InstanceId};
-use tandem_store::{Database, Lsn};
+use tandem_store::{Lsn, Store};
 
 /// Longest interval between two steps of an elector.
 pub const TICK_MS: u64 = 50;
@@ -69,17 +69,6 @@ pub(super) struct LogEnd {
     pub(super) durable: Lsn,
 }
 
-impl LogEnd {
-    fn of(database: &Database) -> Option<Self> {
-        let commit = database.commit();
-        Some(Self {
-            extent: Extent::of(database, &commit.history.vv)?,
-            head: commit.head(),
-            durable: database.log.durable(),
-        })
-    }
-}
-
 /// The state of an instance at one moment.
 #[derive(Debug, Clone, Default)]
 pub struct Facts {
@@ -97,6 +86,10 @@ pub struct Facts {
     /// Its link to the leader of the promised term.
     pub(super) link: Option<LeaderLink>,
     pub(super) logs: Vec<LogEnd>,
+    /// The databases that are missing from `logs`, because a write holds their lock.
+    pub(super) busy: Vec<u32>,
+    /// Number of records in all databases, when none was last busy.
+    pub(super) records: u64,
     pub(super) is_partitioned: bool,
     pub(super) others: Vec<InstanceId>,
     pub(super) hearing: Arc<Hearing>,
@@ -133,11 +126,7 @@ impl Facts {
         let standing = quorum.standing();
         let promised = standing.promised;
         let has_promised = promised > Term::default();
-        let mut logs = Vec::new();
-        if has_promised {
-            logs.extend(store.opened().filter_map(|it| LogEnd::of(it)));
-        }
-        Self {
+        let mut facts = Self {
             now,
             vitals,
             ballot: Ballot {
@@ -155,12 +144,40 @@ impl Facts {
             led_epoch: appointment.writer_epoch,
             office,
             link: endpoint.hearing.link().filter(|it| it.term == promised),
-            logs,
+            logs: Vec::new(),
+            busy: Vec::new(),
+            records: 0,
             is_partitioned: store.is_partitioned(),
             others,
             hearing: Arc::clone(&endpoint.hearing),
             omitted: RULES.into_iter().find(|rule| quorum.omits(*rule)),
+        };
+        if has_promised {
+            facts.read_logs(store);
         }
+        facts
+    }
+
+    /// Waits for no lock: a large write also delays the beacons, and only notices then show that the leader runs.
+    fn read_logs(&mut self, store: &Store) {
+        for database in store.opened() {
+            let Some(commit) = database.try_commit() else {
+                self.busy.push(database.number);
+                continue;
+            };
+            if let Some(extent) = Extent::of(database, &commit.history.vv) {
+                self.logs.push(LogEnd {
+                    extent,
+                    head: commit.head(),
+                    durable: database.log.durable(),
+                });
+            }
+        }
+        let counts = self.logs.iter().map(|it| it.extent.records);
+        let records = counts.fold(0, u64::saturating_add);
+        self.records = self
+            .hearing
+            .last_records(self.busy.is_empty().then_some(records));
     }
 
     pub(super) fn id(&self) -> &InstanceId {
@@ -197,11 +214,6 @@ impl Facts {
     /// Returns the silence after which an instance asks the others. Candidates are also this far apart.
     pub(super) fn suspicion_ms(&self) -> u64 {
         (self.timeout_ms() / 4).clamp(2 * TICK_MS, 10 * TICK_MS)
-    }
-
-    pub(super) fn records(&self) -> u64 {
-        let counts = self.logs.iter().map(|it| it.extent.records);
-        counts.fold(0, u64::saturating_add)
     }
 
     pub(super) fn omits(&self, rule: Rule) -> bool {

@@ -13,6 +13,8 @@ use tandem_proto::status::quorum::Term;
 const SLOW_FACTOR: u64 = 5;
 /// Time without a new record after which a candidate no longer keeps the others from standing.
 const COLLECT_MS_MAX: u64 = 30_000;
+/// Time for which a large write may hold up the beacons or the votes.
+const BUSY_MS_MAX: u64 = 30_000;
 
 /// Returns the silence after which a leader reports that it is isolated. Its voters wait for the rest of the timeout.
 pub(super) fn isolation_ms(patience_ms: u64) -> u64 {
@@ -67,7 +69,7 @@ impl Health {
 
     /// Whether a candidacy has stopped making progress. All its waits have timeouts, except those for the disk.
     fn is_stuck(&mut self, facts: &Facts, is_standing: bool, patience_ms: u64) -> bool {
-        let progress = is_standing.then(|| (facts.promised, facts.records()));
+        let progress = is_standing.then(|| (facts.promised, facts.records));
         if self.progress != progress {
             self.progress = progress;
             self.progressed_ms = facts.now.uptime_ms;
@@ -83,6 +85,7 @@ impl Health {
     ///
     /// Voters that are catching up cannot vote, and another leader would have to wait for them too. So they count for as
     /// long as that takes. Voters that merely answer count for a limited time, in which they can open their links.
+    /// That time begins again while a large write holds a database, here or on a voter.
     fn is_isolated(
         &mut self,
         facts: &Facts,
@@ -120,6 +123,13 @@ impl Health {
         if !voters.has_majorities(is_reachable) {
             self.reachable_ms = None;
             return now.since(supported_ms) >= limit_ms;
+        }
+        let mut heard = peers
+            .all()
+            .filter_map(|it| it.heard_within(facts, limit_ms));
+        let is_busy = !facts.busy.is_empty() || heard.any(|it| it.is_busy);
+        if is_busy && now.since(supported_ms) < BUSY_MS_MAX {
+            self.reachable_ms = None;
         }
         let reachable_ms = *self.reachable_ms.get_or_insert(now.uptime_ms);
         now.since(supported_ms.max(reachable_ms)) >= SLOW_FACTOR * patience_ms

@@ -2,7 +2,7 @@
 
 use crate::session::endpoint::is_same_process;
 use crate::session::hearing::Hearing;
-use crate::session::watermark::Watermark;
+use crate::session::milestone::Milestone;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
@@ -13,38 +13,38 @@ use tandem_proto::status::quorum::Election;
 use tandem_store::checked_json;
 use tandem_store::disk::Disk;
 
-/// Number of watermarks for each instance: two kinds, of its current process and of the one before.
-const WATERMARKS_MAX: usize = 4;
+/// Number of milestones for each instance: two kinds, of its current process and of the one before.
+const MILESTONES_MAX: usize = 4;
 
 /// The knowledge of an elector that outlives its process.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Memory {
     pub(super) elections: Vec<Election>,
-    pub(super) watermarks: BTreeMap<InstanceId, Vec<Watermark>>,
+    pub(super) milestones: BTreeMap<InstanceId, Vec<Milestone>>,
 }
 
 impl Memory {
-    /// Adds the watermarks of the links that a shutdown has ended after the elector.
+    /// Adds the milestones of the links that a shutdown has ended after the elector.
     pub fn complete(&mut self, hearing: &Hearing) {
-        for (id, watermark) in hearing.take_watermarks() {
-            add_watermark(self.watermarks.entry(id).or_default(), watermark);
+        for (id, milestone) in hearing.take_milestones() {
+            add_milestone(self.milestones.entry(id).or_default(), milestone);
         }
     }
 }
 
-/// Adds to the watermarks of one instance. Those of its earlier processes stay, because they may be higher. Returns
+/// Adds to the milestones of one instance. Those of its earlier processes stay, because they may be higher. Returns
 /// whether more than a routine count of records has changed.
-pub(super) fn add_watermark(kept: &mut Vec<Watermark>, new: Watermark) -> bool {
-    let terms = |it: &Watermark| (it.promised, it.synced, it.stamp);
+pub(super) fn add_milestone(kept: &mut Vec<Milestone>, new: Milestone) -> bool {
+    let terms = |it: &Milestone| (it.promised, it.synced, it.stamp);
     let is_replaced =
-        |it: &&mut Watermark| it.is_durable == new.is_durable && is_same_process(it.run, new.run);
+        |it: &&mut Milestone| it.is_durable == new.is_durable && is_same_process(it.run, new.run);
     if let Some(old) = kept.iter_mut().find(is_replaced) {
         let is_news = !new.is_durable || terms(old) != terms(&new);
         *old = new;
         return is_news;
     }
-    if kept.len() >= WATERMARKS_MAX {
+    if kept.len() >= MILESTONES_MAX {
         kept.remove(0);
     }
     kept.push(new);

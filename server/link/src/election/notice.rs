@@ -1,7 +1,7 @@
 //! The one message of elections. A call and its reply each carry a notice.
 
 use crate::session::hearing::{Ailment, Stage};
-use crate::session::watermark::Watermark;
+use crate::session::milestone::Milestone;
 use serde::{Deserialize, Serialize};
 use tandem_proto::status::quorum::{Ballot, Election, Stamp, Term};
 use tandem_proto::{Epoch, InstanceId};
@@ -91,11 +91,13 @@ pub struct Notice {
     pub(super) stance: Stance,
     /// Number of records in all its databases.
     pub(super) records: u64,
+    /// Whether a write holds the lock of a database, and so delays its votes.
+    pub(super) is_busy: bool,
     pub(super) sighting: Option<Sighting>,
     /// The state that the sender has stored.
-    pub(super) watermark: Watermark,
+    pub(super) milestone: Milestone,
     /// The states that the recipient is known to have stored.
-    pub(super) testimony: Vec<Watermark>,
+    pub(super) testimony: Vec<Milestone>,
 }
 
 /// The outcome of a call.

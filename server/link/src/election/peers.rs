@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::{ELECTORS_MAX, Term};
 
-/// Interval between two calls in a healthy group. They keep the watermarks current.
+/// Interval between two calls in a healthy group. They keep the milestones current.
 const ROUTINE_MS: u64 = 5_000;
 const PEERS_MAX: usize = 4 * ELECTORS_MAX;
 

@@ -155,7 +155,7 @@ impl<'a> Poll<'a> {
     /// Returns how long this instance leaves the first move to better candidates, and to voters that have yet to answer.
     pub(super) fn delay_ms(&self, own: &Stance) -> u64 {
         let facts = self.facts;
-        let merit = Merit::new(self.charter, own, facts.records());
+        let merit = Merit::new(self.charter, own, facts.records);
         let better = self.confirmed().filter(|it| {
             it.stance.readiness >= Readiness::Reluctant
                 && !it.stance.leads_or_stands()

@@ -1,15 +1,15 @@
 //! Notices a volume that has gone back in time, as after the restore of a snapshot.
 //!
-//! Each instance keeps the watermarks of the others, and returns them in its notices. The owner compares those of its
-//! earlier processes with the state in which it has started. A delayed message holds a lower watermark, and a crash
+//! Each instance keeps the milestones of the others, and returns them in its notices. The owner compares those of its
+//! earlier processes with the state in which it has started. A delayed message holds a lower milestone, and a crash
 //! loses nothing below one, so neither raises an alarm.
 
 use super::facts::{Facts, LogEnd};
-use super::memory::add_watermark;
+use super::memory::add_milestone;
 use crate::Rule;
 use crate::session::endpoint::is_same_process;
 use crate::session::hearing::Stage;
-use crate::session::watermark::{Extent, Watermark};
+use crate::session::milestone::{Extent, Milestone};
 use std::collections::BTreeMap;
 use tandem_proto::InstanceId;
 use tandem_proto::status::quorum::Term;
@@ -27,8 +27,8 @@ struct Sample {
 #[derive(Debug)]
 pub(super) struct Witness {
     boot: Facts,
-    /// The watermarks of other instances, oldest first.
-    pub(super) watermarks: BTreeMap<InstanceId, Vec<Watermark>>,
+    /// The milestones of other instances, oldest first.
+    pub(super) milestones: BTreeMap<InstanceId, Vec<Milestone>>,
     /// Whether they have changed by more than a routine count of records since they were stored.
     pub(super) has_news: bool,
     samples: BTreeMap<u32, Sample>,
@@ -43,10 +43,10 @@ pub(super) struct Witness {
 }
 
 impl Witness {
-    pub(super) fn new(boot: &Facts, watermarks: BTreeMap<InstanceId, Vec<Watermark>>) -> Self {
+    pub(super) fn new(boot: &Facts, milestones: BTreeMap<InstanceId, Vec<Milestone>>) -> Self {
         Self {
             boot: boot.clone(),
-            watermarks,
+            milestones,
             has_news: false,
             samples: BTreeMap::new(),
             sampled: Default::default(),
@@ -57,11 +57,11 @@ impl Witness {
     }
 
     pub(super) fn observe(&mut self, facts: &Facts) {
-        for (id, watermark) in facts.hearing.take_watermarks() {
-            self.keep(&id, watermark);
+        for (id, milestone) in facts.hearing.take_milestones() {
+            self.keep(&id, milestone);
         }
-        if self.watermarks.len() > INSTANCES_KEPT {
-            self.watermarks.retain(|id, _| facts.others.contains(id));
+        if self.milestones.len() > INSTANCES_KEPT {
+            self.milestones.retain(|id, _| facts.others.contains(id));
         }
         if facts.office.is_some() || facts.link.is_some_and(|it| it.stage == Stage::Voting) {
             self.note_mended(facts.ballot.synced);
@@ -88,8 +88,8 @@ impl Witness {
         self.doubt.take_if(|(promised, _)| *promised <= term);
     }
 
-    pub(super) fn own_watermark(&self, facts: &Facts) -> Watermark {
-        Watermark {
+    pub(super) fn own_milestone(&self, facts: &Facts) -> Milestone {
+        Milestone {
             run: facts.ballot.run,
             promised: facts.promised,
             promised_to: facts.promised_to.clone(),
@@ -100,22 +100,22 @@ impl Witness {
         }
     }
 
-    /// Keeps the watermark of another instance.
-    pub(super) fn keep(&mut self, id: &InstanceId, new: Watermark) {
+    /// Keeps the milestone of another instance.
+    pub(super) fn keep(&mut self, id: &InstanceId, new: Milestone) {
         if new.promised == Term::default() {
             return;
         }
-        let kept = self.watermarks.entry(id.clone()).or_default();
-        self.has_news |= add_watermark(kept, new);
+        let kept = self.milestones.entry(id.clone()).or_default();
+        self.has_news |= add_milestone(kept, new);
     }
 
-    /// Compares this volume with the watermarks that the instance `by` has kept of it.
-    pub(super) fn examine(&mut self, facts: &Facts, by: &InstanceId, testimony: &[Watermark]) {
+    /// Compares this volume with the milestones that the instance `by` has kept of it.
+    pub(super) fn examine(&mut self, facts: &Facts, by: &InstanceId, testimony: &[Milestone]) {
         if facts.omits(Rule::Restored) {
             return;
         }
-        for watermark in testimony {
-            let Some(loss) = shortfall(&self.boot, watermark) else {
+        for milestone in testimony {
+            let Some(loss) = shortfall(&self.boot, milestone) else {
                 continue;
             };
             if self.evidence.is_none() {
@@ -127,42 +127,45 @@ impl Witness {
                 );
                 self.evidence = Some(evidence);
             }
-            if watermark.promised > self.mended {
-                let promise = (watermark.promised, watermark.promised_to.clone());
+            if milestone.promised > self.mended {
+                let promise = (milestone.promised, milestone.promised_to.clone());
                 self.doubt = self.doubt.take().max(Some(promise));
             }
         }
     }
 }
 
-/// Describes the part of a watermark that the volume lacked when the process started.
-fn shortfall(boot: &Facts, watermark: &Watermark) -> Option<String> {
+/// Describes the part of a milestone that the volume lacked when the process started.
+fn shortfall(boot: &Facts, milestone: &Milestone) -> Option<String> {
     let ballot = &boot.ballot;
-    let has_left_quorum_mode = !boot.has_promised() && boot.epoch >= watermark.promised.epoch;
+    let has_left_quorum_mode = !boot.has_promised() && boot.epoch >= milestone.promised.epoch;
     if has_left_quorum_mode
-        || boot.promised > watermark.promised
-        || is_same_process(ballot.run, watermark.run)
+        || boot.promised > milestone.promised
+        || is_same_process(ballot.run, milestone.run)
     {
         return None;
     }
-    if boot.promised < watermark.promised {
-        return Some(format!("promised term {}", watermark.promised));
+    if boot.promised < milestone.promised {
+        return Some(format!("promised term {}", milestone.promised));
     }
-    if ballot.synced < watermark.synced {
-        return Some(format!("caught up in term {}", watermark.synced));
+    if ballot.synced < milestone.synced {
+        return Some(format!("caught up in term {}", milestone.synced));
     }
     // An earlier release drops the charter, so a missing one proves nothing.
-    if boot.charter().is_some() && boot.stamp() < watermark.stamp {
-        return Some(format!("stored charter {}", watermark.stamp));
+    if boot.charter().is_some() && boot.stamp() < milestone.stamp {
+        return Some(format!("stored charter {}", milestone.stamp));
     }
 
     // A voter discards records before it has caught up in a term, and never afterwards.
-    let is_in_step = watermark.synced == watermark.promised;
-    let knows_of_loss = !ballot.is_complete || (ballot.is_doubtful && !watermark.is_durable);
+    let is_in_step = milestone.synced == milestone.promised;
+    let knows_of_loss = !ballot.is_complete || (ballot.is_doubtful && !milestone.is_durable);
     if !is_in_step || knows_of_loss {
         return None;
     }
-    watermark.extents.iter().find_map(|had| {
+    milestone.extents.iter().find_map(|had| {
+        if boot.busy.contains(&had.database) {
+            return None;
+        }
         let mut extents = boot.logs.iter().map(|it| it.extent);
         let records = match extents.find(|it| it.database == had.database) {
             Some(found) if found.stay == had.stay => found.records,

@@ -1,6 +1,6 @@
 //! The values that the links of a group and the elector leave for each other.
 
-use super::watermark::Watermark;
+use super::milestone::Milestone;
 use serde::{Deserialize, Serialize};
 use tandem_lock::{Mutex, order};
 use tandem_proto::InstanceId;
@@ -71,7 +71,8 @@ struct State {
     number: LinkNumber,
     link: Option<LeaderLink>,
     own_ailment: Option<Ailment>,
-    watermarks: Vec<(InstanceId, Watermark)>,
+    records: u64,
+    milestones: Vec<(InstanceId, Milestone)>,
 }
 
 /// The signs of life that a replica gets from its leader, and the ailment that a leader reports with its beacons.
@@ -133,16 +134,23 @@ impl Hearing {
         self.0.lock().own_ailment
     }
 
-    /// Notes what the other end of a link held when that ended.
-    pub(crate) fn leave_watermark(&self, id: InstanceId, watermark: Watermark) {
+    /// Keeps the number of local records if it could be read, and returns the last such reading.
+    pub(crate) fn last_records(&self, reading: Option<u64>) -> u64 {
         let mut state = self.0.lock();
-        if state.watermarks.len() >= ELECTORS_MAX {
-            state.watermarks.remove(0);
-        }
-        state.watermarks.push((id, watermark));
+        state.records = reading.unwrap_or(state.records);
+        state.records
     }
 
-    pub(crate) fn take_watermarks(&self) -> Vec<(InstanceId, Watermark)> {
-        std::mem::take(&mut self.0.lock().watermarks)
+    /// Notes what the other end of a link held when that ended.
+    pub(crate) fn leave_milestone(&self, id: InstanceId, milestone: Milestone) {
+        let mut state = self.0.lock();
+        if state.milestones.len() >= ELECTORS_MAX {
+            state.milestones.remove(0);
+        }
+        state.milestones.push((id, milestone));
+    }
+
+    pub(crate) fn take_milestones(&self) -> Vec<(InstanceId, Milestone)> {
+        std::mem::take(&mut self.0.lock().milestones)
     }
 }

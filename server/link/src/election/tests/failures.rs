@@ -133,6 +133,16 @@ fn a_leader_that_is_cut_off_in_either_direction_is_replaced() {
 }
 
 #[test]
+fn a_write_that_holds_up_the_beacons_deposes_no_leader_unless_it_never_ends() {
+    let mut group = Group::of_three();
+    group.all[A].facts.busy = vec![0];
+    group.run(25_000);
+    assert_undisturbed(&group);
+    group.run(10_000);
+    assert_only_candidate_leads(&group, B);
+}
+
+#[test]
 fn a_leader_stays_when_its_voters_return() {
     let mut group = Group::of_three();
     group.all[B].process = Process::Dead;

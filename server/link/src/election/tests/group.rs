@@ -7,7 +7,7 @@ use crate::election::memory::Memory;
 use crate::election::notice::{Notice, Reply};
 use crate::election::order::{Chore, Order};
 use crate::session::hearing::{LeaderLink, Stage};
-use crate::session::watermark::Extent;
+use crate::session::milestone::Extent;
 use tandem_proto::status::quorum::{
     Authority, Ballot, Charter, ElectionCause, ElectionMode, Mandate, Term,
 };
@@ -124,6 +124,7 @@ impl Group {
     }
 
     pub(super) fn set_records(&mut self, at: usize, records: u64, durable: u64) {
+        self.all[at].facts.records = records;
         self.all[at].facts.logs = vec![LogEnd {
             extent: Extent {
                 records,
@@ -334,6 +335,9 @@ impl Group {
         if !self.reaches(source, at) || (link.is_none() && !self.reaches(at, source)) {
             return;
         }
+        if !self.all[source].facts.busy.is_empty() {
+            return;
+        }
         let led = self.all[source].facts.office.as_ref().map(|it| it.term);
         let ailment = self.all[source].facts.hearing.own_ailment();
         let it = &mut self.all[at];
@@ -378,7 +382,7 @@ impl Group {
             .has_majorities(|id| in_sync.contains(id));
         if let Some(office) = &mut facts.office {
             office.in_sync = in_sync;
-            if has_majority {
+            if has_majority && facts.busy.is_empty() {
                 office.is_open = true;
                 office.majority_ms = self.now_ms;
             }

@@ -2,7 +2,7 @@
 
 use super::group::{A, B, C, Group, Process, id, term};
 use crate::election::order::Order;
-use crate::session::watermark::{Extent, Watermark};
+use crate::session::milestone::{Extent, Milestone};
 use tandem_proto::Epoch;
 
 fn evidence(group: &Group, at: usize) -> Option<String> {
@@ -67,8 +67,8 @@ fn acknowledged_records_are_evidence_unless_the_machine_has_crashed() {
             records: 9,
             ..Extent::default()
         };
-        let watermark = Watermark::of_link(0, term(1, 0), id(A), vec![extent]);
-        group.all[A].facts.hearing.leave_watermark(id(B), watermark);
+        let milestone = Milestone::of_link(0, term(1, 0), id(A), vec![extent]);
+        group.all[A].facts.hearing.leave_milestone(id(B), milestone);
         group.all[B].facts.ballot.is_doubtful = is_doubtful;
         group.restart(B);
         group.run(1_000);

@@ -14,8 +14,8 @@ use crate::message::{
 use crate::session::endpoint::Endpoint;
 use crate::session::hearing::{LinkNumber, Stage};
 use crate::session::host::Host;
+use crate::session::milestone::{Extent, Milestone};
 use crate::session::state::{state_of, state_weight};
-use crate::session::watermark::{Extent, Watermark};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tandem_merge::{Dot, ORIGINS_MAX, Origin, Origins, VersionVector};
@@ -296,8 +296,8 @@ impl ReceiverSession {
         // After another promise, the records may be from another instance.
         if self.endpoint.quorum.promised() == term {
             let leader = &self.source_id;
-            let watermark = Watermark::of_link(self.source_run, term, leader.clone(), extents);
-            hearing.leave_watermark(leader.clone(), watermark);
+            let milestone = Milestone::of_link(self.source_run, term, leader.clone(), extents);
+            hearing.leave_milestone(leader.clone(), milestone);
         }
     }
 

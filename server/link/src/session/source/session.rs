@@ -12,8 +12,8 @@ use crate::message::{Hello, HelloDatabase, Lead, Message, Verdict, Welcome};
 use crate::reservations::Owner;
 use crate::session::endpoint::{Endpoint, count};
 use crate::session::handshake::Held;
+use crate::session::milestone::{Extent, Milestone};
 use crate::session::state::state_of;
-use crate::session::watermark::{Extent, Watermark};
 use crate::session::window::Window;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -78,9 +78,9 @@ impl Drop for SourceSession {
         };
         let extents = self.feeds.keys().filter_map(extent).collect();
         let leader = self.endpoint.quorum.id().clone();
-        let watermark = Watermark::of_link(self.hello.run, term, leader, extents);
+        let milestone = Milestone::of_link(self.hello.run, term, leader, extents);
         let hearing = &self.endpoint.hearing;
-        hearing.leave_watermark(receiver.instance_id.clone(), watermark);
+        hearing.leave_milestone(receiver.instance_id.clone(), milestone);
     }
 }
 

@@ -30,7 +30,7 @@ impl Extent {
 
 /// Promises and records that a voter is known to have stored.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Watermark {
+pub(crate) struct Milestone {
     /// A run of the process that stored them.
     pub(crate) run: u64,
     pub(crate) promised: Term,
@@ -42,7 +42,7 @@ pub(crate) struct Watermark {
     pub(crate) is_durable: bool,
 }
 
-impl Watermark {
+impl Milestone {
     /// Describes either end of a link on which a replica has voted, while the leader counted unsynced records.
     pub(crate) fn of_link(run: u64, term: Term, leader: InstanceId, extents: Vec<Extent>) -> Self {
         Self {
