@@ -6,10 +6,11 @@
 //!
 //! The port needs no password, like that of a Redis Sentinel by default, and many clients send none there. It shows
 //! only addresses, and all its clients have the limits of unauthenticated ones. Its twin for external clients does
-//! need the password.
+//! need the password, and so does `SENTINEL FAILOVER`.
 
 mod connection;
 mod describe;
+mod failover;
 mod members;
 mod session;
 mod subscriptions;

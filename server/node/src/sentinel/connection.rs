@@ -171,6 +171,10 @@ impl Connection {
             drop(timeout(MASTER_WAIT, self.views.wait_for(is_usable)).await);
         }
         let view = self.view();
+        if self.session.is_failover(words) {
+            Box::pin(self.session.fail_over(words[2], &view, &mut self.output)).await;
+            return Next::Continue;
+        }
         self.session.run(words, &view, &mut self.output)
     }
 

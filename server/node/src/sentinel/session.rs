@@ -1,8 +1,10 @@
 //! The commands and events of one Sentinel client.
 
 use super::describe::{self, Describer};
+use super::failover;
 use super::subscriptions::{Kind, Subscriptions};
 use super::view::View;
+use crate::auth::account::Account;
 use crate::auth::login::{Hello, NO_PASSWORD, WRONG_PASSWORD, authenticate, check_text};
 use crate::base::version::REDIS_VERSION;
 use crate::state::server::Server;
@@ -35,6 +37,8 @@ pub(super) struct Session {
     protocol: Protocol,
     /// Whether the client still has to send a password.
     needs_password: bool,
+    /// The user as which the client has logged in.
+    account: Option<Arc<Account>>,
     describer: Describer,
     subscriptions: Subscriptions,
     /// The master that the client knows, if it was told of one or had one when it connected.
@@ -59,6 +63,7 @@ impl Session {
             name: Vec::new(),
             protocol: Protocol::Resp2,
             needs_password: side == Side::External,
+            account: None,
             describer: Describer { master_name, local },
             subscriptions: Subscriptions::default(),
             master: view.master.as_ref().map(|master| master.address.clone()),
@@ -82,6 +87,50 @@ impl Session {
             }
             _ => false,
         }
+    }
+
+    /// Whether a command is a `SENTINEL FAILOVER` for [`fail_over`](Self::fail_over). Only a group with `sync-voters`
+    /// has that command.
+    pub(super) fn is_failover(&self, args: &[&[u8]]) -> bool {
+        let [command, verb, _] = args else {
+            return false;
+        };
+        command.eq_ignore_ascii_case(b"sentinel")
+            && verb.eq_ignore_ascii_case(b"failover")
+            && !self.needs_password
+            && !self.is_subscribed()
+            && self.server.instance.has_listed_voters()
+    }
+
+    /// Runs `SENTINEL FAILOVER`, and appends its reply to `out`.
+    pub(super) async fn fail_over(&self, name: &[u8], view: &View, out: &mut Vec<u8>) {
+        let outcome = match self.current_account() {
+            None => Err(NO_AUTH.to_owned()),
+            Some(account) if !failover::is_permitted(&account.user) => {
+                Err("NOPERM this user has no permissions to run the 'failover' command".to_owned())
+            }
+            Some(_) if name != self.describer.master_name.as_bytes() => {
+                Err(NO_SUCH_MASTER.to_owned())
+            }
+            Some(_) => failover::begin(&self.server, view).await,
+        };
+        let mut reply = Reply::new(out, self.protocol);
+        match outcome {
+            Ok(()) => reply.ok(),
+            Err(error) => reply.error_display(error),
+        }
+    }
+
+    /// Returns the latest version of the client's user; `None` if it needs a login, or was deleted since.
+    fn current_account(&self) -> Option<Arc<Account>> {
+        let users = &self.server.frontend.users;
+        let Some(known) = &self.account else {
+            let default = users.default_account();
+            return default.user.is_open().then_some(default);
+        };
+        users
+            .find(known.name.as_bytes())
+            .filter(|it| it.source == known.source)
     }
 
     /// Runs a command, and appends its reply to `out`.
@@ -241,7 +290,9 @@ impl Session {
     /// Checks a password as the client port does, or writes the refusal.
     fn log_in(&mut self, user: &[u8], password: &[u8], reply: &mut Reply<'_>) -> Result<(), Next> {
         let frontend = &self.server.frontend;
-        if authenticate(&frontend.users, &self.server.instance, user, password).is_some() {
+        if let Some(account) = authenticate(&frontend.users, &self.server.instance, user, password)
+        {
+            self.account = Some(account);
             self.needs_password = false;
             return Ok(());
         }
