@@ -8,10 +8,12 @@ mod held;
 mod mutex;
 pub mod order;
 mod rw_lock;
+mod waiting;
 
 pub use guard::{Guard, MutexGuard, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard};
 pub use mutex::{Condvar, Mutex};
 pub use rw_lock::RwLock;
+pub use waiting::{LongWait, set_long_wait};
 
 #[cfg(all(test, debug_assertions))]
 mod tests {

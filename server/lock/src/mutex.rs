@@ -8,6 +8,7 @@ use parking_lot::WaitTimeoutResult;
 use crate::guard::{Guard, MutexGuard};
 use crate::held::Held;
 use crate::order::{Inner, Rank};
+use crate::waiting::contended;
 
 /// A mutex of rank `R`.
 #[derive(Debug)]
@@ -36,7 +37,9 @@ impl<T, R: Rank> Mutex<T, R> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn lock(&self) -> MutexGuard<'_, T> {
         let held = Held::awaited(R::PLACE);
-        let inner = self.inner.lock();
+        let lock = &self.inner;
+        let wait = || contended(|limit| lock.try_lock_for(limit), || lock.lock());
+        let inner = lock.try_lock().unwrap_or_else(wait);
         Guard { inner, held }
     }
 

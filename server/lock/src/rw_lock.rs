@@ -5,6 +5,7 @@ use std::marker::PhantomData;
 use crate::guard::{Guard, RwLockReadGuard, RwLockUpgradableReadGuard, RwLockWriteGuard};
 use crate::held::Held;
 use crate::order::{Inner, Rank};
+use crate::waiting::contended;
 
 /// A reader-writer lock of rank `R`.
 #[derive(Debug)]
@@ -33,7 +34,9 @@ impl<T, R: Rank> RwLock<T, R> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn read(&self) -> RwLockReadGuard<'_, T> {
         let held = Held::awaited(R::PLACE);
-        let inner = self.inner.read();
+        let lock = &self.inner;
+        let wait = || contended(|limit| lock.try_read_for(limit), || lock.read());
+        let inner = lock.try_read().unwrap_or_else(wait);
         Guard { inner, held }
     }
 
@@ -41,7 +44,14 @@ impl<T, R: Rank> RwLock<T, R> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn upgradable_read(&self) -> RwLockUpgradableReadGuard<'_, T> {
         let held = Held::awaited(R::PLACE);
-        let inner = self.inner.upgradable_read();
+        let lock = &self.inner;
+        let wait = || {
+            contended(
+                |limit| lock.try_upgradable_read_for(limit),
+                || lock.upgradable_read(),
+            )
+        };
+        let inner = lock.try_upgradable_read().unwrap_or_else(wait);
         Guard { inner, held }
     }
 
@@ -50,7 +60,9 @@ impl<T, R: Rank> RwLock<T, R> {
     #[cfg_attr(debug_assertions, track_caller)]
     pub fn write(&self) -> RwLockWriteGuard<'_, T> {
         let held = Held::awaited(R::PLACE);
-        let inner = self.inner.write();
+        let lock = &self.inner;
+        let wait = || contended(|limit| lock.try_write_for(limit), || lock.write());
+        let inner = lock.try_write().unwrap_or_else(wait);
         Guard { inner, held }
     }
 }

@@ -9,6 +9,7 @@ use std::io;
 use tandem_link::role::{Appointment, RoleError, RoleHost};
 use tandem_link::shards::Shards;
 use tandem_link::tenure::Tenure;
+use tandem_lock::RwLockUpgradableReadGuard;
 use tandem_merge::Origin;
 use tandem_proto::{Epoch, InstanceId, ServerId};
 use tandem_store::log::LogError;
@@ -207,7 +208,7 @@ impl RoleHost for Instance {
         &self,
         promote: impl FnOnce(Appointment) -> Result<Appointment, RoleError>,
     ) -> Result<(), RoleError> {
-        let mut meta = self.meta.write();
+        let meta = self.meta.upgradable_read();
         let appointment = promote(meta.appointment())?;
         let mut next = meta.clone();
         next.end_origin();
@@ -223,7 +224,7 @@ impl RoleHost for Instance {
         next.clock = Some(self.clock.stored());
         next.assert_valid_after(&meta);
         self.file.store(&next).map_err(RoleError::Persist)?;
-        *meta = next;
+        *RwLockUpgradableReadGuard::upgrade(meta) = next;
         Ok(())
     }
 

@@ -34,7 +34,10 @@ impl Executor {
             // Each incoming session keeps a thread, and a shard has one per partition and remote cluster.
             .max_blocking_threads(8192)
             .thread_name("tandem-links")
-            .on_thread_start(move || _ = started.fetch_add(1, Ordering::SeqCst))
+            .on_thread_start(move || {
+                started.fetch_add(1, Ordering::SeqCst);
+                tandem_lock::set_long_wait(wait_off_worker);
+            })
             .on_thread_stop(move || _ = stopped.fetch_sub(1, Ordering::SeqCst))
             .enable_all()
             .build()?;
@@ -55,9 +58,31 @@ impl Executor {
     }
 }
 
+fn wait_off_worker(wait: &mut dyn FnMut()) {
+    tokio::task::block_in_place(wait);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn tasks_that_wait_for_a_lock_hold_up_no_other() {
+        let executor = Executor::start().unwrap();
+        let lock = Arc::new(tandem_lock::Mutex::<u32>::new(0));
+        let held = lock.lock();
+        for _ in 0..4 {
+            let (begun, has_begun) = mpsc::channel();
+            let lock = Arc::clone(&lock);
+            executor.spawn(async move {
+                begun.send(()).unwrap();
+                *lock.lock() += 1;
+            });
+            has_begun.recv_timeout(Duration::from_secs(30)).unwrap();
+        }
+        drop(held);
+        executor.stop(Duration::from_secs(30));
+    }
 
     #[test]
     fn a_task_that_blocks_during_the_shutdown_can_still_use_a_timer() {

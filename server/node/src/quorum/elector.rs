@@ -163,13 +163,7 @@ impl Driver {
 
     fn facts(&mut self) -> Facts {
         let is_leaving = !matches!(self.presence, Presence::Staying);
-        let shared = &self.links.shared;
-        // A voter reads the ends of its logs. A long commit can delay that, and must not delay the beacons too.
-        if shared.instance.quorum.has_promised() {
-            block_in_place(|| gather(shared, &mut self.fitness, is_leaving))
-        } else {
-            gather(shared, &mut self.fitness, is_leaving)
-        }
+        gather(&self.links.shared, &mut self.fitness, is_leaving)
     }
 
     fn step(&mut self) {

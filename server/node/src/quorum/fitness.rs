@@ -44,14 +44,14 @@ pub(super) struct Fitness {
 }
 
 impl Fitness {
-    /// Reads the vitals, without waiting for the disk.
+    /// Reads the vitals, without any lock that a command or a sync holds.
     pub(super) fn read(&mut self, instance: &Instance, is_leaving: bool, now_ms: u64) -> Vitals {
         let elections = &instance.elections;
         let quiet_ms = self.pulses.measure(Some(elections.pulses()), now_ms);
         let ticks = (quiet_ms >= QUIET_MS).then(|| elections.worker_ticks());
         let blocked_ms = self.ticks.measure(ticks, now_ms);
         Vitals {
-            is_disk_failed: instance.is_poisoned(),
+            is_disk_failed: instance.store.opened().any(|it| it.log.is_poisoned()),
             unsynced_ms: self.syncs.measure(instance.syncer.running(), now_ms),
             stalled_ms: blocked_ms.saturating_sub(BLOCKED_MS_MAX),
             is_impaired: instance.is_short_of_space() || instance.damage().is_some(),

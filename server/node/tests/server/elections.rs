@@ -4,7 +4,7 @@
 
 use crate::gate::Gate;
 use crate::quorum::{await_voters, cut_links, list_voters};
-use crate::support::{Client, Site, converged, free_port, until};
+use crate::support::{Client, Site, converged, free_port, status, until};
 use std::path::Path;
 use tandem_proto::status::quorum::{Charter, ElectionCause, ElectionMode, are_same_seats};
 use tandem_sim::disk::SimDisk;
@@ -181,6 +181,25 @@ fn a_primary_that_is_cut_off_is_replaced_and_discards_its_last_write() {
     let winner = await_group(&sites);
     sites[winner].client().expect(&[("EXISTS lost", "0")]);
     converged(&sites[0], &sites[winner]);
+}
+
+#[test]
+fn a_commit_that_outlasts_the_election_timeout_deposes_nobody() {
+    let sites = start(prepare::<3>());
+    sites[0]
+        .client()
+        .ok(&["CONFIG", "SET", "election-timeout", "3000"]);
+    await_charter(&sites, |it| it.timing.election_timeout_ms == 3_000);
+    let database = sites[0].database(0);
+    let commit = database.commit();
+    let mut replica = sites[1].client();
+    let before = status(&mut replica);
+    until("the timeout has passed", || {
+        status(&mut replica).uptime_ms > before.uptime_ms + 4_500
+    });
+    drop(commit);
+    assert_continues(&sites[0]);
+    assert_eq!(status(&mut replica).epoch, before.epoch);
 }
 
 #[test]
